@@ -9,7 +9,7 @@ interface Suite {
   readonly description: string;
   /** Throws if a prerequisite is missing. */
   readonly checkPrerequisites?: () => void;
-  /** Arguments of `node`, one list per command. */
+  /** The commands to run, each as a list of arguments to `node`. */
   readonly commands: readonly (readonly string[])[];
   readonly environment?: Readonly<Record<string, string>>;
 }
@@ -41,7 +41,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     ],
   },
   mutation: {
-    description: 'mutants of every check that guards a deletion or a permission',
+    description: 'mutation testing of the checks that guard deletions and permissions',
     commands: [['scripts/mutation/main.ts']],
   },
   fuzz: {
@@ -56,7 +56,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     environment: { DIFFERENTIAL_SEEDS: '0-199' },
   },
   swarm: {
-    description: '1,000 simulation seeds',
+    description: 'the deterministic simulation with 1,000 random seeds',
     commands: [['test/simulation/harness/swarm-main.ts', '--seeds', '1000', '--jobs', '2']],
   },
   chaos: {
@@ -71,7 +71,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [['test/e2e/demo/real.ts']],
   },
   bench: {
-    description: 'the default benchmarks; fails only if one cannot run, so compare the figures yourself',
+    description: 'the default benchmarks; fails only if a benchmark cannot run, so compare the results manually',
     commands: [['test/bench/main.ts']],
   },
 };
@@ -91,8 +91,8 @@ function resolveClone(variable: string): string {
   return path.resolve(process.env['INIT_CWD'] ?? '', process.env[variable] ?? '');
 }
 
-function requireClone(variable: string, marker: string, repository: string): void {
-  if ((process.env[variable] ?? '') === '' || !existsSync(path.join(resolveClone(variable), marker)))
+function requireClone(variable: string, markerFile: string, repository: string): void {
+  if ((process.env[variable] ?? '') === '' || !existsSync(path.join(resolveClone(variable), markerFile)))
     throw new Error(`Set ${variable} to a clone of ${repository}.`);
 }
 
@@ -110,7 +110,8 @@ const suiteArguments = process.argv.includes('--') ? process.argv.splice(process
 const { positionals } = parseToolArguments(USAGE, { allowPositionals: true, options: {} });
 const selected = (positionals.length > 0 ? positionals : Object.keys(SUITES)).map(
   (name) =>
-    Object.entries(SUITES).find(([known]) => known === name) ?? exitWithUsage(USAGE, `Unknown suite "${name}".`),
+    Object.entries(SUITES).find(([suiteName]) => suiteName === name) ??
+    exitWithUsage(USAGE, `Unknown suite "${name}".`),
 );
 
 const missing = selected.flatMap(([name, { checkPrerequisites }]) => {

@@ -19,7 +19,7 @@ import { startLocalTarget } from './local-target.ts';
 import { createExternalTarget, type Target } from './target.ts';
 
 const LOADTEST_DIR = path.resolve(import.meta.dirname, '..');
-/** Limits printed script output. The console log file has all of it. */
+/** Maximum number of k6 error lines to print. The console log file contains all of them. */
 const MAX_LOGGED_ERRORS = 50;
 
 const command = parseCommandLine(process.argv.slice(2), Math.floor(Date.now() / 1000));
@@ -34,7 +34,7 @@ if (k6.kind === 'missing') {
 }
 process.exitCode = await run(command, k6.program);
 
-async function run(options: CommandLine, program: string): Promise<number> {
+async function run(options: CommandLine, k6Program: string): Promise<number> {
   const directory = path.join(
     LOADTEST_DIR,
     'reports',
@@ -47,13 +47,13 @@ async function run(options: CommandLine, program: string): Promise<number> {
       `${options.scenario} against ${target.baseUrls.join(', ')}; seed ${options.seed}; reports in ` +
         `${path.relative(process.cwd(), directory)}`,
     );
-    const outcome = await runScenario(options, program, target, directory, options.scenario, options.keysFile);
+    const outcome = await runScenario(options, k6Program, target, directory, options.scenario, options.keysFile);
     const keysFile =
       outcome === 'not-run' || !options.shouldVerify || options.scenario === 'verify'
         ? null
         : await writeAcknowledgedFile(directory, options.scenario);
     const verifyOutcome =
-      keysFile === null ? 'passed' : await runScenario(options, program, target, directory, 'verify', keysFile);
+      keysFile === null ? 'passed' : await runScenario(options, k6Program, target, directory, 'verify', keysFile);
     const outcomes = [outcome, verifyOutcome];
     return outcomes.includes('not-run') ? 2 : outcomes.includes('failed') ? 1 : 0;
   } finally {
@@ -70,7 +70,7 @@ function createTarget(options: CommandLine): Promise<Target> {
 
 async function runScenario(
   options: CommandLine,
-  program: string,
+  k6Program: string,
   target: Target,
   directory: string,
   scenario: ScenarioName,
@@ -88,7 +88,7 @@ async function runScenario(
     (error: unknown) => (error instanceof Error ? error.message : String(error)),
   );
   const exitCode = await runK6({
-    program,
+    program: k6Program,
     script: path.join(LOADTEST_DIR, 'scenarios', `${scenario}.ts`),
     consoleFile,
     htmlFile: isVerify ? null : path.join(directory, `${scenario}.html`),
@@ -135,7 +135,10 @@ async function runFaultPlan(
     });
 }
 
-/** Writes the input file for `verify`. Returns its path, or null if there is nothing to verify. */
+/**
+ * Writes the list of acknowledged objects that the `verify` scenario reads back. Returns the file path, or null if the
+ * list is empty.
+ */
 async function writeAcknowledgedFile(directory: string, scenario: ScenarioName): Promise<string | null> {
   const writes = new AcknowledgedWrites();
   const file = path.join(directory, 'acknowledged.json');
@@ -147,10 +150,10 @@ async function writeAcknowledgedFile(directory: string, scenario: ScenarioName):
 
 async function printScriptErrors(consoleFile: string): Promise<void> {
   const writes = new AcknowledgedWrites();
-  let printed = 0;
+  let printedCount = 0;
   const rejections = new RejectionCounter();
   for await (const line of readLines(consoleFile))
-    if (!writes.read(line) && !rejections.read(line) && printed++ < MAX_LOGGED_ERRORS) console.error(line);
+    if (!writes.read(line) && !rejections.read(line) && printedCount++ < MAX_LOGGED_ERRORS) console.error(line);
   for (const line of rejections.lines().slice(0, MAX_LOGGED_ERRORS)) console.log(line);
 }
 

@@ -1,4 +1,4 @@
-/** Basic functional check: one user writes, reads and deletes a few objects. */
+/** Smoke test: one virtual user writes, reads and deletes a few objects. */
 import exec from 'k6/execution';
 import { runSmokeJourney } from '../lib/journeys.ts';
 import { failedShare, latency, reportOperations } from '../lib/thresholds.ts';

@@ -74,11 +74,11 @@ function connect(isTls = false): Client {
   };
 }
 
-async function until(condition: () => boolean): Promise<void> {
+async function waitUntil(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise((resolve) => setTimeout(resolve, 1));
 }
 
-const get = (path: string, headers = ''): string => `GET ${path} HTTP/1.1\r\nHost: x\r\n${headers}\r\n`;
+const formatGet = (path: string, headers = ''): string => `GET ${path} HTTP/1.1\r\nHost: x\r\n${headers}\r\n`;
 
 describe.each([
   ['HTTP', false],
@@ -87,31 +87,31 @@ describe.each([
   test('serves requests sequentially without blocking other connections', async () => {
     const pending = await startManualServer({ tls: isTls ? TLS : null });
     const client = connect(isTls);
-    client.socket.write(get('/a') + get('/b') + get('/c'));
-    await until(() => pending.length === 1);
+    client.socket.write(formatGet('/a') + formatGet('/b') + formatGet('/c'));
+    await waitUntil(() => pending.length === 1);
     const other = connect(isTls);
-    other.socket.write(get('/other'));
-    await until(() => pending.length === 2);
+    other.socket.write(formatGet('/other'));
+    await waitUntil(() => pending.length === 2);
     expect(pending.map(({ url }) => url)).toEqual(['/a', '/other']);
     pending[1]?.respond();
-    await until(() => other.received().includes('/other;'));
+    await waitUntil(() => other.received().includes('/other;'));
     for (const next of ['/b', '/c']) {
       pending.at(next === '/b' ? 0 : -1)?.respond();
-      await until(() => pending.at(-1)?.url === next);
+      await waitUntil(() => pending.at(-1)?.url === next);
     }
     pending.at(-1)?.respond();
-    await until(() => client.received().includes('/c;'));
+    await waitUntil(() => client.received().includes('/c;'));
     expect(client.received().match(/\/.;/g)).toEqual(['/a;', '/b;', '/c;']);
   });
 
   test('sends all responses after the client half-closes', async () => {
     const pending = await startManualServer({ tls: isTls ? TLS : null });
     const client = connect(isTls);
-    client.socket.end(get('/a') + get('/b'));
-    await until(() => pending.length === 1);
+    client.socket.end(formatGet('/a') + formatGet('/b'));
+    await waitUntil(() => pending.length === 1);
     await new Promise((resolve) => setTimeout(resolve, 20));
     pending[0]?.respond();
-    await until(() => pending.length === 2);
+    await waitUntil(() => pending.length === 2);
     pending[1]?.respond();
     await client.ended;
     expect(client.received().match(/\/.;/g)).toEqual(['/a;', '/b;']);
@@ -121,11 +121,11 @@ describe.each([
     const pending = await startManualServer({ tls: isTls ? TLS : null });
     const client = connect(isTls);
     const requests = 1_000_000;
-    const bytes = Buffer.from(get('/x').repeat(requests));
+    const bytes = Buffer.from(formatGet('/x').repeat(requests));
     client.socket.write(bytes);
-    await until(() => pending.length === 1);
+    await waitUntil(() => pending.length === 1);
     await new Promise((resolve) => setTimeout(resolve, 200));
-    // The remainder is in the kernel buffers or still queued in the client.
+    // The unread requests are in the kernel buffers or still queued in the client.
     expect(client.socket.writableLength).toBeGreaterThan(0);
     expect(pending).toHaveLength(1);
   });
@@ -135,7 +135,7 @@ test('the error for malformed input follows the response to the preceding reques
   const pending = await startManualServer();
   const client = connect();
   client.socket.write('PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nhi, more than was announced');
-  await until(() => pending.length === 1);
+  await waitUntil(() => pending.length === 1);
   await new Promise((resolve) => setTimeout(resolve, 20));
   expect(client.received()).toBe('');
   pending[0]?.respond();
@@ -146,8 +146,8 @@ test('the error for malformed input follows the response to the preceding reques
 test('a pipelined request with a malformed body is rejected in order', async () => {
   const pending = await startManualServer();
   const client = connect();
-  client.socket.write(`${get('/a')}PUT /b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nno size\r\n`);
-  await until(() => pending.length === 1);
+  client.socket.write(`${formatGet('/a')}PUT /b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nno size\r\n`);
+  await waitUntil(() => pending.length === 1);
   pending[0]?.respond();
   await client.ended;
   expect(client.received()).toMatch(/^HTTP\/1\.1 200 OK[^]*\/a;[^]*HTTP\/1\.1 400 HPE_\w+\r\n\r\n$/);
@@ -157,36 +157,36 @@ test('a pipelined request with a malformed body is rejected in order', async () 
 test('disconnects a client that exceeds the limit of pipelined requests', async () => {
   const pending = await startManualServer({ pipelinedRequestsMax: 2 });
   const [floodingClient, normalClient] = [connect(), connect()];
-  normalClient.socket.write(get('/normal'));
-  await until(() => pending.length === 1);
-  floodingClient.socket.write(get('/a') + get('/b') + get('/c') + get('/d'));
+  normalClient.socket.write(formatGet('/normal'));
+  await waitUntil(() => pending.length === 1);
+  floodingClient.socket.write(formatGet('/a') + formatGet('/b') + formatGet('/c') + formatGet('/d'));
   await floodingClient.ended;
   expect(floodingClient.received()).toBe('');
-  normalClient.socket.write(get('/next'));
+  normalClient.socket.write(formatGet('/next'));
   pending[0]?.respond();
-  await until(() => pending.at(-1)?.url === '/next');
+  await waitUntil(() => pending.at(-1)?.url === '/next');
 });
 
 test('the keep-alive timeout exceeds the longest proxy idle timeout (4000 s)', async () => {
   const pending = await startManualServer();
   const client = connect();
-  client.socket.write(get('/a'));
-  await until(() => pending.length === 1);
+  client.socket.write(formatGet('/a'));
+  await waitUntil(() => pending.length === 1);
   pending[0]?.respond();
-  await until(() => client.received().includes('/a;'));
+  await waitUntil(() => client.received().includes('/a;'));
   expect(Number(/^keep-alive: timeout=(\d+)/im.exec(client.received())?.[1])).toBeGreaterThan(4000);
 });
 
 test('a draining server serves one more request and then closes the connection', async () => {
   const pending = await startManualServer();
   const client = connect();
-  client.socket.write(get('/a'));
-  await until(() => pending.length === 1);
+  client.socket.write(formatGet('/a'));
+  await waitUntil(() => pending.length === 1);
   pending[0]?.respond();
-  await until(() => client.received().includes('/a;'));
+  await waitUntil(() => client.received().includes('/a;'));
   server.drain();
-  client.socket.write(get('/b'));
-  await until(() => pending.length === 2);
+  client.socket.write(formatGet('/b'));
+  await waitUntil(() => pending.length === 2);
   pending[1]?.respond();
   await client.ended;
   expect(client.received()).toContain('/b;');
@@ -201,33 +201,33 @@ describe.each([
     const idleSockets = Array.from({ length: 60 }, () =>
       net.connect({ port: server.port, host: '127.0.0.1' }).on('error', () => undefined),
     );
-    await until(() => idleSockets.filter(({ closed }) => closed).length >= 40);
+    await waitUntil(() => idleSockets.filter(({ closed }) => closed).length >= 40);
     for (let i = 0; i < 5; i++) {
       const client = connect(isTls);
-      client.socket.write(get('/active'));
-      await until(() => pending.length === i + 1);
+      client.socket.write(formatGet('/active'));
+      await waitUntil(() => pending.length === i + 1);
       pending[i]?.respond();
-      await until(() => client.received().includes('/active;'));
+      await waitUntil(() => client.received().includes('/active;'));
     }
     for (const socket of idleSockets) socket.destroy();
   });
 });
 
-test('rejects a client whose connections are all busy', async () => {
+test("rejects a new connection when all of the client's allowed connections are busy", async () => {
   const pending = await startManualServer({ connectionsMax: 4 });
   const busy = Array.from({ length: 3 }, () => connect());
-  for (const { socket } of busy) socket.write(get('/busy'));
-  await until(() => pending.length === 3);
+  for (const { socket } of busy) socket.write(formatGet('/busy'));
+  await waitUntil(() => pending.length === 3);
   const rejectedClient = connect();
-  rejectedClient.socket.write(get('/more'));
+  rejectedClient.socket.write(formatGet('/more'));
   await rejectedClient.ended;
   expect(rejectedClient.received()).toBe('HTTP/1.1 400 ERR_TOO_MANY_CONNECTIONS\r\n\r\n');
   expect(pending).toHaveLength(3);
   pending[0]?.respond();
-  await until(() => busy[0]?.received().includes('/busy;') === true);
+  await waitUntil(() => busy[0]?.received().includes('/busy;') === true);
   const next = connect();
-  next.socket.write(get('/next'));
-  await until(() => pending.at(-1)?.url === '/next');
+  next.socket.write(formatGet('/next'));
+  await waitUntil(() => pending.at(-1)?.url === '/next');
 });
 
 test('a bodyless request with "Expect: 100-continue" gets an empty body and keeps its connection', async () => {
@@ -236,7 +236,7 @@ test('a bodyless request with "Expect: 100-continue" gets an empty body and keep
   }, OPTIONS);
   const { socket, received } = connect();
   socket.write('PUT / HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n\r\n');
-  await until(() => received().endsWith('!'));
+  await waitUntil(() => received().endsWith('!'));
   socket.destroy();
   expect(received()).toMatch(/100 Continue.*Connection: keep-alive.*body!$/s);
 });
@@ -250,8 +250,8 @@ test.each([
 ])('at most 256 headers are accepted: %d', async (count, response) => {
   server = await HttpServer.start((_req, res) => res.end(), OPTIONS);
   const client = connect();
-  client.socket.write(get('/a', formatHeaders(count - 1)));
-  await until(() => client.received() !== '');
+  client.socket.write(formatGet('/a', formatHeaders(count - 1)));
+  await waitUntil(() => client.received() !== '');
   expect(client.received()).toMatch(response);
 });
 
@@ -263,7 +263,7 @@ test.each([false, true])('no pipelined request is served after "Connection: clos
   };
   server = await HttpServer.start(app, { ...OPTIONS, tls: isTls ? TLS : null });
   const client = connect(isTls);
-  client.socket.write(get('/a') + get('/b'));
+  client.socket.write(formatGet('/a') + formatGet('/b'));
   await client.ended;
   expect(served).toEqual(['/a']);
 });
@@ -293,30 +293,30 @@ test.each([
 test('a pipelined request with large headers counts as several requests toward the pipelining limit', async () => {
   await startManualServer({ pipelinedRequestsMax: 4 });
   const client = connect();
-  client.socket.write(get('/a') + get('/b', formatHeaders(200)) + get('/c'));
+  client.socket.write(formatGet('/a') + formatGet('/b', formatHeaders(200)) + formatGet('/c'));
   await client.ended;
   expect(client.received()).toBe('');
 });
 
-test('closes the oldest connection when too many clients are still sending a body after their response', async () => {
+test('closes the oldest connection when too many rejected requests are still uploading their bodies', async () => {
   server = await HttpServer.start((_req, res) => res.end('denied;'), { ...OPTIONS, discardedBodiesMax: 1 });
-  const start = async (): Promise<Client> => {
+  const startUpload = async (): Promise<Client> => {
     const client = connect();
     client.socket.write('PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n');
-    await until(() => client.received().includes('denied;'));
+    await waitUntil(() => client.received().includes('denied;'));
     return client;
   };
-  const finish = async (client: Client, responses: number): Promise<void> => {
-    client.socket.write((responses === 2 ? 'x' : '') + get('/b'));
-    await until(() => client.received().match(/denied;/g)?.length === responses);
+  const sendNextRequest = async (client: Client, responses: number): Promise<void> => {
+    client.socket.write((responses === 2 ? 'x' : '') + formatGet('/b'));
+    await waitUntil(() => client.received().match(/denied;/g)?.length === responses);
   };
-  const finished = await start();
-  await finish(finished, 2);
-  const oldest = await start();
-  const newest = await start();
+  const completedClient = await startUpload();
+  await sendNextRequest(completedClient, 2);
+  const oldest = await startUpload();
+  const newest = await startUpload();
   await oldest.ended;
-  await finish(newest, 2);
-  await finish(finished, 3);
+  await sendNextRequest(newest, 2);
+  await sendNextRequest(completedClient, 3);
 });
 
 test.each([
@@ -330,7 +330,7 @@ test.each([
   };
   server = await HttpServer.start(app, { ...OPTIONS, tls: TLS });
   const tcp = net.connect(server.port, '127.0.0.1').on('error', () => undefined);
-  // The indirection lets the test write to the TCP socket beneath TLS.
+  // Relay through a duplex pair, so that the test can write raw bytes to the TCP socket beneath TLS.
   const [tlsSide, tcpSide] = duplexPair();
   tcp.pipe(tcpSide).pipe(tcp);
   const client = tls.connect({ socket: tlsSide, rejectUnauthorized: false }).on('error', () => undefined);
@@ -340,7 +340,7 @@ test.each([
     tcp.unpipe(tcpSide);
     if (body !== '') {
       client.write(body);
-      await until(() => serverSocket.writableEnded);
+      await waitUntil(() => serverSocket.writableEnded);
     }
     tcp.write(Buffer.concat([Buffer.from([0x17, 0x03, 0x03, 0x00, 0x20]), Buffer.alloc(0x20)]));
     await new Promise((resolve) => serverSocket.on('close', resolve));

@@ -21,7 +21,7 @@ afterEach(async () => {
 });
 
 /** Reserves all but 20 KiB of the client's share of the gateway's response memory. */
-async function fillShare(): Promise<void> {
+async function exhaustClientMemory(): Promise<void> {
   await gateway.send('PUT', '/files/medium', { body: 'x'.repeat(30_000) });
   const reserve = jest.spyOn(ResponseMemory.prototype, 'reserve');
   await gateway.send('GET', '/files/medium');
@@ -46,7 +46,7 @@ test('a buffered response does not keep the rest of the object or a Buffer pool 
   expect(bodies.map((body) => body.buffer.byteLength - body.length)).toEqual([0, 0]);
 });
 
-test('unread listings are rejected beyond the limit, until the client disconnects', async () => {
+test("listings are rejected while a client's unread responses exceed its memory limit", async () => {
   // Each escaped quote takes six bytes, so a page is 6 MB, which exceeds the kernel's socket buffers.
   const quotes = '%22'.repeat(1000);
   for (let i = 0; i < 1000; i++) await gateway.sendWithToken('PUT', `/files/${quotes}${i}`, { key });
@@ -69,12 +69,12 @@ test('unread listings are rejected beyond the limit, until the client disconnect
   while ((await gateway.send('GET', '/files')).status === 503);
 }, 120_000);
 
-test('the limit applies to objects, /v1 listings, listed uploads and DeleteObjects', async () => {
+test('the memory limit applies to GetObject, listings and DeleteObjects', async () => {
   for (let i = 0; i < 25; i++) {
     await gateway.send('PUT', `/files/${'k'.repeat(1000)}${i}`);
     await gateway.send('POST', `/files/${'k'.repeat(1000)}${i}?uploads`);
   }
-  await fillShare();
+  await exhaustClientMemory();
   for (const target of ['/files/medium', '/files?versions', '/files?uploads'])
     expect((await gateway.send('GET', target)).code).toBe('SlowDown');
   expect((await gateway.sendWithToken('GET', '/v1/objects?prefix=files/', { key })).status).toBe(503);
@@ -82,23 +82,23 @@ test('the limit applies to objects, /v1 listings, listed uploads and DeleteObjec
   expect((await gateway.send('POST', '/files?delete', { body })).code).toBe('SlowDown');
 }, 60_000);
 
-test('the results of a /v1 form count against the limit, even if every file is denied', async () => {
+test('the response to a /v1 form upload counts against the memory limit, even if every file is denied', async () => {
   const { id, secret } = await gateway.addUser('anna');
-  await fillShare();
+  await exhaustClientMemory();
   const body = new FormData();
   for (let i = 0; i < 50; i++) body.append('file', new Blob([]), `${'k'.repeat(1000)}${i}`);
   const response = await gateway.sendWithToken('POST', '/v1/objects', { key: `${id}:${secret}`, body });
   expect(await response.json()).toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
 });
 
-test('an error quotes a bounded amount of client input', async () => {
+test('an error response echoes only a limited amount of client input', async () => {
   const response = await gateway.sendWithToken('GET', `/files/${'&'.repeat(15_000)}`);
   const text = await response.text();
   expect(text).toContain('KeyTooLongError');
   expect(text.length).toBeLessThan(16 * 1024);
 });
 
-test("a user's unfinished JSON bodies are limited, and do not block other users", async () => {
+test("limits each user's incomplete JSON request bodies without blocking other users", async () => {
   const { id, secret } = await gateway.addUser('anna');
   const path = '/v1/buckets/files/quota';
   const headers = { authorization: `Bearer ${id}:${secret}`, 'content-length': 2, expect: '100-continue' };
@@ -151,6 +151,7 @@ test('a listing does not retain user metadata', async () => {
   await gateway.send('PUT', '/files/a', { body: 'x', headers: { 'x-amz-meta-color': 'red' } });
   const query = { prefix: 'files/', delimiter: null, limit: 1, cursor: null, records: 'all' } as const;
   const page = JSON.stringify(await gateway.store.objects.list(query));
+  // Stored system attributes have a `!` prefix.
   expect(page).toContain('!etag');
   expect(page).not.toContain('color');
 });
@@ -194,7 +195,7 @@ test('the caches of buckets and parsed policies are bounded', async () => {
   expect(first.access.policy).toEqual(parsed);
 });
 
-test('ListParts and ListMultipartUploads reserve a full page regardless of the requested limit', async () => {
+test('ListParts and ListMultipartUploads reserve memory for a full page even with a lower limit', async () => {
   const authorization = { bucket: 'files', key: 'a', owner: null, contentType: '', meta: [] };
   const { id } = await gateway.store.uploads.create({ ...authorization, storageClass: null, checksum: null });
   const runListing = jest.spyOn(Exchange.prototype, 'runListing');

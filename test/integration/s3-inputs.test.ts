@@ -1,4 +1,4 @@
-/** Inputs that change the meaning of an S3 request are honored or rejected, and unrelated ones are ignored. */
+/** Tests that a header or parameter that affects an S3 request is honored or rejected, never silently ignored. */
 import { hash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
@@ -35,6 +35,7 @@ async function expectRejected(
   body = '',
   headers: Headers = {},
 ): Promise<void> {
+  // Names under `\0key/` are internal access key records, not objects.
   const snapshot = (): string[] =>
     [...gateway.registers.registers]
       .filter(([name]) => !name.startsWith('\0key/'))
@@ -92,7 +93,7 @@ describe('writes', () => {
     await expectRejected(code, 'PUT', `${bucket}/b`, body, { 'x-amz-copy-source': `${bucket}/a`, ...headers });
   });
 
-  test('a part with an SSE-C key is not stored in plaintext by an unencrypted upload', async () => {
+  test('an unencrypted multipart upload rejects a part with an SSE-C key', async () => {
     const bucket = await createBucket();
     const [id] = findAll((await expectOk('POST', `${bucket}/b?uploads`)).text, 'UploadId');
     await expectRejected('InvalidRequest', 'PUT', `${bucket}/b?partNumber=1&uploadId=${id}`, 'secret', CUSTOMER_KEY);
@@ -123,15 +124,15 @@ describe('writes', () => {
     const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
     const tag = (i: number): string => `<Tag><Key>${i}</Key><Value>${'😀'.repeat(256)}</Value></Tag>`;
     const tagging = `<Tagging><TagSet>${Array.from({ length: 10 }, (_, i) => tag(i)).join('')}</TagSet></Tagging>`;
-    let [fits, exceeds] = [10_000, 15_000];
-    while (exceeds - fits > 1) {
-      const length = Math.floor((fits + exceeds) / 2);
+    let [acceptedLength, rejectedLength] = [10_000, 15_000];
+    while (rejectedLength - acceptedLength > 1) {
+      const length = Math.floor((acceptedLength + rejectedLength) / 2);
       const { headers } = await expectOk('PUT', `${bucket}/b`, '', { 'cache-control': 'a'.repeat(length) });
-      if ((await gateway.send('PUT', `${bucket}/b?tagging`, { body: tagging })).code === null) fits = length;
-      else exceeds = length;
+      if ((await gateway.send('PUT', `${bucket}/b?tagging`, { body: tagging })).code === null) acceptedLength = length;
+      else rejectedLength = length;
       await expectOk('DELETE', `${bucket}/b?versionId=${String(headers['x-amz-version-id'])}`);
     }
-    expect(exceeds).toBeLessThan(15_000);
+    expect(rejectedLength).toBeLessThan(15_000);
   });
 
   test('DeleteObjects does not trim keys', async () => {
@@ -214,7 +215,7 @@ describe('lifecycle rules', () => {
   const SIZE = '<ObjectSizeGreaterThan>1</ObjectSizeGreaterThan>';
   const ABORT =
     '<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>';
-  const configuration = (rule: string): string =>
+  const buildLifecycleXml = (rule: string): string =>
     `<LifecycleConfiguration><Rule><Status>Enabled</Status>${rule}</Rule></LifecycleConfiguration>`;
 
   test.each([
@@ -226,18 +227,18 @@ describe('lifecycle rules', () => {
     '<Filter><ObjectSizeLessThan>5</ObjectSizeLessThan><And><ObjectSizeLessThan>99</ObjectSizeLessThan></And></Filter>',
   ])('honors every condition of the filter %s', async (filter) => {
     const bucket = await createBucket();
-    await expectOk('PUT', `${bucket}?lifecycle`, configuration(filter + EXPIRE));
-    const expires = async (key: string, body: string, headers: Headers = {}): Promise<boolean> =>
+    await expectOk('PUT', `${bucket}?lifecycle`, buildLifecycleXml(filter + EXPIRE));
+    const hasExpiration = async (key: string, body: string, headers: Headers = {}): Promise<boolean> =>
       'x-amz-expiration' in (await expectOk('PUT', `${bucket}/${key}`, body, headers)).headers;
-    expect([await expires('tmp/a', '123', { 'x-amz-tagging': 'k=v' }), await expires('tmpx', '123456')]).toEqual([
-      true,
-      false,
-    ]);
+    expect([
+      await hasExpiration('tmp/a', '123', { 'x-amz-tagging': 'k=v' }),
+      await hasExpiration('tmpx', '123456'),
+    ]).toEqual([true, false]);
   });
 
   test('a prefix of whitespace is not the empty prefix', async () => {
     const bucket = await createBucket();
-    await expectOk('PUT', `${bucket}?lifecycle`, configuration(`<Filter><Prefix> </Prefix></Filter>${EXPIRE}`));
+    await expectOk('PUT', `${bucket}?lifecycle`, buildLifecycleXml(`<Filter><Prefix> </Prefix></Filter>${EXPIRE}`));
     expect((await expectOk('HEAD', `${bucket}/a`)).headers).not.toHaveProperty('x-amz-expiration');
   });
 
@@ -262,7 +263,7 @@ describe('lifecycle rules', () => {
     ['<Filter/><Expiration><Date>0001-01-01T00:00:00Z</Date></Expiration>', 'InvalidArgument'],
     ['<Filter/><Expiration><Days>1</Days><Date>2090-01-01T00:00:00Z</Date></Expiration>', 'MalformedXML'],
   ])('%s returns %s', async (rule, code) => {
-    await expectRejected(code, 'PUT', `${await createBucket()}?lifecycle`, configuration(rule));
+    await expectRejected(code, 'PUT', `${await createBucket()}?lifecycle`, buildLifecycleXml(rule));
   });
 
   test.each([
@@ -272,7 +273,7 @@ describe('lifecycle rules', () => {
     '<Expiration><ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker></Expiration><ID>r</ID><Prefix>a</Prefix>',
   ])('%s is read back exactly as written, as Terraform requires', async (rule) => {
     const bucket = await createBucket();
-    await expectOk('PUT', `${bucket}?lifecycle`, configuration(rule));
+    await expectOk('PUT', `${bucket}?lifecycle`, buildLifecycleXml(rule));
     const { text, headers } = await expectOk('GET', `${bucket}?lifecycle`);
     expect(text).toContain(`<Rule>${rule}<Status>Enabled</Status></Rule>`);
     expect(headers['x-amz-transition-default-minimum-object-size']).toBe('all_storage_classes_128K');
@@ -283,34 +284,34 @@ describe('lifecycle rules', () => {
     await expectOk(
       'PUT',
       `${bucket}?lifecycle`,
-      configuration('<Filter/><Expiration><Days>2147483647</Days></Expiration>'),
+      buildLifecycleXml('<Filter/><Expiration><Days>2147483647</Days></Expiration>'),
     );
     expect((await expectOk('HEAD', `${bucket}/a`)).headers).not.toHaveProperty('x-amz-expiration');
   });
 });
 
 describe('invalid or ambiguous configuration', () => {
-  const lock = (period: string): string =>
+  const buildLockXml = (period: string): string =>
     '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>' +
     `<Mode>COMPLIANCE</Mode>${period}</DefaultRetention></Rule></ObjectLockConfiguration>`;
-  const encryption = (algorithm: string, keyId: string): string =>
+  const buildEncryptionXml = (algorithm: string, keyId: string): string =>
     '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>' +
     `<SSEAlgorithm>${algorithm}</SSEAlgorithm><KMSMasterKeyID>${keyId}</KMSMasterKeyID>` +
     '</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>';
-  const cors = (extraElements: string): string =>
+  const buildCorsXml = (extraElements: string): string =>
     '<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod>' +
     `<AllowedOrigin>*</AllowedOrigin>${extraElements}</CORSRule></CORSConfiguration>`;
-  const retention = (date: string): string =>
+  const buildRetentionXml = (date: string): string =>
     `<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>${date}</RetainUntilDate></Retention>`;
 
   test.each([
-    ['?object-lock', 'InvalidRetentionPeriod', lock('<Years>1000000</Years>')],
-    ['?object-lock', 'MalformedXML', lock('<Days>1e3</Days>')],
-    ['?encryption', 'InvalidArgument', encryption('aws:kms', 'a&#10;b')],
-    ['?encryption', 'InvalidArgument', encryption('AES256', 'key')],
-    ['?cors', 'InvalidRequest', cors('<ExposeHeader>a&#10;b</ExposeHeader>')],
-    ['?cors', 'InvalidRequest', cors('<AllowedOrigin>https://*.*.example.org</AllowedOrigin>')],
-    ['?cors', 'MaxMessageLengthExceeded', cors(`<AllowedHeader>${'a'.repeat(100_000)}</AllowedHeader>`)],
+    ['?object-lock', 'InvalidRetentionPeriod', buildLockXml('<Years>1000000</Years>')],
+    ['?object-lock', 'MalformedXML', buildLockXml('<Days>1e3</Days>')],
+    ['?encryption', 'InvalidArgument', buildEncryptionXml('aws:kms', 'a&#10;b')],
+    ['?encryption', 'InvalidArgument', buildEncryptionXml('AES256', 'key')],
+    ['?cors', 'InvalidRequest', buildCorsXml('<ExposeHeader>a&#10;b</ExposeHeader>')],
+    ['?cors', 'InvalidRequest', buildCorsXml('<AllowedOrigin>https://*.*.example.org</AllowedOrigin>')],
+    ['?cors', 'MaxMessageLengthExceeded', buildCorsXml(`<AllowedHeader>${'a'.repeat(100_000)}</AllowedHeader>`)],
     [
       '?publicAccessBlock',
       'MalformedXML',
@@ -321,7 +322,7 @@ describe('invalid or ambiguous configuration', () => {
       'NotImplemented',
       '<VersioningConfiguration><Status>Enabled</Status><MFADelete>Enabled</MFADelete></VersioningConfiguration>',
     ],
-    ['/a?retention', 'InvalidArgument', retention('3000')],
+    ['/a?retention', 'InvalidArgument', buildRetentionXml('3000')],
     ['/a?tagging', 'InvalidTag', '<Tagging><TagSet><Tag><Key>a</Key><Value>\x01</Value></Tag></TagSet></Tagging>'],
   ])('PUT %s returns %s (%#)', async (target, code, body) => {
     await expectRejected(
@@ -334,8 +335,14 @@ describe('invalid or ambiguous configuration', () => {
 });
 
 describe.each(['false', 'true'])('copying an object onto itself (versioning: %s)', (isVersioned) => {
-  /** Sends `method` after the copy has read its source. Returns the copy's error code and the resulting body. */
-  async function race(method: string, conditions: Headers = {}, query = ''): Promise<readonly (string | null)[]> {
+  /**
+   * Sends a concurrent request after the copy has read its source. Returns the copy's error code and the final body.
+   */
+  async function raceWithCopy(
+    method: string,
+    conditions: Headers = {},
+    query = '',
+  ): Promise<readonly (string | null)[]> {
     const path = `${await createBucket({ 'x-amz-bucket-object-lock-enabled': isVersioned })}/a`;
     gateway.registers.before = async (operation, name) => {
       if (operation !== 'put' || name !== path.slice(1)) return;
@@ -349,20 +356,20 @@ describe.each(['false', 'true'])('copying an object onto itself (versioning: %s)
   }
 
   test('does not undo a concurrent write', async () => {
-    expect(await race('PUT')).toEqual([null, 'newer']);
+    expect(await raceWithCopy('PUT')).toEqual([null, 'newer']);
   });
 
   if (isVersioned === 'false')
     test('does not undo a concurrent write if the source is the null version', async () => {
-      expect(await race('PUT', {}, '?versionId=null')).toEqual([null, 'newer']);
+      expect(await raceWithCopy('PUT', {}, '?versionId=null')).toEqual([null, 'newer']);
     });
 
   test('does not undo a concurrent delete', async () => {
-    expect(await race('DELETE')).toEqual(['NoSuchKey', 'NoSuchKey']);
+    expect(await raceWithCopy('DELETE')).toEqual(['NoSuchKey', 'NoSuchKey']);
   });
 
   test.each(['x-amz-copy-source-if-match', 'if-match'])('checks %s atomically', async (name) => {
-    expect(await race('PUT', { [name]: hash('md5', '0123456789') })).toEqual(['PreconditionFailed', 'newer']);
+    expect(await raceWithCopy('PUT', { [name]: hash('md5', '0123456789') })).toEqual(['PreconditionFailed', 'newer']);
   });
 });
 

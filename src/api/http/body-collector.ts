@@ -43,24 +43,24 @@ export function getContentLength(req: IncomingMessage): number | null {
 /** Buffers a body of up to `maxBytes` bytes, first sending "100 Continue" if needed. Never rejects. */
 export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes: number): Promise<BodyOutcome> {
   sendContinue(req, res);
-  // The server emits no stream events for a request without a body.
+  // The HTTP server emits no stream events for a request that has no body, so do not wait for 'end'.
   if (!hasRequestBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
-  const hasArrived = req.complete && !req.destroyed && req.readableLength <= maxBytes;
-  if (hasArrived)
+  const isFullyBuffered = req.complete && !req.destroyed && req.readableLength <= maxBytes;
+  if (isFullyBuffered)
     return Promise.resolve({ kind: 'body', bytes: (req.read(req.readableLength) as Buffer | null) ?? EMPTY });
   return new Promise((resolve) => {
     const queue = new ChunkQueue();
     let byteCount = 0;
     const onData = (chunk: Buffer): void => {
       byteCount += chunk.length;
-      if (byteCount > maxBytes) settle({ kind: 'too-large' });
+      if (byteCount > maxBytes) finish({ kind: 'too-large' });
       else queue.push(chunk);
     };
     const onEnd = (): void => {
-      if (!req.complete) return settle({ kind: 'aborted' });
+      if (!req.complete) return finish({ kind: 'aborted' });
       const chunks = queue.drain();
       const [first] = chunks;
-      settle({
+      finish({
         kind: 'body',
         bytes:
           chunks.length === 1 && first !== undefined
@@ -70,8 +70,8 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes:
               : Buffer.concat(chunks, byteCount),
       });
     };
-    const onAbort = (): void => settle({ kind: 'aborted' });
-    const settle = (outcome: BodyOutcome): void => {
+    const onAbort = (): void => finish({ kind: 'aborted' });
+    const finish = (outcome: BodyOutcome): void => {
       req.off('data', onData).off('end', onEnd).off('close', onAbort);
       resolve(outcome);
     };

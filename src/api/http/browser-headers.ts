@@ -1,12 +1,12 @@
 /**
- * Security headers that deny a response the privileges of this origin, where one script could read and delete every
- * object. They are sent for all content types, because browsers execute scripts in more types than a denylist can cover
- * (text/xsl, multipart/x-mixed-replace).
+ * Security headers that stop stored content from running as a page of the gateway's origin, where a script could read
+ * and delete every object. They are sent for all content types, because browsers execute scripts in more types than a
+ * denylist can cover (text/xsl, multipart/x-mixed-replace).
  *
  * `sandbox` disables scripts and forms and assigns an opaque origin. `frame-ancestors` blocks cross-site embedding in
- * frames and <object>, and the resource policy blocks all other embedding. Fetch Metadata cannot replace them, because
- * browsers send it only to HTTPS origins and localhost. Source: [CSP 3] "sandbox", "frame-ancestors"; [Fetch]
- * "Cross-Origin-Resource-Policy header".
+ * frames and <object>, and the resource policy blocks all other embedding. Checking the Fetch Metadata request headers
+ * (Sec-Fetch-*) is not an alternative, because browsers send those only to HTTPS origins and localhost. Source: [CSP 3]
+ * "sandbox", "frame-ancestors"; [Fetch] "Cross-Origin-Resource-Policy header".
  */
 export const BROWSER_HEADERS = {
   'content-security-policy': "sandbox; frame-ancestors 'none'",
@@ -17,7 +17,7 @@ export const BROWSER_HEADERS = {
 /** BROWSER_HEADERS as alternating names and values. */
 export const BROWSER_HEADER_LIST: readonly string[] = Object.entries(BROWSER_HEADERS).flat();
 
-/** For public objects and presigned URLs. Other sites may embed these, but they remain sandboxed. */
+/** Headers for public objects and presigned URLs, which other sites may embed. The sandbox still applies. */
 export const EMBEDDABLE_HEADER_LIST: readonly string[] = [
   'content-security-policy',
   'sandbox',

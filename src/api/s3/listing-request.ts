@@ -32,7 +32,8 @@ export function parseListing(request: S3Request): ListingRequest {
 }
 
 /**
- * Returns the key encoder that encoding-type selects: identity, or percent-encoding that preserves slashes.
+ * Returns the object key encoder for the encoding-type parameter. With "url", keys are percent-encoded except for
+ * slashes. Without the parameter, keys are unchanged.
  *
  * @throws S3Error InvalidArgument.
  */

@@ -1,5 +1,6 @@
 /**
- * Reads the form of a POST Object request up to its file. This happens before authentication, so everything is bounded.
+ * Parses the form fields that precede the file in a POST Object request. Parsing happens before authentication, so the
+ * number and size of the fields are limited.
  *
  * @see S3 API Reference, "Creating an HTML Form"
  */
@@ -10,7 +11,7 @@ import { S3Error } from '../../model/objects/s3-error.ts';
 import { FormReader, type FormPart } from '../v1/objects/form-reader.ts';
 
 export interface PostForm {
-  /** By lower-case name, with ${filename} expanded. As on AWS, fields after the file are ignored. */
+  /** Keyed by lowercase field name, with ${filename} expanded. As on AWS, fields after the file are ignored. */
   readonly fields: ReadonlyMap<string, string>;
   readonly file: FormPart;
 }
@@ -18,11 +19,14 @@ export interface PostForm {
 /** Total size of all field names and values. AWS allows 20 KB. */
 const MAX_FIELD_BYTES = 64 * 1024;
 const MAX_FIELDS = 1000;
-/** Everything that is read before the file starts, including part headers and one socket read of the file itself. */
+/**
+ * Maximum bytes read before the file content. Allows for part headers and for one socket read that extends into the
+ * file.
+ */
 const MAX_PRE_DATA_BYTES = 512 * 1024;
-const FILENAME = '${filename}';
-/** Repeated values are joined with commas, which is meaningful only for these fields. */
-const REPEATABLE = /^x-(?:amz-meta|amz-grant|ignore)-/;
+const FILENAME_PLACEHOLDER = '${filename}';
+/** Fields that may appear more than once. Their values are joined with commas. */
+const REPEATABLE_FIELD_PATTERN = /^x-(?:amz-meta|amz-grant|ignore)-/;
 
 /**
  * @throws S3Error MalformedPOSTRequest, MaxPostPreDataLengthExceededError or InvalidArgument.
@@ -67,7 +71,7 @@ async function readText(part: FormPart, maxBytes: number): Promise<string> {
     chunks.push(chunk);
   }
   const bytes = Buffer.concat(chunks);
-  // Lenient decoding would map different keys to the same object.
+  // Reject invalid UTF-8, because replacement characters would map different keys to the same object.
   if (part.headers.field.toLowerCase() === 'key' && !isUtf8(bytes))
     throw new S3Error('InvalidArgument', 'The key must be UTF-8.', { details: { ArgumentName: 'key' } });
   return bytes.toString('utf8');
@@ -76,7 +80,7 @@ async function readText(part: FormPart, maxBytes: number): Promise<string> {
 function addField(fields: Map<string, string>, name: string, value: string): void {
   const previous = fields.get(name);
   if (previous === undefined) fields.set(name, value);
-  else if (REPEATABLE.test(name)) fields.set(name, `${previous},${value}`);
+  else if (REPEATABLE_FIELD_PATTERN.test(name)) fields.set(name, `${previous},${value}`);
   else if (previous !== value) throw conflictingFieldError(name);
 }
 
@@ -85,7 +89,7 @@ function expandFilename(fields: ReadonlyMap<string, string>, path: string): Read
   let addedLength = 0;
   return new Map(
     [...fields].map(([name, value]) => {
-      const literals = value.split(FILENAME);
+      const literals = value.split(FILENAME_PLACEHOLDER);
       // Check the size before expanding, because many placeholders and a long file name could produce a huge string.
       addedLength += (literals.length - 1) * filename.length;
       if (addedLength > MAX_FIELD_BYTES) throw tooLargeError();

@@ -26,6 +26,7 @@ export function toNodeOptions(
     ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
     zone: settings.zone,
     weight: 1,
+    // `outAfter` is the public setting for how many seconds a member may be down before it is removed automatically.
     outAfterMs: settings.outAfter === 0 ? null : settings.outAfter * 1000,
     metricsPerPeer: settings.metricsPerPeer,
     transport,

@@ -1,4 +1,7 @@
-/** Deletes a canary's objects. The state is deleted first, so that a running canary exits. */
+/**
+ * Deletes the objects written by the canary, a client that continuously writes and verifies data. The canary's state
+ * object is deleted first, which makes a running canary exit.
+ */
 import type { V1Requests } from './v1-requests.ts';
 import { parseSlotIndex, getStateKey } from './canary-state.ts';
 import type { S3Client } from './s3-client.ts';
@@ -7,7 +10,7 @@ export type CanaryCleanupResult =
   | { readonly kind: 'clean'; readonly removed: number }
   | { readonly kind: 'incomplete'; readonly removed: number; readonly reason: string };
 
-/** Deletes the canary's versions and multipart uploads in its bucket. The bucket stays: other canaries may share it. */
+/** Deletes the canary's object versions and multipart uploads. Keeps the bucket, which other canaries may share. */
 export async function cleanUpBucket(client: S3Client, prefix: string): Promise<CanaryCleanupResult> {
   const isCanaryKey = ({ key }: { readonly key: string }): boolean => parseSlotIndex(key, prefix) !== null;
   let removed = 0;
@@ -43,7 +46,7 @@ export async function cleanUpV1Objects(requests: V1Requests, prefix: string): Pr
     const names = await requests.listKeys(prefix);
     if (names === null) return { kind: 'incomplete', removed, reason: 'cannot list the objects' };
     if (names.length === 0) return { kind: 'clean', removed };
-    // The prefix may be mistyped, or a bucket may have the same name.
+    // Delete only canary keys. Other objects can match if the prefix is mistyped or is also the name of a bucket.
     const canaryKeys = names.filter((name) => name === getStateKey(prefix) || parseSlotIndex(name, prefix) !== null);
     if (canaryKeys.length === 0)
       return { kind: 'incomplete', removed, reason: `${prefix} has objects that are not the canary's; they were kept` };

@@ -6,7 +6,7 @@
 import { createHash, hash } from 'node:crypto';
 
 export interface PayloadId {
-  /** Distinguishes the contents of different canaries. */
+  /** Identifies the canary (the test client) that wrote the body. */
   readonly seed: string;
   /** The object key. */
   readonly object: string;
@@ -16,7 +16,7 @@ export interface PayloadId {
 const HEADER_PATTERN = /^dht-canary ([0-9a-f]{1,64}) (\S{1,200}) (\d{1,15}) (\d{1,9})\n/;
 const MAX_HEADER_BYTES = 320;
 
-/** Generates a body of `size` bytes, or only the header line if that is longer. */
+/** Generates a body of `size` bytes. The header line is never truncated, so a very small body may exceed `size`. */
 export function generatePayload({ seed, object, version }: PayloadId, size: number): Buffer {
   const line = Buffer.from(`dht-canary ${seed} ${object} ${version} ${size}\n`);
   const fillerBytes = Math.max(0, size - line.length);
@@ -35,8 +35,8 @@ export function verifyPayload(body: Buffer, seed: string, object: string): numbe
 }
 
 /**
- * Returns a deterministic size. Most are small and one in eight ranges up to `sizeMax`, which covers both inline and
- * streamed bodies.
+ * Returns a deterministic body size. Seven in eight bodies are small, and the rest are up to `sizeMax` bytes, so that
+ * both inline and streamed storage are tested.
  */
 export function choosePayloadSize({ seed, object, version }: PayloadId, sizeMax: number): number {
   const sample = Number.parseInt(hash('sha256', `${seed} ${object} ${version}`, 'hex').slice(0, 8), 16);

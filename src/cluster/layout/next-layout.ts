@@ -1,6 +1,7 @@
 /**
- * Computes the next layout from the decided layout and one node's local view. The result is only a proposal for
- * instance epoch + 1. A wrong view can cost time but never data, because quorums and catch-up do not depend on it.
+ * Computes the next layout (cluster map) from the current layout and one node's view of the cluster. The result is only
+ * a proposal for the Paxos instance that decides the next epoch. An inaccurate view can delay a rebalance but cannot
+ * lose data, because quorums and catch-up do not depend on the view.
  *
  * ```
  *            changes are pending and every moving range has live majorities
@@ -14,8 +15,8 @@
  * ```
  * A `moving` layout is transitional: each range has an `old` (source) and a `new` (target) replica set.
  *
- * A rebalance batches all pending changes. If the batch is not feasible, it applies the first change that is feasible
- * alone. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
+ * A rebalance batches all pending changes. If the batch is not feasible, only the first feasible change is
+ * applied. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
  * handled like a leave. A new nodeId with an existing name inherits that member's tokens. The last member cannot leave.
  * The effective replication factor is the configured one, capped at the number of members.
  * Source: protocol L3, L4, L5, L6, L11.
@@ -69,7 +70,7 @@ export interface NextLayoutOptions {
  */
 export type RebalanceProgress = 'waiting' | 'quorum' | 'complete';
 
-/** Returns the value to propose for instance layout.epoch + 1, or null if there is nothing to propose. */
+/** Returns the layout to propose for the next epoch, or null if there is nothing to propose. */
 export function planNextLayout(
   layout: Layout,
   input: LayoutPlanInput,
@@ -192,8 +193,8 @@ function planRebalanceEnd(
   rules: Rules,
 ): Layout | null {
   const progress = getRebalanceProgress(layout, input);
-  // A joining node that has not persisted the transitional layout may be gone (its request arrived late). Do not
-  // promote a dead node to a member.
+  // A joining node that has not persisted the transitional layout may have died after sending its join request, so
+  // do not promote it to a member yet.
   const hasJoined = layout.members.every(
     (member) => member.state !== 'joining' || (input.seen.get(member.nodeId) ?? 0) >= layout.epoch,
   );
@@ -210,7 +211,7 @@ function planRebalanceEnd(
     );
     if (voters !== null) return buildStableLayout(layout, after, voters, input.seen);
   }
-  // A recovery cannot be aborted, because the layout before it has no quorum.
+  // A disaster recovery cannot be aborted, because the previous layout has no quorum.
   if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout) || !isBlocked(layout, input.live, rules))
     return null;
   const before = layout.members.filter((member) => member.state !== 'joining');

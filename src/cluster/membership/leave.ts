@@ -5,9 +5,9 @@
  *   requested --marked leaving--> handing off --removed from layout--> waiting for voters --majority--> left
  * ```
  * The request is repeated until the layout marks this node as leaving, and again if the rebalance is aborted. After
- * removal, the node waits until a majority of the voters has persisted the new layout, because it might hold the only
- * copy of that layout. It then notifies its ring predecessor (best effort) and may stop. The last member simply stops
- * and keeps its data. A node that becomes a member again before stopping starts over.
+ * removal, this node might hold the only copy of the new layout, so it waits until a majority of the voters (the Paxos
+ * acceptors for layouts) has persisted that layout. The node then notifies its ring predecessor (best effort) and may
+ * stop. The last member stops and keeps its data. A node that becomes a member again before stopping starts over.
  * Source: protocol#cleanup, L9.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -28,8 +28,8 @@ import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /**
- * How long a leaving node waits before stopping if it has become the only member. A node whose join was aborted retries
- * within a second of becoming reachable, and can then take over the data.
+ * How long a leaving node waits before stopping if it has become the only member. The delay lets a node whose join was
+ * aborted retry (within a second of becoming reachable) and take over the data.
  */
 const LAST_MEMBER_WAIT_MS = 5_000;
 
@@ -48,13 +48,13 @@ export class Leave {
   #stage: 'none' | 'requested' | 'left' = 'none';
   #nextAttemptAt: MonotonicMs | null = null;
   /** When this node became the only member while leaving. */
-  #aloneSince: MonotonicMs | null = null;
+  #becameLastMemberAt: MonotonicMs | null = null;
   /** Round-robin index for polling members after leaving. */
   #pollIndex = 0;
 
   constructor(deps: LeaveDeps) {
     this.#deps = deps;
-    if (deps.layoutState.layout !== null) this.#resume(deps.layoutState.layout);
+    if (deps.layoutState.layout !== null) this.#resumeAfterRestart(deps.layoutState.layout);
   }
 
   get isRequested(): boolean {
@@ -78,7 +78,7 @@ export class Leave {
     if (this.#stage !== 'none') return;
     const { layoutState } = this.#deps;
     const { layout } = layoutState;
-    // The layout being adopted may contain a joining node, in which case this node is not the last member.
+    // A layout change in progress may add a joining node, in which case this node is not the last member.
     if (layout === null || (layout.members.length === 1 && layoutState.isMember && !layoutState.isChanging)) {
       this.#stage = 'left';
       this.#deps.exchange.emit({ kind: 'left' });
@@ -90,9 +90,9 @@ export class Leave {
 
   onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
     this.#nextAttemptAt = now;
-    this.#aloneSince = null;
+    this.#becameLastMemberAt = null;
     if (layout === null) return;
-    this.#resume(layout);
+    this.#resumeAfterRestart(layout);
     // A delayed join request added this node again, so it must hand off its ranges again.
     if (this.#stage !== 'left' || findMember(layout, this.#deps.self.nodeId) === undefined) return;
     this.#stage = 'requested';
@@ -108,7 +108,7 @@ export class Leave {
       return;
     }
     const ownEntry = findMember(layout, self.nodeId);
-    if (ownEntry === undefined && (this.#hasMajority(layout) || !rules.leavingNodeAwaitsQuorum)) {
+    if (ownEntry === undefined && (this.#isPersistedByMajority(layout) || !rules.leavingNodeAwaitsQuorum)) {
       this.#finish(layout);
       return;
     }
@@ -116,17 +116,18 @@ export class Leave {
     this.#nextAttemptAt = plusMs(now, times.retryMs);
     if (ownEntry === undefined) this.#announceToVoters(layout);
     else if (layout.members.length === 1) {
-      this.#aloneSince ??= now;
-      if (elapsedMs(this.#aloneSince, now) < LAST_MEMBER_WAIT_MS) return;
+      this.#becameLastMemberAt ??= now;
+      if (elapsedMs(this.#becameLastMemberAt, now) < LAST_MEMBER_WAIT_MS) return;
       this.#stage = 'left';
       this.#deps.exchange.emit({ kind: 'left' });
     } else if (ownEntry.state !== 'leaving') this.#sendLeave(layout);
   }
 
   /**
-   * Resumes a leave that started before a restart. A replaced member is also marked `leaving`, but did not request it.
+   * Resumes a leave that started before a restart. Does nothing if this node is marked `leaving` only because a new
+   * node with the same name is replacing it.
    */
-  #resume(layout: Layout): void {
+  #resumeAfterRestart(layout: Layout): void {
     const { self } = this.#deps;
     if (
       this.#stage === 'none' &&
@@ -142,11 +143,11 @@ export class Leave {
     const target = voter === undefined ? undefined : findMember(layout, voter);
     if (target === undefined) return;
     exchange.request<'leave'>(target, { kind: 'leave', nodeId: self.nodeId }, times.requestTimeoutMs, (result) => {
-      if (result.kind === 'reply' && result.reply.state === 'gone') this.#fetch(target);
+      if (result.kind === 'reply' && result.reply.state === 'gone') this.#fetchLayout(target);
     });
   }
 
-  #fetch(target: LayoutMember): void {
+  #fetchLayout(target: LayoutMember): void {
     const { exchange, layoutState, times } = this.#deps;
     exchange.request<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
       if (result.kind === 'reply' && result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
@@ -154,21 +155,21 @@ export class Leave {
   }
 
   /**
-   * Polls for newer layouts after this node has left. Members no longer announce them to it, but it needs them to clean
-   * up its replicas until it exits.
+   * Polls for newer layouts after this node has left, because members no longer send it layout announcements. Until the
+   * process exits, replica cleanup depends on the latest layout.
    */
   #pollLayout(layout: Layout, now: MonotonicMs): void {
     if (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt)) return;
     this.#nextAttemptAt = plusMs(now, this.#deps.times.retryMs);
     const target = layout.members[this.#pollIndex++ % layout.members.length];
-    if (target !== undefined && target.nodeId !== this.#deps.self.nodeId) this.#fetch(target);
+    if (target !== undefined && target.nodeId !== this.#deps.self.nodeId) this.#fetchLayout(target);
   }
 
-  #hasMajority(layout: Layout): boolean {
-    return isMajority(layout.voters, (voter) => this.#hasReported(layout, voter));
+  #isPersistedByMajority(layout: Layout): boolean {
+    return isMajority(layout.voters, (voter) => this.#hasVoterPersisted(layout, voter));
   }
 
-  #hasReported(layout: Layout, voter: NodeId): boolean {
+  #hasVoterPersisted(layout: Layout, voter: NodeId): boolean {
     return (this.#deps.table.reportedEpochs.get(voter) ?? 0) >= layout.epoch;
   }
 
@@ -176,7 +177,7 @@ export class Leave {
     const { exchange, layoutState, times } = this.#deps;
     for (const voter of layout.voters) {
       const target = findMember(layout, voter);
-      if (target === undefined || this.#hasReported(layout, voter)) continue;
+      if (target === undefined || this.#hasVoterPersisted(layout, voter)) continue;
       exchange.request<'layout-announce'>(
         target,
         { kind: 'layout-announce', layout },

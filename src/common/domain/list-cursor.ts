@@ -1,7 +1,7 @@
 /**
- * Opaque listing cursor: the base64url encoding of a version, a kind, and the last name or common prefix returned. The
- * next page starts after that name or prefix regardless of concurrent writes. A listing therefore never repeats a name,
- * and never skips one that exists for its whole duration.
+ * Opaque listing cursor: the base64url encoding of a format version, an entry kind, and the last object name or common
+ * prefix returned. The next page starts after that entry regardless of concurrent writes. A listing therefore never
+ * repeats an object, and never skips an object that exists throughout the listing.
  */
 import { getPrefixUpperBound } from './name-order.ts';
 import { MAX_NAME_BYTES } from './limits.ts';
@@ -9,7 +9,7 @@ import { MAX_NAME_BYTES } from './limits.ts';
 /** The last entry that a listing returned. */
 export type ListPoint =
   | { readonly kind: 'name'; readonly text: string }
-  /** Covers all names with this prefix. */
+  /** A common prefix. The next page skips all names that start with it. */
   | { readonly kind: 'prefix'; readonly text: string };
 
 /** The lower bound of the next page, or null if no name can follow. */

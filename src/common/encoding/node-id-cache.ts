@@ -1,12 +1,15 @@
-/** Interns decoded node IDs. Every ballot contains one and a cluster has few, so each string is created only once. */
+/**
+ * Interns decoded node IDs. Every Paxos ballot contains a node ID, but a cluster has few distinct IDs, so caching
+ * avoids allocating a string per decoded ballot.
+ */
 import type { NodeId } from '../domain/ids.ts';
 
 export const NODE_ID_BYTES = 16;
-/** Indexed by the ID's first byte, which is random. */
-const SLOTS = 256;
+/** The cache is direct-mapped: the first byte of an ID, which is random, selects the slot. */
+const SLOT_COUNT = 256;
 
-const cachedBytes = Buffer.alloc(SLOTS * NODE_ID_BYTES);
-const cachedIds = new Array<string>(SLOTS).fill('00'.repeat(NODE_ID_BYTES));
+const cachedBytes = Buffer.alloc(SLOT_COUNT * NODE_ID_BYTES);
+const cachedIds = new Array<string>(SLOT_COUNT).fill('00'.repeat(NODE_ID_BYTES));
 
 export function internNodeId(bytes: Buffer, offset: number): NodeId {
   const slot = bytes[offset] as number;

@@ -60,11 +60,11 @@ export class BackgroundRate {
   adjust(neighborSlowdown: number): number {
     const slowdowns = [this.#latencyMonitors.read.slowdown(), this.#latencyMonitors.write.slowdown()];
     const slowdown = Math.max(...slowdowns.map((value) => value ?? 0));
-    // Hold the rates while there are too few samples.
-    const isKnown = slowdown > 0 || !slowdowns.includes(null);
-    if (isKnown) this.#slowdown = slowdown;
-    if (isKnown) this.#sending.adjust(slowdown);
-    if (isKnown || neighborSlowdown > 0) this.#receiving.adjust(Math.max(slowdown, neighborSlowdown));
+    // Leave the rates unchanged while there are too few latency samples.
+    const isSlowdownKnown = slowdown > 0 || !slowdowns.includes(null);
+    if (isSlowdownKnown) this.#slowdown = slowdown;
+    if (isSlowdownKnown) this.#sending.adjust(slowdown);
+    if (isSlowdownKnown || neighborSlowdown > 0) this.#receiving.adjust(Math.max(slowdown, neighborSlowdown));
     return this.#slowdown;
   }
 }

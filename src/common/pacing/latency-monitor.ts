@@ -23,7 +23,7 @@ export interface LatencyMonitorOptions {
 /** Per-second smoothing factors for the current latency and the baseline. */
 const CURRENT_SMOOTHING = 0.5;
 const BASELINE_SMOOTHING = 0.2;
-/** The baseline is updated only up to this slowdown. */
+/** The baseline is updated only while the slowdown is at most this value. */
 const BASELINE_TOLERANCE = 0.3;
 /** Maximum sample collection window. Lighter traffic is treated as idle. */
 const MAX_WINDOW_SECONDS = 20;
@@ -41,7 +41,7 @@ export class LatencyMonitor {
   #slowSeconds = 0;
   #idleSeconds = 0;
   /** Whether the last window had enough samples. If so, a few seconds without samples do not count as idle. */
-  #hasClients = false;
+  #hasSteadyTraffic = false;
   /** Age of the current collection window. */
   #windowSeconds = MAX_WINDOW_SECONDS;
 
@@ -57,11 +57,11 @@ export class LatencyMonitor {
   /** Returns the slowdown, or null if there are too few samples. Call once per second. */
   slowdown(): number | null {
     const samples = this.#samples;
-    const isIdle = this.#idleSeconds++ >= IDLE_SECONDS && !this.#hasClients;
+    const isIdle = this.#idleSeconds++ >= IDLE_SECONDS && !this.#hasSteadyTraffic;
     if (samples.length < this.#options.samplesMin && this.#isCollecting()) return isIdle ? 0 : null;
     this.#samples = [];
-    this.#hasClients = samples.length >= this.#options.samplesMin;
-    if (!this.#hasClients) return 0;
+    this.#hasSteadyTraffic = samples.length >= this.#options.samplesMin;
+    if (!this.#hasSteadyTraffic) return 0;
     this.#windowSeconds = 0;
     samples.sort((a, b) => a - b);
     const median = samples[Math.floor(samples.length / 2)] ?? 0;

@@ -1,9 +1,9 @@
 /**
- * Tracks how far each replica has downloaded the large body of one write, across all Paxos rounds of that write.
+ * Tracks how many bytes of a large object body each replica has downloaded, across all Paxos rounds of one write.
  *
- * Only an increase in a replica's byte count is progress. Otherwise, a replica that keeps reporting zero bytes would
- * block this write, and the writes queued behind it, forever. Replicas download from each other, so the coordinator
- * stops waiting once all of them lack the body.
+ * A report counts as progress only if the replica's byte count increased. Otherwise, a replica that keeps reporting
+ * zero bytes would block this write, and the writes queued behind it, forever. Replicas download the body from each
+ * other, so the coordinator stops waiting once every replica reports the body missing.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -25,15 +25,15 @@ export class DownloadProgress {
 
   /** Records a progress report. Returns `stalled` after `progressTimeoutMs` without progress. */
   onDownloading(nodeId: NodeId, bytes: number, now: MonotonicMs): 'progress' | 'waiting' | 'stalled' {
-    const last = this.#progressByNode.get(nodeId) ?? { bytes: 0, at: now };
-    if (bytes > last.bytes) {
+    const previous = this.#progressByNode.get(nodeId) ?? { bytes: 0, at: now };
+    if (bytes > previous.bytes) {
       this.#progressByNode.set(nodeId, { bytes, at: now });
       this.#nodesMissingBody.delete(nodeId);
       return 'progress';
     }
-    this.#progressByNode.set(nodeId, last);
+    this.#progressByNode.set(nodeId, previous);
     this.#nodesMissingBody.add(nodeId);
-    return elapsedMs(last.at, now) >= this.#progressTimeoutMs ? 'stalled' : 'waiting';
+    return elapsedMs(previous.at, now) >= this.#progressTimeoutMs ? 'stalled' : 'waiting';
   }
 
   onMissing(nodeId: NodeId): void {

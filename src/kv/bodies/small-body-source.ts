@@ -1,6 +1,6 @@
 /**
- * Fetches a small body by ID from any replica that has it, using hedged requests. Length and SHA-256 must match the
- * record, so a corrupt replica is skipped like a missing one. Source: protocol R6, R8.
+ * Fetches a small object body by ID from any replica that has it, using hedged requests. The size and SHA-256 must
+ * match the object's metadata record; a replica that returns other bytes is skipped. Source: protocol R6, R8.
  */
 import { hash } from 'node:crypto';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -24,17 +24,17 @@ export function matchesBody(body: RecordBody, bytes: Buffer): boolean {
   return bytes.length === body.size && hash('sha256', bytes, 'hex') === body.sha256;
 }
 
-/** Fetches a body of at most one chunk. Resolves to null if it is larger or no replica supplies it. */
+/** Fetches a body of up to CHUNK_BYTES. Resolves to null if the body is larger or no replica returns it. */
 export function fetchBody(
   { caller, clock, hedgeDelayMs }: BodySourceDeps,
   layout: Layout,
   name: string,
   body: RecordBody,
-  holders: readonly NodeId[],
+  replicaIds: readonly NodeId[],
   callTimeoutMs: number,
 ): Promise<Buffer | null> {
   if (body.size > CHUNK_BYTES) return Promise.resolve(null);
-  return requestHedged(clock, holders, hedgeDelayMs, async (nodeId) => {
+  return requestHedged(clock, replicaIds, hedgeDelayMs, async (nodeId) => {
     const member = findMember(layout, nodeId);
     if (member === undefined) return null;
     const outcome = await caller.call<'body-fetch'>(

@@ -1,13 +1,14 @@
 /**
  * Repairs keys whose local record is unreadable or whose body is missing.
  *
- * The key's Paxos ballots remain in the index, so the replica still rejects lower ballots. It cannot report its value,
- * so it fails PREPARE and READ for the key instead of replying "no value". The repair is a write-back: a Paxos round
- * that re-proposes the other replicas' highest value, whose ACCEPT restores the record and the body (R6). A value that
- * only this replica had accepted was never chosen and may be lost.
+ * The key's Paxos ballots remain in the index, so the replica still rejects lower ballots. The replica cannot report
+ * the value, so it fails PREPARE and READ for the key instead of replying "no value". The repair is a write-back: a
+ * Paxos round that re-proposes the value with the highest ballot among the other replicas. The ACCEPT phase of that
+ * round restores the local record and body (R6). A value that only this replica had accepted was never chosen and may
+ * be lost.
  *
- * After each attempt, the key is verified on disk, and the repair is retried with exponential backoff if it is still
- * corrupt. The queue is bounded; the next scrub finds any key that did not fit. Source: protocol#corruption, R5, R6,
+ * After each attempt, the key is verified on disk. If the key is still corrupt, the repair is retried with exponential
+ * backoff. The queue is bounded; the next scrub finds any key that did not fit. Source: protocol#corruption, R5, R6,
  * R8, R16; [Amnesia17].
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -18,7 +19,7 @@ import type { Log } from '../../common/ports/log.ts';
 export interface CorruptionRepairDeps {
   readonly clock: Clock;
   readonly log: Log;
-  /** Resolves to the object name, or null if the register no longer exists locally. */
+  /** Resolves to the object name, or null if this node no longer stores the key. */
   readonly findName: (key: ObjectKey) => Promise<string | null>;
   readonly isIntact: (key: ObjectKey) => Promise<boolean>;
   readonly writeBack: (name: string) => Promise<boolean>;
@@ -36,7 +37,7 @@ export interface CorruptionRepairOptions {
 export class CorruptionRepair {
   readonly #deps: CorruptionRepairDeps;
   readonly #options: CorruptionRepairOptions;
-  /** The timer is null while an attempt is running. */
+  /** Maps each key to its retry timer, or to null while a repair attempt is running. */
   readonly #pending = new Map<ObjectKey, Timer | null>();
   #isStopped = false;
 

@@ -1,4 +1,6 @@
-/** Prometheus metrics for catch-up, hinted handoff, anti-entropy, key repair, corruption repair and tombstone GC. */
+/**
+ * Prometheus metrics for rebalancing, hinted handoff, anti-entropy, read repair, corruption repair and tombstone GC.
+ */
 import type { Counter, Histogram, Meter } from '../../common/ports/meter.ts';
 import { HINT_DROP_REASONS, type HintDropReason } from './hint-store.ts';
 import { REPAIR_CAUSES, type RepairCause } from './key-repair.ts';
@@ -11,17 +13,17 @@ export class RepairMetrics {
   readonly #hintsDelivered: Counter;
   readonly #hintsDropped: Counter;
   readonly #readRepairs: Counter;
-  readonly #attempts: Counter;
-  readonly #runs: Counter;
+  readonly #keyRepairAttempts: Counter;
+  readonly #antiEntropyRuns: Counter;
   readonly #objectsRepaired: Counter;
-  readonly #runSeconds: Histogram;
-  readonly #transfers: Counter;
+  readonly #antiEntropyDuration: Histogram;
+  readonly #rangeTransfers: Counter;
   readonly #corruptionsRepaired: Counter;
   readonly #tombstonesPurged: Counter;
-  #lastPassSeconds: number;
+  #lastPassUnixSeconds: number;
 
   constructor(meter: Meter, nowMs: number) {
-    this.#lastPassSeconds = nowMs / 1000;
+    this.#lastPassUnixSeconds = nowMs / 1000;
     this.#hintsDelivered = meter.counter({
       name: 'dht_hints_replayed_total',
       help: 'Hints delivered to replicas that missed writes.',
@@ -38,13 +40,13 @@ export class RepairMetrics {
       labelNames: ['result'],
       initial: RESULTS.map((result) => ({ result })),
     });
-    this.#attempts = meter.counter({
+    this.#keyRepairAttempts = meter.counter({
       name: 'dht_resync_attempts_total',
       help: 'Attempts to repair individual keys on this node.',
       labelNames: ['cause', 'result'],
       initial: REPAIR_CAUSES.flatMap((cause) => RESULTS.map((result) => ({ cause, result }))),
     });
-    this.#runs = meter.counter({
+    this.#antiEntropyRuns = meter.counter({
       name: 'dht_anti_entropy_runs_total',
       help: 'Anti-entropy comparisons with a peer.',
       labelNames: ['result'],
@@ -54,12 +56,12 @@ export class RepairMetrics {
       name: 'dht_anti_entropy_repaired_objects_total',
       help: 'Keys repaired by anti-entropy.',
     });
-    this.#runSeconds = meter.histogram({
+    this.#antiEntropyDuration = meter.histogram({
       name: 'dht_anti_entropy_run_duration_seconds',
       help: 'Duration of an anti-entropy comparison with a peer.',
       buckets: RUN_BUCKETS_SECONDS,
     });
-    this.#transfers = meter.counter({
+    this.#rangeTransfers = meter.counter({
       name: 'dht_rebalance_transfers_total',
       help: 'Finished attempts to stream a token range to this node. Failed attempts are retried.',
       labelNames: ['result'],
@@ -78,7 +80,7 @@ export class RepairMetrics {
       help: 'Time of the last complete anti-entropy pass, or the process start time if there has been none.',
     });
     meter.onScrape(() => {
-      lastPassGauge.set(this.#lastPassSeconds);
+      lastPassGauge.set(this.#lastPassUnixSeconds);
     });
   }
 
@@ -95,13 +97,13 @@ export class RepairMetrics {
   };
 
   readonly recordKeyRepair = (cause: RepairCause, result: Result): void => {
-    this.#attempts.add(1, { cause, result });
+    this.#keyRepairAttempts.add(1, { cause, result });
     if (cause === 'read') this.recordReadRepair(result === 'ok');
   };
 
   readonly recordComparison = (result: Result, seconds: number): void => {
-    this.#runs.add(1, { result });
-    this.#runSeconds.observe(seconds);
+    this.#antiEntropyRuns.add(1, { result });
+    this.#antiEntropyDuration.observe(seconds);
   };
 
   readonly recordObjectsRepaired = (count: number): void => {
@@ -109,11 +111,11 @@ export class RepairMetrics {
   };
 
   readonly recordPass = (nowMs: number): void => {
-    this.#lastPassSeconds = nowMs / 1000;
+    this.#lastPassUnixSeconds = nowMs / 1000;
   };
 
   readonly recordTransfer = (result: Result): void => {
-    this.#transfers.add(1, { result });
+    this.#rangeTransfers.add(1, { result });
   };
 
   readonly recordCorruptionRepaired = (): void => {

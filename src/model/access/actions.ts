@@ -1,6 +1,6 @@
 /**
- * The S3 actions and the user permission that each requires. The /v1 API uses the same actions: GET
- * /v1/objects/photos/a.jpg is s3:GetObject on key a.jpg in bucket photos.
+ * Maps each S3 action to the user permission that it requires. The native /v1 API uses the same actions. For example,
+ * `GET /v1/objects/photos/a.jpg` is s3:GetObject on key a.jpg in bucket photos.
  */
 
 /**
@@ -42,7 +42,7 @@ const ACTIONS = {
   's3:PutBucketOwnershipControls': 'administer',
   's3:GetEncryptionConfiguration': 'administer',
   's3:PutEncryptionConfiguration': 'administer',
-  // Configuration that cannot be set. Clients read it at startup and get the defaults.
+  // These settings cannot be changed. S3 clients read them at startup, so the server returns the defaults.
   's3:GetAccelerateConfiguration': 'list',
   's3:GetBucketLogging': 'list',
   's3:GetBucketNotification': 'list',

@@ -19,7 +19,7 @@ export interface Document {
 export type DocumentObjects = Pick<ObjectService, 'get' | 'put' | 'delete' | 'list'>;
 
 const JSON_TYPE = 'application/json';
-/** Attempts of a compare-and-swap update under contention. */
+/** Maximum attempts of one compare-and-swap update. */
 const MAX_UPDATE_ATTEMPTS = 16;
 
 export class Documents {

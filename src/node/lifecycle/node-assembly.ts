@@ -48,29 +48,33 @@ export async function assembleNode(
   const address = await resolveAddress(deps, options);
   const names = { name: formatAddress(address), advertise: options.advertise ?? formatAddress(address) };
   const meters = new PeerMeters(deps.meter);
-  const lazy: { core?: NodeCore } = {};
+  const coreRef: { core?: NodeCore } = {};
 
-  const onCorrupt = (key: ObjectKey): void => lazy.core?.repair.onCorruption(key);
+  const onCorrupt = (key: ObjectKey): void => coreRef.core?.repair.onCorruption(key);
   const storage = await openStorage(deps, options, address, { counters, events, meters, onCorrupt });
   const { store, diskMonitor, operations } = storage;
   const handler: RequestHandler = {
     handle: (from, request, remainingMs, epoch) =>
-      must(lazy.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
+      must(coreRef.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
   };
-  const member = (): RingMember | null => lazy.core?.member ?? null;
-  const peers = connectPeers(deps, options, names, { meters, store, handler, member });
+  const getMember = (): RingMember | null => coreRef.core?.member ?? null;
+  const peers = connectPeers(deps, options, names, { meters, store, handler, member: getMember });
   const { caller } = peers;
   const { onCleanupDone } = events;
   const directory = getNodeDirectory(options.dataDirectory, address);
-  const measure = (): Omit<CapacitySample, 'atMs'> => {
+  const measureUsage = (): Omit<CapacitySample, 'atMs'> => {
     const { totalBytes, freeBytes } = store.spaceView();
     return { usedBytes: totalBytes - freeBytes, bodyBytes: store.totals().bodyBytes };
   };
-  const history = new CapacityHistory({ clock: deps.clock, disk: deps.disk, directory, measure });
-  const capacity = (): Promise<CapacityReply> =>
-    buildCapacityReply(store, must(lazy.core ?? null, 'node core').repair, history);
-  const core = buildCore({ ...deps, store, operations, caller, events, onCleanupDone, capacity }, options, names);
-  lazy.core = core;
+  const history = new CapacityHistory({ clock: deps.clock, disk: deps.disk, directory, measure: measureUsage });
+  const getCapacity = (): Promise<CapacityReply> =>
+    buildCapacityReply(store, must(coreRef.core ?? null, 'node core').repair, history);
+  const core = buildCore(
+    { ...deps, store, operations, caller, events, onCleanupDone, capacity: getCapacity },
+    options,
+    names,
+  );
+  coreRef.core = core;
   const { replication, repair } = core;
   const scrub = new Scrub(
     {

@@ -1,7 +1,7 @@
 import type { NodeParts } from './node-assembly.ts';
 import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
 
-/** State that `DhtNode` shares with the classes it delegates to. */
+/** State that `DhtNode` shares with its helper classes. */
 export interface NodeContext {
   readonly deps: NodeDeps;
   readonly options: NodeOptions;

@@ -38,7 +38,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly corruptLogStartup: CorruptLogStartupOptions;
   readonly scrub: ScrubTuning;
   readonly corruptions: CorruptionRepairOptions;
-  /** Inline and chunk sizes, shared by storage, replication and repair. */
+  /** Maximum inline body size and chunk size, shared by storage, replication and repair. */
   readonly bodies: BodyLimits;
   readonly store: StoreTuning;
   readonly peer: PeerOptions;
@@ -51,14 +51,14 @@ export interface NodeTuning extends BackgroundRateOptions {
   /** Tick interval of the membership state machine. Must be a fraction of the ping interval. */
   readonly tickMs: number;
   readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
-  /** Index entries per page when streaming a token range. Each takes 92 bytes. */
+  /** Index entries per page when streaming a token range. Each entry takes 92 bytes. */
   readonly pageEntriesMax: number;
-  /** Keys per `records` request. */
+  /** Maximum keys per peer request for object records. */
   readonly recordKeysMax: number;
   readonly listing: ListSourceOptions;
   /**
-   * After a rebalance, a previous replica re-proposes the records that the new replicas lack. This limits the number
-   * per cleanup pass, to prevent a burst of Paxos rounds.
+   * After a rebalance, a previous replica uses Paxos to re-propose the records that the new replicas lack. This option
+   * limits how many records it re-proposes per cleanup pass, to prevent a burst of Paxos rounds.
    */
   readonly minorityRecordsMax: number;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
@@ -69,9 +69,15 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly transferTimeoutMs: number;
   /** Delay before retrying failed token ranges or missing acknowledgments. */
   readonly repairRetryMs: number;
-  /** Delay between attempts to have peers confirm that this node's log lost no writes in a restart (R16). */
+  /**
+   * After a restart, peers must confirm that this node's log lost no writes (R16). This is the retry delay of that
+   * check.
+   */
   readonly confirmRetryMs: number;
-  /** How often, at most, a peer's reported log position is persisted (R16). Limits the log growth caused by pings. */
+  /**
+   * Minimum interval between saves of a peer's reported log position, which is kept to detect a rolled-back disk (R16).
+   * Each ping reports a position, so saving them all would bloat the log.
+   */
   readonly peerPositionSaveIntervalMs: number;
   /** Timeout of POST /v1/node/join. */
   readonly joinTimeoutMs: number;
@@ -109,6 +115,7 @@ export const NODE_TUNING: NodeTuning = {
     maintenance: { checkpointBytes: 256 * 1024 * 1024, minLiveFraction: 0.5, bytesPerSecond: 64 * 1024 * 1024 },
     space: {
       sampleMs: 2_000,
+      // The ballast is a preallocated file that is released so that deletes can be logged on a full volume.
       ballastBytes: 256 * 1024 * 1024,
       ballastChunkBytes: 1024 * 1024,
       ballastPauseMs: 250,

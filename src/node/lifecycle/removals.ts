@@ -1,7 +1,7 @@
 /**
- * Tracks member removals that an operator requested on this node. The nodes that vote on membership changes drop a
- * removal request unless it is repeated, so it is resent until the member is marked as leaving or the request times
- * out.
+ * Tracks member removals that an operator requested on this node. The nodes that vote on membership changes discard a
+ * removal request unless it is repeated. This class therefore resends the request until the member is marked as leaving
+ * or the timeout expires.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';

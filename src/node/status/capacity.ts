@@ -8,7 +8,7 @@ import type { CapacityHistory } from './capacity-history.ts';
 import { predictFirstFull, sumUsageHistory } from './growth.ts';
 import type { CapacityView } from './node-service.ts';
 
-/** Short, because a user is waiting for the result. */
+/** The timeout is short because a user is waiting for the result. */
 const CAPACITY_TIMEOUT_MS = 2_000;
 
 /** Progress of data transfers to and from this node. */

@@ -1,6 +1,7 @@
 /**
- * Dry run of adding or removing a node. Reports how much data would move, how long that would take, and the effect of
- * one more node failure, or else why the change would be rejected. It uses the same planner as a real change.
+ * Dry run of adding or removing a node, using the same planner as a real change. Reports how much data would move, how
+ * long the transfer would take, and the effect of one more node failure. If the change would be rejected, reports the
+ * reason instead.
  *
  * Byte counts are estimates that assume keys are uniformly distributed over the ring. In the public field names, `arcs`
  * counts token ranges, `refusal` is the reason for a rejection, and `isPaceMeasured` refers to the streaming rate.
@@ -65,18 +66,18 @@ export function previewChange(change: PlannedChange, input: ChangePreviewInput):
   const rejection =
     change.kind === 'add' ? validateAdd(change.joiningNode, input) : validateRemove(change.member, input);
   if (rejection !== null) return reject(rejection);
-  const transitional = planTransitionalLayout(change, input);
-  if (transitional === null)
+  const transitionalLayout = planTransitionalLayout(change, input);
+  if (transitionalLayout === null)
     return reject('Too many replicas are down for some token ranges. Restart those nodes first.');
 
   const { capacity } = input;
-  const { rangeCount, receivers } = computeReceivers(transitional, estimateLogicalBytes(input));
-  const full = receivers.flatMap(({ nodeId, name: receiver, bytes }) => {
+  const { rangeCount, receivers } = computeReceivers(transitionalLayout, estimateLogicalBytes(input));
+  const fullNodeNames = receivers.flatMap(({ nodeId, name: receiver, bytes }) => {
     const volume = capacity.get(nodeId);
     return volume !== undefined && wouldBeFull(volume, bytes) ? [receiver] : [];
   });
-  if (full.length > 0)
-    return reject(`${full.join(', ')} would run out of space. Expand the volume or add a node first.`);
+  if (fullNodeNames.length > 0)
+    return reject(`${fullNodeNames.join(', ')} would run out of space. Expand the volume or add a node first.`);
 
   const rates = [...capacity.values()].map((member) => member.copyBytesPerSecond).filter((rate) => rate > 0);
   const bytesPerSecond = rates.length === 0 ? DEFAULT_STREAM_BYTES_PER_SECOND : Math.min(...rates);
@@ -90,7 +91,7 @@ export function previewChange(change: PlannedChange, input: ChangePreviewInput):
     seconds: Math.max(0, ...receivers.map(({ bytes }) => bytes)) / bytesPerSecond,
     isPaceMeasured: rates.length > 0,
     bytesPerSecond,
-    risks: describeRisks(change, transitional, input),
+    risks: describeRisks(change, transitionalLayout, input),
   };
 }
 
@@ -151,19 +152,19 @@ interface Receiver {
 
 /** Counts the token ranges that gain a replica, and the ranges and bytes that each node receives. */
 function computeReceivers(
-  transitional: Layout,
+  transitionalLayout: Layout,
   logicalBytes: number,
 ): { readonly rangeCount: number; readonly receivers: Receiver[] } {
   const receivers = new Map<NodeId, Receiver>();
   let rangeCount = 0;
-  for (const sets of getAllReplicaSets(transitional)) {
+  for (const sets of getAllReplicaSets(transitionalLayout)) {
     const newReplicas = sets.new.filter((nodeId) => !sets.old.includes(nodeId));
     if (newReplicas.length > 0) rangeCount += 1;
     for (const nodeId of newReplicas) {
-      const name = transitional.members.find((member) => member.nodeId === nodeId)?.name ?? nodeId;
+      const name = transitionalLayout.members.find((member) => member.nodeId === nodeId)?.name ?? nodeId;
       const receiver = receivers.get(nodeId) ?? { nodeId, name, arcs: 0, bytes: 0 };
       receiver.arcs += 1;
-      receiver.bytes += getRangeShare(sets, transitional.keyBits) * logicalBytes;
+      receiver.bytes += getRangeShare(sets, transitionalLayout.keyBits) * logicalBytes;
       receivers.set(nodeId, receiver);
     }
   }
@@ -180,10 +181,10 @@ function wouldBeFull({ totalBytes, freeBytes }: MemberCapacity, bytes: number): 
 
 function describeRisks(
   change: PlannedChange,
-  transitional: Layout,
+  transitionalLayout: Layout,
   { layout, isUp }: ChangePreviewInput,
 ): readonly string[] {
-  const sets = getAllReplicaSets(transitional);
+  const sets = getAllReplicaSets(transitionalLayout);
   const replicas = Math.min(...sets.map(({ old }) => old.filter(isUp).length));
   const risks = [
     `During the rebalance, each object has at least ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}` +
@@ -191,11 +192,11 @@ function describeRisks(
   ];
   const isUpDuringChange = (nodeId: NodeId): boolean =>
     isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiningNode.nodeId);
-  const worst = countWorstCaseUnavailable(sets, isUpDuringChange);
+  const worstCase = countWorstCaseUnavailable(sets, isUpDuringChange);
   risks.push(
-    worst === 0
+    worstCase === 0
       ? 'If one more node fails during the rebalance, all data remains available.'
-      : `If one more node fails during the rebalance, up to ${Math.ceil((worst / sets.length) * 100)}% of the ` +
+      : `If one more node fails during the rebalance, up to ${Math.ceil((worstCase / sets.length) * 100)}% of the ` +
           'data is unavailable until it returns.',
   );
   const nodeCount = layout.members.length + (change.kind === 'add' ? 1 : -1);

@@ -1,4 +1,4 @@
-/** User-facing status messages about down members, node removal and recoveries. */
+/** User-facing status messages about down members, node removal and disaster recovery. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { describeRemovalGuard, type DownMember, type RemovalDecision } from '../../cluster/layout/automatic-removal.ts';
@@ -27,7 +27,10 @@ function describeAutomaticRemoval(decision: RemovalDecision): string {
   }
 }
 
-/** Reports whether this node can be removed permanently without loss of data or availability, with an explanation. */
+/**
+ * Reports whether this node can be removed permanently without loss of data or availability. `removal` is the status
+ * API's field name for the explanation.
+ */
 export function assessRemoval(
   layout: Layout,
   self: NodeId,
@@ -45,13 +48,13 @@ export function assessRemoval(
   if (layout.phase === 'moving') return reject('a rebalance is in progress');
   if (underReplicatedObjects > 0) return reject(`${underReplicatedObjects} objects are under-replicated`);
   const isOtherNodeUp = (nodeId: NodeId): boolean => nodeId !== self && isUp(nodeId);
-  const down = others.filter((member) => !isUp(member.nodeId)).map((member) => member.name);
+  const downNames = others.filter((member) => !isUp(member.nodeId)).map((member) => member.name);
   const keepsQuorum =
     getAllReplicaSets(layout).every((sets) => isMajority(sets.old, isOtherNodeUp)) &&
     isMajority(layout.voters, isOtherNodeUp);
-  if (down.length > 0)
+  if (downNames.length > 0)
     return reject(
-      `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} not ` +
+      `${downNames.join(', ')} ${downNames.length === 1 ? 'is' : 'are'} not ` +
         `up${keepsQuorum ? '' : ', and some token ranges would lose their quorum'}`,
     );
   const replicaWarning =
@@ -67,11 +70,11 @@ export function assessRemoval(
 
 export function listRecoveryWarnings(layout: Layout, fork: ClusterFork | null): string[] {
   const warnings: string[] = [];
-  const last = layout.recoveries.at(-1);
-  if (last !== undefined) {
+  const recovery = layout.recoveries.at(-1);
+  if (recovery !== undefined) {
     warnings.push(
-      `This cluster was recovered with possible data loss at ${new Date(last.atMs).toISOString()} by ` +
-        `${last.by}, which removed ${last.lost.join(', ')} (epoch ${last.fromEpoch} to ${last.epoch}).`,
+      `This cluster was recovered with possible data loss at ${new Date(recovery.atMs).toISOString()} by ` +
+        `${recovery.by}, which removed ${recovery.lost.join(', ')} (epoch ${recovery.fromEpoch} to ${recovery.epoch}).`,
     );
   }
   if (fork !== null) {

@@ -16,7 +16,9 @@ export interface AddressView {
   readonly key: number;
 }
 
-/** `starting`: the node has no cluster yet, or peers have not yet confirmed that its log is intact (R16). */
+/**
+ * `starting`: the node has no cluster yet, or peers have not yet confirmed that it lost no writes in a restart (R16).
+ */
 export type NodeState = 'starting' | 'joining' | 'serving' | 'leaving' | 'left' | 'damaged' | 'stopped';
 
 /** Status of this node's data volume. */
@@ -78,11 +80,14 @@ export interface NodeView {
   readonly transport: 'tls-psk' | 'plaintext';
   /** Progress of a leave or catch-up. Null if neither is running. */
   readonly progress: { readonly keysLeft: number; readonly bytesLeft: number } | null;
-  /** Human-readable summary of the log size. */
+  /** Human-readable summary of the size of the storage log. */
   readonly log: string;
 }
 
-/** One page of object keys. This node owns those in `files` and is another replica of those in `backUpFiles`. */
+/**
+ * One page of object keys. `files` lists the keys for which this node is the primary replica, and `backUpFiles` lists
+ * those for which it is a secondary replica.
+ */
 export interface FilesPage {
   readonly files: readonly string[];
   readonly backUpFiles: readonly string[];
@@ -103,15 +108,12 @@ export interface MemberView {
   readonly liveness: Liveness;
   /** 0 unless the member is down. */
   readonly downForMs: number;
-  /**
-   * For a down member, describes its downtime and whether it will be removed automatically.
-   * `trouble` is the API's field name.
-   */
+  /** For a down member, describes its downtime and whether it will be removed automatically. */
   readonly trouble: string | null;
   /** Last reported disk status. */
   readonly disk: 'ok' | 'nearly full' | 'slow';
   readonly isVoter: boolean;
-  /** Fractions of the ring (0 to 1) that the member owns and that it replicates. */
+  /** Fraction of the ring (0 to 1) for which the member is the primary replica. `heldShare` counts all its replicas. */
   readonly ownedShare: number;
   readonly heldShare: number;
 }
@@ -187,7 +189,7 @@ export interface ExplainView {
     readonly nodeId: string;
     readonly reason: string;
     readonly liveness: Liveness;
-    /** What the replica has on disk. Null if it did not reply. */
+    /** The object version that the replica has on disk. Null if the replica did not reply. */
     readonly holds: {
       readonly version: string | null;
       readonly kind: 'object' | 'tombstone' | 'none';
@@ -243,10 +245,7 @@ export interface MemberCapacity {
   readonly freeBytes: number;
   /** Total size of the stored objects. */
   readonly bodyBytes: number;
-  /**
-   * Token ranges still to be received. `bytesLeft` covers both incoming and outgoing data.
-   * `arcsLeft` is the API's field name.
-   */
+  /** Number of token ranges still to be received. `bytesLeft` covers both incoming and outgoing data. */
   readonly arcsLeft: number;
   readonly bytesLeft: number;
   /** Measured streaming rate, or 0 if unknown. */
@@ -315,7 +314,7 @@ export interface NodeService {
   files(cursor: string | null, limit: number): Promise<FilesPage>;
   ring(): RingView;
   explain(name: string): Promise<ExplainView>;
-  /** Whether this node owns the object key, according to its current view. */
+  /** Whether this node is the primary replica of the object key, according to its current view. */
   owns(name: string): boolean;
   /** Joins a cluster, or bootstraps a single-node cluster if `seeds` is empty. Resolves on success or failure. */
   join(seeds: readonly string[]): Promise<JoinOutcome>;
@@ -323,16 +322,16 @@ export interface NodeService {
   preview(change: ChangeRequest): Promise<ChangePreview>;
   /** Starts the permanent removal of a member. A live member hands off its data first. */
   remove(name: string): Promise<LeaveOutcome>;
-  /**
-   * Starts handing off this node's data. `view().state` reports the progress, and the process exits when it is done.
-   */
+  /** Starts handing off this node's data. `view().state` reports the progress. The process exits after the handoff. */
   leave(): Promise<LeaveOutcome>;
   /**
    * Forces a layout of only the surviving nodes after a quorum has been lost permanently. Without `acceptDataLoss`,
    * fails with a description of what would be lost.
    */
   recover(acceptDataLoss: boolean): Promise<RecoverOutcome>;
-  /** OK once the node is a member and peers have confirmed that its log is intact. Stays OK while it is leaving. */
+  /**
+   * OK once the node is a member and peers have confirmed that its log is intact. Stays OK while the node is leaving.
+   */
   readiness(): HealthView;
   startup(): HealthView;
   /** OK if every token range has a quorum, as seen by this node. */

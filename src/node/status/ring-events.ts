@@ -9,19 +9,19 @@ export interface ClusterSnapshot {
   /** Null if the node has no cluster. */
   readonly layout: Layout | null;
   readonly liveness: ReadonlyMap<NodeId, Liveness>;
-  /** Under-replicated objects plus pending anti-entropy rounds. */
+  /** Number of under-replicated objects plus the number of pending anti-entropy rounds. */
   readonly unrepaired: number;
 }
 
 export const EMPTY_CLUSTER_SNAPSHOT: ClusterSnapshot = { layout: null, liveness: new Map(), unrepaired: 0 };
 
-/** An event without its ID and timestamp. */
+/** A cluster event without its ID and timestamp. See `RingEventKind` for the public event names. */
 export interface RingChange {
   readonly kind: RingEventKind;
   /** Name of the affected member, if any. */
   readonly member: string | null;
   readonly epoch: number;
-  /** For `moved`, the number of token ranges. For `repaired`, the previous snapshot's `unrepaired` count. */
+  /** For `moved` (rebalance finished), the number of token ranges. For `repaired`, the previous repair backlog. */
   readonly count: number | null;
   readonly message: string;
 }
@@ -96,21 +96,21 @@ function diffLiveness(before: ClusterSnapshot, after: ClusterSnapshot): readonly
     const previous = before.liveness.get(nodeId) ?? 'alive';
     const current = after.liveness.get(nodeId) ?? 'unknown';
     if (previous === current) return [];
-    const change = (kind: RingEventKind, message: string): readonly RingChange[] => [
+    const createEvent = (kind: RingEventKind, message: string): readonly RingChange[] => [
       { kind, member: name, epoch, count: null, message },
     ];
     switch (current) {
       case 'suspect':
-        return change('suspected', `${name} is not responding.`);
+        return createEvent('suspected', `${name} is not responding.`);
       case 'down':
-        return change('down', `${name} is down.`);
+        return createEvent('down', `${name} is down.`);
       case 'restarting':
-        return change('restarting', `${name} is restarting.`);
+        return createEvent('restarting', `${name} is restarting.`);
       case 'alive':
         if (previous === 'unknown') return [];
         return previous === 'suspect'
-          ? change('refuted', `${name} is responding again.`)
-          : change('returned', `${name} is back up.`);
+          ? createEvent('refuted', `${name} is responding again.`)
+          : createEvent('returned', `${name} is back up.`);
       case 'unknown':
         return [];
       default:

@@ -1,6 +1,6 @@
 /**
- * Divides the process's file descriptor limit among the listening ports. A share is reserved for disk I/O and outgoing
- * peer connections, so clients cannot starve them.
+ * Divides the process's file descriptor limit among the listening ports. Some descriptors are reserved for disk I/O and
+ * outgoing peer connections, so that clients cannot exhaust them all.
  */
 export interface ConnectionLimits {
   readonly gateway: number;
@@ -17,19 +17,20 @@ export interface ConnectionLimits {
 const MIN_RESERVED_DESCRIPTORS = 96;
 const MIN_GATEWAY_CONNECTIONS = 8;
 
-/** Returns the configured limits, reduced to fit within `filesMax` descriptors. */
-export function fitConnectionLimits(filesMax: number, configured: ConnectionLimits): ConnectionLimits {
-  const allocate = (divisor: number, max: number): number => Math.max(1, Math.min(max, Math.floor(filesMax / divisor)));
+/** Returns the configured limits, reduced to fit within `maxOpenFiles` descriptors. */
+export function fitConnectionLimits(maxOpenFiles: number, configured: ConnectionLimits): ConnectionLimits {
+  const allocate = (divisor: number, max: number): number =>
+    Math.max(1, Math.min(max, Math.floor(maxOpenFiles / divisor)));
   const admin = allocate(16, configured.admin);
   const consoleLimit = allocate(16, configured.console);
   const probes = allocate(32, configured.probes);
   const peers = allocate(6, configured.peers);
   const handshakes = allocate(12, configured.handshakes);
-  const reserved = Math.max(MIN_RESERVED_DESCRIPTORS, Math.floor(filesMax / 4));
+  const reserved = Math.max(MIN_RESERVED_DESCRIPTORS, Math.floor(maxOpenFiles / 4));
   return {
     gateway: Math.min(
       configured.gateway,
-      Math.max(MIN_GATEWAY_CONNECTIONS, filesMax - reserved - admin - consoleLimit - probes - peers - handshakes),
+      Math.max(MIN_GATEWAY_CONNECTIONS, maxOpenFiles - reserved - admin - consoleLimit - probes - peers - handshakes),
     ),
     admin,
     console: consoleLimit,
@@ -40,8 +41,8 @@ export function fitConnectionLimits(filesMax: number, configured: ConnectionLimi
 }
 
 /**
- * Caps concurrent requests at 75% of the connection limit. Some connections are then always idle, so the server can
- * close one to admit a new client.
+ * Caps concurrent requests at 75% of the connection limit. At the limit, some connections are therefore idle, and the
+ * server can close an idle connection to admit a new client.
  */
 export function capConcurrentRequests(connections: number, configured: number): number {
   return Math.max(1, Math.min(configured, Math.floor(connections * 0.75)));
@@ -49,7 +50,7 @@ export function capConcurrentRequests(connections: number, configured: number): 
 
 /** Returns the soft limit on open files (ulimit -n). */
 export function getOpenFileLimit(): number {
-  // Without this, generating the report performs slow DNS lookups.
+  // Without `excludeNetwork`, generating the diagnostic report performs slow DNS lookups.
   const report = Object.assign(process.report, { excludeNetwork: true });
   const { userLimits } = report.getReport() as {
     readonly userLimits?: { readonly open_files?: { readonly soft?: unknown } };

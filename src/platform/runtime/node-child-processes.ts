@@ -1,4 +1,4 @@
-/** Implements the ChildProcesses port. Children survive if this process is killed, and keep their ports bound. */
+/** Spawns child processes with node:child_process. If this process is killed, its children keep running. */
 import { spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import type {

@@ -1,6 +1,6 @@
 /**
- * Implements the LocalPorts port by briefly binding each port. On Linux it also finds the process that holds a busy
- * port: /proc/net/tcp maps the port to a socket inode, and the links in /proc/PID/fd map the inode to a process.
+ * Checks whether TCP ports are in use by briefly binding each one. On Linux, also finds the process that is listening
+ * on a port: /proc/net/tcp maps the port to a socket inode, and the links in /proc/PID/fd map the inode to a process.
  */
 import * as fs from 'node:fs/promises';
 import { createServer } from 'node:net';
@@ -8,17 +8,17 @@ import type { BusyPort, LocalPorts } from '../../common/ports/local-ports.ts';
 import { bindServer } from './bind-server.ts';
 import { getErrnoCode } from './error-code.ts';
 
-const LISTENING = '0A';
+const TCP_LISTEN_STATE = '0A';
 
 export class NodeLocalPorts implements LocalPorts {
   async busy(ports: readonly number[]): Promise<readonly BusyPort[]> {
     const codes = await Promise.all(ports.map(async (port) => ({ port, code: await tryBind(port) })));
     const failures = codes.flatMap(({ port, code }) => (code === null ? [] : [{ port, code }]));
-    const holders =
+    const processesByPort =
       failures.length === 0
         ? new Map<number, BusyPort['holder']>()
-        : await findHolders(new Set(failures.map(({ port }) => port)));
-    return failures.map(({ port, code }) => ({ port, code, holder: holders.get(port) ?? null }));
+        : await findListeningProcesses(new Set(failures.map(({ port }) => port)));
+    return failures.map(({ port, code }) => ({ port, code, holder: processesByPort.get(port) ?? null }));
   }
 }
 
@@ -35,25 +35,25 @@ async function tryBind(port: number): Promise<string | null> {
   }
 }
 
-async function findHolders(ports: ReadonlySet<number>): Promise<Map<number, BusyPort['holder']>> {
+async function findListeningProcesses(ports: ReadonlySet<number>): Promise<Map<number, BusyPort['holder']>> {
   const portsBySocket = new Map<string, number>();
   for (const table of ['/proc/net/tcp', '/proc/net/tcp6']) {
     for (const line of (await fs.readFile(table, 'utf8').catch(() => '')).split('\n').slice(1)) {
-      const [, local = '', , state, , , , , , socket = ''] = line.trim().split(/\s+/);
-      const port = Number.parseInt(local.slice(local.indexOf(':') + 1), 16);
-      if (state === LISTENING && ports.has(port)) portsBySocket.set(`socket:[${socket}]`, port);
+      const [, localAddress = '', , state, , , , , , inode = ''] = line.trim().split(/\s+/);
+      const port = Number.parseInt(localAddress.slice(localAddress.indexOf(':') + 1), 16);
+      if (state === TCP_LISTEN_STATE && ports.has(port)) portsBySocket.set(`socket:[${inode}]`, port);
     }
   }
-  const holders = new Map<number, BusyPort['holder']>();
-  if (portsBySocket.size === 0) return holders;
+  const processesByPort = new Map<number, BusyPort['holder']>();
+  if (portsBySocket.size === 0) return processesByPort;
   for (const pid of (await fs.readdir('/proc')).filter((name) => /^\d+$/.test(name))) {
     // The directory is unreadable for other users' processes and for those that have just exited.
     for (const fd of await fs.readdir(`/proc/${pid}/fd`).catch(() => [])) {
       const port = portsBySocket.get(await fs.readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''));
-      if (port === undefined || holders.has(port)) continue;
+      if (port === undefined || processesByPort.has(port)) continue;
       const program = (await fs.readFile(`/proc/${pid}/comm`, 'utf8').catch(() => 'unknown process')).trim();
-      holders.set(port, { pid: Number(pid), program });
+      processesByPort.set(port, { pid: Number(pid), program });
     }
   }
-  return holders;
+  return processesByPort;
 }

@@ -1,14 +1,14 @@
 /**
- * Resumable downloads. Data is written to a part file, `.NAME.TAG.dht-part`, in the target directory and renamed into
- * place when complete. An existing target keeps its owner and permissions. If those cannot be preserved, or the target
- * has other hard links, it is overwritten in place instead.
+ * Resumable downloads. Data is written to a partial file, `.NAME.TAG.dht-part`, in the target directory and renamed
+ * into place when complete. An existing target keeps its owner and permissions. If a rename cannot preserve those, or
+ * the target has other hard links, the target is overwritten in place instead.
  *
- * The tag identifies the object version. Keeping it in the file name ensures that versions are never mixed and needs no
- * separate metadata. Concurrent downloads of one version write the same bytes at the same offsets. A tag that is not
- * valid in a file name is replaced with a random one, and that download cannot be resumed.
+ * TAG identifies the object version. Storing it in the file name prevents a resumed download from mixing versions,
+ * without a separate metadata file. Concurrent downloads of one version write the same bytes at the same offsets. If
+ * the tag is not valid in a file name, a random tag is used and the download cannot be resumed.
  *
- * Part files are resumed and deleted by name alone, so objects are never saved under such a name and directory uploads
- * skip them.
+ * Partial ("part") files are recognized only by their names. To avoid confusion with real files, objects are never
+ * saved under such a name, and directory uploads skip such files.
  */
 import { hash, randomBytes } from 'node:crypto';
 import type { Stats } from 'node:fs';
@@ -115,16 +115,16 @@ interface Target {
 
 class NodePartFile implements PartFile {
   readonly size: number;
-  readonly #part: string;
-  readonly #file: string;
+  readonly #partPath: string;
+  readonly #targetPath: string;
   readonly #displayPath: string;
   readonly #savedFiles: SavedFiles;
   readonly #handle: fs.FileHandle;
   #offset: number;
 
   private constructor(part: string, { file, displayPath, savedFiles }: Target, handle: fs.FileHandle, size: number) {
-    this.#part = part;
-    this.#file = file;
+    this.#partPath = part;
+    this.#targetPath = file;
     this.#displayPath = displayPath;
     this.#savedFiles = savedFiles;
     this.#handle = handle;
@@ -149,7 +149,7 @@ class NodePartFile implements PartFile {
   }
 
   openExisting(): Promise<OpenFile> {
-    return openForReading(this.#part, this.size);
+    return openForReading(this.#partPath, this.size);
   }
 
   async append(bytes: Uint8Array): Promise<void> {
@@ -159,29 +159,30 @@ class NodePartFile implements PartFile {
 
   async finish(): Promise<void> {
     try {
-      await this.#savedFiles.runExclusive(() => this.#replace());
+      await this.#savedFiles.runExclusive(() => this.#replaceTarget());
     } finally {
       await this.#handle.close();
     }
   }
 
-  async #replace(): Promise<void> {
-    const other = await this.#savedFiles.findDisplayPath(this.#file);
+  async #replaceTarget(): Promise<void> {
+    const other = await this.#savedFiles.findDisplayPath(this.#targetPath);
     if (other !== null) {
       await this.#delete();
       throw new Error(
         `${this.#displayPath} would overwrite ${other}, because both names refer to the same file; use -o FILE`,
       );
     }
-    const targetStats = await statIfExists(this.#file);
+    const targetStats = await statIfExists(this.#targetPath);
     if ((targetStats === null || (await this.#copyAttributes(targetStats))) && (await this.#renameIntoPlace())) return;
     await this.#overwriteInPlace();
-    await this.#savedFiles.add(this.#file, this.#displayPath);
+    await this.#savedFiles.add(this.#targetPath, this.#displayPath);
     await this.#delete();
   }
 
   /**
-   * Copies the target's owner and mode to the part file. Returns false if a rename would not preserve its attributes.
+   * Copies the target's owner and mode to the part file. Returns false if that fails or the target has other hard
+   * links.
    */
   async #copyAttributes({ nlink, uid, gid, mode }: Stats): Promise<boolean> {
     if (nlink > 1) return false;
@@ -198,7 +199,7 @@ class NodePartFile implements PartFile {
   /** Returns false if the target is a mount point, as with a file bind-mounted into a container. */
   async #renameIntoPlace(): Promise<boolean> {
     try {
-      await fs.rename(this.#part, this.#file);
+      await fs.rename(this.#partPath, this.#targetPath);
       return true;
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'EBUSY') return false;
@@ -207,17 +208,17 @@ class NodePartFile implements PartFile {
   }
 
   async #overwriteInPlace(): Promise<void> {
-    const target = await fs.open(this.#file, 'r+');
+    const target = await fs.open(this.#targetPath, 'r+');
     try {
       for (let offset = 0; offset < this.#offset;) {
         const chunk = await readFileChunk(this.#handle, offset, Math.min(FILE_CHUNK_BYTES, this.#offset - offset));
-        if (chunk.length === 0) throw new Error(`${this.#part} was truncated`);
+        if (chunk.length === 0) throw new Error(`${this.#partPath} was truncated`);
         await writeChunk(target, offset, chunk);
         offset += chunk.length;
       }
       await target.truncate(this.#offset);
     } catch (error) {
-      throw new Error(`${(error as Error).message}; the complete download is in ${this.#part}`, { cause: error });
+      throw new Error(`${(error as Error).message}; the complete download is in ${this.#partPath}`, { cause: error });
     } finally {
       await target.close();
     }
@@ -226,13 +227,13 @@ class NodePartFile implements PartFile {
   async abandon(mode: 'keep' | 'drop'): Promise<void> {
     await this.#handle.close();
     if (mode === 'drop') await this.#delete();
-    else await this.#savedFiles.remove(this.#part);
+    else await this.#savedFiles.remove(this.#partPath);
   }
 
-  /** Unregisters the file first, because its inode may be reused. */
+  /** Unregisters the part file before deleting it, because a new file may reuse its inode. */
   async #delete(): Promise<void> {
-    await this.#savedFiles.remove(this.#part);
-    await fs.rm(this.#part, { force: true });
+    await this.#savedFiles.remove(this.#partPath);
+    await fs.rm(this.#partPath, { force: true });
   }
 }
 

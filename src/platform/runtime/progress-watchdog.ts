@@ -11,7 +11,7 @@ import type { Socket } from 'node:net';
 import type { HttpExchange } from './http-connection.ts';
 
 export interface ProgressOptions {
-  /** Interval between checks. A lower value detects dead clients sooner but also disconnects those on lossy links. */
+  /** Interval between checks. A lower value detects dead clients sooner but may disconnect clients on lossy links. */
   readonly intervalMs: number;
   /** Minimum bytes that an uploading client must send per interval. */
   readonly sentBytesMin: number;

@@ -7,7 +7,7 @@ import * as field from './message-fields.ts';
 export const MAX_HISTORY_OPS = 16_384;
 
 export const HISTORY_MESSAGES = defineMessages({
-  /** Requests a replica's in-memory operation history of an object, which is longer than that in its record (R9). */
+  /** Requests a replica's in-memory operation history of an object. The stored record keeps fewer entries (R9). */
   history: { type: 0xa0, minVersion: 3, channel: 'data', replies: ['history-reply'], fields: { name: field.name } },
   'history-reply': {
     type: 0xa1,

@@ -43,7 +43,7 @@ export interface BodyFileWriterDeps {
   readonly onFull: (detail: string) => void;
   /** Called once the file is at its final path. Resolves when the log record is durable. */
   readonly onCommit: (size: number, sha256: string) => Promise<void>;
-  /** Called once, when the writer is released. `keep` means that a file remains on disk. */
+  /** Called once, when the writer finishes or aborts. `leftover` is `keep` if an uncommitted file remains on disk. */
   readonly onReleased: (leftover: 'keep' | 'nothing') => void;
 }
 
@@ -73,15 +73,15 @@ export class BodyFileWriter implements BodyWriter {
   #checksumBytesWritten = 0;
   #length = 0;
   /** File offset covered by completed or in-flight fsyncs. */
-  #syncedTo = 0;
-  #writing: Promise<unknown> = Promise.resolve();
+  #syncedOffset = 0;
+  #lastWrite: Promise<unknown> = Promise.resolve();
   /** The batch that is still accepting chunks. */
   #nextBatch: WriteBatch | null = null;
-  #syncing: Promise<void> = Promise.resolve();
+  #lastSync: Promise<void> = Promise.resolve();
   #failure: DhtError | null = null;
-  #finishing: Promise<'held' | 'mismatch'> | null = null;
+  #finishPromise: Promise<'held' | 'mismatch'> | null = null;
   #isClosed = false;
-  /** Set once the rename may have happened. */
+  /** True once the rename has been attempted. */
   #mayBeRenamed = false;
   #isReleased = false;
 
@@ -120,38 +120,39 @@ export class BodyFileWriter implements BodyWriter {
     try {
       await done;
       this.#throwIfFailed();
-      const isSyncDue = this.#length - this.#syncedTo >= SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes;
+      const isSyncDue = this.#length - this.#syncedOffset >= SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes;
       // `finish` has already awaited earlier fsyncs and performs the last one itself.
-      if (isSyncDue && this.#finishing === null) await this.#syncInBackground();
+      if (isSyncDue && this.#finishPromise === null) await this.#syncInBackground();
     } catch (error) {
-      throw this.#fail(error);
+      throw this.#recordFailure(error);
     }
   }
 
   #scheduleBatch(position: number): WriteBatch {
     const chunks: Buffer[] = [];
-    const done = this.#writing.then(() => {
+    const done = this.#lastWrite.then(() => {
       this.#nextBatch = null;
       return this.#file.write(position, chunks);
     });
-    this.#writing = done.catch((error: unknown) => void this.#fail(error));
+    this.#lastWrite = done.catch((error: unknown) => void this.#recordFailure(error));
     return { chunks, done };
   }
 
+  /** Verifies and commits the body. `held` is the protocol's status for a body that is durably stored. */
   async finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'> {
     this.#assertOpen();
-    this.#finishing = this.#finish(expected);
-    return this.#finishing;
+    this.#finishPromise = this.#finish(expected);
+    return this.#finishPromise;
   }
 
   async #finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'> {
     try {
-      await this.#writing;
-      await this.#syncing;
+      await this.#lastWrite;
+      await this.#lastSync;
       if (this.#failure !== null) throw this.#failure;
       const sha256 = this.#hash?.digest('hex') ?? expected.sha256;
       if (this.#length !== expected.size || sha256 !== expected.sha256) {
-        await this.#release('drop');
+        await this.#closeAndCleanUp('drop');
         return 'mismatch';
       }
       await this.#commitFile(sha256);
@@ -159,22 +160,25 @@ export class BodyFileWriter implements BodyWriter {
       this.#markReleased('nothing');
       return 'held';
     } catch (error) {
-      const failure = this.#fail(error);
-      // The file may already be at its final path with no log record. It is then collected as an orphan.
-      await this.#release('drop', this.#mayBeRenamed ? 'keep' : 'nothing');
+      const failure = this.#recordFailure(error);
+      // The file may already be at its final path without a log record. Garbage collection then deletes it as an
+      // orphan.
+      await this.#closeAndCleanUp('drop', this.#mayBeRenamed ? 'keep' : 'nothing');
       throw failure;
     }
   }
 
-  /** Aborts the write. If `finish` was already called, only waits for it. */
+  /**
+   * Aborts the write. `keep` retains the staged file for resuming. If `finish` was already called, only waits for it.
+   */
   async abort(mode: 'keep' | 'drop'): Promise<void> {
-    if (this.#finishing !== null) return void (await this.#finishing.catch(() => undefined));
+    if (this.#finishPromise !== null) return void (await this.#finishPromise.catch(() => undefined));
     if (this.#isReleased) return;
     this.#failure ??= new DhtError('DHT_ERR_CONFLICT', 'the body write was aborted');
-    await this.#writing;
-    await this.#syncing.catch(() => undefined);
+    await this.#lastWrite;
+    await this.#lastSync.catch(() => undefined);
     if (mode === 'keep') await this.#writeChecksums().catch(() => undefined);
-    await this.#release(mode);
+    await this.#closeAndCleanUp(mode);
   }
 
   async #resume(): Promise<void> {
@@ -195,7 +199,7 @@ export class BodyFileWriter implements BodyWriter {
       this.#trackChunk(chunk);
     }
     this.#checksumBytesWritten = this.#checksums.length;
-    this.#syncedTo = this.#length;
+    this.#syncedOffset = this.#length;
     await this.#file.truncate(this.#length);
   }
 
@@ -207,11 +211,11 @@ export class BodyFileWriter implements BodyWriter {
 
   /** Starts a background fsync after the previous one completes, so at most two intervals are ever unsynced. */
   async #syncInBackground(): Promise<void> {
-    this.#syncedTo = this.#length;
-    const previousSync = this.#syncing;
+    this.#syncedOffset = this.#length;
+    const previousSync = this.#lastSync;
     const { promise, resolve, reject } = Promise.withResolvers<undefined>();
     promise.catch(() => undefined);
-    this.#syncing = promise;
+    this.#lastSync = promise;
     try {
       await previousSync;
       await this.#deps.ensureSpace(SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes);
@@ -236,8 +240,8 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   /**
-   * Appends only the new checksums, since rewriting all of them would be quadratic. The sidecar file is never fsynced:
-   * it is verified on resume, and a gap only discards the chunks from that point on.
+   * Appends only the new checksums, since rewriting all of them would be quadratic. The sidecar file is never fsynced,
+   * because a resume verifies it and a lost checksum only discards the chunks from that point on.
    */
   async #writeChecksums(): Promise<void> {
     const { disk } = this.#deps;
@@ -282,7 +286,7 @@ export class BodyFileWriter implements BodyWriter {
     }
   }
 
-  async #release(mode: 'keep' | 'drop', leftoverAfterDrop: 'keep' | 'nothing' = 'nothing'): Promise<void> {
+  async #closeAndCleanUp(mode: 'keep' | 'drop', leftoverAfterDrop: 'keep' | 'nothing' = 'nothing'): Promise<void> {
     if (this.#isReleased) return;
     const { disk } = this.#deps;
     const { directory, bodyId } = this.#options;
@@ -317,11 +321,11 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   #assertOpen(): void {
-    if (this.#finishing !== null || this.#isReleased)
+    if (this.#finishPromise !== null || this.#isReleased)
       throw new DhtError('DHT_ERR_CONFLICT', 'the body writer is already closed');
   }
 
-  #fail(error: unknown): DhtError {
+  #recordFailure(error: unknown): DhtError {
     if (this.#failure === null) {
       this.#failure = toBodyWriteError(error);
       if (isOutOfSpace(this.#failure)) this.#deps.onFull(this.#failure.message);

@@ -6,13 +6,13 @@ import { parseExposition, formatSeries, type Family } from './exposition.ts';
 import { scrapeCanary, mergeFamilies, MetricsCluster, TOKEN } from './exported-metrics.ts';
 import { METRICS_REFERENCE_PATH, renderMetricsReference } from '../../../scripts/generate/metrics-reference.ts';
 
-/** A distinctive object key, to detect leaks into metrics. */
-const NAME = 'conspicuous-name';
+/** A distinctive object key that the tests search for in the metrics output. */
+const OBJECT_KEY = 'conspicuous-name';
 /**
  * Allowed labels, all of low cardinality. `node_id` has one value per node and `peer` is opt-in. User names are
  * excluded because the metrics endpoint is unauthenticated.
  */
-const LABELS = new Set([
+const ALLOWED_LABELS = new Set([
   'cause',
   'cluster_id',
   'code',
@@ -41,15 +41,15 @@ const LABELS = new Set([
 ]);
 
 let cluster: MetricsCluster;
-let before = '';
-let after = '';
+let initialScrape = '';
+let finalScrape = '';
 
 beforeAll(async () => {
   cluster = await MetricsCluster.start();
-  before = await cluster.scrape();
+  initialScrape = await cluster.scrape();
   await cluster.addNode();
   await sendRequests(cluster.node.url);
-  after = await cluster.scrape();
+  finalScrape = await cluster.scrape();
 }, 90_000);
 afterAll(() => cluster.stop());
 
@@ -71,18 +71,18 @@ async function sendRequests(url: string): Promise<void> {
     statuses.push(response.status);
   };
   const form = new FormData();
-  form.append('file', new Blob(['form content']), `${NAME}-form`);
-  await send('PUT', `/${NAME}`, Buffer.alloc(1000));
-  await send('PUT', `/${NAME}`, Buffer.alloc(1_000_000));
-  await send('GET', `/${NAME}`);
-  await send('GET', `/${NAME}`, null, { range: 'bytes=0-9' });
-  await send('HEAD', `/${NAME}`);
-  await send('GET', `/${NAME}-missing`);
-  await send('GET', `/${NAME}`, null, { authorization: 'Bearer unknown-token-of-valid-length' });
-  await send('PATCH', `/${NAME}`);
+  form.append('file', new Blob(['form content']), `${OBJECT_KEY}-form`);
+  await send('PUT', `/${OBJECT_KEY}`, Buffer.alloc(1000));
+  await send('PUT', `/${OBJECT_KEY}`, Buffer.alloc(1_000_000));
+  await send('GET', `/${OBJECT_KEY}`);
+  await send('GET', `/${OBJECT_KEY}`, null, { range: 'bytes=0-9' });
+  await send('HEAD', `/${OBJECT_KEY}`);
+  await send('GET', `/${OBJECT_KEY}-missing`);
+  await send('GET', `/${OBJECT_KEY}`, null, { authorization: 'Bearer unknown-token-of-valid-length' });
+  await send('PATCH', `/${OBJECT_KEY}`);
   await send('POST', '', form);
-  await send('GET', `?prefix=${NAME}`);
-  await send('DELETE', `/${NAME}`);
+  await send('GET', `?prefix=${OBJECT_KEY}`);
+  await send('DELETE', `/${OBJECT_KEY}`);
   expect(statuses).toEqual([201, 200, 200, 206, 200, 404, 401, 405, 200, 200, 204]);
 }
 
@@ -91,8 +91,8 @@ const filterDhtFamilies = (families: readonly Family[]): readonly Family[] =>
 const isCumulative = ({ type }: Family): boolean => type === 'counter' || type === 'histogram';
 
 test('every counter and histogram series is initialized to 0 before the first request', async () => {
-  const initialSeries = new Set(parseExposition(before).flatMap(({ series }) => series.map(formatSeries)));
-  const finalSeries = filterDhtFamilies(parseExposition(after))
+  const initialSeries = new Set(parseExposition(initialScrape).flatMap(({ series }) => series.map(formatSeries)));
+  const finalSeries = filterDhtFamilies(parseExposition(finalScrape))
     .filter(isCumulative)
     .flatMap(({ series }) => series.map(formatSeries));
   expect(finalSeries.length).toBeGreaterThan(500);
@@ -102,19 +102,20 @@ test('every counter and histogram series is initialized to 0 before the first re
       (family) => isCumulative(family) && family.series.length === 0,
     ),
   ).toEqual([]);
-  const requestCounts = parseExposition(before).find(({ name }) => name === 'dht_gateway_requests_total')?.series ?? [];
+  const requestCounts =
+    parseExposition(initialScrape).find(({ name }) => name === 'dht_gateway_requests_total')?.series ?? [];
   expect(requestCounts.length).toBeGreaterThan(20);
   expect(requestCounts.filter(({ value }) => value !== 0)).toEqual([]);
 });
 
 test('labels contain no object keys and have low cardinality', async () => {
-  expect(after).not.toContain(NAME);
-  for (const { name, labelNames } of filterDhtFamilies(await mergeFamilies(after)))
-    expect([name, labelNames.filter((label) => !LABELS.has(label))]).toEqual([name, []]);
+  expect(finalScrape).not.toContain(OBJECT_KEY);
+  for (const { name, labelNames } of filterDhtFamilies(await mergeFamilies(finalScrape)))
+    expect([name, labelNames.filter((label) => !ALLOWED_LABELS.has(label))]).toEqual([name, []]);
 });
 
 test('every metric has a type, help text and no NaN values', async () => {
-  for (const { name, type, help, series } of await mergeFamilies(after)) {
+  for (const { name, type, help, series } of await mergeFamilies(finalScrape)) {
     expect([name, type]).toEqual([name, expect.stringMatching(/^(counter|gauge|histogram)$/)]);
     expect(help.length).toBeGreaterThan(10);
     expect([name, series.filter(({ value }) => Number.isNaN(value)).map(formatSeries)]).toEqual([name, []]);
@@ -122,13 +123,13 @@ test('every metric has a type, help text and no NaN values', async () => {
 });
 
 test('docs/reference/metrics.md matches the exported metrics', async () => {
-  expect(readFileSync(METRICS_REFERENCE_PATH, 'utf8')).toBe(renderMetricsReference(await mergeFamilies(after)));
+  expect(readFileSync(METRICS_REFERENCE_PATH, 'utf8')).toBe(renderMetricsReference(await mergeFamilies(finalScrape)));
 });
 
-const withPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
+const testIfPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
 
-withPromtool('promtool check metrics reports no problems', async () => {
-  for (const text of [after, await scrapeCanary()]) {
+testIfPromtool('promtool check metrics reports no problems', async () => {
+  for (const text of [finalScrape, await scrapeCanary()]) {
     const { status, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], { input: text, encoding: 'utf8' });
     expect(`${stdout}${stderr}`).toBe('');
     expect(status).toBe(0);

@@ -1,4 +1,7 @@
-/** Entry point of `npm run chaos:cluster`, which runs chaos scenarios on Kubernetes and checks them with oracle.ts. */
+/**
+ * Entry point of `npm run chaos:cluster`. Runs chaos scenarios on Kubernetes while the test oracle (oracle.ts) checks
+ * consistency, availability and resource leaks.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import os from 'node:os';
@@ -17,9 +20,9 @@ import { runScenario, type OracleResult } from './oracle.ts';
 import { PodWatch } from './pod-watch.ts';
 import { summarizeRun, renderChaosReport, type ScenarioResult } from './report.ts';
 
-/** Short enough that a node killed while leaving is removed before the scenario times out. */
+/** The removal delay is short, so that a node killed while leaving is removed before the scenario times out. */
 const HELM_VALUES: readonly string[] = ['membership.reapAfterSeconds=60'];
-/** Allows for removing a node that was killed while leaving, and for re-replicating its data. */
+/** Long enough to remove a node that was killed while leaving and to re-replicate its data. */
 const HEALTHY_TIMEOUT_MS = 420_000;
 
 const USAGE = `Usage: npm run chaos:cluster -- --scenario NAME [OPTION...]
@@ -27,16 +30,16 @@ const USAGE = `Usage: npm run chaos:cluster -- --scenario NAME [OPTION...]
        npm run chaos:cluster -- --list
 
 Installs the chart in a new namespace of the kubeconfig's cluster and runs scenarios against it. The namespace is
-deleted if they pass. Exits with a nonzero code if a check fails or a requested scenario cannot run.
+deleted if all scenarios pass. Exits with a nonzero code if a check fails or a requested scenario cannot run.
 
   --scenario NAME   may be repeated
   --release NAME --namespace NAME   use an existing release, and keep it
   --api s3          s3: signed requests to a versioned bucket; v1: the native API
   --seed 1          seed for the random choices
-  --clients 8       number of recorded clients
-  --kills 10        number of kills in kill-pod
+  --clients 8       number of clients whose history is checked
+  --kills 10        number of kills in the kill-pod scenario
   --k6              also generate and verify load with k6
-  --busy            report limits on timing and availability without enforcing them
+  --busy            the host is busy: report timing and availability violations without failing
   --port-forward    connect through the API server; automatic if pod addresses are not routable; implies --busy
   --directory DIR   for histories, logs and the report; created if necessary
 
@@ -67,9 +70,9 @@ for (const name of ['minutes', 'clients', 'kills'] as const)
   if (!(Number(values[name]) > 0)) exitWithUsage(USAGE, `--${name} must be a positive number`);
 const api = APIS.find((name) => name === values.api) ?? exitWithUsage(USAGE, '--api must be s3 or v1');
 const minutes = Number(values.minutes);
-const available = listClusterScenarios(minutes, Number(values.kills));
+const allScenarios = listClusterScenarios(minutes, Number(values.kills));
 if (values.list) {
-  for (const { number, name, description, hooks } of available)
+  for (const { number, name, description, hooks } of allScenarios)
     console.log(
       `${String(number).padStart(2)}  ${name.padEnd(22)} ` +
         `${description}${hooks.length > 0 ? ` (needs ${hooks.join(', ')})` : ''}`,
@@ -80,7 +83,7 @@ const ownsRelease = values.release === undefined;
 const reason = ownsRelease ? findMissingPrerequisite() : null;
 if (reason !== null) fail(reason);
 const selected = [...(values.scenario ?? []), ...(values.random ? ['random'] : [])].map(
-  (name) => available.find((scenario) => scenario.name === name) ?? fail(`Unknown scenario "${name}"; see --list.`),
+  (name) => allScenarios.find((scenario) => scenario.name === name) ?? fail(`Unknown scenario "${name}"; see --list.`),
 );
 if (selected.length === 0) fail('Specify --scenario NAME or --random.');
 for (const scenario of selected)
@@ -100,24 +103,24 @@ const { gitVersion } = await client.config
   .makeApiClient(VersionApi)
   .getCode()
   .catch((error: unknown) => fail(`Cannot reach the cluster of the kubeconfig: ${String(error)}`));
-const driver = `Kubernetes ${gitVersion}, namespace ${client.namespace}${IMAGE === '' ? '' : `, image ${IMAGE}`}`;
+const setupText = `Kubernetes ${gitVersion}, namespace ${client.namespace}${IMAGE === '' ? '' : `, image ${IMAGE}`}`;
 const startedAt = new Date().toISOString();
 const results: ScenarioResult[] = [];
-console.log(`${driver}; seed ${seed}; histories and logs in ${directory}`);
+console.log(`${setupText}; seed ${seed}; histories and logs in ${directory}`);
 
 if (ownsRelease) await client.create();
 const replicas = ownsRelease ? (selected[0]?.replicas ?? 3) : (await client.listPods(release)).length;
 if (replicas === 0) fail(`Release ${release} has no pods in namespace ${client.namespace}`);
-const ring = new ClusterRing(client, release, replicas, HELM_VALUES, values['port-forward']);
-if (ownsRelease) await ring.install();
-else await ring.watch();
+const cluster = new ClusterRing(client, release, replicas, HELM_VALUES, values['port-forward']);
+if (ownsRelease) await cluster.install();
+else await cluster.watch();
 // Tunnels through the API server add latency and failures of their own.
-const enforcesTiming = !values.busy && !ring.usesPortForward;
-const route = ring.usesPortForward ? 'pods reached by port forwarding' : 'pods reached directly';
+const enforcesTiming = !values.busy && !cluster.usesPortForward;
+const route = cluster.usesPortForward ? 'pods reached by port forwarding' : 'pods reached directly';
 console.log(`${route}; timing limits are ${enforcesTiming ? '' : 'not '}enforced`);
 const token = process.env['TOKEN'] ?? (await client.readNamedToken(release));
 if (token !== '') setBearerToken(token);
-if ((await http('GET', `${ring.serviceUrl}/v1/objects?limit=1`)).status === 401)
+if ((await http('GET', `${cluster.serviceUrl}/v1/objects?limit=1`)).status === 401)
   fail('The release requires authentication: set TOKEN to NAME:TOKEN');
 for (const scenario of selected) {
   console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.description}`);
@@ -133,7 +136,7 @@ await writeFile(
     {
       startedAt,
       command: `npm run chaos:cluster -- ${process.argv.slice(2).join(' ')}`,
-      driver: `${driver}, ${route}`,
+      driver: `${setupText}, ${route}`,
     },
     results,
   ),
@@ -141,26 +144,30 @@ await writeFile(
 const { text, exitCode } = summarizeRun(results);
 console.log(`\nReport: ${file}`);
 const keepData = !ownsRelease || exitCode !== 0;
-const location = await ring.stop(keepData);
+const location = await cluster.stop(keepData);
 if (keepData) console.log(`Kept ${location}`);
 console.log(text);
 process.exit(exitCode);
 
 /** Runs a scenario under the oracle, with concurrent k6 load if requested. */
 async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
-  if (ownsRelease && ring.replicas !== scenario.replicas) await ring.scale(scenario.replicas);
-  await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-  const url = (): string => ring.serviceUrl;
+  if (ownsRelease && cluster.replicas !== scenario.replicas) await cluster.scale(scenario.replicas);
+  await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+  const url = (): string => cluster.serviceUrl;
   const k6Directory = path.join(directory, `k6-${scenario.name}`);
   const k6Load =
     k6Program === null ? null : await K6Load.begin({ program: k6Program, url, api, token, directory: k6Directory });
-  ring.killMethods.clear();
+  cluster.killMethods.clear();
   const watch = await PodWatch.begin(client, release, path.join(directory, `logs-${scenario.name}`));
-  ring.follow(watch);
+  cluster.follow(watch);
   const outcome = await runScenario(
-    ring,
+    cluster,
     // Stop k6 before the oracle counts open files, or its connections would look like a leak.
-    { ...scenario, needs: [], steps: (_ring, context) => scenario.steps(ring, context).finally(() => k6Load?.stop()) },
+    {
+      ...scenario,
+      needs: [],
+      steps: (_cluster, context) => scenario.steps(cluster, context).finally(() => k6Load?.stop()),
+    },
     {
       api,
       ...(token !== '' && { token }),
@@ -184,7 +191,7 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
     violations: [...outcome.violations, ...load.violations],
     summary: [
       ...outcome.summary,
-      ...[...ring.killMethods].map((method) => `kill method: ${KILL_METHOD_TEXT[method]}`),
+      ...[...cluster.killMethods].map((method) => `kill method: ${KILL_METHOD_TEXT[method]}`),
       `container exits by code: ${exits === '' ? 'none' : exits}`,
       ...load.summary,
     ],

@@ -1,4 +1,4 @@
-/** Bootstraps a local cluster, runs one scenario under the oracle, and tears the cluster down. */
+/** Starts a local cluster, runs one chaos scenario while checking invariants, and tears the cluster down. */
 import { LocalRing } from './local-ring.ts';
 import { runScenario, formatChaosError, type OracleOptions } from './oracle.ts';
 import type { ScenarioResult } from './report.ts';
@@ -11,7 +11,7 @@ export async function runLocally(
   options: OracleOptions,
   environment: Readonly<Record<string, string>> = {},
 ): Promise<ScenarioResult> {
-  const ring = await LocalRing.create({
+  const cluster = await LocalRing.create({
     replicas: scenario.replicas,
     environment,
     hasOwnVolumes: scenario.needs.includes('full-disk') && process.getuid?.() === 0,
@@ -19,18 +19,18 @@ export async function runLocally(
     ...(scenario.allowedExitCodes !== undefined && { allowedExitCodes: scenario.allowedExitCodes }),
   });
   try {
-    const missing = scenario.needs.find((capability) => !ring.capabilities.has(capability));
-    if (missing !== undefined) {
-      await ring.stop(false);
-      return { kind: 'skipped', scenario: scenario.name, reason: ring.explainUnsupported(missing) };
+    const missingCapability = scenario.needs.find((capability) => !cluster.capabilities.has(capability));
+    if (missingCapability !== undefined) {
+      await cluster.stop(false);
+      return { kind: 'skipped', scenario: scenario.name, reason: cluster.explainUnsupported(missingCapability) };
     }
-    await ring.waitUntilHealthy(BOOTSTRAP_TIMEOUT_MS);
-    const outcome = await runScenario(ring, scenario, options);
+    await cluster.waitUntilHealthy(BOOTSTRAP_TIMEOUT_MS);
+    const outcome = await runScenario(cluster, scenario, options);
     const keepData = outcome.violations.length > 0;
-    const dataLocation = await ring.stop(keepData);
+    const dataLocation = await cluster.stop(keepData);
     return { kind: 'ran', outcome, dataLocation: keepData ? dataLocation : null };
   } catch (error) {
-    throw new Error(`${scenario.name}: ${formatChaosError(error)}; data and logs are in ${await ring.stop(true)}`, {
+    throw new Error(`${scenario.name}: ${formatChaosError(error)}; data and logs are in ${await cluster.stop(true)}`, {
       cause: error,
     });
   }

@@ -7,7 +7,7 @@ import { ExerciseSteps } from './exercise-steps.ts';
 describe('Chord acceptance tests in the simulator (16 key bits, one token per node)', () => {
   const sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 10_000_000, linesMax: 10_000 });
   const { steps } = new ExerciseSteps(new SimulatedRing(sim));
-  const done: string[] = [];
+  const passedTitles: string[] = [];
   let result: SimulationResult | null = null;
 
   beforeAll(async () => {
@@ -15,13 +15,13 @@ describe('Chord acceptance tests in the simulator (16 key bits, one token per no
       for (const { title, run } of steps) {
         sim.note('step', title);
         await run();
-        done.push(title);
+        passedTitles.push(title);
       }
     });
   });
 
   test.each(steps)('$title', ({ title }) => {
-    if (done.includes(title)) return;
+    if (passedTitles.includes(title)) return;
     throw new Error(`${result?.violations.join('\n')}\n\n${result?.lines.slice(-40).join('\n')}`);
   });
 

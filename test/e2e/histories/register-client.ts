@@ -1,12 +1,14 @@
 /**
- * A workload client for /v1. Runs one operation at a time through a random node and records its outcome. Some writes
- * are retried with the same Idempotency-Key, as in the CLI; all attempts count as one operation.
+ * A workload client for the /v1 API that records a history for linearizability checking. It runs one operation at a
+ * time through a random node. Some writes are retried with the same Idempotency-Key; all attempts count as one
+ * operation.
  *
- * After an attempt with an unknown outcome, a later rejection proves nothing, because the first attempt may still be in
- * flight. Only a later success resolves the operation. A failed connect has no effect; a broken connection makes a
- * write's outcome unknown.
+ * A failed connection attempt has no effect, but a broken connection makes the outcome of a write unknown. A rejected
+ * retry does not resolve an unknown outcome, because the first attempt may still be in flight. Only a successful retry
+ * does.
  *
- * A body is its unique value repeated, so a reader can identify the write and detect mixed content.
+ * Each write has a unique value, which is repeated to fill the body. A reader can therefore identify the write and
+ * detect mixed content.
  */
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import { createIdempotencyKey } from '../../../src/common/domain/operation-key.ts';
@@ -37,7 +39,7 @@ export interface ClientDeps {
   readonly history: HistoryRecorder;
   /** The nodes that a client may use, including those that are down. */
   readonly endpoints: () => readonly GatewayEndpoint[];
-  /** Reports a response that is invalid in any history, such as a body that no put wrote. */
+  /** Reports a response that is invalid regardless of ordering, such as a body that no client wrote. */
   readonly onViolation: (description: string) => void;
   readonly onOutcome: (outcome: 'ok' | 'fail' | 'unknown', key: string) => void;
   /** Idle timeout. Defaults to 32 seconds. */
@@ -65,7 +67,7 @@ const IDLE_TIMEOUT_MS = 32_000;
 const SHORT_TIMEOUT_MS = 1_500;
 const MAX_LARGE_BYTES = 700_000;
 const MAX_INLINE_BYTES = 131_072;
-const LARGE_SHARE = 0.06;
+const LARGE_BODY_PROBABILITY = 0.06;
 const MAX_ATTEMPTS = 4;
 
 export function encodeWorkloadBody(value: string, bytes: number): Buffer {
@@ -84,7 +86,7 @@ export function decodeWorkloadBody(body: Buffer): string | null {
  * Returns a body length in bytes: mostly tiny, sometimes near or above the size at which the server starts streaming.
  */
 export function drawBodySize(random: SimRandom): number {
-  return chance(random, LARGE_SHARE)
+  return chance(random, LARGE_BODY_PROBABILITY)
     ? Math.floor(between(random, MAX_INLINE_BYTES - 500, MAX_LARGE_BYTES))
     : random.below(300);
 }
@@ -110,12 +112,12 @@ export function buildConditionHeaders(
   }
 }
 
-/** The latest state of each key that any client has observed. Conditional writes are based on it. */
+/** The latest state of each key that any client has observed. Clients use it to build write preconditions. */
 export class KnownVersions {
-  readonly #known = new Map<string, ObservedObject>();
+  readonly #observed = new Map<string, ObservedObject>();
   readonly #versionIds = new Map<string, Set<string>>();
 
-  /** Returns the IDs that clients wrote or read, oldest first, including deleted ones. */
+  /** Returns the version IDs that clients wrote or read, oldest first, including those of deleted versions. */
   versionIds(key: string): readonly string[] {
     return [...(this.#versionIds.get(key) ?? [])];
   }
@@ -125,12 +127,12 @@ export class KnownVersions {
   }
 
   get(key: string): ObservedObject | undefined {
-    return this.#known.get(key);
+    return this.#observed.get(key);
   }
 
   observe(key: string, known: ObservedObject | null): void {
-    if (known === null) this.#known.delete(key);
-    else this.#known.set(key, known);
+    if (known === null) this.#observed.delete(key);
+    else this.#observed.set(key, known);
   }
 }
 
@@ -138,23 +140,23 @@ export class RegisterClient implements WorkloadClient {
   readonly #name: string;
   readonly #deps: ClientDeps;
   readonly #random: SimRandom;
-  readonly #known: KnownVersions;
+  readonly #observed: KnownVersions;
   readonly #target: V1Target;
-  #puts = 0;
+  #putCount = 0;
 
   constructor(name: string, deps: ClientDeps, target: V1Target, random: SimRandom, known: KnownVersions) {
     this.#target = target;
     this.#name = name;
     this.#deps = deps;
     this.#random = random;
-    this.#known = known;
+    this.#observed = known;
   }
 
   async operate(key: string): Promise<void> {
-    const draw = this.#random.float();
-    if (draw < 0.45) await this.get(key, pick(this.#random, this.#deps.endpoints()));
-    else if (draw < 0.88) await this.put(key, this.#drawCondition(key, true));
-    else await this.remove(key, this.#drawCondition(key, false));
+    const roll = this.#random.float();
+    if (roll < 0.45) await this.get(key, pick(this.#random, this.#deps.endpoints()));
+    else if (roll < 0.88) await this.put(key, this.#pickCondition(key, true));
+    else await this.remove(key, this.#pickCondition(key, false));
   }
 
   async get(key: string, endpoint: GatewayEndpoint): Promise<boolean> {
@@ -171,7 +173,7 @@ export class RegisterClient implements WorkloadClient {
         );
       history.ok(op, { kind: 'value', value, ...(value !== null && { bytes: body.length }) });
       this.#deps.onOutcome('ok', key);
-      this.#known.observe(key, value === null || etag === null ? null : { value, etag });
+      this.#observed.observe(key, value === null || etag === null ? null : { value, etag });
       return true;
     }
     history.fail(op, describeAttempt(attempt));
@@ -180,14 +182,14 @@ export class RegisterClient implements WorkloadClient {
   }
 
   async put(key: string, condition: ModelCondition): Promise<void> {
-    const value = `${this.#name}.${this.#puts++}`;
+    const value = `${this.#name}.${this.#putCount++}`;
     const body = encodeWorkloadBody(value, drawBodySize(this.#random));
     const op = this.#deps.history.invoke(this.#name, key, { f: 'put', value, condition }, body.length);
     const response = await this.#write(op, key, 'PUT', condition, body);
     if (response === null) return;
     this.#deps.history.ok(op, { kind: 'stored', isCreated: response.status === 201 });
     this.#deps.onOutcome('ok', key);
-    if (response.etag !== null) this.#known.observe(key, { value, etag: response.etag });
+    if (response.etag !== null) this.#observed.observe(key, { value, etag: response.etag });
   }
 
   async remove(key: string, condition: ModelCondition): Promise<void> {
@@ -208,14 +210,14 @@ export class RegisterClient implements WorkloadClient {
     body: Buffer | null,
   ): Promise<GatewayResponse | null> {
     const { history, endpoints, onOutcome } = this.#deps;
-    const isRetried = chance(this.#random, 0.5);
+    const usesRetries = chance(this.#random, 0.5);
     const headers = {
-      ...buildConditionHeaders(condition, this.#known.get(key)),
-      ...(isRetried && { 'idempotency-key': createIdempotencyKey(Date.now() as WallMs, this.#random) }),
+      ...buildConditionHeaders(condition, this.#observed.get(key)),
+      ...(usesRetries && { 'idempotency-key': createIdempotencyKey(Date.now() as WallMs, this.#random) }),
     };
     let isUnknown = false;
     let reason = '';
-    for (let i = 0; i < (isRetried ? MAX_ATTEMPTS : 1); i++) {
+    for (let i = 0; i < (usesRetries ? MAX_ATTEMPTS : 1); i++) {
       const attempt = await this.#send(pick(this.#random, endpoints()), key, method, headers, body);
       reason = describeAttempt(attempt);
       if (attempt.kind === 'response') {
@@ -243,13 +245,13 @@ export class RegisterClient implements WorkloadClient {
     return null;
   }
 
-  /** Picks a condition that holds often enough to exercise both outcomes. */
-  #drawCondition(key: string, mayBeAbsent: boolean): ModelCondition {
-    const draw = this.#random.float();
-    const known = this.#known.get(key);
-    if (draw < 0.35 && known !== undefined) return { kind: 'tag', tag: known.value };
-    if (draw < 0.5 && mayBeAbsent) return { kind: 'absent' };
-    if (draw < 0.55) return { kind: 'present' };
+  /** Picks a random precondition. The mix makes conditional writes both succeed and fail regularly. */
+  #pickCondition(key: string, mayBeAbsent: boolean): ModelCondition {
+    const roll = this.#random.float();
+    const known = this.#observed.get(key);
+    if (roll < 0.35 && known !== undefined) return { kind: 'tag', tag: known.value };
+    if (roll < 0.5 && mayBeAbsent) return { kind: 'absent' };
+    if (roll < 0.55) return { kind: 'present' };
     return { kind: 'none' };
   }
 

@@ -1,13 +1,13 @@
 /**
- * Checks the history of one key in a versioned bucket.
+ * Checks the history of one key in a versioned bucket. As in Jepsen, `op.f` is the operation type.
  *
  * 1. Identity: a version ID always has the same content, and one write creates at most one version.
  * 2. Listings: a listing is not a snapshot, but it must include every version that exists throughout the call, omit
- *    every version deleted before it, and be ordered newest first.
+ *    every version deleted before the call, and be ordered newest first.
  * 3. Linearizability of all other operations against a stack of versions.
  *
- * A write with an unknown outcome may apply at any later time, or never. Searching every subset of such writes is
- * exponential, so `resolveUnknowns` first uses the fact that a version stays visible until it is deleted by ID.
+ * A write with an unknown outcome may apply at any later time, or never. Searching every subset of such writes takes
+ * exponential time, so `resolveUnknowns` first determines most outcomes from the final listing.
  */
 import type { HistoryEntry, SequentialModel } from '../../simulation/harness/checkers/linearizability.ts';
 import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
@@ -21,7 +21,7 @@ type Contents = ReadonlyMap<string, string | null>;
 export type ResolvedOp = HistoryOp & { readonly creates?: string };
 
 export interface VersionAnalysis {
-  /** Violations found without a search. */
+  /** Violations found before the linearizability search. */
   readonly violations: readonly string[];
   /** Input for the linearizability search. */
   readonly entries: readonly HistoryEntry<ResolvedOp, HistoryResult>[];
@@ -42,7 +42,7 @@ export function analyzeVersions(key: string, entries: readonly FileEntry[]): Ver
   };
 }
 
-type Report = (text: string, entry: FileEntry) => void;
+type ReportViolation = (text: string, entry: FileEntry) => void;
 
 /** Returns the version IDs that the operation created, read or listed. */
 export function extractVersionIds({ result }: FileEntry): readonly string[] {
@@ -51,7 +51,7 @@ export function extractVersionIds({ result }: FileEntry): readonly string[] {
   return result.versionId === undefined ? [] : [result.versionId];
 }
 
-function collectContents(entries: readonly FileEntry[], report: Report): Contents {
+function collectContents(entries: readonly FileEntry[], report: ReportViolation): Contents {
   const contents = new Map<string, string | null>();
   const idByValue = new Map<string, string>();
   const add = (id: string | undefined, value: string | null, entry: FileEntry): void => {
@@ -80,7 +80,7 @@ function collectContents(entries: readonly FileEntry[], report: Report): Content
   return contents;
 }
 
-function checkListings(entries: readonly FileEntry[], report: Report): void {
+function checkListings(entries: readonly FileEntry[], report: ReportViolation): void {
   const firstSeenAt = new Map<string, number>();
   const writeInvokedAt = new Map<string, number>();
   for (const entry of entries)
@@ -110,14 +110,14 @@ function checkListings(entries: readonly FileEntry[], report: Report): void {
 }
 
 /**
- * Determines the version ID that each write creates, and drops the operations with unknown outcomes that the final
- * listing proves had no effect. Clients delete only versions that they have observed, so a version that neither a
- * client nor the final audit observed was never created.
+ * Determines the version ID that each write creates. Drops an operation with an unknown outcome if the final listing
+ * proves that it had no effect. Clients delete only versions that they have observed, so a version that was never
+ * observed and is not in the final listing was never created.
  */
 function resolveUnknowns(
   entries: readonly FileEntry[],
   contents: Contents,
-  report: Report,
+  report: ReportViolation,
 ): VersionAnalysis['entries'] {
   const finalListing = entries.findLast(({ client, result }) => client === AUDITOR && result?.kind === 'versions');
   const idByValue = new Map([...contents].map(([id, value]) => [value, id]));
@@ -126,9 +126,8 @@ function resolveUnknowns(
       op.f === 'get-version' && result?.kind === 'value' && result.versionId === undefined ? [op.versionId] : [],
     ),
   );
-  // A delete whose client timed out can still take effect during the final audit, so the reads after the listing count
-  // too.
-  const survivors = new Set(finalListing && extractVersionIds(finalListing)).difference(absentIds);
+  // A timed-out delete can still take effect after the final listing, so exclude versions that a read found missing.
+  const survivingIds = new Set(finalListing && extractVersionIds(finalListing)).difference(absentIds);
   const pendingDeletes = new Set<string>();
   const resolved = entries.flatMap((entry): VersionAnalysis['entries'] => {
     const { op, result } = entry;
@@ -141,9 +140,9 @@ function resolveUnknowns(
         : [{ ...entry, op: { ...op, creates: id ?? op.value } }];
     }
     if (op.f === 'delete') return finalListing === undefined ? [{ ...entry, op: { ...op, creates: '?' } }] : [];
-    // If several deletes of one version have unknown outcomes, keep only the earliest, which can take effect whenever
-    // the later ones can.
-    if (op.f !== 'delete-version' || survivors.has(op.versionId) || pendingDeletes.has(op.versionId)) return [];
+    // If several deletes of one version have unknown outcomes, keep only the earliest. Its time window contains the
+    // windows of the others.
+    if (op.f !== 'delete-version' || survivingIds.has(op.versionId) || pendingDeletes.has(op.versionId)) return [];
     pendingDeletes.add(op.versionId);
     return [entry];
   });
@@ -151,21 +150,23 @@ function resolveUnknowns(
 }
 
 /**
- * For each delete marker that no delete response reported, returns a delete with an unknown outcome that could have
- * created it. The actual delete cannot be identified, so this uses the earliest one and drops its precondition.
+ * Attributes each unexplained delete marker (one whose ID no delete response contained) to a delete with an unknown
+ * outcome. The actual delete cannot be identified, so this uses the earliest candidate without its precondition.
  */
 function attributeMarkers(
   entries: readonly FileEntry[],
   contents: Contents,
-  report: Report,
+  report: ReportViolation,
 ): VersionAnalysis['entries'] {
   const deletes = entries.filter(({ op }) => op.f === 'delete');
   const reportedIds = new Set(deletes.flatMap(extractVersionIds));
   const markers = [...contents].flatMap(([id, value]) => (value === null && !reportedIds.has(id) ? [id] : []));
-  const unknown = deletes.filter(({ result }) => result === null);
-  const excessEntry = entries.find((entry) => extractVersionIds(entry).some((id) => id === markers[unknown.length]));
+  const unknownDeletes = deletes.filter(({ result }) => result === null);
+  const excessEntry = entries.find((entry) =>
+    extractVersionIds(entry).some((id) => id === markers[unknownDeletes.length]),
+  );
   if (excessEntry !== undefined) report('there are more delete markers than deletes', excessEntry);
-  const [earliest] = unknown;
+  const [earliest] = unknownDeletes;
   if (earliest === undefined) return [];
   return markers.map((creates) => ({ ...earliest, op: { f: 'delete', condition: { kind: 'none' }, creates } }));
 }
@@ -200,7 +201,7 @@ function createStackModel(contents: Contents, entries: readonly FileEntry[]): Ve
         case 'put':
         case 'delete': {
           const isRejected = result?.kind === 'precondition-failed';
-          if (!isMet(op.condition, getValue(current))) return result === null || isRejected ? stack : null;
+          if (!isConditionMet(op.condition, getValue(current))) return result === null || isRejected ? stack : null;
           const { creates = '' } = op;
           return isRejected || stack.some((id) => newerThan.get(creates)?.has(id)) ? null : [...stack, creates];
         }
@@ -209,7 +210,7 @@ function createStackModel(contents: Contents, entries: readonly FileEntry[]): Ve
   };
 }
 
-function isMet(condition: ModelCondition, value: string | null): boolean {
+function isConditionMet(condition: ModelCondition, value: string | null): boolean {
   if (condition.kind === 'tag') return value === condition.tag;
   return condition.kind === 'none' || (condition.kind === 'absent') === (value === null);
 }

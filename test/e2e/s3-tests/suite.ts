@@ -25,7 +25,7 @@ export interface SuiteOutcome {
   readonly failed: readonly string[];
 }
 
-const TESTS = 's3tests/functional/test_s3.py';
+const TEST_FILE = 's3tests/functional/test_s3.py';
 const REGION = 'us-east-1';
 /** If the suite fails to delete a bucket, later tests fail in setup. Those tests are rerun, up to this many rounds. */
 const MAX_ROUNDS = 5;
@@ -65,7 +65,7 @@ export async function runSuite(options: SuiteOptions): Promise<SuiteOutcome> {
   writeFileSync(configuration, buildConfiguration(new URL(url), users), { mode: 0o600 });
   const passed = new Set<string>();
   const failed = new Set<string>();
-  let names = [TESTS];
+  let names = [TEST_FILE];
   for (let round = 1; round <= MAX_ROUNDS && names.length > 0; round++) {
     const list = path.join(directory, 'tests');
     writeFileSync(list, names.join('\n'));
@@ -100,7 +100,7 @@ export async function runSuite(options: SuiteOptions): Promise<SuiteOutcome> {
       for (const name of setupErrors) failed.add(name);
       break;
     }
-    names = setupErrors.map((name) => `${TESTS}::${name}`);
+    names = setupErrors.map((name) => `${TEST_FILE}::${name}`);
   }
   return { passed: [...passed].filter((name) => !failed.has(name)), failed: [...failed] };
 }
@@ -146,7 +146,7 @@ export function getLogPath(suite: string): string {
   return path.join(suite, 'last-run.log');
 }
 
-/** Runs a command, appends its output to the log, and returns that output. Rejects only if it cannot be spawned. */
+/** Runs a command, appends its output to the log, and returns that output. Rejects only if the spawn fails. */
 function run(
   command: string,
   args: readonly string[],

@@ -16,7 +16,7 @@ import { HEALTHY_NETWORK } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 
-/** Virtual milliseconds to wait for the disk operation that triggers a crash. After that, the crash is skipped. */
+/** Some crashes are triggered by a disk operation. If none occurs within this virtual time, the crash is skipped. */
 const OPERATION_WAIT_MS = 15_000;
 /** Downtime of the extra crash that is injected if no planned crash happened, in virtual milliseconds. */
 const FALLBACK_DOWNTIME_MS = 1000;
@@ -34,12 +34,12 @@ export class FaultRunner {
   readonly counts = new Map<FaultKind, number>();
   readonly #deps: FaultRunnerDeps;
   #membersMin = 1;
-  readonly #losses: DiskLosses;
+  readonly #diskLosses: DiskLosses;
   #isFinished = false;
 
   constructor(deps: FaultRunnerDeps) {
     this.#deps = deps;
-    this.#losses = new DiskLosses({
+    this.#diskLosses = new DiskLosses({
       ...deps,
       pickRunningNode: (index) => this.#pickRunningNode(index),
       isFinished: () => this.#isFinished,
@@ -108,7 +108,7 @@ export class FaultRunner {
       case 'body-corruption':
       case 'log-corruption':
       case 'loss':
-        return await this.#losses.inject(fault, (node) => {
+        return await this.#diskLosses.inject(fault, (node) => {
           this.#logFault(fault, node);
         });
       case 'join':
@@ -133,11 +133,11 @@ export class FaultRunner {
         return true;
       }
       case 'slow-disk':
-        return await this.#slowDisk(fault, this.#pickNode(fault.victim), fault.syncMs, fault.durationMs);
+        return await this.#injectSlowDisk(fault, this.#pickNode(fault.victim), fault.syncMs, fault.durationMs);
       case 'clock-jump':
-        return await this.#clockJump(this.#pickNode(fault.victim), fault);
+        return await this.#injectClockJump(this.#pickNode(fault.victim), fault);
       case 'disk-full':
-        return await this.#diskFull(this.#pickNode(fault.victim), fault);
+        return await this.#injectDiskFull(this.#pickNode(fault.victim), fault);
       case 'disk-error':
         return this.#failDisk(fault, (node) => {
           node.failDisk('sync', fault.area, 'EIO', fault.skip);
@@ -215,7 +215,7 @@ export class FaultRunner {
 
   async #leave(fault: Fault, victim: number): Promise<boolean> {
     const node = this.#pickRunningNode(victim);
-    // Leaving nodes still serve but must not be counted, or every node could leave.
+    // A leaving node is still in the `serving` state. Exclude such nodes from the count, or every node could leave.
     const leaving = new Set<string>(
       this.#deps.cluster
         .newestLayout()
@@ -224,14 +224,14 @@ export class FaultRunner {
     const remainingCount = this.#deps.cluster
       .views()
       .filter(({ state, nodeId }) => state === 'serving' && !leaving.has(nodeId)).length;
-    // No node leaves during a disk replacement, because too few might remain to take over its replicas.
-    if (node === null || remainingCount <= this.#membersMin || this.#losses.hasUnrepairedLoss()) return false;
+    // Skip the leave while a lost disk is being replaced, because too few nodes might remain to restore its replicas.
+    if (node === null || remainingCount <= this.#membersMin || this.#diskLosses.hasUnrepairedLoss()) return false;
     this.#logFault(fault, node);
     const outcome = await Promise.race([node.program()?.service.leave(), this.#deps.sim.clock.sleep(5000)]);
     return outcome?.kind === 'leaving';
   }
 
-  async #slowDisk(fault: Fault, node: SimNode | null, syncMs: number, durationMs: number): Promise<boolean> {
+  async #injectSlowDisk(fault: Fault, node: SimNode | null, syncMs: number, durationMs: number): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
     node.slowDisk(syncMs);
@@ -249,7 +249,7 @@ export class FaultRunner {
     return true;
   }
 
-  async #clockJump(node: SimNode | null, fault: FaultByKind<'clock-jump'>): Promise<boolean> {
+  async #injectClockJump(node: SimNode | null, fault: FaultByKind<'clock-jump'>): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
     node.skew.skewMs += fault.jumpMs;
@@ -258,7 +258,7 @@ export class FaultRunner {
     return true;
   }
 
-  async #diskFull(node: SimNode | null, fault: FaultByKind<'disk-full'>): Promise<boolean> {
+  async #injectDiskFull(node: SimNode | null, fault: FaultByKind<'disk-full'>): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
     node.disk.setCapacity(node.disk.usedBytes() + fault.freeBytes);

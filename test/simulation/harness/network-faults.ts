@@ -1,4 +1,7 @@
-/** Injects the network faults of a plan. */
+/**
+ * Injects the network faults of a simulation's fault plan. `reset` resets a node's connections, and `repeat` replays
+ * earlier requests after a delay.
+ */
 import { assertNever } from '../../../src/common/domain/assert.ts';
 import type { FaultByKind } from './fault.ts';
 import type { SimCluster } from './sim-cluster.ts';
@@ -30,9 +33,9 @@ export async function injectNetworkFault(
     }
     case 'repeat': {
       const name = names[fault.victim % names.length];
-      const repeated = name === undefined ? 0 : network.repeat(name, fault.delayMs);
+      const replayedCount = name === undefined ? 0 : network.repeat(name, fault.delayMs);
       await sleep(fault.delayMs);
-      return repeated > 0;
+      return replayedCount > 0;
     }
     case 'delay-spike':
       network.setFaults({ extraDelayMs: fault.delayMs });
@@ -72,7 +75,7 @@ function selectBlockedLinks(
       );
     }
     case 'partial-partition': {
-      // Normalize the pair so that both directions use the same bit.
+      // `fault.links` is a bit mask of blocked node pairs. Order the pair so that both directions use the same bit.
       const getBit = (i: number, j: number): number =>
         (fault.links >> ((Math.min(i, j) * 7 + Math.max(i, j)) % 30)) & 1;
       return names.flatMap((from, i) =>

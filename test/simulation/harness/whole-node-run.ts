@@ -1,13 +1,15 @@
 /**
- * One full-node simulation run, in five phases.
+ * One simulation run of a cluster of complete nodes, in five phases.
  *
  * 1. Boot: all initial nodes start serving.
  *
- * 2. Faults: the workload runs concurrently with the fault plan. Some seeds then enter liveness mode.
+ * 2. Faults: the workload runs concurrently with the fault plan. Some seeds then enter liveness mode, in which a
+ * healthy majority (the "core") must make progress while the other nodes stay faulty.
  *
- * 3. Quiescence: within a time limit, every node must serve in one stable layout.
+ * 3. Quiescence: within a time limit, every node must be serving with the same stable layout.
  *
- * 4. Checks: reads, histories, durability, bodies and neighbors. Then one node crashes and every key is read again.
+ * 4. Checks: reads, linearizability, durability, object data and ring neighbors. Then one node crashes and every key is
+ * read again. Some seeds also run a disaster recovery.
  *
  * 5. Shutdown: every node stops gracefully without leaking resources.
  */
@@ -56,7 +58,7 @@ export interface WholeNodeRunOptions {
   readonly quiesceMsMax: number;
   /** Virtual milliseconds allowed for replicas to converge, enough for several anti-entropy rounds. */
   readonly convergeMsMax: number;
-  /** An explicit case, or null to derive everything from the seed. */
+  /** A fault plan and operations to replay, or null to derive both from the seed. */
   readonly runCase: Pick<RunCase, 'salt' | 'plan' | 'operations'> | null;
   /** Null if all nodes run the same version. */
   readonly versions: MixedVersions | null;
@@ -71,11 +73,13 @@ export interface WholeNodeRunResult extends SimulationResult {
 
 const UPGRADE_DOWNTIME_MS = 300;
 const MAX_SEARCH_STEPS = 1_000_000;
-/** The orphaned file check is skipped if the staging TTL exceeds this. */
+/** The orphaned file check is skipped if the TTL of staged uploads exceeds this value. */
 const MAX_SHORT_TTL_MS = 5_000;
-/** A partitioned sender keeps a partial file alive for up to 15 s (a 10 s stall timeout and a 5 s retry). */
+/**
+ * A partitioned sender can delay the deletion of a partial file by up to 15 s (a 10 s stall timeout and a 5 s retry).
+ */
 const ORPHAN_GRACE_MS = 25_000;
-/** The body check is retried if it is the first to detect a corruption, because repair starts a second later. */
+/** Reading a body can reveal corruption that is repaired only a second later, so the body check is retried. */
 const MAX_BODY_CHECK_ATTEMPTS = 5;
 const REPAIR_WAIT_MS = 5_000;
 /** Key prefixes. The last two sort differently in UTF-8 and UTF-16. */
@@ -91,10 +95,10 @@ export class WholeNodeRun {
   readonly #history = new History();
   readonly #faults: FaultRunner;
   readonly #workload: Workload;
-  readonly #names: readonly string[];
+  readonly #objectKeys: readonly string[];
   #nextPort = 1;
-  /** In liveness mode, the core is the healed majority that must make progress while the other nodes stay faulty. */
-  #core: LivenessCore | null = null;
+  /** The healthy majority during liveness mode, otherwise null. */
+  #livenessCore: LivenessCore | null = null;
   #upgrades = 0;
   #livenessRuns = 0;
   #disasters = 0;
@@ -111,8 +115,8 @@ export class WholeNodeRun {
       ...createFaultPlan(sim.random.fork('faults'), options.faults),
       disaster: drawDisaster(sim.random.fork('disaster'), options.faults.disasterShare),
     };
-    const kept = runCase?.operations ?? null;
-    const operations = kept === null ? null : new Set(kept);
+    const replayedOperations = runCase?.operations ?? null;
+    const operations = replayedOperations === null ? null : new Set(replayedOperations);
     this.#cluster = new SimCluster({ sim, network: this.#network, startProgram }, { disk: options.disk });
     this.#faults = new FaultRunner({
       sim,
@@ -123,7 +127,7 @@ export class WholeNodeRun {
       },
     });
     const nameCount = options.namesMin + this.#random.below(options.namesMax - options.namesMin + 1);
-    this.#names = Array.from(
+    this.#objectKeys = Array.from(
       { length: nameCount },
       (_, i) => `${KEY_PREFIXES[i % KEY_PREFIXES.length] ?? ''}file ${i}`,
     );
@@ -132,7 +136,7 @@ export class WholeNodeRun {
         clock: sim.clock,
         random: sim.random.fork('clients'),
         history: this.#history,
-        gateways: () => this.#cluster.gateways().filter(({ name }) => this.#core?.acceptsClients(name) ?? true),
+        gateways: () => this.#cluster.gateways().filter(({ name }) => this.#livenessCore?.acceptsClients(name) ?? true),
         includes: (operation) => operations?.has(operation) ?? true,
         onStored: (name, version) => {
           this.#checkAcknowledged(name, version);
@@ -140,7 +144,7 @@ export class WholeNodeRun {
         note: (source, text) => sim.note(source, text),
         fail: (violation) => sim.fail(violation),
       },
-      { ...options.workload, names: this.#names },
+      { ...options.workload, names: this.#objectKeys },
     );
   }
 
@@ -149,7 +153,7 @@ export class WholeNodeRun {
     return this.#workload.operations;
   }
 
-  /** Records every message and transcript line in the chart. */
+  /** Records every message and log line in a message sequence chart. */
   attachChart(chart: MessageChart): void {
     this.#network.watchFrames((from, to, frame) => {
       chart.frame(this.#sim.clock.nowMs(), from, to, frame);
@@ -191,8 +195,8 @@ export class WholeNodeRun {
     await this.#upgrade();
     this.#sim.note('run', 'all faults have ended');
     if (!(await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced'))) return;
-    if (!(await this.#converge())) return;
-    await this.#check();
+    if (!(await this.#waitForConvergence())) return;
+    await this.#runChecks();
     if (this.#sim.hasFailed()) return;
     await this.#readWithOneNodeDown();
     this.#checkHistory();
@@ -232,14 +236,14 @@ export class WholeNodeRun {
     return this.#cluster.add({ host: 'node', port: this.#nextPort++, seeds, bootstrapExpect: 1 });
   }
 
-  async #runLivenessMode(end: LivenessPlan): Promise<void> {
+  async #runLivenessMode(livenessPlan: LivenessPlan): Promise<void> {
     const { bootMsMax, quiesceMsMax } = this.#options;
     const isUp = (): boolean => this.#cluster.nodes().every((node) => node.program() !== null);
     if (!(await this.#sim.waitUntil(isUp, bootMsMax, 50))) return;
-    const core = LivenessCore.choose({ sim: this.#sim, cluster: this.#cluster, network: this.#network }, end);
+    const core = LivenessCore.choose({ sim: this.#sim, cluster: this.#cluster, network: this.#network }, livenessPlan);
     if (core === null) return;
     core.injectOutsideFaults(null);
-    this.#core = core;
+    this.#livenessCore = core;
     this.#livenessRuns++;
     const mayGrow = core.canGrow();
     const joiningNode = this.#join();
@@ -253,14 +257,14 @@ export class WholeNodeRun {
       this.#sim.fail(
         `the core made no progress within ${quiesceMsMax} ms: ${core.describeInstability(joiningNode) ?? ''}`,
       );
-    for (const name of this.#names) {
+    for (const name of this.#objectKeys) {
       if (!core.hasQuorumFor(name)) continue;
       const isRead = (await this.#workload.get('core', name, this.#random, 'whole')) !== undefined;
       const isWritten = await this.#workload.putSmall('core', name, this.#random);
       if (core.hasQuorumFor(name) && !(isRead && isWritten))
         this.#sim.fail(`"${name}" can't be ${isRead ? 'written' : 'read'} although the core has a quorum`);
     }
-    this.#core = null;
+    this.#livenessCore = null;
     this.#faults.finish();
   }
 
@@ -271,7 +275,7 @@ export class WholeNodeRun {
       cluster: this.#cluster,
       history: this.#history,
       workload: this.#workload,
-      names: this.#names,
+      names: this.#objectKeys,
       addNode: () => {
         this.#join();
       },
@@ -297,14 +301,18 @@ export class WholeNodeRun {
   }
 
   /** Waits for replicas to converge without read repair. */
-  async #converge(): Promise<boolean> {
-    const difference = (): string | null =>
-      checkConvergence(this.#names, this.#cluster.programs(), this.#hadClockFault());
+  async #waitForConvergence(): Promise<boolean> {
+    const findDivergence = (): string | null =>
+      checkConvergence(this.#objectKeys, this.#cluster.programs(), this.#hadClockFault());
     if (
-      await this.#sim.waitUntil(() => this.#sim.hasFailed() || difference() === null, this.#options.convergeMsMax, 200)
+      await this.#sim.waitUntil(
+        () => this.#sim.hasFailed() || findDivergence() === null,
+        this.#options.convergeMsMax,
+        200,
+      )
     )
       return !this.#sim.hasFailed();
-    this.#sim.fail(`not repaired within ${this.#options.convergeMsMax} ms: ${difference() ?? ''}`);
+    this.#sim.fail(`not repaired within ${this.#options.convergeMsMax} ms: ${findDivergence() ?? ''}`);
     return false;
   }
 
@@ -341,7 +349,7 @@ export class WholeNodeRun {
     }
   }
 
-  async #check(): Promise<void> {
+  async #runChecks(): Promise<void> {
     const areNeighborsCorrect = (): boolean => checkNeighbors(this.#cluster.views()).length === 0;
     if (!(await this.#sim.waitUntil(areNeighborsCorrect, 5000, 50)))
       checkNeighbors(this.#cluster.views()).forEach((violation) => this.#sim.fail(violation));
@@ -351,16 +359,16 @@ export class WholeNodeRun {
       for (const violation of await this.#findBodyViolations(node, program)) this.#sim.fail(violation);
     }
     await this.#checkTombstoneGc();
-    const present: string[] = [];
-    for (const name of this.#names) {
-      const tag = await this.#workload.get('checker', name, this.#random, 'whole');
-      if (tag === undefined) this.#sim.fail(`"${name}" can't be read in steady state`);
-      else this.#expectDurable(name, tag);
-      if (typeof tag === 'string') present.push(name);
+    const presentKeys: string[] = [];
+    for (const name of this.#objectKeys) {
+      const valueId = await this.#workload.get('checker', name, this.#random, 'whole');
+      if (valueId === undefined) this.#sim.fail(`"${name}" can't be read in steady state`);
+      else this.#expectDurable(name, valueId);
+      if (typeof valueId === 'string') presentKeys.push(name);
       const violation = await checkMajorityVersion(name, this.#cluster.programs());
       if (violation !== null) this.#sim.fail(violation);
     }
-    await this.#checkListing(present);
+    await this.#checkListing(presentKeys);
     await this.#checkOrphanedFiles();
   }
 
@@ -406,9 +414,9 @@ export class WholeNodeRun {
   }
 
   /** Checks that a listing returns exactly the readable keys. */
-  async #checkListing(present: readonly string[]): Promise<void> {
+  async #checkListing(presentKeys: readonly string[]): Promise<void> {
     const listing = await this.#workload.listAll('checker', this.#random, '', null, 3);
-    const expected = present.toSorted(compareNames).join(', ');
+    const expected = presentKeys.toSorted(compareNames).join(', ');
     const listed = listing?.names.join(', ') ?? 'an error';
     if (listed !== expected)
       this.#sim.fail(`expected keys ${expected} in steady state, but the listing returned ${listed}`);
@@ -420,23 +428,25 @@ export class WholeNodeRun {
     if (nodes.length < 3) return;
     const victim = pick(this.#random, nodes);
     victim.crash();
-    for (const name of this.#names) {
-      const tag = await this.#workload.get('checker', name, this.#random, 'whole');
-      if (tag === undefined) this.#sim.fail(`"${name}" can't be read without ${victim.name}`);
-      else this.#expectDurable(name, tag);
+    for (const name of this.#objectKeys) {
+      const valueId = await this.#workload.get('checker', name, this.#random, 'whole');
+      if (valueId === undefined) this.#sim.fail(`"${name}" can't be read without ${victim.name}`);
+      else this.#expectDurable(name, valueId);
     }
     victim.start();
     await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced');
   }
 
-  #expectDurable(name: string, tag: string | null): void {
-    const violation = checkDurability(name, this.#history.entries(), tag);
+  #expectDurable(name: string, valueId: string | null): void {
+    const violation = checkDurability(name, this.#history.entries(), valueId);
     if (violation !== null) this.#sim.fail(violation);
   }
 
   #checkHistory(): void {
     for (const listing of this.#workload.listings) {
-      checkListing(listing, this.#history.entries(), this.#names).forEach((violation) => this.#sim.fail(violation));
+      checkListing(listing, this.#history.entries(), this.#objectKeys).forEach((violation) =>
+        this.#sim.fail(violation),
+      );
     }
     const check = checkLinearizability(this.#history.entries(), OBJECT_MODEL, MAX_SEARCH_STEPS);
     if (check.kind === 'undecided')
@@ -444,12 +454,12 @@ export class WholeNodeRun {
         `the linearizability check of "${check.key}" exceeded ${MAX_SEARCH_STEPS} steps and is inconclusive`,
       );
     if (check.kind !== 'violation') return;
-    const stuck = check.stuck.map(
+    const blockedOps = check.stuck.map(
       ({ client, op, result }) => `${client}: ${JSON.stringify(op)} -> ${JSON.stringify(result)}`,
     );
     this.#sim.fail(
       `"${check.key}" is not linearizable: after ${check.prefix.length} operations none of these can follow: ` +
-        `${stuck.join('; ')}`,
+        `${blockedOps.join('; ')}`,
     );
   }
 }

@@ -1,10 +1,10 @@
 /**
- * Simulated clients. Each sends sequential operations to random nodes. On "not applied" or "unknown" it retries on
- * another node with the same operation ID, like a client using an Idempotency-Key.
+ * Simulated clients. Each client sends sequential operations to random nodes. If the outcome is "not applied" or
+ * "unknown", the client retries on another node with the same operation ID, as with an Idempotency-Key. Each put has a
+ * `tag`, a unique ID by which the checkers identify the value that it wrote.
  *
- * The history records only what a client can conclude. After an unknown outcome, a later rejection proves nothing,
- * because the first attempt may still be in flight, so the operation stays unknown. A later success counts as its
- * single application.
+ * The history records only what a client can conclude. A rejected retry does not resolve an unknown outcome, because
+ * the first attempt may still be in flight. If a retry succeeds, the operation is recorded as applied once.
  */
 import { hash } from 'node:crypto';
 import { assertNever } from '../../../src/common/domain/assert.ts';
@@ -52,7 +52,7 @@ function getBodySizes({
 }
 
 /** Fraction of operations on the hot key, in normal and in high-contention runs. */
-const HOT_SHARE = 0.3;
+const HOT_KEY_SHARE = 0.3;
 const HIGH_CONTENTION_SHARE = 0.85;
 /** Fraction of writes that retry after a long delay, so that many other writes intervene. */
 const LATE_RETRY_SHARE = 0.25;
@@ -79,7 +79,7 @@ export interface WorkloadDeps {
   readonly history: History;
   /** Returns the nodes currently accepting requests, possibly none. */
   readonly gateways: () => readonly Gateway[];
-  /** Whether the case includes this operation. */
+  /** Whether to run this operation. Shrinking a failed run omits operations. */
   readonly includes: (operation: OperationId) => boolean;
   /** Called as soon as a put is acknowledged. */
   readonly onStored: (name: string, version: string) => void;
@@ -95,7 +95,7 @@ export interface WorkloadOptions {
   readonly durationMsMax: number;
   /** Maximum virtual milliseconds between a client's operations. */
   readonly thinkMsMax: number;
-  /** Maximum attempts per operation. Writes draw a random limit up to this. */
+  /** Maximum attempts per operation. Each write picks a random limit up to this value. */
   readonly attemptsMax: number;
   readonly bodies: BodyLimits;
 }
@@ -113,11 +113,11 @@ interface KnownVersion {
 }
 
 /** The idempotency key of a write. */
-type WriteIdentity = { readonly opId: OpId; readonly firstSentMs: number } | { readonly opId: null };
+type IdempotencyKey = { readonly opId: OpId; readonly firstSentMs: number } | { readonly opId: null };
 
-const NO_IDENTITY: WriteIdentity = { opId: null };
-/** Metadata key that holds the write's tag, a unique ID by which the checkers identify its value. */
-const TAG = 'op';
+const NO_IDEMPOTENCY_KEY: IdempotencyKey = { opId: null };
+/** User metadata key that holds the write's tag. */
+const TAG_METADATA_KEY = 'op';
 
 /** A write in progress. `entryId` is its history entry and `label` is its counter name. */
 interface Write {
@@ -127,7 +127,7 @@ interface Write {
   readonly label: string;
   readonly random: Random;
   readonly maxAttempts: number;
-  readonly initialIdentity: WriteIdentity;
+  readonly initialKey: IdempotencyKey;
 }
 
 export class Workload {
@@ -150,12 +150,14 @@ export class Workload {
     await Promise.all(clients);
   }
 
-  /** Each operation has its own random stream, so removing one during shrinking does not affect the others. */
+  /**
+   * Each operation has its own random stream, so that omitting one to minimize a failure does not affect the others.
+   */
   async #runClient(client: number): Promise<void> {
     const clientName = `client ${client}`;
     const { clock } = this.#deps;
     const endAt = clock.nowMs() + this.#options.durationMsMax;
-    const hotShare = chance(this.#deps.random.fork('busy name'), 0.3) ? HIGH_CONTENTION_SHARE : HOT_SHARE;
+    const hotShare = chance(this.#deps.random.fork('busy name'), 0.3) ? HIGH_CONTENTION_SHARE : HOT_KEY_SHARE;
     for (let i = 0; i < this.#options.operationsPerClient && clock.nowMs() < endAt; i++) {
       const random = this.#deps.random.fork(`${clientName}, operation ${i}`);
       await clock.sleep(random.float() * this.#options.thinkMsMax);
@@ -171,8 +173,8 @@ export class Workload {
   }
 
   /**
-   * Linearizable read with retries. With `partial`, a large body may be read partially, and the read may abort
-   * if the object is replaced or a node dies.
+   * Linearizable read with retries. In `partial` mode, the client may read only part of a large body, and the read may
+   * abort if the object is replaced or a node dies.
    *
    * @returns The value's tag, null if absent, or undefined if every attempt failed.
    */
@@ -263,34 +265,35 @@ export class Workload {
 
   /** Performs a small unconditional put. Returns false if there was no definite outcome. */
   async putSmall(clientName: string, name: string, random: Random): Promise<boolean> {
-    const { tag, initialIdentity } = this.#newOperation(random);
+    const { tag, initialKey } = this.#createOperation(random);
     const body = generateBody(tag, 100);
     this.#deps.history.recordDigest(tag, hash('sha256', body));
     const entryId = this.#invoke(clientName, name, { kind: 'put', tag, condition: { kind: 'none' } });
     return await this.#write<PutOutcome>(
-      { clientName, entryId, name, label: 'put', random, maxAttempts: this.#options.attemptsMax, initialIdentity },
-      (identity, objects) =>
+      { clientName, entryId, name, label: 'put', random, maxAttempts: this.#options.attemptsMax, initialKey },
+      (idempotencyKey, objects) =>
         objects.put({
           name,
           contentType: 'text/plain',
-          meta: [[TAG, tag]],
+          meta: [[TAG_METADATA_KEY, tag]],
           condition: { kind: 'none' },
-          ...identity,
+          ...idempotencyKey,
           body: Buffer.from(body),
         }),
     );
   }
 
   async put(clientName: string, name: string, random: Random): Promise<void> {
-    const { tag, initialIdentity } = this.#newOperation(random);
+    const { tag, initialKey } = this.#createOperation(random);
     const body = generateBody(tag, drawSize(random, this.#options.bodies));
     const isLarge = body.length > this.#options.bodies.inlineBytesMax;
-    if (body.length > 0 && chance(random, 0.1)) return await this.#failedUpload(clientName, name, random, tag, body);
+    if (body.length > 0 && chance(random, 0.1))
+      return await this.#performFailingUpload(clientName, name, random, tag, body);
     this.#deps.history.recordDigest(tag, hash('sha256', body));
     const { condition, model } = this.#drawCondition(name, random);
     const entryId = this.#invoke(clientName, name, { kind: 'put', tag, condition: model });
     const isStreamed = isLarge || chance(random, 0.3);
-    const fields = { name, contentType: 'text/plain', meta: [[TAG, tag]] as const, condition };
+    const fields = { name, contentType: 'text/plain', meta: [[TAG_METADATA_KEY, tag]] as const, condition };
     await this.#write<PutOutcome>(
       {
         clientName,
@@ -299,23 +302,29 @@ export class Workload {
         label: isLarge ? 'put large' : 'put',
         random,
         maxAttempts: this.#drawMaxAttempts(random),
-        initialIdentity,
+        initialKey,
       },
-      (identity, objects, gateway) =>
+      (idempotencyKey, objects, gateway) =>
         isStreamed
           ? objects.putStream({
               ...fields,
-              ...identity,
-              source: this.#upload(gateway, random, body, 'whole'),
+              ...idempotencyKey,
+              source: this.#createUpload(gateway, random, body, 'whole'),
               expectedSize: chance(random, 0.5) ? body.length : null,
               verify: () => null,
             })
-          : objects.put({ ...fields, ...identity, body: Buffer.from(body) }),
+          : objects.put({ ...fields, ...idempotencyKey, body: Buffer.from(body) }),
     );
   }
 
   /** Performs an upload that must not be stored. Its tag is not in the history, so any read of it fails the run. */
-  async #failedUpload(clientName: string, name: string, random: Random, tag: string, body: Buffer): Promise<void> {
+  async #performFailingUpload(
+    clientName: string,
+    name: string,
+    random: Random,
+    tag: string,
+    body: Buffer,
+  ): Promise<void> {
     const gateway = this.#pickGateway(random);
     if (gateway === null) return;
     const kind = pick<UploadKind>(random, ['aborted', 'rejected', 'truncated']);
@@ -328,7 +337,7 @@ export class Workload {
         condition: { kind: 'none' },
         opId: null,
         expectedSize: kind === 'truncated' ? body.length : null,
-        source: this.#upload(gateway, random, body, kind),
+        source: this.#createUpload(gateway, random, body, kind),
         verify: () =>
           kind === 'rejected' ? { code: 'DHT_ERR_DIGEST_MISMATCH', detail: 'injected digest mismatch' } : null,
       }),
@@ -338,7 +347,7 @@ export class Workload {
     this.#recordOutcome(clientName, name, 'upload', `${kind}: ${outcome.kind}`, kind);
   }
 
-  #upload({ deliver }: Gateway, random: Random, body: Buffer, kind: UploadKind): Upload {
+  #createUpload({ deliver }: Gateway, random: Random, body: Buffer, kind: UploadKind): Upload {
     return new Upload({ clock: this.#deps.clock, random: random.fork('upload'), deliver }, body, kind);
   }
 
@@ -408,7 +417,7 @@ export class Workload {
   }
 
   async remove(clientName: string, name: string, random: Random): Promise<void> {
-    const { initialIdentity } = this.#newOperation(random);
+    const { initialKey } = this.#createOperation(random);
     const { condition, model } = this.#drawCondition(name, random);
     const entryId = this.#invoke(clientName, name, { kind: 'delete', condition: model });
     await this.#write<DeleteOutcome>(
@@ -419,16 +428,16 @@ export class Workload {
         label: 'delete',
         random,
         maxAttempts: this.#drawMaxAttempts(random),
-        initialIdentity,
+        initialKey,
       },
-      (identity, objects) => objects.delete({ name, condition, ...identity }),
+      (idempotencyKey, objects) => objects.delete({ name, condition, ...idempotencyKey }),
     );
   }
 
   /** Creates the idempotency key for a write and the tag that identifies its value. */
-  #newOperation(random: Random): { readonly tag: string; readonly initialIdentity: WriteIdentity } {
+  #createOperation(random: Random): { readonly tag: string; readonly initialKey: IdempotencyKey } {
     const opId = random.hex(16) as OpId;
-    return { tag: getOperationPrefix(opId), initialIdentity: { opId, firstSentMs: this.#deps.clock.wallNow() } };
+    return { tag: getOperationPrefix(opId), initialKey: { opId, firstSentMs: this.#deps.clock.wallNow() } };
   }
 
   #drawMaxAttempts(random: Random): number {
@@ -438,30 +447,32 @@ export class Workload {
   /**
    * Performs a write, retrying with the same idempotency key. Returns false if there was no definite outcome.
    *
-   * A node may reject the timestamp in the idempotency key. If no attempt can have been applied yet, the client then
-   * retries with that node's time or without an idempotency key. A write without one is not retried after an unknown
-   * outcome.
+   * A node may reject the timestamp in the idempotency key. If all earlier attempts definitely failed, the client
+   * retries with that node's time, or without an idempotency key. A write that has no idempotency key is never retried
+   * after an unknown outcome.
    */
   async #write<T extends PutOutcome | DeleteOutcome>(
-    { clientName, entryId, name, label, random, maxAttempts, initialIdentity }: Write,
-    operation: (identity: WriteIdentity, objects: ObjectService, gateway: Gateway) => Promise<T>,
+    { clientName, entryId, name, label, random, maxAttempts, initialKey }: Write,
+    operation: (idempotencyKey: IdempotencyKey, objects: ObjectService, gateway: Gateway) => Promise<T>,
   ): Promise<boolean> {
     let isUncertain = false;
-    let identity = initialIdentity;
+    let idempotencyKey = initialKey;
     const maxBackoffMs = chance(random, LATE_RETRY_SHARE) ? MAX_LATE_RETRY_MS : MAX_BACKOFF_MS;
-    for (let attempt = 0; attempt < maxAttempts && !(isUncertain && identity.opId === null); attempt++) {
+    for (let attempt = 0; attempt < maxAttempts && !(isUncertain && idempotencyKey.opId === null); attempt++) {
       const gateway = this.#pickGateway(random);
       const outcome: Attempt<PutOutcome | DeleteOutcome> =
         gateway === null
           ? NO_GATEWAY
-          : await this.#call<PutOutcome | DeleteOutcome>(gateway, (objects) => operation(identity, objects, gateway));
+          : await this.#call<PutOutcome | DeleteOutcome>(gateway, (objects) =>
+              operation(idempotencyKey, objects, gateway),
+            );
       switch (outcome.kind) {
         case 'stored':
           this.#deps.onStored(name, outcome.receipt.version);
           this.#recordResult(clientName, entryId, name, label, { kind: 'stored', isCreated: outcome.isCreated });
           return true;
         case 'deleted':
-          // After an unknown attempt, "not present" may mean that this operation itself deleted the object.
+          // If an earlier attempt had an unknown outcome, that attempt may have deleted the object.
           if (isUncertain && !outcome.wasPresent) this.#recordUnknown(clientName, name, label);
           else
             this.#recordResult(clientName, entryId, name, label, { kind: 'deleted', wasPresent: outcome.wasPresent });
@@ -472,14 +483,14 @@ export class Workload {
           return true;
         case 'unknown':
           if (outcome.code !== 'DHT_ERR_EARLIER_TRY_UNKNOWN') isUncertain = true;
-          else if (!isUncertain) identity = NO_IDENTITY;
+          else if (!isUncertain) idempotencyKey = NO_IDEMPOTENCY_KEY;
           break;
         case 'disconnected':
           isUncertain = true;
           break;
         case 'not-applied':
           if (outcome.code === 'DHT_ERR_KEY_TIME_AHEAD' && !isUncertain && gateway !== null)
-            identity = { opId: identity.opId, firstSentMs: gateway.date() };
+            idempotencyKey = { opId: idempotencyKey.opId, firstSentMs: gateway.date() };
           break;
         case 'no-gateway':
           break;
@@ -538,11 +549,11 @@ export class Workload {
     this.#lastRead.set(name, { version: record.version, tag });
     const expected = this.#deps.history.getDigest(tag);
     if (expected === undefined) this.#deps.fail(`"${name}" holds a value that was never written: ${tag}`);
-    const isSame =
+    const isBodyValid =
       body === null
         ? record.body.size > this.#options.bodies.inlineBytesMax
         : hash('sha256', body) === record.body.sha256;
-    if (!isSame || record.body.sha256 !== expected) {
+    if (!isBodyValid || record.body.sha256 !== expected) {
       this.#deps.fail(
         `"${name}" returned different bytes than ${tag.slice(0, 8)} wrote (body ${formatBodyId(record.body.bodyId)})`,
       );
@@ -589,7 +600,7 @@ export class Workload {
 /** Returns the tag of the write that created the record. */
 export function getWriteTag({ meta, ops }: LiveRecord): string {
   const latest = ops.at(-1);
-  const tagField = meta.find(([field]) => field === TAG);
+  const tagField = meta.find(([field]) => field === TAG_METADATA_KEY);
   if (tagField !== undefined) return tagField[1];
   return latest === undefined ? 'no operation' : getOperationPrefix(latest.opId);
 }

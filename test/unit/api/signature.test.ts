@@ -6,10 +6,10 @@ import { OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 
 const ID = 'AKIAIOSFODNN7EXAMPLE';
 const SECRET = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
-const EMPTY = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
+const EMPTY_BODY_SHA256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
 const MINUTE_MS = 60_000;
 
-const request = (
+const buildRequest = (
   target: string,
   headers: IncomingHttpHeaders,
   overrides: Partial<SignedRequest> = {},
@@ -36,14 +36,14 @@ describe('Signature Version 4', () => {
   ): SignedRequest => {
     const headers: IncomingHttpHeaders = {
       host: 'examplebucket.s3.amazonaws.com',
-      'x-amz-content-sha256': EMPTY,
+      'x-amz-content-sha256': EMPTY_BODY_SHA256,
       'x-amz-date': '20130524T000000Z',
       ...overrides,
     };
     const names = Object.keys(headers).sort().join(';');
     const credential = `${ID}/20130524/us-east-1/s3/aws4_request`;
     const authorization = `AWS4-HMAC-SHA256 Credential=${credential},SignedHeaders=${names},Signature=${signature}`;
-    return request(target, { ...headers, authorization }, { method });
+    return buildRequest(target, { ...headers, authorization }, { method });
   };
   const GET = signed('/test.txt', 'f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41', {
     range: 'bytes=0-9',
@@ -107,7 +107,11 @@ describe('Signature Version 4', () => {
       withHeaders({ 'x-amz-content-sha256': undefined, 'content-length': '1' }),
       'InvalidRequest',
     ],
-    ['an uppercase payload hash', withHeaders({ 'x-amz-content-sha256': EMPTY.toUpperCase() }), 'InvalidArgument'],
+    [
+      'an uppercase payload hash',
+      withHeaders({ 'x-amz-content-sha256': EMPTY_BODY_SHA256.toUpperCase() }),
+      'InvalidArgument',
+    ],
     [
       'an unknown streaming payload type',
       withHeaders({ 'x-amz-content-sha256': 'STREAMING-SOMETHING' }),
@@ -145,13 +149,13 @@ describe('Signature Version 4 presigned URL', () => {
   const SECOND_MS = 1000;
 
   test('verifies the AWS example from 15 minutes before its date until it expires', () => {
-    const parsed = parseSignature(request(URL, HOST), NOW);
+    const parsed = parseSignature(buildRequest(URL, HOST), NOW);
     expect(parsed).toMatchObject({ keyId: ID, isPresigned: true });
     expect(parsed?.verify(SECRET)).toEqual({ kind: 'unsigned' });
     expect(parsed?.verify('other')).toBeNull();
-    expect(verifyRequest(request(URL, HOST), NOW + 86_400 * SECOND_MS)).toBe('match');
-    expect(verifyRequest(request(URL, HOST), NOW + 86_401 * SECOND_MS)).toBe('AccessDenied');
-    expect(verifyRequest(request(URL, HOST), NOW - 16 * MINUTE_MS)).toBe('AccessDenied');
+    expect(verifyRequest(buildRequest(URL, HOST), NOW + 86_400 * SECOND_MS)).toBe('match');
+    expect(verifyRequest(buildRequest(URL, HOST), NOW + 86_401 * SECOND_MS)).toBe('AccessDenied');
+    expect(verifyRequest(buildRequest(URL, HOST), NOW - 16 * MINUTE_MS)).toBe('AccessDenied');
   });
 
   test.each<readonly [string, string, IncomingHttpHeaders, string]>([
@@ -166,15 +170,15 @@ describe('Signature Version 4 presigned URL', () => {
     ['a missing access key ID', URL.replace(ID, ''), HOST, 'AuthorizationQueryParametersError'],
     ['another algorithm', URL.replace('HMAC-SHA256', 'HMAC-MD5'), HOST, 'AuthorizationQueryParametersError'],
   ])('rejects %s', (_name, url, headers, code) => {
-    expect(verifyRequest(request(url, headers), NOW)).toBe(code);
+    expect(verifyRequest(buildRequest(url, headers), NOW)).toBe(code);
   });
 });
 
 /** Source: [S3] "Signing and authenticating REST requests". */
 describe('Signature Version 2', () => {
-  const at = (date: string): number => Date.parse(date);
+  const parseDate = (date: string): number => Date.parse(date);
   const createExample = (target: string, date: string, signature: string, overrides: IncomingHttpHeaders = {}) =>
-    request(target, { date, authorization: `AWS ${ID}:${signature}`, ...overrides }, { hostBucket: 'johnsmith' });
+    buildRequest(target, { date, authorization: `AWS ${ID}:${signature}`, ...overrides }, { hostBucket: 'johnsmith' });
   const GET = createExample('/photos/puppy.jpg', 'Tue, 27 Mar 2007 19:36:42 +0000', 'bWq2s1WEIj+Ydj0vQ697zp+IXMU=');
   const ACL = createExample('/?acl', 'Tue, 27 Mar 2007 19:44:46 +0000', 'c2WLPFtWHVgbEmeEG93a4cG37dM=');
   const LIST_TARGET = '/?prefix=photos&max-keys=50&marker=puppy';
@@ -185,7 +189,7 @@ describe('Signature Version 2', () => {
     ['subresource', ACL],
     ['listing', LIST],
   ])('verifies the AWS %s example and rejects modifications', (_name, example) => {
-    const now = at(example.headers.date ?? '');
+    const now = parseDate(example.headers.date ?? '');
     expect(verifyRequest(example, now)).toBe('match');
     expect(parseSignature(example, now)?.verify('other')).toBeNull();
     expect(verifyRequest({ ...example, method: 'DELETE' }, now)).toBe('no match');
@@ -197,26 +201,26 @@ describe('Signature Version 2', () => {
   });
 
   const URL = `/photos/puppy.jpg?AWSAccessKeyId=${ID}&Signature=NpgCjnDzrM%2BWFzoENXmpNDUsSn8%3D&Expires=1175139620`;
-  const presigned = (url: string): SignedRequest => request(url, {}, { hostBucket: 'johnsmith' });
+  const buildPresignedRequest = (url: string): SignedRequest => buildRequest(url, {}, { hostBucket: 'johnsmith' });
 
   test('verifies the AWS presigned URL example until it expires', () => {
-    expect(verifyRequest(presigned(URL), 1_175_139_620_000)).toBe('match');
-    expect(verifyRequest(presigned(URL), 1_175_139_620_001)).toBe('AccessDenied');
-    expect(verifyRequest(presigned(URL.replace('9620', '9621')), 0)).toBe('no match');
+    expect(verifyRequest(buildPresignedRequest(URL), 1_175_139_620_000)).toBe('match');
+    expect(verifyRequest(buildPresignedRequest(URL), 1_175_139_620_001)).toBe('AccessDenied');
+    expect(verifyRequest(buildPresignedRequest(URL.replace('9620', '9621')), 0)).toBe('no match');
   });
 
   test.each(['acl', '%61cl', 'retention', 'legal-hold', 'attributes', 'encryption', 'ownershipControls'])(
-    'a presigned URL for an object is not valid for its %s subresource',
+    "a presigned URL for an object is not valid for the object's %s subresource",
     (parameter) => {
-      expect(verifyRequest(presigned(`${URL}&${parameter}`), 0)).not.toBe('match');
+      expect(verifyRequest(buildPresignedRequest(`${URL}&${parameter}`), 0)).not.toBe('match');
     },
   );
 });
 
-test('version 2 signs every parameter that selects an operation or its target', () => {
+test('Signature Version 2 covers every query parameter that selects an operation or its target', () => {
   const signed = (query: string): SignedRequest => {
     const signature = createHmac('sha1', SECRET).update('GET\n\n\n1\n/bucket/key').digest('base64');
-    return request(`/bucket/key?AWSAccessKeyId=${ID}&Expires=1&Signature=${signature}&${query}`, {});
+    return buildRequest(`/bucket/key?AWSAccessKeyId=${ID}&Expires=1&Signature=${signature}&${query}`, {});
   };
   expect(verifyRequest(signed('unrelated=1'), 0)).toBe('match');
   const subresources = OPERATIONS.flatMap(({ route }) => /^\S+ \S+\?(\S+)/.exec(route)?.[1] ?? []);
@@ -226,8 +230,8 @@ test('version 2 signs every parameter that selects an operation or its target', 
 });
 
 test('an unsigned request parses to null', () => {
-  expect(parseSignature(request('/a?prefix=b', { authorization: 'Bearer x' }), 0)).toBeNull();
-  expect(parseSignature(request('/a', {}), 0)).toBeNull();
+  expect(parseSignature(buildRequest('/a?prefix=b', { authorization: 'Bearer x' }), 0)).toBeNull();
+  expect(parseSignature(buildRequest('/a', {}), 0)).toBeNull();
 });
 
 describe('POST Object form', () => {

@@ -39,7 +39,7 @@ test('distinguishes failed thresholds from a run that did not complete', () => {
   expect(toOutcome(0, true)).toBe('passed');
   expect(toOutcome(0, false)).toBe('failed');
   expect(toOutcome(99, false)).toBe('failed');
-  // A ramp aborts by design when it reaches the saturation point.
+  // k6 exits with 99 when a threshold is crossed. The ramp scenario does so deliberately at the saturation point.
   expect(toOutcome(99, true)).toBe('passed');
   for (const exitCode of [107, 110, 1, null]) expect(toOutcome(exitCode, true)).toBe('not-run');
   expect(toOutcome(0, null)).toBe('not-run');
@@ -51,25 +51,25 @@ test('prints installation instructions if k6 is missing', () => {
 });
 
 describe('AcknowledgedWrites', () => {
-  const version = (clock: number): string => `1-${clock.toString(16)}-${'0'.repeat(32)}`;
+  const formatVersion = (clock: number): string => `1-${clock.toString(16)}-${'0'.repeat(32)}`;
 
   test('keeps the newest version of each key that was not deleted', () => {
     const writes = new AcknowledgedWrites();
     for (const line of [
       PREPARED_LINE,
-      formatAckedLine('a', 1, version(16)),
-      formatAckedLine('a', 3, version(17)),
-      formatAckedLine('a', 2, version(9)),
-      formatAckedLine('b', 1, version(1)),
+      formatAckedLine('a', 1, formatVersion(16)),
+      formatAckedLine('a', 3, formatVersion(17)),
+      formatAckedLine('a', 2, formatVersion(9)),
+      formatAckedLine('b', 1, formatVersion(1)),
       formatRemovedLine('b'),
-      formatAckedLine('c', 1, version(1)),
+      formatAckedLine('c', 1, formatVersion(1)),
       '',
     ]) {
       expect(writes.read(line)).toBe(true);
     }
     expect(writes.all()).toEqual([
-      ['a', 3, version(17)],
-      ['c', 1, version(1)],
+      ['a', 3, formatVersion(17)],
+      ['c', 1, formatVersion(1)],
     ]);
   });
 
@@ -80,12 +80,12 @@ describe('AcknowledgedWrites', () => {
 
 test('counts rejections by operation and reason', () => {
   const rejections = new RejectionCounter();
-  const problem = (code: string): string =>
+  const formatProblem = (code: string): string =>
     `503 {"code":"${code}","detail":"12 requests\nare being served","outcome":"not-applied"}`;
   for (const line of [
-    formatRejectedLine('put', problem('A')),
-    formatRejectedLine('put', problem('B')),
-    formatRejectedLine('put', problem('B')),
+    formatRejectedLine('put', formatProblem('A')),
+    formatRejectedLine('put', formatProblem('B')),
+    formatRejectedLine('put', formatProblem('B')),
     formatRejectedLine('get', 'dial: connection refused'),
   ])
     expect(rejections.read(line)).toBe(true);

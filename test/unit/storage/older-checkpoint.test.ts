@@ -1,6 +1,6 @@
 /**
- * Recovery from the older checkpoint when the newest is corrupt or missing. It must tolerate bodies that were
- * corrupted, removed, expired, moved or replaced between the two.
+ * Tests recovery from the older checkpoint when the newest checkpoint is corrupt or missing. Recovery must tolerate
+ * object bodies that were corrupted, removed, expired, moved or replaced between the two checkpoints.
  */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
@@ -12,7 +12,7 @@ import { dumpStore } from './store-dump.ts';
 import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
 import { testRandom, testSimDisk, waitTicks } from './test-disk.ts';
 
-const SIZE = 300;
+const BODY_BYTES = 300;
 const OPTIONS: Partial<LocalStoreOptions> = {
   segmentBytes: 4096,
   recordCacheBytes: 0,
@@ -25,7 +25,7 @@ const NO_MAINTENANCE: Partial<LocalStoreOptions> = {
 };
 
 const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
-const makeBody = (n: number): Buffer => Buffer.from(`body ${n} `.repeat(SIZE)).subarray(0, SIZE);
+const makeBody = (n: number): Buffer => Buffer.from(`body ${n} `.repeat(BODY_BYTES)).subarray(0, BODY_BYTES);
 const listFiles = (disk: SimDisk, suffix: string): string[] =>
   [...disk.snapshot().keys()].filter((path) => path.endsWith(suffix)).sort();
 
@@ -35,9 +35,9 @@ const FAULTS = {
     return Promise.resolve();
   },
   missing: async (disk: SimDisk, newest: string) => {
-    const port = disk.boot();
-    await port.remove(newest);
-    await port.syncDirectory(`${DIRECTORY}/log`);
+    const diskPort = disk.boot();
+    await diskPort.remove(newest);
+    await diskPort.syncDirectory(`${DIRECTORY}/log`);
   },
 };
 
@@ -53,7 +53,7 @@ async function copyWithFault(disk: SimDisk, fault: keyof typeof FAULTS): Promise
 
 async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-  const record = liveRecord(ballot(n), bodyId(n), SIZE);
+  const record = liveRecord(ballot(n), bodyId(n), BODY_BYTES);
   const sha256 = hash('sha256', makeBody(n), 'hex');
   await store.accept(key, `name of ${key}`, ballot(n), { ...record, body: { ...record.body, sha256 } });
 }
@@ -64,8 +64,8 @@ async function putLarge(store: LocalStore, key: ObjectKey, n: number): Promise<v
   if (typeof writer === 'string') throw new Error(writer);
   const sha256 = hash('sha256', makeBody(n), 'hex');
   await writer.append(makeBody(n));
-  await writer.finish({ size: SIZE, sha256 });
-  const record = liveRecord(ballot(n), bodyId(n), SIZE);
+  await writer.finish({ size: BODY_BYTES, sha256 });
+  const record = liveRecord(ballot(n), bodyId(n), BODY_BYTES);
   const body = { ...record.body, sha256, where: 'file' } as const;
   await store.accept(key, `name of ${key}`, ballot(n), { ...record, body });
 }
@@ -78,7 +78,7 @@ async function corruptBody(disk: SimDisk, store: LocalStore, key: ObjectKey): Pr
     const offset = content.indexOf(makeBody(parseInt(head.bodyId, 16)));
     if (offset >= 0) disk.flipBit(path, offset + 17, 1);
   }
-  expect(await store.readBody(key, head.bodyId, 0, SIZE)).toBeNull();
+  expect(await store.readBody(key, head.bodyId, 0, BODY_BYTES)).toBeNull();
 }
 
 async function applyRandomChange(disk: SimDisk, store: LocalStore, random: Random, n: number): Promise<void> {
@@ -100,7 +100,7 @@ async function applyRandomChange(disk: SimDisk, store: LocalStore, random: Rando
 }
 
 /** Appends `count` segments of records that leave no live data. */
-async function fill(store: LocalStore, from: number, count: number): Promise<void> {
+async function appendDeadSegments(store: LocalStore, from: number, count: number): Promise<void> {
   const end = store.durablePosition() + count * 4096;
   const name = 'x'.repeat(500);
   for (let n = from; store.durablePosition() < end; n++) await store.promise(makeKey(99), name, ballot(n), null);
@@ -144,19 +144,19 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
     ['was replaced', (store) => put(store, KEY, 5000), false],
     ['was deleted', (store) => store.accept(KEY, `name of ${KEY}`, ballot(5000), tombstone(ballot(5000))), false],
     ['was cleaned up', (store) => store.release([{ key: KEY, accepted: ballot(2) }]), false],
-  ])('tolerates a segment that was removed because its last body %s', async (_, end, isLost) => {
+  ])('tolerates a segment that was removed because its last body %s', async (_, discardBody, isLost) => {
     const disk = testSimDisk('alone');
     // Disable compaction, which would move the body.
     const options = { ...OPTIONS, ...NO_MAINTENANCE };
     const store = await mustOpenStore(disk.boot(), options);
     await store.stage(KEY, bodyId(1), makeBody(1));
-    await fill(store, 10, 2);
-    const record = liveRecord(ballot(2), bodyId(1), SIZE);
+    await appendDeadSegments(store, 10, 2);
+    const record = liveRecord(ballot(2), bodyId(1), BODY_BYTES);
     await store.accept(KEY, `name of ${KEY}`, ballot(2), record);
-    await fill(store, 100, 2);
+    await appendDeadSegments(store, 100, 2);
     await checkpoint(store);
-    await end(store, disk);
-    await fill(store, 200, 2);
+    await discardBody(store, disk);
+    await appendDeadSegments(store, 200, 2);
     await checkpoint(store);
     expect(listFiles(disk, '.seg')).not.toContain(`${DIRECTORY}/log/000001.seg`);
     const copy = await copyWithFault(disk, fault);
@@ -171,14 +171,14 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
 
   test.each<readonly [string, Partial<LocalStoreOptions>, (store: LocalStore, disk: SimDisk) => Promise<void>]>([
     [
-      'requested',
+      'explicit request',
       NO_MAINTENANCE,
       async (store) => {
         for (let i = 0; i < 3; i++) await checkpoint(store);
       },
     ],
     [
-      'replaced',
+      'corrupt checkpoint',
       NO_MAINTENANCE,
       async (store, disk) => {
         await checkpoint(store);
@@ -190,27 +190,27 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
       },
     ],
     // The segments have no live data, so compaction writes nothing either.
-    ['due', OPTIONS, () => waitTicks(50)],
+    ['log size', OPTIONS, () => waitTicks(50)],
   ])(
-    'reproduces the state if nothing was written between checkpoints that were %s',
+    'reproduces the state if nothing was written between two checkpoints (trigger: %s)',
     async (_, options, runMaintenance) => {
       const disk = testSimDisk('idle');
       const store = await mustOpenStore(disk.boot(), { ...OPTIONS, ...NO_MAINTENANCE });
       await put(store, KEY, 1);
-      await fill(store, 10, 5);
+      await appendDeadSegments(store, 10, 5);
       await store.close();
-      const idle = await mustOpenStore(disk.boot(), { ...OPTIONS, ...options });
-      await put(idle, KEY, 1000);
-      await runMaintenance(idle, disk);
-      const { checkpoints, removedSegments } = idle.maintenanceStats();
+      const idleStore = await mustOpenStore(disk.boot(), { ...OPTIONS, ...options });
+      await put(idleStore, KEY, 1000);
+      await runMaintenance(idleStore, disk);
+      const { checkpoints, removedSegments } = idleStore.maintenanceStats();
       expect(removedSegments).toBeGreaterThan(3);
       await waitTicks(50);
-      expect(idle.maintenanceStats().checkpoints).toBe(checkpoints);
+      expect(idleStore.maintenanceStats().checkpoints).toBe(checkpoints);
       const copy = await copyWithFault(disk, fault);
       if (copy === null) throw new Error('there is no checkpoint');
       const reopened = await mustOpenStore(copy.boot(), options);
-      expect(await dumpStore(reopened)).toEqual(await dumpStore(idle));
-      await Promise.all([reopened.close(), idle.close()]);
+      expect(await dumpStore(reopened)).toEqual(await dumpStore(idleStore));
+      await Promise.all([reopened.close(), idleStore.close()]);
     },
   );
 });

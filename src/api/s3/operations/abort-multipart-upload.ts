@@ -6,9 +6,9 @@ import type { S3Request } from '../s3-request.ts';
 
 export async function abortMultipartUpload(request: S3Request, authz: Authorization): Promise<void> {
   const { uploads } = request.store;
-  const initiated = request.header('x-amz-if-match-initiated-time');
-  if (initiated !== null) {
-    const initiatedMs = parseHttpDate(initiated);
+  const initiatedHeader = request.header('x-amz-if-match-initiated-time');
+  if (initiatedHeader !== null) {
+    const initiatedMs = parseHttpDate(initiatedHeader);
     if (initiatedMs === null)
       throw new S3Error('InvalidArgument', 'x-amz-if-match-initiated-time must be an HTTP date.');
     // `begunMs` is the stored name of the initiation time. It never changes, so this check cannot race with the abort.

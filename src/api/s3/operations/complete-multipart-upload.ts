@@ -47,7 +47,7 @@ async function completeFromDocument(
   };
   const upload = await request.store.uploads.find(authz, getUploadId(request));
   if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucketSettings), upload);
-  const completed = await request.store.uploads.complete(authz, getUploadId(request), parts, {
+  const completedObject = await request.store.uploads.complete(authz, getUploadId(request), parts, {
     ...parseWriteCondition(request, upload?.precondition),
     ...expected,
     isAwaited: request.exchange.isClientWaiting,
@@ -60,14 +60,14 @@ async function completeFromDocument(
         ['Location', buildObjectUrl(request, key)],
         ['Bucket', bucket],
         ['Key', key],
-        ['ETag', `"${completed.etag}"`],
-        ...buildChecksumNodes(completed.checksum),
+        ['ETag', `"${completedObject.etag}"`],
+        ...buildChecksumNodes(completedObject.checksum),
       ],
     ],
     [
-      ...buildVersionHeader(completed.versionId),
-      ...buildExpirationHeader(request, bucketSettings, completed, Number(getAttribute(completed, 'size'))),
-      ...(isCustomerKeyMissing(request, completed) ? [] : buildEncryptionHeaders(completed)),
+      ...buildVersionHeader(completedObject.versionId),
+      ...buildExpirationHeader(request, bucketSettings, completedObject, Number(getAttribute(completedObject, 'size'))),
+      ...(isCustomerKeyMissing(request, completedObject) ? [] : buildEncryptionHeaders(completedObject)),
     ],
   );
 }
@@ -86,7 +86,7 @@ function parseParts(root: XmlElement): RequestedPart[] {
   if (parts.length === 0) throw malformedXml('at least one Part is required');
   if (parts.length > MAX_PARTS)
     throw new S3Error('InvalidArgument', `A multipart upload has at most ${MAX_PARTS} parts, not ${parts.length}.`);
-  // Dropping one of two entries with the same number would silently truncate the object.
+  // Reject duplicate part numbers, because ignoring a duplicate would silently truncate the object.
   if (parts.some(({ number }, i) => number <= (parts[i - 1]?.number ?? 0)))
     throw new S3Error('InvalidPartOrder', 'Part numbers must be unique and in ascending order.');
   return parts;

@@ -15,7 +15,10 @@ import { malformedXml, parseXmlInSlices, type XmlElement, type XmlNode } from '.
 import { deleteObjectOrVersion } from './delete-object.ts';
 
 const MAX_BODY_BYTES = 4 * 2 ** 20;
-/** Lower for anonymous clients, because the body is parsed before authorization and 4 MiB takes about a second. */
+/**
+ * Anonymous clients have a lower limit, because the body is parsed before authorization and parsing 4 MiB takes about a
+ * second.
+ */
 const MAX_ANONYMOUS_BODY_BYTES = 256 * 1024;
 /** Limits policy evaluation for an anonymous request to about 50 ms. Any remaining keys are denied. */
 const MAX_ANONYMOUS_POLICY_STEPS = 20_000_000;
@@ -43,9 +46,9 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
 
 /** Estimates the size of the response, which repeats the keys and escapes some characters with up to six bytes. */
 function estimateResponseBytes(body: Buffer): number {
-  // The "<" and ">" of markup are counted too, which covers the elements that the response adds.
+  // The "<" and ">" of the request's tags also count as six bytes, which leaves room for the response's extra elements.
   let sum = 0;
-  for (let at = 0; at < body.length; at++) sum += ESCAPED_LENGTHS[body[at] as number] as number;
+  for (let index = 0; index < body.length; index++) sum += ESCAPED_LENGTHS[body[index] as number] as number;
   return sum;
 }
 
@@ -65,8 +68,7 @@ async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Bu
     for (const object of versions) {
       const node = await deleteEntry(request, bucket, object, budget);
       results.push(node);
-      // Yield to the event loop. A denied key involves no I/O, so a thousand policy evaluations would otherwise block
-      // it.
+      // A denied key involves no I/O. Yield, so that 1,000 policy evaluations in a row do not block the event loop.
       if (node?.[0] === 'Error' && bucket.policy !== null)
         await new Promise<void>((resolve) => {
           request.exchange.clock.after(0, resolve);
@@ -104,14 +106,14 @@ async function deleteEntry(
     if (authz === null) throw accessDenied();
     isAuthorized = true;
     const condition = parseDeleteCondition((header) => object.childText(CONDITION_ELEMENTS[header] ?? ''));
-    const deleted = await deleteObjectOrVersion(request, authz, bucket, { versionId, condition });
-    const createdVersionId = deleted.isMarker && versionId === null ? deleted.versionId : null;
-    const fields = { action, key, versionId, createdVersionId, deleteMarker: deleted.isMarker || undefined };
+    const deletion = await deleteObjectOrVersion(request, authz, bucket, { versionId, condition });
+    const createdVersionId = deletion.isMarker && versionId === null ? deletion.versionId : null;
+    const fields = { action, key, versionId, createdVersionId, deleteMarker: deletion.isMarker || undefined };
     audit?.finishItem(fields, true, { requestId, status: 200 });
-    const marker: readonly XmlNode[] = deleted.isMarker
+    const marker: readonly XmlNode[] = deletion.isMarker
       ? [
           ['DeleteMarker', true],
-          ['DeleteMarkerVersionId', deleted.versionId ?? ''],
+          ['DeleteMarkerVersionId', deletion.versionId ?? ''],
         ]
       : [];
     return ['Deleted', [['Key', key], version, ...marker]];

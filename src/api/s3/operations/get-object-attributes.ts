@@ -17,8 +17,8 @@ import type { XmlNode } from '../xml.ts';
 const ATTRIBUTES = ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'];
 
 export async function getObjectAttributes(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const requested = (request.header('x-amz-object-attributes') ?? '').split(',').map((name) => name.trim());
-  const invalidName = requested.find((name) => !ATTRIBUTES.includes(name));
+  const requestedAttributes = (request.header('x-amz-object-attributes') ?? '').split(',').map((name) => name.trim());
+  const invalidName = requestedAttributes.find((name) => !ATTRIBUTES.includes(name));
   if (invalidName !== undefined) throw new S3Error('InvalidArgument', 'Invalid attribute name specified.');
   const { record, size } = await findVersion(request, authz);
   await checkCustomerKey(request, authz, record);
@@ -26,25 +26,25 @@ export async function getObjectAttributes(request: S3Request, authz: Authorizati
   if (result === 'not-modified') return request.respond(304);
   if (result === 'failed') throw toS3WriteError({ kind: 'precondition-failed', current: record.version });
   const checksum = parseChecksum(getAttribute(record, 'checksum'));
-  const has = (name: string): boolean => requested.includes(name);
+  const isRequested = (name: string): boolean => requestedAttributes.includes(name);
   request.respondXml(
     [
       'GetObjectAttributesResponse',
       [
-        has('ETag') ? ['ETag', getEtag(record)] : null,
-        has('Checksum') && checksum !== null
+        isRequested('ETag') ? ['ETag', getEtag(record)] : null,
+        isRequested('Checksum') && checksum !== null
           ? [
               'Checksum',
               [
-                // Unlike HeadObject, AWS omits the "-N" suffix here; ObjectParts has the count.
+                // Unlike in HeadObject, AWS omits the "-N" part count suffix of the checksum here.
                 [`Checksum${checksum.algorithm}`, checksum.value.replace(/-\d+$/, '')],
                 ['ChecksumType', checksum.type],
               ],
             ]
           : null,
-        has('ObjectParts') ? await buildPartsNode(request, record, checksum) : null,
-        has('StorageClass') ? ['StorageClass', getAttribute(record, 'storage-class') ?? 'STANDARD'] : null,
-        has('ObjectSize') ? ['ObjectSize', size] : null,
+        isRequested('ObjectParts') ? await buildPartsNode(request, record, checksum) : null,
+        isRequested('StorageClass') ? ['StorageClass', getAttribute(record, 'storage-class') ?? 'STANDARD'] : null,
+        isRequested('ObjectSize') ? ['ObjectSize', size] : null,
       ],
     ],
     [
@@ -61,12 +61,15 @@ async function buildPartsNode(
   record: FoundObject['record'],
   checksum: Checksum | null,
 ): Promise<XmlNode> {
-  const id = getAttribute(record, 'parts');
-  const manifest = id === null || !getEtag(record).includes('-') ? null : await request.store.manifests.read(id);
+  // The stored attribute `parts` holds the ID of the multipart manifest.
+  const manifestId = getAttribute(record, 'parts');
+  const manifest =
+    manifestId === null || !getEtag(record).includes('-') ? null : await request.store.manifests.read(manifestId);
   if (manifest === null) return null;
-  const integerHeader = (name: string): number | null => parseInteger(name, request.header(name) ?? '', 0, 2 ** 31 - 1);
-  const marker = integerHeader('x-amz-part-number-marker') ?? 0;
-  const limit = Math.min(integerHeader('x-amz-max-parts') ?? 1000, 1000);
+  const parseIntegerHeader = (name: string): number | null =>
+    parseInteger(name, request.header(name) ?? '', 0, 2 ** 31 - 1);
+  const marker = parseIntegerHeader('x-amz-part-number-marker') ?? 0;
+  const limit = Math.min(parseIntegerHeader('x-amz-max-parts') ?? 1000, 1000);
   // Parts are renumbered consecutively from 1, to match the partNumber parameter of GetObject.
   const page = manifest.parts.slice(marker, marker + limit).map((part, i) => ({ ...part, number: marker + i + 1 }));
   return [

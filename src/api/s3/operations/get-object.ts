@@ -16,7 +16,7 @@ import { buildChecksumHeaders, buildNotModifiedHeaders, buildObjectResponseHeade
 import { notFoundError, parseVersionId } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
-/** Also serves HeadObject. */
+/** Handles GetObject and HeadObject. */
 export async function getObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const { store, exchange } = request;
   const isHead = request.req.method === 'HEAD';
@@ -28,21 +28,21 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
     wantBody: !isHead,
     customerKey: parseCustomerKey(request),
   } as const;
-  const found = await store.objects.get(authz, readOptions, versionId);
-  if (found.kind === 'unavailable') {
+  const lookup = await store.objects.get(authz, readOptions, versionId);
+  if (lookup.kind === 'unavailable') {
     // An invalid part number takes precedence over a missing SSE-C key.
     const metadata = request.query.has('partNumber') ? await store.objects.find(authz, versionId) : null;
     if (metadata?.kind === 'found') await selectPart(request, metadata);
-    throw toS3Error(found.code, found.detail);
+    throw toS3Error(lookup.code, lookup.detail);
   }
-  if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
-  const { record, size } = found;
+  if (lookup.kind === 'absent') throw notFoundError(request, lookup.marker, versionId);
+  const { record, size } = lookup;
   if (request.identity.isPresigned || request.principal.kind === 'anonymous')
     exchange.browserHeaders = EMBEDDABLE_HEADER_LIST;
   const result = evaluateReadConditions(request, record);
   if (result === 'not-modified') return request.respond(304, buildNotModifiedHeaders(request, bucket, record));
   if (result === 'failed') throw toS3WriteError({ kind: 'precondition-failed', current: record.version });
-  const part = await selectPart(request, found);
+  const part = await selectPart(request, lookup);
   const rangeHeader = isRangeApplicable(request, record) ? request.header('range') : null;
   const selection = part ?? resolveByteRange(rangeHeader ?? undefined, size);
   if (selection.kind === 'unsatisfiable')
@@ -65,13 +65,13 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   ];
   if (isPartial) headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
   if (part !== null && part.count > 0) headers.push('x-amz-mp-parts-count', String(part.count));
-  await sendBody(request, found, range, isPartial ? 206 : 200, headers);
+  await sendBody(request, lookup, range, isPartial ? 206 : 200, headers);
 }
 
 /** @throws S3Error InvalidRequest or InvalidArgument. */
 function checkReadInputs(request: S3Request): void {
   const { query, principal } = request;
-  // Otherwise anyone could craft a URL that serves a public image as an executable.
+  // Response header overrides would let anyone craft a URL that serves a public image as an executable.
   if (principal.kind === 'anonymous' && query.keys().some((name) => name.startsWith('response-')))
     throw new S3Error('InvalidRequest', 'Request specific response headers cannot be used for anonymous GET requests.');
   if (request.parseIntegerParameter('partNumber', 0, 1, MAX_PARTS) > 0 && request.header('range') !== null)
@@ -94,15 +94,15 @@ interface PartSelection {
 async function selectPart({ query, store }: S3Request, { record, size }: FoundObject): Promise<PartSelection | null> {
   const text = query.get('partNumber');
   if (text === undefined) return null;
-  const id = getAttribute(record, 'parts');
-  const manifest = id === null ? null : await store.manifests.read(id);
+  const manifestId = getAttribute(record, 'parts');
+  const manifest = manifestId === null ? null : await store.manifests.read(manifestId);
   const number = Number(text);
   const invalidPart = new S3Error('InvalidPart', 'The requested part number is not satisfiable');
   if (manifest === null || !getAttribute(record, 'etag')?.includes('-')) {
     if (number !== 1) throw invalidPart;
     return { kind: 'part', range: { offset: 0, length: size }, count: 0, checksum: getAttribute(record, 'checksum') };
   }
-  // Uploaded part numbers may have gaps, but clients download parts 1 to x-amz-mp-parts-count.
+  // Index by position: uploaded part numbers may have gaps, but clients request parts 1 to x-amz-mp-parts-count.
   const part = manifest.parts[number - 1];
   if (part === undefined) throw invalidPart;
   const offset = manifest.parts.slice(0, number - 1).reduce((bytes, previous) => bytes + previous.size, 0);
@@ -116,15 +116,15 @@ async function selectPart({ query, store }: S3Request, { record, size }: FoundOb
 
 async function sendBody(
   { exchange, req }: S3Request,
-  found: FoundObject,
+  lookup: FoundObject,
   range: ByteRange,
   status: number,
   headers: string[],
 ): Promise<void> {
   if (req.method === 'HEAD') return exchange.respond(status, headers, null);
-  if (found.body !== null) {
+  if (lookup.body !== null) {
     exchange.recordSent(range.length);
-    return exchange.respond(status, headers, found.body.subarray(range.offset, range.offset + range.length));
+    return exchange.respond(status, headers, lookup.body.subarray(range.offset, range.offset + range.length));
   }
-  await streamObject(exchange, found, range, status, headers);
+  await streamObject(exchange, lookup, range, status, headers);
 }

@@ -1,8 +1,8 @@
 /**
  * Verifies client-supplied digests before a write is committed: Content-MD5, Content-Digest and Repr-Digest. The last
  * two are equivalent here, because bodies are stored without decoding. Unknown algorithms are ignored, as the RFC
- * requires. A malformed header is an error, because the client relies on it. Source: [RFC 9530] "The Content-Digest
- * Field"; [RFC 1864].
+ * requires. A malformed header is rejected, because the client expects its body to be verified. Source: [RFC 9530] "The
+ * Content-Digest Field"; [RFC 1864].
  */
 import { createHash, hash, type Hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
@@ -20,14 +20,14 @@ const ALGORITHMS: ReadonlyMap<string, { readonly algorithm: DeclaredDigest['algo
     ['sha-512', { algorithm: 'sha512', bytes: 64 }],
   ]);
 
-const NONE: readonly DeclaredDigest[] = [];
+const NO_DIGESTS: readonly DeclaredDigest[] = [];
 
 /** Returns the digests to verify, or an error message if a header is malformed. */
 export function parseDigestHeaders(headers: IncomingHttpHeaders): readonly DeclaredDigest[] | string {
   const md5 = headers['content-md5'];
-  const content = headers['content-digest'];
-  const repr = headers['repr-digest'];
-  if (md5 === undefined && content === undefined && repr === undefined) return NONE;
+  const contentDigest = headers['content-digest'];
+  const reprDigest = headers['repr-digest'];
+  if (md5 === undefined && contentDigest === undefined && reprDigest === undefined) return NO_DIGESTS;
   const digests: DeclaredDigest[] = [];
   if (md5 !== undefined) {
     const base64 = normalizeBase64(String(md5).trim(), 16);
@@ -35,8 +35,8 @@ export function parseDigestHeaders(headers: IncomingHttpHeaders): readonly Decla
     digests.push({ header: 'Content-MD5', algorithm: 'md5', base64 });
   }
   for (const [header, value] of [
-    ['Content-Digest', content],
-    ['Repr-Digest', repr],
+    ['Content-Digest', contentDigest],
+    ['Repr-Digest', reprDigest],
   ] as const) {
     if (value === undefined) continue;
     for (const member of String(value).split(',')) {

@@ -1,7 +1,7 @@
 /**
- * Checks listings: order and duplicates immediately, completeness once the full history is available. A key that
- * definitely existed for the whole listing must appear, and one that was definitely absent must not. Keys written
- * concurrently, or by an operation with an unknown outcome, may go either way.
+ * Checks object listings. Ordering and duplicates are checked immediately; completeness is checked once the full
+ * history is available. A key that definitely existed throughout the listing must appear, and a key that was definitely
+ * absent must not. A key with a concurrent write, or a write with an unknown outcome, may or may not appear.
  */
 import { compareNames } from '../../../../src/common/domain/name-order.ts';
 import type { ObjectEntry } from '../history.ts';
@@ -22,11 +22,11 @@ export interface Listing {
 export function checkOrder({ client, prefix, names, commonPrefixes }: Listing): readonly string[] {
   return [names, commonPrefixes].flatMap((list) =>
     list.flatMap((name, i) => {
-      const before = list[i - 1];
+      const previousName = list[i - 1];
       if (!name.startsWith(prefix)) return [`${client} listed "${name}" under the prefix "${prefix}"`];
-      return before === undefined || compareNames(before, name) < 0
+      return previousName === undefined || compareNames(previousName, name) < 0
         ? []
-        : [`${client} listed "${name}" out of order after "${before}"`];
+        : [`${client} listed "${name}" out of order after "${previousName}"`];
     }),
   );
 }
@@ -39,13 +39,13 @@ export function checkListing(
 ): readonly string[] {
   const { client, prefix, delimiter, startAt, endAt } = listing;
   const interval = `from logical time ${startAt} to ${endAt}`;
-  const certainPrefixes = new Set<string>();
+  const requiredPrefixes = new Set<string>();
   const violations: string[] = [];
   for (const name of names.filter((candidate) => candidate.startsWith(prefix))) {
     const existence = inferExistence(name, entries, startAt, endAt);
     const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
     if (delimiterIndex >= 0) {
-      if (existence === 'present') certainPrefixes.add(name.slice(0, delimiterIndex + (delimiter ?? '').length));
+      if (existence === 'present') requiredPrefixes.add(name.slice(0, delimiterIndex + (delimiter ?? '').length));
       if (listing.names.includes(name)) violations.push(`${client} listed "${name}" instead of its common prefix`);
       continue;
     }
@@ -54,7 +54,7 @@ export function checkListing(
       violations.push(`${client} did not list "${name}", which existed ${interval}`);
     if (existence === 'absent' && isListed) violations.push(`${client} listed "${name}", which was absent ${interval}`);
   }
-  for (const commonPrefix of certainPrefixes) {
+  for (const commonPrefix of requiredPrefixes) {
     if (!listing.commonPrefixes.includes(commonPrefix))
       violations.push(`${client} did not list the common prefix "${commonPrefix}", which was non-empty ${interval}`);
   }
@@ -73,15 +73,15 @@ function inferExistence(
   );
   const startedWrites = writes.filter(({ invokeAt }) => invokeAt <= endAt);
   if (startedWrites.length === 0) return 'absent';
-  const last = startedWrites
+  const lastWrite = startedWrites
     .filter(({ returnAt }) => returnAt !== null && returnAt < startAt)
     .reduce<ObjectEntry | null>(
       (latest, entry) => (latest === null || entry.invokeAt > latest.invokeAt ? entry : latest),
       null,
     );
-  if (last === null) return 'unknown';
-  // Every concurrent or later write must be of the same kind.
-  const competingWrites = startedWrites.filter(({ returnAt }) => (returnAt ?? Infinity) >= last.invokeAt);
-  if (!competingWrites.every(({ op }) => op.kind === last.op.kind)) return 'unknown';
-  return last.op.kind === 'put' ? 'present' : 'absent';
+  if (lastWrite === null) return 'unknown';
+  // The state is certain only if all concurrent and later writes are of the same kind (all puts or all deletes).
+  const competingWrites = startedWrites.filter(({ returnAt }) => (returnAt ?? Infinity) >= lastWrite.invokeAt);
+  if (!competingWrites.every(({ op }) => op.kind === lastWrite.op.kind)) return 'unknown';
+  return lastWrite.op.kind === 'put' ? 'present' : 'absent';
 }

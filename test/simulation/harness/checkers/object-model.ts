@@ -1,7 +1,7 @@
 /**
- * Sequential model of one object for the linearizability checker, with conditional put, get and delete. Values are
- * identified by the unique tag of the put that wrote them, so the model does not need the version of a put whose
- * response was lost.
+ * Sequential model of one object for the linearizability checker, with conditional put, get and delete. Each put has a
+ * unique client-chosen ID, its `tag`, which identifies the value that it wrote. The model therefore does not need the
+ * server-assigned version, which is unknown if the response was lost.
  */
 import type { SequentialModel } from './linearizability.ts';
 
@@ -26,7 +26,7 @@ export type ModelResult =
   | { readonly kind: 'precondition-failed' }
   | { readonly kind: 'value'; readonly tag: string | null };
 
-function isMet(condition: ModelCondition, state: ObjectState): boolean {
+function isConditionMet(condition: ModelCondition, state: ObjectState): boolean {
   switch (condition.kind) {
     case 'none':
       return true;
@@ -39,7 +39,7 @@ function isMet(condition: ModelCondition, state: ObjectState): boolean {
   }
 }
 
-/** Wraps the state so that `step` can return null for "impossible". */
+/** Wraps the nullable state, because `step` returns null to mean that a result is impossible. */
 export interface ObjectCell {
   readonly tag: ObjectState;
 }
@@ -49,7 +49,8 @@ export const OBJECT_MODEL: SequentialModel<ObjectCell, ModelOp, ModelResult> = {
   step(state, op, result) {
     if (op.kind === 'get')
       return result === null || (result.kind === 'value' && result.tag === state.tag) ? state : null;
-    if (!isMet(op.condition, state.tag)) return result === null || result.kind === 'precondition-failed' ? state : null;
+    if (!isConditionMet(op.condition, state.tag))
+      return result === null || result.kind === 'precondition-failed' ? state : null;
     if (op.kind === 'put') {
       const isConsistent = result === null || (result.kind === 'stored' && result.isCreated === (state.tag === null));
       return isConsistent ? { tag: op.tag } : null;

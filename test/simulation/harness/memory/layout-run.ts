@@ -1,6 +1,7 @@
 /**
- * Randomized simulation of layout consensus, which decides membership and replica placement. Up to six in-memory nodes
- * serve clients under joins, leaves, crashes, disk and node loss, partitions and unreliable messaging.
+ * Randomized simulation of the consensus on layouts. A layout is the cluster map (members and replica placement) for
+ * one epoch, and the voters are its Paxos acceptors. Up to six in-memory nodes serve clients under joins, leaves,
+ * crashes, disk and node loss, partitions and unreliable messaging.
  *
  * Checks that each epoch has one layout and that the history is linearizable. After faults stop, all nodes must
  * converge on one stable layout with the expected members, and every key must be readable. The cluster tolerates only
@@ -24,9 +25,9 @@ import { MemoryLog } from './memory-store.ts';
 import { drawTuning, type SeedReport } from './register-run.ts';
 
 const ADDRESSES: readonly string[] = Array.from({ length: 6 }, (_, i) => `node:${i + 1}`);
-const NAMES = ['k0', 'k1', 'k2', 'k3'];
-const CLIENTS = 4;
-const MAX_THINK_MS = 120;
+const OBJECT_KEYS = ['k0', 'k1', 'k2', 'k3'];
+const CLIENT_COUNT = 4;
+const MAX_THINK_TIME_MS = 120;
 /** Duration of the fault phase, in virtual milliseconds. */
 const FAULT_PHASE_MS = 5_000;
 const QUIESCE_TIMEOUT_MS = 30_000;
@@ -59,7 +60,7 @@ const TIMES: typeof MEMBERSHIP_TIMES = {
 /** An address at which a node may run. */
 interface Host {
   readonly node: MemoryNode;
-  /** The host has a disk and a node that is running or will restart. */
+  /** Whether a node is assigned to this address. The node is either running or about to restart. */
   isOccupied: boolean;
   isLeaving: boolean;
 }
@@ -70,9 +71,9 @@ class LayoutRun {
   readonly #network: MemoryNetwork;
   readonly #hosts: readonly Host[];
   readonly #clients: MemoryClients;
-  /** Zero on some seeds, because layouts change faster in an empty cluster. */
+  /** Zero for some seeds, because layouts change faster in a cluster without data. */
   readonly #clientCount: number;
-  readonly #decided = new Map<number, { readonly layout: Layout; readonly text: string }>();
+  readonly #layoutsByEpoch = new Map<number, { readonly layout: Layout; readonly text: string }>();
   readonly #counts = { epochs: 0, crashes: 0, wipes: 0, losses: 0, removals: 0, joins: 0, leaves: 0, partitions: 0 };
   #isFaultPhase = true;
 
@@ -134,8 +135,8 @@ class LayoutRun {
       };
       return host;
     });
-    this.#clients = new MemoryClients(sim, this.#nodes, NAMES);
-    this.#clientCount = chance(random, 0.6) ? CLIENTS : 0;
+    this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS);
+    this.#clientCount = chance(random, 0.6) ? CLIENT_COUNT : 0;
   }
 
   get #nodes(): readonly MemoryNode[] {
@@ -147,10 +148,10 @@ class LayoutRun {
       this.#bootstrap(1 + this.#random.below(4));
       this.#scheduleFaults();
       this.#stopDepartedNodes();
-      this.#clients.start(this.#clientCount, MAX_THINK_MS);
+      this.#clients.start(this.#clientCount, MAX_THINK_TIME_MS);
       await this.#sim.clock.sleep(FAULT_PHASE_MS);
       this.#stopFaults();
-      await this.#checkEnd();
+      await this.#checkFinalState();
     });
     return { seed, violation: violations[0] ?? null, counts: { ...this.#counts, ...this.#clients.counts } };
   }
@@ -195,7 +196,7 @@ class LayoutRun {
         this.#wipe();
       },
       () => {
-        this.#lose();
+        this.#destroyNode();
       },
       () => {
         this.#leave();
@@ -230,7 +231,7 @@ class LayoutRun {
     this.#startLater(host);
   }
 
-  /** The node restarts with an empty disk and a new identity. */
+  /** Wipes a node's disk. The node restarts with a new identity. */
   #wipe(): void {
     const host = this.#pickDiskLossVictim(3);
     if (host === null) return;
@@ -240,8 +241,8 @@ class LayoutRun {
     this.#startLater(host);
   }
 
-  /** Permanently loses a node and its disk, which requires automatic removal. */
-  #lose(): void {
+  /** Permanently destroys a node and its disk. The cluster must remove the member automatically. */
+  #destroyNode(): void {
     const host = this.#pickDiskLossVictim(4 + this.#hosts.filter(({ isLeaving }) => isLeaving).length);
     if (host === null) return;
     this.#clearHost(host);
@@ -257,7 +258,7 @@ class LayoutRun {
 
   /** Picks a member whose disk can safely be lost. The cluster tolerates one such loss at a time. */
   #pickDiskLossVictim(membersMin: number): Host | null {
-    const { phase, members, voters, epoch } = this.#newest();
+    const { phase, members, voters, epoch } = this.#getNewestLayout();
     if (
       phase !== 'stable' ||
       members.length < membersMin ||
@@ -286,19 +287,19 @@ class LayoutRun {
   }
 
   #leave(): void {
-    const { members } = this.#newest();
-    const staying = members
+    const { members } = this.#getNewestLayout();
+    const remainingHosts = members
       .filter(({ state }) => state === 'member')
       .flatMap(({ nodeId }) => this.#findHost(nodeId) ?? [])
       .filter(({ isLeaving }) => !isLeaving);
-    // Keep enough members to take over the replicas of a lost one.
+    // Keep enough members to take over the replicas of a lost node.
     const areAllPresent = members.every(({ nodeId }) => this.#findHost(nodeId) !== null);
-    if (staying.length < 2 || (staying.length <= 3 && !areAllPresent)) return;
-    const host = pick(this.#random, staying);
+    if (remainingHosts.length < 2 || (remainingHosts.length <= 3 && !areAllPresent)) return;
+    const host = pick(this.#random, remainingHosts);
     host.isLeaving = true;
     host.node.process?.core.member.driver.dispatch({ kind: 'leave' });
     this.#counts.leaves++;
-    // Wipe a node now, so that the rebalance starts before the failure detector notices the loss.
+    // Sometimes also wipe a node, so that the rebalance starts before the failure detector reports the loss.
     if (chance(this.#random, 0.3))
       this.#sim.clock.after(between(this.#random, 0, 100), () => {
         this.#wipe();
@@ -334,17 +335,17 @@ class LayoutRun {
   // -------------------------------------------------------------------------------------------------------- checks
 
   #recordLayout(layout: Layout): void {
-    const existing = this.#decided.get(layout.epoch);
+    const existing = this.#layoutsByEpoch.get(layout.epoch);
     if (existing?.layout === layout) return;
     const text = JSON.stringify(layout, (_key, value: unknown) => (value instanceof Map ? [...value] : value));
     if (existing !== undefined && existing.text !== text) this.#sim.abort(`fork at epoch ${layout.epoch}`);
-    this.#decided.set(layout.epoch, { layout, text });
+    this.#layoutsByEpoch.set(layout.epoch, { layout, text });
     if (layout.members.some(({ state }) => state === 'lost')) this.#counts.removals++;
     this.#counts.epochs = Math.max(this.#counts.epochs, layout.epoch);
   }
 
-  #newest(): Layout {
-    return (this.#decided.get(this.#counts.epochs) as { readonly layout: Layout }).layout;
+  #getNewestLayout(): Layout {
+    return (this.#layoutsByEpoch.get(this.#counts.epochs) as { readonly layout: Layout }).layout;
   }
 
   #stopFaults(): void {
@@ -355,12 +356,12 @@ class LayoutRun {
     for (const { isOccupied, node } of this.#hosts) if (isOccupied) node.start();
   }
 
-  async #checkEnd(): Promise<void> {
+  async #checkFinalState(): Promise<void> {
     if (!(await this.#sim.waitUntil(() => this.#isConverged(), QUIESCE_TIMEOUT_MS, 50))) {
       this.#sim.fail(`stuck: ${this.#formatStates()}`);
       return;
     }
-    for (const name of NAMES)
+    for (const name of OBJECT_KEYS)
       if (!(await this.#isReadable(name))) this.#sim.fail(`${name} can't be read after the faults`);
     const violation = this.#clients.violation();
     if (violation !== null) this.#sim.fail(violation);
@@ -381,15 +382,15 @@ class LayoutRun {
   }
 
   #isConverged(): boolean {
-    const newest = this.#newest();
+    const newest = this.#getNewestLayout();
     const activeHosts = this.#hosts.filter((host) => host.isOccupied && !this.#isOrphaned(host));
     const lostCount = newest.members.filter(({ nodeId }) => this.#findHost(nodeId) === null).length;
     // A lost node stays a member if too few nodes remain to replace it.
-    const mayStay = newest.members.length - lostCount < newest.replicas;
+    const mayKeepLostMembers = newest.members.length - lostCount < newest.replicas;
     return (
       newest.phase === 'stable' &&
       newest.members.length - lostCount === activeHosts.length &&
-      (lostCount === 0 || mayStay) &&
+      (lostCount === 0 || mayKeepLostMembers) &&
       activeHosts.every(
         ({ isLeaving, node }) =>
           !isLeaving &&
@@ -399,16 +400,16 @@ class LayoutRun {
     );
   }
 
-  /** Whether the node was removed but cannot discover it, because every peer in its layout is gone. */
+  /** Whether the node was removed from the cluster but cannot detect that, because all peers in its layout are gone. */
   #isOrphaned({ isLeaving, node }: Host): boolean {
     const { nodeId: ownId } = node.log;
     const others = node.process?.store.layout()?.members.filter(({ nodeId }) => nodeId !== ownId) ?? [];
-    const isRemoved = isLeaving || (others.length > 0 && findMember(this.#newest(), ownId) === undefined);
+    const isRemoved = isLeaving || (others.length > 0 && findMember(this.#getNewestLayout(), ownId) === undefined);
     return isRemoved && others.every(({ nodeId }) => this.#findHost(nodeId) === null);
   }
 
   #formatStates(): string {
-    const { phase, epoch, members } = this.#newest();
+    const { phase, epoch, members } = this.#getNewestLayout();
     const hosts = this.#hosts
       .filter(({ isOccupied }) => isOccupied)
       .map(({ node: { name, process }, isLeaving }) => {

@@ -1,4 +1,7 @@
-/** Tests the canary through the S3 API of a real gateway with an in-memory object store (`registers`). */
+/**
+ * Tests the canary, a client that continuously writes and verifies objects, against a real S3 gateway. The gateway uses
+ * an in-memory object store, `gateway.registers`.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { NO_FINDINGS, type Findings } from '../../../../src/cli/canary/canary-state.ts';
@@ -21,26 +24,26 @@ import { ROOT_KEY, S3Gateway } from '../../../support/s3-gateway.ts';
 jest.setTimeout(120_000);
 
 const BUCKET = 'dht-canary';
-const OBJECTS = 3;
+const OBJECT_COUNT = 3;
 
 let gateway: S3Gateway;
 let client: S3Client;
-let running: Canary[];
+let runningCanaries: Canary[];
 let requests: HttpRequest[];
 let logLines: string[];
-/** Replaces the network for the canary's requests. */
+/** Sends the canary's requests. Tests replace this function to inject faults. */
 let intercept: (request: HttpRequest) => Promise<HttpResponse>;
 
 beforeEach(async () => {
   gateway = await S3Gateway.start();
   const endpoint = (): string => `http://${gateway.host}`;
   client = new S3Client({ bucket: BUCKET, credential: ROOT_KEY, endpoint, send: sendRequest, wallNow: Date.now });
-  [running, requests, logLines] = [[], [], []];
+  [runningCanaries, requests, logLines] = [[], [], []];
   intercept = (request) => sendRequest(request);
 });
 
 afterEach(async () => {
-  await Promise.all(running.map(stop));
+  await Promise.all(runningCanaries.map(stop));
   await gateway.stop();
 });
 
@@ -54,13 +57,21 @@ function start(options: Partial<CanaryOptions> = {}): { readonly canary: Canary;
   const canary = new Canary(
     { clock, random, http, meter, log: (line) => logLines.push(line) },
     {
-      ...{ api: 'auto', bucket: BUCKET, prefix: 'canary/', seed: 'abc', objects: OBJECTS, rate: 1000, sizeMax: 2000 },
+      ...{
+        api: 'auto',
+        bucket: BUCKET,
+        prefix: 'canary/',
+        seed: 'abc',
+        objects: OBJECT_COUNT,
+        rate: 1000,
+        sizeMax: 2000,
+      },
       ...{ gateways: [`http://${gateway.host}`], token: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, timeoutMs: 60_000 },
       ...options,
     },
   );
   canary.start();
-  running.push(canary);
+  runningCanaries.push(canary);
   return { canary, meter };
 }
 
@@ -69,7 +80,7 @@ async function stop(canary: Canary): Promise<void> {
   await canary.ended;
 }
 
-async function until(condition: () => boolean): Promise<void> {
+async function waitUntil(condition: () => boolean): Promise<void> {
   const deadline = performance.now() + 100_000;
   while (!condition()) {
     if (performance.now() > deadline) throw new Error(`Timed out; the canary logged: ${logLines.join('\n')}`);
@@ -80,9 +91,9 @@ async function until(condition: () => boolean): Promise<void> {
 const countRequests = (method: string, url: RegExp): number =>
   requests.filter((request) => request.method === method && url.test(request.url)).length;
 
-async function untilVersionsDeleted(additional: number): Promise<void> {
+async function waitForVersionDeletes(additional: number): Promise<void> {
   const target = countRequests('DELETE', /versionId=/) + additional;
-  await until(() => countRequests('DELETE', /versionId=/) >= target);
+  await waitUntil(() => countRequests('DELETE', /versionId=/) >= target);
 }
 
 const listStoredNames = (prefix: string): readonly string[] =>
@@ -90,28 +101,28 @@ const listStoredNames = (prefix: string): readonly string[] =>
 
 test('signs its requests, uses multipart uploads and keeps few versions', async () => {
   const { canary, meter } = start();
-  await until(() => countRequests('PUT', /partNumber=2/) > 0);
-  await untilVersionsDeleted(20);
+  await waitUntil(() => countRequests('PUT', /partNumber=2/) > 0);
+  await waitForVersionDeletes(20);
   await stop(canary);
   expect(canary.findings).toEqual(NO_FINDINGS);
   const s3Requests = requests.filter(({ url }) => !url.endsWith('/v1/objects/canary/state'));
   expect(s3Requests.filter(({ headers }) => !headers['authorization']?.startsWith('AWS4-HMAC-SHA256'))).toEqual([]);
-  expect(listStoredNames(VERSION_PREFIX).length).toBeLessThanOrEqual(4 * OBJECTS);
+  expect(listStoredNames(VERSION_PREFIX).length).toBeLessThanOrEqual(4 * OBJECT_COUNT);
   expect(await meter.text()).toContain('dht_canary_s3_enabled 1\n');
   expect(await meter.text()).not.toMatch(/result="(error|conflict|unknown|unavailable)"} [1-9]/);
 });
 
-test('removes a version from its saved state before deleting it', async () => {
-  const stillSaved: string[] = [];
+test('removes a version from the saved state before deleting that version', async () => {
+  const prematurelyDeletedIds: string[] = [];
   intercept = (request) => {
     const id = new URL(request.url).searchParams.get('versionId');
     const state = gateway.registers.registers.get('canary/state')?.body.toString() ?? '';
-    if (request.method === 'DELETE' && id !== null && state.includes(`["${id}",`)) stillSaved.push(id);
+    if (request.method === 'DELETE' && id !== null && state.includes(`["${id}",`)) prematurelyDeletedIds.push(id);
     return sendRequest(request);
   };
   start({ objects: 1 });
-  await untilVersionsDeleted(5);
-  expect(stillSaved).toEqual([]);
+  await waitForVersionDeletes(5);
+  expect(prematurelyDeletedIds).toEqual([]);
 });
 
 test('does not abort an upload that is in flight', async () => {
@@ -129,11 +140,11 @@ test('does not abort an upload that is in flight', async () => {
     return await sendRequest(request);
   };
   start({ objects: 1 });
-  await until(() => countRequests('POST', /uploadId=/) + countRequests('DELETE', /uploadId=/) > 0);
+  await waitUntil(() => countRequests('POST', /uploadId=/) + countRequests('DELETE', /uploadId=/) > 0);
   expect(countRequests('DELETE', /uploadId=/)).toBe(0);
 });
 
-test('reports nothing when requests fail, lose their response or apply late, across restarts', async () => {
+test('reports no false positives across restarts when requests fail, lose their response or are delayed', async () => {
   const delayedRequests: Promise<unknown>[] = [];
   let requestCount = 0;
   intercept = async (request) => {
@@ -145,7 +156,7 @@ test('reports nothing when requests fail, lose their response or apply late, acr
   };
   for (let i = 0; i < 4; i++) {
     const { canary } = start();
-    await untilVersionsDeleted(10);
+    await waitForVersionDeletes(10);
     await stop(canary);
   }
   await Promise.all(delayedRequests);
@@ -204,20 +215,20 @@ test.each<[keyof Findings, string, () => void]>([
 ])('reports %s when %s', async (finding, _fault, injectFault) => {
   injectFault();
   const { canary } = start();
-  await until(() => canary.findings[finding] > 0);
+  await waitUntil(() => canary.findings[finding] > 0);
   expect({ ...canary.findings, [finding]: 0 }).toEqual(NO_FINDINGS);
 });
 
-test('detects noncurrent versions that were lost while it was stopped', async () => {
+test('detects noncurrent versions that were lost while the canary was stopped', async () => {
   const first = start().canary;
-  await untilVersionsDeleted(10);
+  await waitForVersionDeletes(10);
   await stop(first);
   for (const name of listStoredNames(VERSION_PREFIX)) gateway.registers.registers.delete(name);
   const second = start().canary;
-  await until(() => second.findings.lost > 0);
+  await waitUntil(() => second.findings.lost > 0);
 });
 
-test('deletes the objects and multipart uploads that it no longer uses, and nothing else', async () => {
+test('deletes only its own unused objects and multipart uploads', async () => {
   const body = Buffer.from('x');
   await client.ensureVersionedBucket();
   for (const key of ['canary/1.7', 'canary/other/1', 'canary/1-not-ours']) {
@@ -230,18 +241,18 @@ test('deletes the objects and multipart uploads that it no longer uses, and noth
     return listing.kind === 'ok' ? listing.versions.map(({ key }) => key) : [];
   };
   const { canary } = start({ rate: 0.01 });
-  await until(() => countRequests('DELETE', /uploadId=/) > 0);
+  await waitUntil(() => countRequests('DELETE', /uploadId=/) > 0);
   await stop(canary);
-  const foreign = ['canary/1-not-ours', 'canary/1-not-ours', 'canary/other/1', 'canary/other/1'];
-  expect(await listKeys()).toEqual(foreign);
+  const unrelatedKeys = ['canary/1-not-ours', 'canary/1-not-ours', 'canary/other/1', 'canary/other/1'];
+  expect(await listKeys()).toEqual(unrelatedKeys);
   expect(listStoredNames(UPLOAD_PREFIX)).toHaveLength(2);
 
   const restarted = start().canary;
-  await untilVersionsDeleted(5);
+  await waitForVersionDeletes(5);
   await stop(restarted);
   await client.stageUpload('canary/0', body);
   expect(await cleanUpBucket(client, 'canary/')).toMatchObject({ kind: 'clean' });
-  expect(await listKeys()).toEqual(foreign);
+  expect(await listKeys()).toEqual(unrelatedKeys);
   expect(listStoredNames(UPLOAD_PREFIX)).toHaveLength(2);
 });
 
@@ -254,7 +265,7 @@ test('deletes nothing when it cannot save its state', async () => {
     request.url.endsWith('/state') && isListing()
       ? Promise.reject(new NoResponseError('injected', false))
       : sendRequest(request);
-  await until(() => countRequests('GET', /\?uploads/) > 0 && countRequests('PUT', /state$/) > 20);
+  await waitUntil(() => countRequests('GET', /\?uploads/) > 0 && countRequests('PUT', /state$/) > 20);
   await stop(first);
   expect(countRequests('DELETE', /./)).toBe(0);
 });
@@ -263,30 +274,31 @@ test('keeps its state when it switches between /v1 and S3', async () => {
   for (const api of ['v1', 's3', 'v1', 's3'] as const) {
     const { canary } = start({ api });
     const target = requests.length + 60;
-    await until(() => requests.length > target);
+    await waitUntil(() => requests.length > target);
     await stop(canary);
   }
   expect(logLines.map((line) => line.split(' ')[0])).toEqual(['starting', 'starting', 'resuming', 'resuming']);
 });
 
 test('falls back to /v1 with a warning if creating the bucket is denied, unless S3 is required', async () => {
+  // `rights` is the stored name for permissions.
   const key = await gateway.addUser('limited', [{ resource: 'canary/', rights: ['read', 'write', 'delete'] }]);
   const token = `${key.id}:${key.secret}`;
   const { canary, meter } = start({ token });
-  await until(() => countRequests('PUT', /v1\/objects\/canary\/\d/) > 0);
+  await waitUntil(() => countRequests('PUT', /v1\/objects\/canary\/\d/) > 0);
   await stop(canary);
   expect(logLines[0]).toMatch(/^WARNING: .*AccessDenied.*falling back to \/v1/);
   expect(await meter.text()).toContain('dht_canary_s3_enabled 0\n');
 
   logLines = [];
   start({ token, api: 's3' });
-  await until(() => logLines.length > 0);
+  await waitUntil(() => logLines.length > 0);
   expect(logLines[0]).toMatch(/^waiting for the cluster: .*AccessDenied/);
 });
 
-test('names the settings to check when its credential is rejected', async () => {
+test('logs which settings to check when the credential is rejected', async () => {
   start({ token: `${ROOT_KEY.id}:wrong-secret` });
-  await until(() => logLines.length > 0);
+  await waitUntil(() => logLines.length > 0);
   expect(logLines[0]).toMatch(/DHT_ERR_UNAUTHORIZED.*DHT_TOKEN/);
 });
 
@@ -294,7 +306,7 @@ test('sends a token without a name as a bearer token and logs that requests are 
   const authorization = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   intercept = (request) => sendRequest({ ...request, headers: { ...request.headers, authorization } });
   start({ token: 'bare' });
-  await untilVersionsDeleted(1);
+  await waitForVersionDeletes(1);
   expect(new Set(requests.map(({ headers }) => headers['authorization']))).toEqual(new Set(['Bearer bare']));
   expect(logLines[0]).toContain('unsigned');
 });

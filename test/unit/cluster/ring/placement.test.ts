@@ -31,19 +31,21 @@ describe('placement', () => {
   });
 
   test('the first range wraps around 0', () => {
-    for (const at of [0, 64, 193, 255])
-      expect(findReplicaSets(ring, position(at))).toMatchObject({ from: 192, end: 64, old: [a, b] });
+    for (const token of [0, 64, 193, 255])
+      expect(findReplicaSets(ring, position(token))).toMatchObject({ from: 192, end: 64, old: [a, b] });
   });
 
   test('a single-node ring has one range', () => {
-    const one = buildStableLayout([buildMember('a', [64])]);
-    for (const at of [0, 63, 64, 65, 255]) expect(findReplicaSets(one, position(at)).old).toEqual([a]);
+    const singleNodeLayout = buildStableLayout([buildMember('a', [64])]);
+    for (const token of [0, 63, 64, 65, 255])
+      expect(findReplicaSets(singleNodeLayout, position(token)).old).toEqual([a]);
   });
 
   test('a range is moving if its replica sets before and after the rebalance have different members', () => {
     const layout: Layout = {
       ...ring,
       phase: 'moving',
+      // `old` and `new` are the replica sets before and after. The stored field `since` is irrelevant here.
       ranges: [
         { end: position(64), old: [a, b], new: [b, a], since: new Map() },
         { end: position(128), old: [b, c], new: [b, a], since: new Map() },
@@ -69,8 +71,8 @@ describe('placement', () => {
   });
 });
 
-describe('owner', () => {
-  test('is the first reachable replica, and the next owner is the second', () => {
+describe('the owner (primary replica)', () => {
+  test('is the first reachable replica, and the second reachable replica is next in line', () => {
     const view = { self: a, layout: ring, unreachable: NO_NODE_IDS, overload: NO_OVERLOAD };
     expect(findOwner(view, position(100))).toBe(b);
     expect(findNextOwner(view, position(100))).toBe(c);
@@ -89,8 +91,8 @@ describe('owner', () => {
   });
 });
 
-describe('shares', () => {
-  test('are the fractions of the ring that a node owns and replicates', () => {
+describe('ring shares', () => {
+  test('give the fraction of the ring for which a node is the primary replica, and for which it is any replica', () => {
     const shareByNode = computeRingShares(ring);
     expect(shareByNode.get(a)).toEqual({ ownedShare: 0.5, heldShare: 0.75 });
     expect(shareByNode.get(b)).toEqual({ ownedShare: 0.25, heldShare: 0.75 });
@@ -114,10 +116,10 @@ describe('replicated ranges', () => {
     expect(findRangesNotHeldBy(ring, c)).toEqual([{ from: 192, to: 64 }]);
   });
 
-  test('cover the whole ring for a member and nothing for a non-member if every member replicates everything', () => {
-    const all = buildStableLayout(ring.members, { replicas: 3 });
-    expect(findRangesHeldBy(all, a)).toEqual([{ from: 192, to: 192 }]);
-    expect(findRangesNotHeldBy(all, a)).toEqual([]);
-    expect(findRangesNotHeldBy(all, d)).toEqual([{ from: 192, to: 192 }]);
+  test('cover the whole ring for a member and nothing for a non-member under full replication', () => {
+    const fullyReplicatedLayout = buildStableLayout(ring.members, { replicas: 3 });
+    expect(findRangesHeldBy(fullyReplicatedLayout, a)).toEqual([{ from: 192, to: 192 }]);
+    expect(findRangesNotHeldBy(fullyReplicatedLayout, a)).toEqual([]);
+    expect(findRangesNotHeldBy(fullyReplicatedLayout, d)).toEqual([{ from: 192, to: 192 }]);
   });
 });

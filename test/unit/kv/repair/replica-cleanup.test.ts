@@ -1,4 +1,7 @@
-/** A previous replica deletes a record only after all current replicas acknowledge it within the same layout. */
+/**
+ * Tests cleanup after a rebalance. A node that is no longer a replica may delete a record only after all current
+ * replicas have acknowledged the record in the same layout epoch.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -71,7 +74,9 @@ class Fixture {
     void store.accept(KEY, NAME, ballot, record);
   }
 
-  /** Leaves the replica with no value and a raised watermark, as after a tombstone purge. */
+  /**
+   * Simulates a tombstone purge: deletes the key and raises the watermark, the ballot up to which keys may be purged.
+   */
   async purge({ store }: RingNode): Promise<void> {
     await store.release([{ key: KEY }]);
     await store.raiseWatermark({ from: 0 as never, to: 0 as never }, this.ballot);
@@ -104,7 +109,7 @@ describe('cleanup on a previous replica', () => {
     expect(cleanup.isDone).toBe(false);
   });
 
-  test('keeps a record until a replica that lacks it has received it', async () => {
+  test('keeps a record until the last current replica has received it', async () => {
     const fixture = new Fixture();
     const [replica] = fixture.replicas;
     if (replica === undefined) throw new Error('no replica');
@@ -125,7 +130,7 @@ describe('cleanup on a previous replica', () => {
     expect(await fixture.runPass()).toBe('kept');
   });
 
-  test('keeps a record while a replica is missing its body', async () => {
+  test('keeps a record while a replica has the metadata but not the body', async () => {
     const fixture = new Fixture();
     fixture.replicas[1]?.store.corruptBody(bodyId(1), null);
     expect(await fixture.runPass()).toBe('kept');
@@ -161,7 +166,7 @@ describe('cleanup on a previous replica', () => {
     expect(await fixture.runPass()).toBe(expected);
   });
 
-  test('deletes a key that has only a promise without requesting acknowledgments', async () => {
+  test('deletes a key that has a Paxos promise but no value, without requesting acknowledgments', async () => {
     const fixture = new Fixture();
     await fixture.previousReplica.store.release([{ key: KEY }]);
     await fixture.previousReplica.store.promise(KEY, NAME, fixture.ballot, null);
@@ -183,7 +188,7 @@ describe('a record that only a previous replica holds', () => {
     ['absent', 'deleted'],
     ['chosen', 'kept'],
     ['failed', 'kept'],
-  ] as const)('after a write-back with result %s is %s', async (settleResult, expected) => {
+  ] as const)('if the Paxos write-back returns %s, the record is %s', async (settleResult, expected) => {
     expect(await (await createMinorityFixture(settleResult)).runPass()).toBe(expected);
   });
 

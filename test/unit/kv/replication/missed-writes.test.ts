@@ -1,4 +1,4 @@
-/** Reads and writes report replicas that missed a write to the repair subsystem. */
+/** Tests that reads and writes store a repair hint for each replica that missed a write. */
 import { describe, expect, test } from '@jest/globals';
 import { isZeroBallot } from '../../../../src/common/domain/ballot.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
@@ -50,7 +50,7 @@ describe('hinted handoff', () => {
     expect(cluster.missed).toMatchObject([{ missedBy: cluster.node(2).id, cause: 'write' }]);
   });
 
-  test('stores a hint for a replica with a newer layout, however late it replies', async () => {
+  test('stores a hint if a replica with a newer layout rejects the write, however late it replies', async () => {
     for (const delayTicks of [0, 1, 4, 16, 64]) {
       const cluster = createCluster();
       const ids = cluster.nodes.map(({ id }) => id);
@@ -62,17 +62,19 @@ describe('hinted handoff', () => {
       };
       cluster.replyDelayTicks = delayTicks;
       expect(await put(cluster, 'x')).toBe('stored');
-      const isHeld = cluster
+      const hasAccepted = cluster
         .node(2)
         .store.scan({ from: 0, to: 0 } as never, null, 10)
         .entries.some(({ accepted }) => !isZeroBallot(accepted));
-      expect({ replyDelayTicks: delayTicks, isHeld, missedBy: cluster.missed.map(({ missedBy }) => missedBy) }).toEqual(
-        {
-          replyDelayTicks: delayTicks,
-          isHeld,
-          missedBy: isHeld ? [] : [cluster.node(2).id],
-        },
-      );
+      expect({
+        replyDelayTicks: delayTicks,
+        hasAccepted,
+        missedBy: cluster.missed.map(({ missedBy }) => missedBy),
+      }).toEqual({
+        replyDelayTicks: delayTicks,
+        hasAccepted,
+        missedBy: hasAccepted ? [] : [cluster.node(2).id],
+      });
     }
   });
 
@@ -90,7 +92,7 @@ describe('hinted handoff', () => {
     expect(cluster.missed).toEqual([]);
   });
 
-  test('stores no hint for a write that was not chosen', async () => {
+  test('stores no hint for a write that did not reach a quorum', async () => {
     const cluster = createCluster();
     cluster.interfere = (_from, to, request) =>
       to !== cluster.node(0).id && request.kind === 'accept' ? 'lose-request' : undefined;
@@ -107,7 +109,7 @@ describe('read repair', () => {
     await put(cluster, 'x');
     cluster.missed.length = 0;
     cluster.interfere = () => undefined;
-    // Node c first queries itself and one peer. They differ, so it queries the third replica too.
+    // Node 2 first reads from itself and one peer. The two replies differ, so it also reads from the third replica.
     const outcome = await cluster.clock.until(
       cluster.node(2).coordinator.get({ name: NAME, consistency: 'linearizable', wantBody: true }),
     );

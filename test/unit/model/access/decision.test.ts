@@ -10,7 +10,7 @@ import {
 import { parsePolicy, type Policy } from '../../../../src/model/access/policy.ts';
 import { ANONYMOUS, adminUser, type Grant, type Principal } from '../../../../src/model/access/principal.ts';
 
-// `rights` (permissions), "see" (viewer) and "run" (operator) are stored names.
+// Stored names: `rights` holds permissions, the role "see" means viewer, and the role "run" means operator.
 const user = (name: string, grants: readonly Grant[] = []): Principal => ({
   kind: 'user',
   name,
@@ -18,8 +18,8 @@ const user = (name: string, grants: readonly Grant[] = []): Principal => ({
   mayCreateBuckets: false,
   roles: ['see', 'run'],
 });
-const [OWNER, BERT] = [user('anna'), user('bert')];
-const BLOCK = {
+const [OWNER, OTHER_USER] = [user('anna'), user('bert')];
+const NO_PUBLIC_ACCESS_BLOCK = {
   blockPublicAcls: false,
   ignorePublicAcls: false,
   blockPublicPolicy: false,
@@ -45,7 +45,7 @@ const request = (principal: Principal, overrides: Partial<AccessRequest> = {}): 
   conditionValues: () => [],
   ...overrides,
 });
-const decisionKind = (principal: Principal, overrides: Partial<AccessRequest> = {}): string =>
+const getDecision = (principal: Principal, overrides: Partial<AccessRequest> = {}): string =>
   decide(request(principal, overrides)).kind;
 const policy = (members: object): Policy => {
   const statement = {
@@ -64,11 +64,11 @@ test('an authorization records the principal, action and object', () => {
 });
 
 test('by default only the bucket owner and administrators have access', () => {
-  expect(decisionKind(OWNER)).toBe('granted');
-  expect(decisionKind(adminUser('root'))).toBe('granted');
-  expect(decisionKind(BERT)).toBe('denied');
-  expect(decisionKind(ANONYMOUS)).toBe('denied');
-  expect(decisionKind(OWNER, { settings: null })).toBe('denied');
+  expect(getDecision(OWNER)).toBe('granted');
+  expect(getDecision(adminUser('root'))).toBe('granted');
+  expect(getDecision(OTHER_USER)).toBe('denied');
+  expect(getDecision(ANONYMOUS)).toBe('denied');
+  expect(getDecision(OWNER, { settings: null })).toBe('denied');
 });
 
 test.each<readonly [string, Partial<AccessRequest>, boolean]>([
@@ -89,14 +89,14 @@ test.each<readonly [string, Partial<AccessRequest>, boolean]>([
   ['a non-matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2025/x' }, false],
 ])('evaluates a grant on photos/2026/ for %s', (_name, overrides, isGranted) => {
   const reader = user('bert', [{ resource: 'photos/2026/', rights: ['read', 'list'] }]);
-  expect(decisionKind(reader, overrides)).toBe(isGranted ? 'granted' : 'denied');
+  expect(getDecision(reader, overrides)).toBe(isGranted ? 'granted' : 'denied');
 });
 
-test('listing buckets requires a user, and creating one requires the permission', () => {
+test('ListBuckets requires an authenticated user, and CreateBucket requires an explicit permission', () => {
   const service = { bucket: null, key: null, settings: null };
-  expect(decisionKind(ANONYMOUS, { ...service, action: 's3:ListAllMyBuckets' })).toBe('denied');
-  expect(decisionKind(BERT, { ...service, action: 's3:ListAllMyBuckets' })).toBe('granted');
-  expect(decisionKind(BERT, { ...service, action: 's3:CreateBucket' })).toBe('denied');
+  expect(getDecision(ANONYMOUS, { ...service, action: 's3:ListAllMyBuckets' })).toBe('denied');
+  expect(getDecision(OTHER_USER, { ...service, action: 's3:ListAllMyBuckets' })).toBe('granted');
+  expect(getDecision(OTHER_USER, { ...service, action: 's3:CreateBucket' })).toBe('denied');
 });
 
 describe('bucket policies', () => {
@@ -106,20 +106,23 @@ describe('bucket policies', () => {
 
   test('a Deny overrides grants and bucket ownership, but the owner can still change the policy', () => {
     for (const principal of [fullyGranted, OWNER])
-      expect(decisionKind(principal, { settings: denySettings })).toBe('denied');
+      expect(getDecision(principal, { settings: denySettings })).toBe('denied');
     const policyActions: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
     for (const action of policyActions) {
-      expect(decisionKind(OWNER, { settings: denySettings, key: null, action })).toBe('granted');
-      expect(decisionKind(fullyGranted, { settings: denySettings, key: null, action })).toBe('denied');
+      expect(getDecision(OWNER, { settings: denySettings, key: null, action })).toBe('granted');
+      expect(getDecision(fullyGranted, { settings: denySettings, key: null, action })).toBe('denied');
     }
-    expect(decisionKind(adminUser('root'), { settings: denySettings })).toBe('granted');
+    expect(getDecision(adminUser('root'), { settings: denySettings })).toBe('granted');
   });
 
-  test('an Allow admits anonymous clients unless RestrictPublicBuckets is set', () => {
-    expect(decisionKind(ANONYMOUS, { settings: allowSettings })).toBe('granted');
-    const restricted = { ...allowSettings, publicAccessBlock: { ...BLOCK, restrictPublicBuckets: true } };
-    expect(decisionKind(ANONYMOUS, { settings: restricted })).toBe('denied');
-    expect(decisionKind(OWNER, { settings: restricted })).toBe('granted');
+  test('an Allow grants access to anonymous clients unless RestrictPublicBuckets is set', () => {
+    expect(getDecision(ANONYMOUS, { settings: allowSettings })).toBe('granted');
+    const restricted = {
+      ...allowSettings,
+      publicAccessBlock: { ...NO_PUBLIC_ACCESS_BLOCK, restrictPublicBuckets: true },
+    };
+    expect(getDecision(ANONYMOUS, { settings: restricted })).toBe('denied');
+    expect(getDecision(OWNER, { settings: restricted })).toBe('granted');
   });
 
   test('a condition on object tags requires reading the object', () => {
@@ -127,15 +130,17 @@ describe('bucket policies', () => {
       policy: policy({ Effect: 'Deny', Condition: { StringEquals: { 's3:ExistingObjectTag/a': 'b' } } }),
     });
     const unknown = { settings: tagged, conditionValues: () => undefined };
-    expect(decisionKind(OWNER, unknown)).toBe('needs-object');
-    expect(decisionKind(OWNER, { ...unknown, conditionValues: () => ['b'] })).toBe('denied');
-    expect(decisionKind(OWNER, { ...unknown, conditionValues: () => ['c'] })).toBe('granted');
+    expect(getDecision(OWNER, unknown)).toBe('needs-object');
+    expect(getDecision(OWNER, { ...unknown, conditionValues: () => ['b'] })).toBe('denied');
+    expect(getDecision(OWNER, { ...unknown, conditionValues: () => ['c'] })).toBe('granted');
   });
 });
 
 describe('ACLs', () => {
   /** Expected read access to an object that carl owns. */
-  const EXPECTED: Readonly<Record<CannedAcl, readonly [anonymous: boolean, user: boolean, bucketOwner: boolean]>> = {
+  const EXPECTED_READ_ACCESS: Readonly<
+    Record<CannedAcl, readonly [anonymous: boolean, user: boolean, bucketOwner: boolean]>
+  > = {
     private: [false, false, false],
     'public-read': [true, true, true],
     'public-read-write': [true, true, true],
@@ -146,16 +151,16 @@ describe('ACLs', () => {
   const withObjectAcl = (acl: Acl): { readonly object: ObjectAccess } => ({
     object: { owner: 'carl', acl, isWriterOwned: true },
   });
-  // A bucket owner has access regardless of the ACL, so these cases use another owner.
+  // The bucket owner has access regardless of the ACL, so the ACL tests assign the bucket to a user who is not tested.
   const withBucketOwner = (name: string): Partial<AccessRequest> => ({ settings: settings({ owner: name }) });
 
   test.each(CANNED_ACLS)('applies the canned object ACL %s', (canned) => {
     const acl = expandAcl(canned, 'carl', 'anna');
-    const decisions = [ANONYMOUS, BERT, OWNER].map((candidate) =>
-      decisionKind(candidate, { ...withObjectAcl(acl), ...withBucketOwner('dora') }),
+    const decisions = [ANONYMOUS, OTHER_USER, OWNER].map((candidate) =>
+      getDecision(candidate, { ...withObjectAcl(acl), ...withBucketOwner('dora') }),
     );
-    expect(decisions.map((candidate) => candidate === 'granted')).toEqual(EXPECTED[canned]);
-    expect(decisionKind(user('carl'), withObjectAcl(acl))).toBe('granted');
+    expect(decisions.map((candidate) => candidate === 'granted')).toEqual(EXPECTED_READ_ACCESS[canned]);
+    expect(getDecision(user('carl'), withObjectAcl(acl))).toBe('granted');
     expect(isPublicAcl(acl)).toBe(/^(?:public|authenticated)/.test(canned));
   });
 
@@ -163,7 +168,7 @@ describe('ACLs', () => {
 
   test('a public-read-write bucket ACL allows listing and writing, but not reading or administration', () => {
     const decideAnonymous = (action: Action, key: string | null): string =>
-      decisionKind(ANONYMOUS, { settings: publicSettings, action, key });
+      getDecision(ANONYMOUS, { settings: publicSettings, action, key });
     expect(decideAnonymous('s3:ListBucket', null)).toBe('granted');
     expect(decideAnonymous('s3:PutObject', 'a')).toBe('granted');
     expect(decideAnonymous('s3:GetObject', 'a')).toBe('denied');
@@ -173,11 +178,13 @@ describe('ACLs', () => {
 
   test('disabled ACLs grant nothing, and IgnorePublicAcls ignores only public grants', () => {
     const accessRequest = { action: 's3:ListBucket', key: null } as const;
-    expect(decisionKind(BERT, { ...accessRequest, settings: { ...publicSettings, hasAcls: false } })).toBe('denied');
-    const ignored = { ...publicSettings, publicAccessBlock: { ...BLOCK, ignorePublicAcls: true } };
-    expect(decisionKind(BERT, { ...accessRequest, settings: ignored })).toBe('denied');
+    expect(getDecision(OTHER_USER, { ...accessRequest, settings: { ...publicSettings, hasAcls: false } })).toBe(
+      'denied',
+    );
+    const ignored = { ...publicSettings, publicAccessBlock: { ...NO_PUBLIC_ACCESS_BLOCK, ignorePublicAcls: true } };
+    expect(getDecision(OTHER_USER, { ...accessRequest, settings: ignored })).toBe('denied');
     const forBert: Acl = [{ grantee: { user: 'bert' }, permission: 'READ' }];
-    expect(decisionKind(BERT, { ...accessRequest, settings: { ...ignored, acl: forBert } })).toBe('granted');
+    expect(getDecision(OTHER_USER, { ...accessRequest, settings: { ...ignored, acl: forBert } })).toBe('granted');
   });
 
   test('the object ACL is read only if it can affect the decision', () => {
@@ -185,8 +192,8 @@ describe('ACLs', () => {
       const { object: _object, ...rest } = request(principal, { action });
       return decide(rest).kind;
     };
-    expect(decideWithoutObject(BERT, 's3:GetObject')).toBe('needs-object');
+    expect(decideWithoutObject(OTHER_USER, 's3:GetObject')).toBe('needs-object');
     expect(decideWithoutObject(OWNER, 's3:GetObject')).toBe('granted');
-    expect(decideWithoutObject(BERT, 's3:PutObject')).toBe('denied');
+    expect(decideWithoutObject(OTHER_USER, 's3:PutObject')).toBe('denied');
   });
 });

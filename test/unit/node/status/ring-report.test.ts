@@ -24,7 +24,7 @@ function buildReport(memberCount: number, replicas: number, downCount = 0): Ring
     fork: null,
     overload: { full: new Set(), slow: new Set() },
     storageProblem: null,
-    // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
+    // In the status API, `moves` is the rebalance progress and `arcs` counts token ranges.
     moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     repair: { underReplicatedObjects: 0, comparisonsLeft: 0, summary: '' } as unknown as RingView['repair'],

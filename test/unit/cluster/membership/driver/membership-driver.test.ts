@@ -6,9 +6,9 @@ import {
 import type { MembershipEvent } from '../../../../../src/cluster/membership/membership-event.ts';
 import { ManualClock } from '../../../../support/replica-ring.ts';
 
-const FROZEN_MS = 10_000;
+const PAUSE_MS = 10_000;
 
-test('reports the full tick delay after an idle node is frozen, even if another event precedes the tick', () => {
+test('reports the full duration of a process pause even if another event is handled before the next tick', () => {
   const clock = new ManualClock();
   const delaysMs: number[] = [];
   const membership = {
@@ -30,9 +30,9 @@ test('reports the full tick delay after an idle node is frozen, even if another 
   };
   const driver = new MembershipDriver(deps as unknown as MembershipDriverDeps, { tickMs: 100, requestsMax: 10 });
   driver.start();
-  clock.nowMs = 500 + FROZEN_MS;
+  clock.nowMs = 500 + PAUSE_MS;
   driver.dispatch({ kind: 'bootstrap-authorized' });
   clock.step();
-  expect(delaysMs.at(-1)).toBeGreaterThanOrEqual(FROZEN_MS);
+  expect(delaysMs.at(-1)).toBeGreaterThanOrEqual(PAUSE_MS);
   driver.stop();
 });
