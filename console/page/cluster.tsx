@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
+import { RING_EVENT_KINDS } from '../../src/node/status/node-service.ts';
 import { fetchJson, formatError } from './api.ts';
 import { formatBytes, formatCount, formatPercent, formatDuration } from './formats.ts';
 import { Capacity } from './capacity.tsx';
@@ -12,20 +13,6 @@ import { ErrorMessage } from './widgets.tsx';
 /** Each cluster event also triggers a refresh. */
 const POLL_INTERVAL_MS = 2000;
 const MAX_EVENTS = 100;
-const EVENT_KINDS: readonly RingEvent['kind'][] = [
-  'layout',
-  'joining',
-  'joined',
-  'leaving',
-  'left',
-  'suspected',
-  'refuted',
-  'down',
-  'restarting',
-  'returned',
-  'moved',
-  'repaired',
-];
 
 export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.Element {
   const [state, setState] = useState<{ readonly ring: RingView; readonly node: NodeView } | null>(null);
@@ -60,7 +47,7 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
       );
       void refresh();
     };
-    for (const kind of EVENT_KINDS) source.addEventListener(kind, onEvent);
+    for (const kind of RING_EVENT_KINDS) source.addEventListener(kind, onEvent);
     void refresh();
     return () => {
       clearInterval(timer);

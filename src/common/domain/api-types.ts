@@ -111,33 +111,50 @@ export const nodeSchema = address.extend({
   M: int,
   N: int,
   nodeId: string,
+  /** Supported peer protocol versions. */
   protocolMin: int,
   protocolMax: int,
   clusterId: string.nullable(),
   incarnation: int,
+  /** `starting`: the node has no cluster yet, or peers have not yet confirmed that it lost no writes in a restart (R16). */
   state: z.enum(['starting', 'joining', 'serving', 'leaving', 'left', 'damaged', 'stopped']),
+  /** Human-readable reason for the state. */
   stateDetail: string,
   epoch: int,
+  /** The node itself if it has no cluster or is the only member. */
   successor: address,
   predecessor: address,
   successors: z.array(address),
   replicationFactor: int,
   storage: z.object({
     totalBytes: int,
+    /** Space available to this process, excluding `ballastBytes`. */
     freeBytes: int,
+    /** 0 if unlimited or unknown. */
     totalInodes: int,
     freeInodes: int,
+    /** Space reserved so that deletes can be logged on a full volume. */
     ballastBytes: int,
+    /** Memory used by the key index, and its limit. */
     indexBytes: int,
     indexBytesMax: int,
     level: z.enum(SPACE_LEVELS),
     isReadOnly: boolean,
+    /** A recent fsync took more than a second, so reads prefer other replicas. */
     isSlow: boolean,
+    /**
+     * `progress` is the completed fraction of the current pass. `corrupt` counts the corrupt objects found, and
+     * `unhealed` those that are not repaired yet.
+     */
     scrub: z.object({ progress: number, lastPassAtMs: number.nullable(), corrupt: int, unhealed: int }),
+    /** `ok`, or a description of the problem and its remedy. */
     detail: string,
   }),
+  /** `plaintext` if started with --insecure-transport. */
   transport: z.enum(['tls-psk', 'plaintext']),
+  /** Progress of a leave or catch-up. Null if neither is running. */
   progress: z.object({ keysLeft: int, bytesLeft: int }).nullable(),
+  /** Human-readable summary of the size of the storage log. */
   log: string,
   files: strings.optional(),
   backUpFiles: strings.optional(),
@@ -163,10 +180,14 @@ export const ringSchema = z.object({
       weight: number,
       state: z.enum(['joining', 'member', 'leaving', 'lost']),
       liveness,
+      /** 0 unless the member is down. */
       downForMs: number,
+      /** For a down member, describes its downtime and whether it will be removed automatically. */
       trouble: string.nullable(),
+      /** Last reported disk status. */
       disk: z.enum(['ok', 'nearly full', 'slow']),
       isVoter: boolean,
+      /** Fraction of the ring (0 to 1) for which the member is the primary. `heldShare` counts all its replicas. */
       ownedShare: number,
       heldShare: number,
     }),
@@ -176,18 +197,27 @@ export const ringSchema = z.object({
   moves: z.object({ arcs: int, keysLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() }),
   repair: z.object({
     underReplicatedObjects: int,
+    /** Missed writes queued for hinted handoff. */
     hintsQueued: int,
+    /** Unix time of the oldest hint, or the current time if there is none. */
     oldestHintMs: number,
+    /** Object records and bodies waiting to be replicated to this node. */
     keysPending: int,
+    /** Peers with which this node must still run anti-entropy after an outage. */
     comparisonsLeft: int,
+    /** Null if no repair is pending. */
     oldestUnrepairedSeconds: number.nullable(),
+    /** Current rate limit for background transfers. Lowered while client latency is elevated. */
     bytesPerSecond: number,
     summary: string,
   }),
   isSafe: boolean,
+  /** Human-readable health summary that explains `isSafe`. */
   safety: string,
+  /** Whether this node can be removed permanently now. `removal` explains why. */
   isRemovable: boolean,
   removal: string,
+  /** Operator-initiated recoveries, oldest first. */
   recoveries: z.array(z.object({ epoch: int, fromEpoch: int, atMs: number, by: string, lost: strings })),
   warnings: strings,
 });
@@ -195,6 +225,7 @@ export type RingJson = InferJson<typeof ringSchema>;
 
 export const explanationSchema = z.object({
   name: string,
+  /** SHA-256 of the object key, in hex. */
   hash: string,
   key: int,
   arc: z.object({ from: int, to: int }).describe('The token range that contains the key.'),
@@ -206,6 +237,7 @@ export const explanationSchema = z.object({
       nodeId: string,
       reason: string,
       liveness,
+      /** The object version that the replica has on disk. Null if the replica did not reply. */
       holds: z
         .object({
           version: string.nullable(),
@@ -217,22 +249,27 @@ export const explanationSchema = z.object({
         .nullable(),
     }),
   ),
+  /** The node that becomes the owner if the current owner fails. */
   nextOwner: string.nullable(),
   repairsPending: int,
 });
 export type ExplanationJson = InferJson<typeof explanationSchema>;
 
 export const previewSchema = z.object({
+  /** The node to add or remove. */
   name: string,
   refusal: string.nullable().describe('Why the change would be rejected.'),
   command: string.nullable().describe('The command that performs the change, if the cluster cannot do so itself.'),
   isElsewhere: boolean.optional().describe('Whether the new node runs on another machine.'),
   arcs: int.describe('Number of token ranges that would move.'),
+  /** Estimated total bytes to transfer. */
   bytes: number,
   receivers: z.array(z.object({ name: string, arcs: int, bytes: number })),
   seconds: number,
+  /** Streaming rate used to estimate `seconds`. If `isPaceMeasured` is false, this is an assumed default. */
   bytesPerSecond: number,
   isPaceMeasured: boolean.describe('Whether bytesPerSecond was measured rather than assumed.'),
+  /** Human-readable risks during and after the change. */
   risks: strings,
 });
 export type PreviewJson = InferJson<typeof previewSchema>;

@@ -2,87 +2,18 @@
  * The interface that a node exposes to the gateway, metrics and CLI: object operations, status views and membership
  * commands.
  *
- * The views are serialized as the JSON API responses, so their field names are public. `arc`/`arcs` are token ranges
- * and `moves` is rebalance progress. As in Chord, `key` is a position on the hash ring, `M` is the number of key bits,
- * and `N` is 2^M. The state `damaged` means that the disk failed or the node identity was lost.
+ * The views are serialized as the JSON API responses, so their field names are public. Most are derived from the
+ * schemas in api-types.ts, which documents the fields.
  */
+import type { ExplanationJson, NodeJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { SpaceLevel } from '../../common/domain/space-level.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 
-export interface AddressView {
-  readonly host: string;
-  readonly port: number;
-  readonly key: number;
-}
-
-/**
- * `starting`: the node has no cluster yet, or peers have not yet confirmed that it lost no writes in a restart (R16).
- */
-export type NodeState = 'starting' | 'joining' | 'serving' | 'leaving' | 'left' | 'damaged' | 'stopped';
-
+export type NodeView = Omit<NodeJson, keyof FilesPage>;
+export type NodeState = NodeView['state'];
+export type AddressView = NodeView['successor'];
 /** Status of this node's data volume. */
-export interface StorageView {
-  readonly totalBytes: number;
-  /** Space available to this process, excluding `ballastBytes`. */
-  readonly freeBytes: number;
-  /** 0 if unlimited or unknown. */
-  readonly totalInodes: number;
-  readonly freeInodes: number;
-  /** Space reserved so that deletes can be logged on a full volume. */
-  readonly ballastBytes: number;
-  /** Memory used by the key index, and its limit. */
-  readonly indexBytes: number;
-  readonly indexBytesMax: number;
-  readonly level: SpaceLevel;
-  readonly isReadOnly: boolean;
-  /** A recent fsync took more than a second, so reads prefer other replicas. */
-  readonly isSlow: boolean;
-  /**
-   * `progress` is the completed fraction of the current pass. `corrupt` counts the corrupt objects found, and
-   * `unhealed` those that are not repaired yet.
-   */
-  readonly scrub: {
-    readonly progress: number;
-    readonly lastPassAtMs: number | null;
-    readonly corrupt: number;
-    readonly unhealed: number;
-  };
-  /** `ok`, or a description of the problem and its remedy. */
-  readonly detail: string;
-}
-
-export interface NodeView {
-  readonly host: string;
-  readonly port: number;
-  readonly httpPort: number | null;
-  readonly adminPort: number | null;
-  readonly M: number;
-  readonly N: number;
-  readonly key: number;
-  readonly nodeId: string;
-  /** Supported peer protocol versions. */
-  readonly protocolMin: number;
-  readonly protocolMax: number;
-  readonly clusterId: string | null;
-  readonly incarnation: number;
-  readonly state: NodeState;
-  /** Human-readable reason for the state. */
-  readonly stateDetail: string;
-  readonly epoch: number;
-  /** The node itself if it has no cluster or is the only member. */
-  readonly successor: AddressView;
-  readonly predecessor: AddressView;
-  readonly successors: readonly AddressView[];
-  readonly replicationFactor: number;
-  readonly storage: StorageView;
-  /** `plaintext` if started with --insecure-transport. */
-  readonly transport: 'tls-psk' | 'plaintext';
-  /** Progress of a leave or catch-up. Null if neither is running. */
-  readonly progress: { readonly keysLeft: number; readonly bytesLeft: number } | null;
-  /** Human-readable summary of the size of the storage log. */
-  readonly log: string;
-}
+export type StorageView = NodeView['storage'];
 
 /**
  * One page of object keys. `files` lists the keys for which this node is the primary replica, and `backUpFiles` lists
@@ -94,114 +25,12 @@ export interface FilesPage {
   readonly cursor: string | null;
 }
 
-export type Liveness = 'alive' | 'restarting' | 'suspect' | 'down' | 'unknown';
-
-export interface MemberView {
-  readonly nodeId: string;
-  readonly name: string;
-  readonly advertise: string;
-  readonly key: number;
-  readonly tokens: readonly number[];
-  readonly zone: string;
-  readonly weight: number;
-  readonly state: 'joining' | 'member' | 'leaving' | 'lost';
-  readonly liveness: Liveness;
-  /** 0 unless the member is down. */
-  readonly downForMs: number;
-  /** For a down member, describes its downtime and whether it will be removed automatically. */
-  readonly trouble: string | null;
-  /** Last reported disk status. */
-  readonly disk: 'ok' | 'nearly full' | 'slow';
-  readonly isVoter: boolean;
-  /** Fraction of the ring (0 to 1) for which the member is the primary replica. `heldShare` counts all its replicas. */
-  readonly ownedShare: number;
-  readonly heldShare: number;
-}
-
+export type RingView = RingJson;
+export type MemberView = RingView['members'][number];
+export type Liveness = MemberView['liveness'];
 /** Under-replication and pending repairs, as seen by this node. */
-export interface RepairView {
-  readonly underReplicatedObjects: number;
-  /** Missed writes queued for hinted handoff. */
-  readonly hintsQueued: number;
-  /** Unix time of the oldest hint, or the current time if there is none. */
-  readonly oldestHintMs: number;
-  /** Object records and bodies waiting to be replicated to this node. */
-  readonly keysPending: number;
-  /** Peers with which this node must still run anti-entropy after an outage. */
-  readonly comparisonsLeft: number;
-  /** Null if no repair is pending. */
-  readonly oldestUnrepairedSeconds: number | null;
-  /** Current rate limit for background transfers. Lowered while client latency is elevated. */
-  readonly bytesPerSecond: number;
-  readonly summary: string;
-}
-
-export interface RingView {
-  readonly clusterId: string | null;
-  readonly epoch: number;
-  readonly phase: 'stable' | 'moving' | 'none';
-  readonly M: number;
-  readonly replicas: number;
-  readonly replicationFactor: number;
-  readonly members: readonly MemberView[];
-  readonly voters: readonly string[];
-  /** Token range counts by availability. */
-  readonly arcs: {
-    readonly total: number;
-    readonly healthy: number;
-    readonly degraded: number;
-    readonly unavailable: number;
-  };
-  readonly moves: {
-    readonly arcs: number;
-    readonly keysLeft: number;
-    readonly bytesLeft: number;
-    readonly estimatedSeconds: number | null;
-  };
-  readonly repair: RepairView;
-  readonly isSafe: boolean;
-  /** Human-readable health summary that explains `isSafe`. */
-  readonly safety: string;
-  /** Whether this node can be removed permanently now. `removal` explains why. */
-  readonly isRemovable: boolean;
-  readonly removal: string;
-  /** Operator-initiated recoveries, oldest first. */
-  readonly recoveries: readonly {
-    readonly epoch: number;
-    readonly fromEpoch: number;
-    readonly atMs: number;
-    readonly by: string;
-    readonly lost: readonly string[];
-  }[];
-  readonly warnings: readonly string[];
-}
-
-export interface ExplainView {
-  readonly name: string;
-  /** SHA-256 of the object key, in hex. */
-  readonly hash: string;
-  readonly key: number;
-  readonly arc: { readonly from: number; readonly to: number };
-  readonly epoch: number;
-  readonly owner: string | null;
-  readonly preferenceList: readonly {
-    readonly node: string;
-    readonly nodeId: string;
-    readonly reason: string;
-    readonly liveness: Liveness;
-    /** The object version that the replica has on disk. Null if the replica did not reply. */
-    readonly holds: {
-      readonly version: string | null;
-      readonly kind: 'object' | 'tombstone' | 'none';
-      readonly size: number;
-      readonly sha256: string | null;
-      readonly durable: boolean;
-    } | null;
-  }[];
-  /** The node that becomes the owner if the current owner fails. */
-  readonly nextOwner: string | null;
-  readonly repairsPending: number;
-}
+export type RepairView = RingView['repair'];
+export type ExplainView = ExplanationJson;
 
 export type JoinOutcome =
   { readonly kind: 'joined' } | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
@@ -220,23 +49,7 @@ export interface ChangeRequest {
 }
 
 /** The predicted effect of a membership change. */
-export interface ChangePreview {
-  /** The node to add or remove. */
-  readonly name: string;
-  /** Why the change would be rejected. Null if it is allowed. */
-  readonly refusal: string | null;
-  /** Number of token ranges that gain a replica. */
-  readonly arcs: number;
-  /** Estimated total bytes to transfer. */
-  readonly bytes: number;
-  readonly receivers: readonly { readonly name: string; readonly arcs: number; readonly bytes: number }[];
-  readonly seconds: number;
-  /** Streaming rate used to estimate `seconds`. If `isPaceMeasured` is false, this is an assumed default. */
-  readonly bytesPerSecond: number;
-  readonly isPaceMeasured: boolean;
-  /** Human-readable risks during and after the change. */
-  readonly risks: readonly string[];
-}
+export type ChangePreview = Omit<PreviewJson, 'command' | 'isElsewhere'>;
 
 /** Capacity as reported by one member. */
 export interface MemberCapacity {
