@@ -82,10 +82,6 @@ export class Admission {
     this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory(), listedEntries, bulkWrites };
   }
 
-  get requestsInFlight(): number {
-    return this.#requests.usedCount;
-  }
-
   begin(req: IncomingMessage, res: ServerResponse, handler: AdmissionHandler): void {
     const requestId = this.#deps.requestIds.next();
     const audit = this.#deps.access.beginAudit(req);

@@ -18,9 +18,6 @@ export function toFaultReply({ code, message }: DhtError): FaultReply {
 export function parseOutOfSpace(reply: PeerReply | null): WriteRejection | null {
   if (reply?.kind === 'fault' && ERRORS[reply.code].status === INSUFFICIENT_STORAGE_STATUS)
     return { code: reply.code, detail: reply.detail };
-  // Version 0.1 nodes reply to a body upload with the state `full` instead of an error code.
-  if (reply?.kind === 'stage-reply' && reply.state === 'full')
-    return { code: 'DHT_ERR_DISK_FULL', detail: 'the volume is nearly full' };
   return null;
 }
 

@@ -8,6 +8,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import { isMajority } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, getEffectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { computeRingShares } from '../../cluster/ring/shares.ts';
@@ -138,7 +139,7 @@ export function isLive(liveness: Liveness): boolean {
  */
 export function classifyRangeHealth(sets: ReplicaSets, isUp: (nodeId: NodeId) => boolean): TokenRangeHealth {
   if (sets.all.every(isUp)) return 'healthy';
-  return hasMajority(sets.old, isUp) && hasMajority(sets.new, isUp) ? 'degraded' : 'unavailable';
+  return isMajority(sets.old, isUp) && isMajority(sets.new, isUp) ? 'degraded' : 'unavailable';
 }
 
 function countRangesByHealth(layout: Layout, isUp: (nodeId: NodeId) => boolean): RingView['arcs'] {
@@ -148,10 +149,6 @@ function countRangesByHealth(layout: Layout, isUp: (nodeId: NodeId) => boolean):
     count[classifyRangeHealth(sets, isUp)] += 1;
   }
   return count;
-}
-
-function hasMajority(set: readonly NodeId[], isUp: (nodeId: NodeId) => boolean): boolean {
-  return set.filter(isUp).length > set.length / 2;
 }
 
 /** Returns a summary that starts with the status: Healthy, Degraded, At risk or Unavailable. */
@@ -203,7 +200,7 @@ function listReplicationWarnings(layout: Layout, isUp: (nodeId: NodeId) => boole
     );
   if (layout.replicas % 2 === 0 && replicas === layout.replicas && replicas > 2)
     messages.push('An even replication factor tolerates no more failures than the next lower odd one.');
-  if (!hasMajority(layout.voters, isUp))
+  if (!isMajority(layout.voters, isUp))
     messages.push(
       'The layout voters have no quorum, so nodes cannot join or leave. If the down voters are permanently ' +
         'lost, see docs/operations/recovery.md.',

@@ -19,7 +19,10 @@ export const STAGE_MESSAGES = defineMessages({
     type: 0x61,
     minVersion: 3,
     fields: {
-      /** On `out-of-order`, resume from `length`. On `rejected`, abort the upload to this replica. */
+      /**
+       * On `out-of-order`, resume from `length`. On `rejected`, abort the upload to this replica. `full` is reserved:
+       * no supported protocol version sends it.
+       */
       state: field.oneOf(['ok', 'out-of-order', 'rejected', 'full']),
       /** Current size of the staging file. */
       length: field.u64,
