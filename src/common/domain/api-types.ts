@@ -116,7 +116,7 @@ export const nodeSchema = address.extend({
   protocolMax: int,
   clusterId: string.nullable(),
   incarnation: int,
-  /** `starting`: the node has no cluster yet, or peers have not yet confirmed that it lost no writes in a restart (R16). */
+  /** `starting`: the node has no cluster, or peers have not yet confirmed that a restart lost no writes (R16). */
   state: z.enum(['starting', 'joining', 'serving', 'leaving', 'left', 'damaged', 'stopped']),
   /** Human-readable reason for the state. */
   stateDetail: string,
