@@ -15,6 +15,7 @@ const POLL_INTERVAL_MS = 1_000;
 export function QuotaForm({ bucket }: { readonly bucket: string }): JSX.Element {
   const path = `/gateway/v1/buckets/${encodeURIComponent(bucket)}/quota`;
   const { value, error, reload } = useRequest(() => fetchJson<Quota>(path), [path]);
+  // `used` is null until the first usage scan finishes. `used.counted` is the time of the latest scan.
   const isScanning = value !== null && value.used === null && (value.bytes ?? value.objects) !== null;
   useEffect(() => {
     const timer = isScanning ? setTimeout(reload, POLL_INTERVAL_MS) : undefined;

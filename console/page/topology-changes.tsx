@@ -1,4 +1,9 @@
-/** Dialogs that preview adding or removing a node, and the progress of the resulting rebalance. */
+/**
+ * Dialogs that preview adding or removing a node, and the progress of the resulting rebalance.
+ *
+ * In the preview API, `refusal` is the reason why the change would be rejected, and `isElsewhere` means that the new
+ * node runs on another machine.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { PreviewJson as Preview } from '../../src/common/domain/api-types.ts';
@@ -25,13 +30,14 @@ export function AddNode({ onClose }: { readonly onClose: () => void }): JSX.Elem
           <Field label="Hostname of the new node" name="host" value={host} placeholder="d.example" required />
         </ActionForm>
       )}
-      {value !== null && <Impact preview={value} />}
+      {value !== null && <ImpactSummary preview={value} />}
       {typeof value?.command === 'string' && value.refusal === null && (
         <>
           <CopyField label="Start command" text={value.command} />
           {value.isElsewhere === true && (
             <p>
-              <code>secret</code> is a copy of the cluster secret file. The console never displays the secret.
+              <code>secret</code> in the command is the path to a copy of the cluster secret file. The console never
+              displays the secret.
             </p>
           )}
           <p>The node joins automatically and then appears in the node list.</p>
@@ -66,7 +72,7 @@ export function RemoveNode({
     <Dialog title={`Remove ${name}`} onClose={onClose}>
       <ErrorMessage text={error} />
       {value === null && error === '' && <p>Estimating the impact…</p>}
-      {value !== null && <Impact preview={value} />}
+      {value !== null && <ImpactSummary preview={value} />}
       {value?.refusal === null &&
         (value.command === null ? (
           <>
@@ -87,7 +93,7 @@ export function RemoveNode({
   );
 }
 
-function Impact({ preview }: { readonly preview: Preview }): JSX.Element {
+function ImpactSummary({ preview }: { readonly preview: Preview }): JSX.Element {
   const {
     refusal: rejectionReason,
     // `arcs` is the API's field name for token ranges.
@@ -144,7 +150,7 @@ const STATE_LABELS: Readonly<Record<MemberView['state'], string>> = {
   lost: 'is being replaced',
 };
 
-/** Shows the progress of the current rebalance. Renders nothing if the layout is stable. */
+/** Shows the progress of the current rebalance (layout phase `moving`). Renders nothing if there is none. */
 export function RebalanceProgress({ ring }: { readonly ring: RingView }): JSX.Element | null {
   const isRebalancing = ring.phase === 'moving';
   const [remaining, setRemaining] = useState<RemainingWork>(NO_REMAINING_WORK);

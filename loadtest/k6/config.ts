@@ -40,7 +40,7 @@ export function loadScenario<N extends ScenarioName>(
   };
 }
 
-/** Returns the environment details supplied by the runner. The rest are queried from the target. */
+/** Returns the environment details supplied by the runner. Missing details are later queried from the cluster. */
 export function readRunnerEnvironment(): Partial<Environment> {
   return JSON.parse(__ENV['ENVIRONMENT'] ?? '{}') as Partial<Environment>;
 }
@@ -50,7 +50,9 @@ function parseApi(text: string): 's3' | 'v1' {
   throw new Error(`Invalid API "${text}": expected s3 or v1`);
 }
 
-/** "anonymous" is what the chart's Secret holds when authentication is disabled. */
+/**
+ * Parses `name:token`. Returns null for "anonymous", which the Helm chart's Secret holds if authentication is disabled.
+ */
 function parseToken(text: string): Credentials | null {
   const [, accessKey = 'first', secretKey = ''] = /^(?:([\w.-]+):)?\s*(\S*)/.exec(text) ?? [];
   return secretKey === '' || secretKey === 'anonymous' ? null : { accessKey, secretKey };

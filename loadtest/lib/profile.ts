@@ -1,8 +1,9 @@
 /**
- * A profile sets the load and the performance thresholds of each scenario, so that they can be relaxed on shared
- * machines. Correctness thresholds are fixed (see thresholds.ts).
+ * A profile sets the load and the performance thresholds of each scenario, so that the thresholds can be relaxed on
+ * shared machines. Correctness thresholds are fixed (see thresholds.ts).
  *
- * Times are in milliseconds unless the field name has a unit. Shares range from 0 to 1.
+ * Field names match the JSON profiles. Times are in milliseconds unless the name has a unit. A `Share` is a fraction
+ * from 0 to 1, a `Max` is a threshold, and `users` are k6 virtual users.
  */
 export const SCENARIOS = [
   'smoke',
@@ -62,6 +63,7 @@ export interface ScenarioProfiles {
     readonly users: number;
     readonly mib: number;
     readonly seconds: number;
+    /** Time to first byte, which k6 calls "waiting". */
     readonly waitingP95Max: number;
     readonly residentMibMax: number;
   };
@@ -75,6 +77,7 @@ export interface ScenarioProfiles {
     readonly keys: number;
     readonly exponent: number;
     readonly p99RatioMax: number;
+    /** A p99 up to this value passes even if it exceeds `p99RatioMax` times the baseline. */
     readonly p99Floor: number;
   };
   readonly 'read-your-writes': { readonly users: number; readonly iterations: number; readonly p95Max: number };
@@ -97,7 +100,7 @@ export interface Profile {
   readonly getShare: number;
   readonly warmupSeconds: number;
   readonly timeout: number;
-  /** Preallocated and maximum virtual users for open-model loads. Each has one request in flight at a time. */
+  /** Preallocated and maximum virtual users for open-model loads. Each user has one request in flight at a time. */
   readonly users: number;
   readonly usersMax: number;
   readonly scenarios: ScenarioProfiles;

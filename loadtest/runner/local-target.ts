@@ -6,13 +6,13 @@ import { RealRing, until, type RealNode } from '../../test/support/real-ring.ts'
 import { fetchBuildInfo, describeMachine, type Target } from './target.ts';
 
 const STABLE_TIMEOUT_MS = 60_000;
-/** Nodes that `scale-out` adds. */
+/** Number of nodes that the `scale-out` scenario adds. */
 const SCALE_OUT_NODES = 2;
 
 export async function startLocalTarget(size: number): Promise<Target> {
   const cluster = await RealRing.create();
   try {
-    // The same kind of credential as the chart generates.
+    // Use the same token format as the Helm chart, which names its generated token "first".
     const secretKey = randomBytes(24).toString('hex');
     const token = `first:${secretKey}`;
     const tokensFile = path.join(cluster.directory, 'tokens');
@@ -33,7 +33,7 @@ export async function startLocalTarget(size: number): Promise<Target> {
       STABLE_TIMEOUT_MS,
       'the cluster is stable',
     );
-    // Never kill the bootstrap node, which is the seed for restarts.
+    // Never kill the bootstrap node, because restarted nodes rejoin through it.
     const victim = cluster.nodes.at(-1) ?? bootstrapNode;
     const build = await fetchBuildInfo(bootstrapNode.adminUrl);
     return {

@@ -1,6 +1,6 @@
 /**
- * Measures placement balance (max/mean replicas per node) as a ring grows one node at a time with the default token
- * settings, and the cost of key lookups.
+ * Measures placement balance (max/mean replicas per node) as a cluster grows one node at a time with the default token
+ * settings. Also measures the cost of key lookups.
  */
 import type { NodeId } from '../../src/common/domain/ids.ts';
 import { buildPreferenceList } from '../../src/cluster/ring/preference-list.ts';

@@ -4,16 +4,18 @@
  */
 import { connect, type Socket } from 'node:net';
 
-const RECEIVE_BYTES = 1024 * 1024;
+const RECEIVE_BUFFER_BYTES = 1024 * 1024;
 
 export class BulkClient {
   readonly #socket: Socket;
-  #head = '';
+  #headerText = '';
   #status = 0;
   #bodyBytesLeft = -1;
   #bodyBytes = 0;
-  #pending: { readonly resolve: (response: BulkResponse) => void; readonly reject: (error: Error) => void } | null =
-    null;
+  #pendingResponse: {
+    readonly resolve: (response: BulkResponse) => void;
+    readonly reject: (error: Error) => void;
+  } | null = null;
 
   private constructor(socket: Socket) {
     this.#socket = socket;
@@ -21,26 +23,26 @@ export class BulkClient {
 
   static open(port: number): Promise<BulkClient> {
     return new Promise((resolve, reject) => {
-      const holder: { client: BulkClient | null } = { client: null };
+      const clientRef: { client: BulkClient | null } = { client: null };
       const onread = {
-        buffer: Buffer.allocUnsafe(RECEIVE_BYTES),
+        buffer: Buffer.allocUnsafe(RECEIVE_BUFFER_BYTES),
         callback: (bytes: number, buffer: Uint8Array): boolean => {
-          holder.client?.onBytes(Buffer.from(buffer.buffer, buffer.byteOffset, bytes));
+          clientRef.client?.onBytes(Buffer.from(buffer.buffer, buffer.byteOffset, bytes));
           return true;
         },
       };
       const socket = connect({ port, host: '127.0.0.1', onread });
-      holder.client = new BulkClient(socket);
+      clientRef.client = new BulkClient(socket);
       socket.setNoDelay(true);
       socket.once('connect', () => {
-        resolve(holder.client as BulkClient);
+        resolve(clientRef.client as BulkClient);
       });
       socket.once('error', reject);
       socket.on('error', (error) => {
-        holder.client?.fail(error);
+        clientRef.client?.fail(error);
       });
       socket.on('close', () => {
-        holder.client?.fail(new Error('Connection closed'));
+        clientRef.client?.fail(new Error('Connection closed'));
       });
     });
   }
@@ -54,7 +56,7 @@ export class BulkClient {
         `${length}\r\n\r\n`,
     );
     for (const chunk of chunks) {
-      if (this.#pending === null) break;
+      if (this.#pendingResponse === null) break;
       if (!this.#socket.write(chunk))
         await Promise.race([
           new Promise<void>((resolve) => {
@@ -73,39 +75,39 @@ export class BulkClient {
   }
 
   close(): void {
-    this.#pending = null;
+    this.#pendingResponse = null;
     this.#socket.destroy();
   }
 
   onBytes(bytes: Buffer): void {
     let body = bytes.length;
     if (this.#bodyBytesLeft < 0) {
-      this.#head += bytes.toString('latin1');
-      const end = this.#head.indexOf('\r\n\r\n');
+      this.#headerText += bytes.toString('latin1');
+      const end = this.#headerText.indexOf('\r\n\r\n');
       if (end < 0) return;
-      this.#status = Number(this.#head.slice(9, 12));
-      this.#bodyBytesLeft = Number(/\r\ncontent-length: *(\d+)/i.exec(this.#head)?.[1] ?? 0);
-      body = this.#head.length - end - 4;
+      this.#status = Number(this.#headerText.slice(9, 12));
+      this.#bodyBytesLeft = Number(/\r\ncontent-length: *(\d+)/i.exec(this.#headerText)?.[1] ?? 0);
+      body = this.#headerText.length - end - 4;
     }
     this.#bodyBytesLeft -= body;
     this.#bodyBytes += body;
     if (this.#bodyBytesLeft > 0) return;
-    const pending = this.#pending;
-    this.#pending = null;
+    const pending = this.#pendingResponse;
+    this.#pendingResponse = null;
     pending?.resolve({ status: this.#status, bytes: this.#bodyBytes });
   }
 
   fail(error: Error): void {
-    this.#pending?.reject(error);
-    this.#pending = null;
+    this.#pendingResponse?.reject(error);
+    this.#pendingResponse = null;
   }
 
   #expectResponse(): Promise<BulkResponse> {
-    this.#head = '';
+    this.#headerText = '';
     this.#bodyBytesLeft = -1;
     this.#bodyBytes = 0;
     return new Promise((resolve, reject) => {
-      this.#pending = { resolve, reject };
+      this.#pendingResponse = { resolve, reject };
     });
   }
 }

@@ -12,7 +12,7 @@ import { measureDiskBaseline } from './large-files.ts';
 import type { Report } from './report.ts';
 import { getRequest, putRequest } from './small-objects.ts';
 
-const MEMBERS = 3;
+const INITIAL_NODE_COUNT = 3;
 const GIB = 2 ** 30;
 const JOIN_TIMEOUT_MS = 3600 * 1000;
 const CLIENTS = 8;
@@ -28,10 +28,10 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
   const cluster = await RealRing.create({ isBuilt: true });
   try {
     const bootstrapNode = await cluster.startNew([]);
-    for (let i = 1; i < MEMBERS; i++) await cluster.startNew([bootstrapNode]);
+    for (let i = 1; i < INITIAL_NODE_COUNT; i++) await cluster.startNew([bootstrapNode]);
     const members = [...cluster.nodes];
     await until(
-      async () => (await findPendingWork(members, MEMBERS)) === null,
+      async () => (await findPendingWork(members, INITIAL_NODE_COUNT)) === null,
       60_000,
       'the cluster is fully replicated',
     );
@@ -41,13 +41,14 @@ export async function runJoinBench(report: Report, { gib }: { readonly gib: numb
     report({ label: 'join: raw disk write + fsync, MB/s', perSecond: diskRate });
 
     const targets = members.map(({ httpPort }) => ({ port: httpPort }));
-    const get = getRequest(CLIENT_KEY_COUNT);
+    const buildGetRequest = getRequest(CLIENT_KEY_COUNT);
     const runClients = (seconds: number): Promise<LoadResult> =>
       runLoad(targets, {
         concurrency: CLIENTS,
         seconds,
         pauseMs: THINK_TIME_MS,
-        request: (i) => (i % 2 === 0 ? putRequest((i / 2) % CLIENT_KEY_COUNT) : get(((i - 1) / 2) % CLIENT_KEY_COUNT)),
+        request: (i) =>
+          i % 2 === 0 ? putRequest((i / 2) % CLIENT_KEY_COUNT) : buildGetRequest(((i - 1) / 2) % CLIENT_KEY_COUNT),
         expectStatus: [200, 201],
       });
     // Create the objects and warm up the nodes.

@@ -52,7 +52,7 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
 });
 const unknown = selected.filter((name) => !OPT_IN_BENCHES.includes(name) && BENCHES[name] === undefined);
 if (unknown.length > 0) exitWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
-// These benchmarks measure the compiled build.
+// The opt-in benchmarks measure the compiled build.
 if (selected.some((name) => OPT_IN_BENCHES.includes(name))) execSync('npm run --silent build', { stdio: 'inherit' });
 for (const [name, run] of Object.entries(BENCHES)) {
   if (selected.length > 0 && !selected.includes(name)) continue;

@@ -10,9 +10,9 @@ import { runLoad } from './http-load.ts';
 import { median } from './median.ts';
 import type { Report } from './report.ts';
 
-const KEY = { id: 'bench', secret: 'secret-of-the-bench' };
+const ACCESS_KEY = { id: 'bench', secret: 'secret-of-the-bench' };
 const KEY_COUNT = 500;
-const SIZE = 4096;
+const OBJECT_BYTES = 4096;
 const CONCURRENCY = 32;
 const SECONDS = 3;
 const ROUNDS = 5;
@@ -25,28 +25,28 @@ export async function runS3Bench(report: Report): Promise<void> {
   try {
     const node = await cluster.add();
     cluster.start(node, [], null, {
-      DHT_ROOT_ACCESS_KEY: KEY.id,
-      DHT_ROOT_SECRET_KEY: KEY.secret,
+      DHT_ROOT_ACCESS_KEY: ACCESS_KEY.id,
+      DHT_ROOT_SECRET_KEY: ACCESS_KEY.secret,
       DHT_BUCKETS: 'bench',
     });
     await cluster.waitUntilReady(node);
     const host = `localhost:${node.httpPort}`;
-    const body = randomBytes(SIZE);
+    const body = randomBytes(OBJECT_BYTES);
     const request = (method: string, path: string, headers: Readonly<Record<string, string>>): Buffer => {
       const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
-      const length = method === 'PUT' ? `content-length: ${SIZE}\r\n` : '';
-      const head = Buffer.from(`${method} ${path} HTTP/1.1\r\n${lines.join('')}${length}\r\n`);
-      return method === 'PUT' ? Buffer.concat([head, body]) : head;
+      const length = method === 'PUT' ? `content-length: ${OBJECT_BYTES}\r\n` : '';
+      const headerBytes = Buffer.from(`${method} ${path} HTTP/1.1\r\n${lines.join('')}${length}\r\n`);
+      return method === 'PUT' ? Buffer.concat([headerBytes, body]) : headerBytes;
     };
     // Sign in advance to exclude the client's signing cost.
     const buildSignedRequests = (method: string): Buffer[] =>
       Array.from({ length: KEY_COUNT }, (_, i) => {
         const path = `/bench/${i}`;
         const bodyOption = method === 'PUT' ? { body } : {};
-        return request(method, path, signedHeaders(KEY, { method, host, path, ...bodyOption }));
+        return request(method, path, signedHeaders(ACCESS_KEY, { method, host, path, ...bodyOption }));
       });
     const buildV1Requests = (method: string): Buffer[] => {
-      const headers = { host, authorization: `Bearer ${KEY.id}:${KEY.secret}` };
+      const headers = { host, authorization: `Bearer ${ACCESS_KEY.id}:${ACCESS_KEY.secret}` };
       return Array.from({ length: KEY_COUNT }, (_, i) => request(method, `/v1/objects/bench/${i}`, headers));
     };
     for (const method of ['PUT', 'GET']) {
@@ -80,7 +80,7 @@ export async function runS3Bench(report: Report): Promise<void> {
 
 /** Times CompleteMultipartUpload, which should be independent of the part sizes. */
 async function benchMultipartUpload(report: Report, url: string): Promise<void> {
-  const headers = { authorization: `Bearer ${KEY.id}:${KEY.secret}` };
+  const headers = { authorization: `Bearer ${ACCESS_KEY.id}:${ACCESS_KEY.secret}` };
   const send = async (method: string, query: string, body?: Buffer | string): Promise<Response> => {
     const response = await fetch(`${url}/bench/large?${query}`, {
       method,
@@ -93,13 +93,13 @@ async function benchMultipartUpload(report: Report, url: string): Promise<void> 
   const id = /<UploadId>(\w+)/.exec(await (await send('POST', 'uploads')).text())?.[1] ?? '';
   const part = randomBytes(PART_BYTES);
   const parts = Array<string>(PARTS);
-  const numbers = Array.from({ length: PARTS }, (_, i) => i + 1).values();
+  const partNumbers = Array.from({ length: PARTS }, (_, i) => i + 1).values();
   const upload = async (): Promise<void> => {
-    for (const number of numbers) {
+    for (const number of partNumbers) {
       const response = await send('PUT', `partNumber=${number}&uploadId=${id}`, part);
       await response.arrayBuffer();
-      const tag = response.headers.get('etag') ?? '';
-      parts[number - 1] = `<Part><PartNumber>${number}</PartNumber><ETag>${tag}</ETag></Part>`;
+      const etag = response.headers.get('etag') ?? '';
+      parts[number - 1] = `<Part><PartNumber>${number}</PartNumber><ETag>${etag}</ETag></Part>`;
     }
   };
   await Promise.all(Array.from({ length: PART_CONCURRENCY }, upload));

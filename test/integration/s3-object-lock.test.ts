@@ -10,19 +10,19 @@ import { ROOT_KEY, S3Gateway, type S3Response, type SignedRequestInit } from '..
 
 const NOW = Date.now();
 const BYPASS = { 'x-amz-bypass-governance-retention': 'true' };
-const HOLD = { 'x-amz-object-lock-legal-hold': 'ON' };
-const dateIn = (days: number): string => new Date(NOW + days * DAY_MS).toISOString();
+const LEGAL_HOLD = { 'x-amz-object-lock-legal-hold': 'ON' };
+const formatDateInDays = (days: number): string => new Date(NOW + days * DAY_MS).toISOString();
 const retentionHeaders = (mode: string) => ({
   'x-amz-object-lock-mode': mode,
-  'x-amz-object-lock-retain-until-date': dateIn(2),
+  'x-amz-object-lock-retain-until-date': formatDateInDays(2),
 });
 const retentionXml = (mode: string, days: number): string =>
-  `<Retention><Mode>${mode}</Mode><RetainUntilDate>${dateIn(days)}</RetainUntilDate></Retention>`;
+  `<Retention><Mode>${mode}</Mode><RetainUntilDate>${formatDateInDays(days)}</RetainUntilDate></Retention>`;
 const lockXml = (rule = ''): string =>
   `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>${rule}</ObjectLockConfiguration>`;
 
 let gateway: S3Gateway;
-/** May delete versions and set retention, but may not bypass governance mode. */
+/** A user who may delete versions and set retention, but may not bypass governance mode. */
 let user: Credential;
 let bucket: string;
 let bucketCount = 0;
@@ -86,7 +86,7 @@ describe.each<readonly [string, (versionId: string, init: SignedRequestInit) => 
       'root',
       false,
     ],
-    ['cannot delete under a legal hold, even with a bypass', HOLD, BYPASS, 'root', false],
+    ['cannot delete under a legal hold, even with a bypass', LEGAL_HOLD, BYPASS, 'root', false],
     ['cannot delete under GOVERNANCE retention without a bypass', retentionHeaders('GOVERNANCE'), {}, 'root', false],
     [
       'cannot delete under GOVERNANCE retention if the bypass is "false"',
@@ -112,8 +112,8 @@ describe.each<readonly [string, (versionId: string, init: SignedRequestInit) => 
   });
 });
 
-test('DELETE and PUT through /v1 keep a locked version', async () => {
-  const versionId = await put(HOLD);
+test('DELETE and PUT through the /v1 API preserve a locked version', async () => {
+  const versionId = await put(LEGAL_HOLD);
   const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   expect((await gateway.sendWithToken('PUT', `/v1/objects/${bucket}/a`, { key, body: 'new' })).ok).toBe(true);
   expect((await gateway.sendWithToken('DELETE', `/v1/objects/${bucket}/a`, { key })).ok).toBe(true);
@@ -132,7 +132,7 @@ describe('PutObjectRetention', () => {
   ])('%s %s retention', async (_name, mode, body, headers, code) => {
     await put(retentionHeaders(mode));
     expect((await send('PUT', '/a?retention', { body, headers })).code).toBe(code);
-    expect((await send('GET', '/a?retention')).text.includes(dateIn(2))).toBe(code !== null);
+    expect((await send('GET', '/a?retention')).text.includes(formatDateInDays(2))).toBe(code !== null);
   });
 
   test('rejects a bypass without the permission', async () => {
@@ -167,7 +167,9 @@ describe('bucket configuration', () => {
     await expectOk('PUT', '?object-lock', { body: lockXml(rule) });
     expect((await send('DELETE', `/a?versionId=${await put()}`)).code).toBe('AccessDenied');
     await put(retentionHeaders('COMPLIANCE'));
-    expect((await send('GET', '/a?retention')).text).toContain(`<Mode>COMPLIANCE</Mode><RetainUntilDate>${dateIn(2)}`);
+    expect((await send('GET', '/a?retention')).text).toContain(
+      `<Mode>COMPLIANCE</Mode><RetainUntilDate>${formatDateInDays(2)}`,
+    );
     const marker = String((await expectOk('DELETE', '/a')).headers['x-amz-version-id']);
     await expectOk('DELETE', `/a?versionId=${marker}`);
   });
@@ -183,7 +185,7 @@ describe('bucket configuration', () => {
     await put();
     const responses = [
       await send('PUT', '?object-lock', { body: lockXml() }),
-      await send('PUT', '/a', { headers: HOLD, body: 'data' }),
+      await send('PUT', '/a', { headers: LEGAL_HOLD, body: 'data' }),
       await send('PUT', '/a?retention', { body: retentionXml('COMPLIANCE', 1) }),
       await send('PUT', '/a?legal-hold', { body: '<LegalHold><Status>ON</Status></LegalHold>' }),
     ];
@@ -196,8 +198,8 @@ describe('bucket configuration', () => {
 
 test('CopyObject inherits content headers and user metadata, but no lock or internal state', async () => {
   const inherited = { 'cache-control': 'no-store', 'content-language': 'de', 'x-amz-meta-color': 'red' };
-  await put({ ...inherited, ...retentionHeaders('COMPLIANCE'), ...HOLD });
-  // `ending` is the stored name of the pending-deletion flag.
+  await put({ ...inherited, ...retentionHeaders('COMPLIANCE'), ...LEGAL_HOLD });
+  // `ending` is the stored name of the internal flag that marks an object as pending deletion.
   await setAttributes({ ending: 'yes' });
   await expectOk('PUT', '/copy', { headers: { 'x-amz-copy-source': `${bucket}/a`, 'cache-control': 'ignored' } });
   expect((await expectOk('HEAD', '/copy')).headers).toMatchObject(inherited);

@@ -16,11 +16,11 @@ beforeEach(async () => {
 afterEach(() => fixture.stop());
 
 const url = (query = ''): string => `http://127.0.0.1:${fixture.port}/v1/objects${query}`;
-const part = (head: string, content: string | Buffer): Buffer =>
-  Buffer.concat([Buffer.from(`--${BOUNDARY}\r\n${head}\r\n\r\n`), Buffer.from(content), Buffer.from('\r\n')]);
+const part = (headerBlock: string, content: string | Buffer): Buffer =>
+  Buffer.concat([Buffer.from(`--${BOUNDARY}\r\n${headerBlock}\r\n\r\n`), Buffer.from(content), Buffer.from('\r\n')]);
 const file = (name: string, content: string | Buffer, contentType = 'text/plain'): Buffer =>
   part(`Content-Disposition: form-data; name="files"; filename="${name}"\r\nContent-Type: ${contentType}`, content);
-const END = Buffer.from(`--${BOUNDARY}--\r\n`);
+const CLOSING_BOUNDARY = Buffer.from(`--${BOUNDARY}--\r\n`);
 const post = (
   parts: readonly Buffer[],
   { query = '', headers = {} }: { query?: string; headers?: Record<string, string> } = {},
@@ -48,7 +48,7 @@ const readResults = async (response: Response): Promise<readonly Result[]> => {
 
 describe('form upload', () => {
   test('stores each file of a browser form with its name and type, and returns results in order', async () => {
-    // An empty text field, two files of one input, a file input left empty, and the submit button.
+    // The form has an empty text field, two files from one input, an empty file input, and the submit button.
     const results = await readResults(
       await post([
         part('Content-Disposition: form-data; name="comment"', ''),
@@ -56,7 +56,7 @@ describe('form upload', () => {
         file('empty.txt', ''),
         part('Content-Disposition: form-data; name="other"; filename=""\r\nContent-Type: application/octet-stream', ''),
         part('Content-Disposition: form-data; name="send"', ''),
-        END,
+        CLOSING_BOUNDARY,
       ]),
     );
     expect(results).toMatchObject([
@@ -84,7 +84,11 @@ describe('form upload', () => {
     ['RFC 8187 encoding', 'filename="x"; filename*=utf-8\'en\'%e2%82%ac%2522', '\u20ac%22'],
   ])('stores a file whose name has %s', async (_label, parameter, name) => {
     const results = await readResults(
-      await post([part(`Content-Disposition: form-data; name="f"; ${parameter}`, 'x'), file('other', 'y'), END]),
+      await post([
+        part(`Content-Disposition: form-data; name="f"; ${parameter}`, 'x'),
+        file('other', 'y'),
+        CLOSING_BOUNDARY,
+      ]),
     );
     expect(results).toMatchObject([{ name, size: 1 }, { name: 'other' }]);
     expect([...fixture.node.stored.keys()]).toEqual([name, 'other']);
@@ -93,7 +97,7 @@ describe('form upload', () => {
   test('accepts an empty file without a trailing CRLF', async () => {
     const empty = file('empty', '').subarray(0, -2);
     expect(
-      await readResults(await post([empty, file('a', '1'), file('empty too', '').subarray(0, -2), END])),
+      await readResults(await post([empty, file('a', '1'), file('empty too', '').subarray(0, -2), CLOSING_BOUNDARY])),
     ).toMatchObject([
       { name: 'empty', size: 0 },
       { name: 'a', size: 1 },
@@ -110,7 +114,7 @@ describe('form upload', () => {
           'Content-Disposition: form-data; name="text"; filename=""\r\nContent-Type: text/plain',
           'of a file without a name',
         ),
-        END,
+        CLOSING_BOUNDARY,
       ]),
     );
     expect(results).toMatchObject([
@@ -148,7 +152,7 @@ describe('form upload', () => {
         part('Content-Disposition: form-data; name="f"\r\nContent-Type: application/octet-stream', 'nameless'),
         Buffer.from(file('latin\xe4', '5').toString('latin1').replace('\xc3', ''), 'latin1'),
         file('last', '6'),
-        END,
+        CLOSING_BOUNDARY,
       ]),
     );
     expect(results.map(({ name, code }) => code ?? name)).toEqual([
@@ -181,7 +185,7 @@ describe('form upload', () => {
         file('rejected', Buffer.alloc(MIB)),
         file('rejected-2', Buffer.alloc(MIB)),
         file('accepted', 'x'),
-        END,
+        CLOSING_BOUNDARY,
       ]),
     );
     expect(results).toMatchObject([
@@ -199,18 +203,18 @@ describe('form upload', () => {
         detail: name,
       });
     const comment = part('Content-Disposition: form-data; name="comment"', 'holiday');
-    const response = await post([comment, file('first', '1'), file('second', '2'), END]);
+    const response = await post([comment, file('first', '1'), file('second', '2'), CLOSING_BOUNDARY]);
     expect(response.status).toBe(507);
     expect(await readProblem(response)).toMatchObject({
       code: 'DHT_ERR_DISK_FULL',
       detail: 'first',
       parts: [{ code: 'DHT_ERR_NAME_EMPTY' }, { name: 'first' }, { name: 'second', code: 'DHT_ERR_NO_QUORUM' }],
     });
-    expect((await post([file('..', '1'), END])).status).toBe(400);
+    expect((await post([file('..', '1'), CLOSING_BOUNDARY])).status).toBe(400);
   });
 
   test('fails with the stored count and the first error if only some files are stored', async () => {
-    const response = await post([file('a', '1'), file('..', '2'), file('b', '3'), END]);
+    const response = await post([file('a', '1'), file('..', '2'), file('b', '3'), CLOSING_BOUNDARY]);
     expect(response.status).toBe(400);
     expect(await response.json()).toMatchObject({
       code: 'DHT_ERR_NAME_DOT_SEGMENT',
@@ -224,7 +228,9 @@ describe('form upload', () => {
     await fixture.stop();
     fixture = await HttpFixture.start({ objectBytesMax: MIB });
     expect(
-      await readResults(await post([file('big', Buffer.alloc(MIB + 1)), file('fits', Buffer.alloc(MIB)), END])),
+      await readResults(
+        await post([file('big', Buffer.alloc(MIB + 1)), file('fits', Buffer.alloc(MIB)), CLOSING_BOUNDARY]),
+      ),
     ).toMatchObject([
       { name: 'big', code: 'DHT_ERR_TOO_LARGE' },
       { name: 'fits', size: MIB },
@@ -234,9 +240,9 @@ describe('form upload', () => {
 
   test('accepts at most 10,000 files', async () => {
     const files = Array.from({ length: MAX_FORM_PARTS }, (_, i) => file(`f${i}`, `${i}`));
-    expect(await readResults(await post([...files, END]))).toHaveLength(MAX_FORM_PARTS);
+    expect(await readResults(await post([...files, CLOSING_BOUNDARY]))).toHaveLength(MAX_FORM_PARTS);
     expect(fixture.node.stored.size).toBe(MAX_FORM_PARTS);
-    const response = await post([...files, file('one more', ''), END]);
+    const response = await post([...files, file('one more', ''), CLOSING_BOUNDARY]);
     const problem = (await response.json()) as Result;
     expect([response.status, problem.code, problem.parts?.length]).toEqual([413, 'DHT_ERR_TOO_LARGE', MAX_FORM_PARTS]);
     expect(getStoredBody('one more')).toBeUndefined();
@@ -245,16 +251,18 @@ describe('form upload', () => {
   test('limits the number of fields and the size of non-file data', async () => {
     const field = part('Content-Disposition: form-data; name="a"', 'x');
     expect(
-      (await readProblem(await post([...Array.from({ length: MAX_FORM_PARTS + 1 }, () => field), END]))).code,
+      (await readProblem(await post([...Array.from({ length: MAX_FORM_PARTS + 1 }, () => field), CLOSING_BOUNDARY])))
+        .code,
     ).toBe('DHT_ERR_TOO_LARGE');
     const oversizedField = part('Content-Disposition: form-data; name="a"', Buffer.alloc(MAX_FORM_OVERHEAD_BYTES + 1));
-    expect((await readProblem(await post([oversizedField, END]))).code).toBe('DHT_ERR_TOO_LARGE');
-    expect((await readProblem(await post([Buffer.alloc(MAX_FORM_OVERHEAD_BYTES + 1), END]))).code).toBe(
+    expect((await readProblem(await post([oversizedField, CLOSING_BOUNDARY]))).code).toBe('DHT_ERR_TOO_LARGE');
+    expect((await readProblem(await post([Buffer.alloc(MAX_FORM_OVERHEAD_BYTES + 1), CLOSING_BOUNDARY]))).code).toBe(
       'DHT_ERR_TOO_LARGE',
     );
-    expect((await readProblem(await post([file('x', '1'), END, Buffer.alloc(MAX_FORM_OVERHEAD_BYTES + 1)]))).code).toBe(
-      'DHT_ERR_TOO_LARGE',
-    );
+    expect(
+      (await readProblem(await post([file('x', '1'), CLOSING_BOUNDARY, Buffer.alloc(MAX_FORM_OVERHEAD_BYTES + 1)])))
+        .code,
+    ).toBe('DHT_ERR_TOO_LARGE');
   });
 
   test('streams a large file with bounded memory', async () => {
@@ -271,7 +279,7 @@ describe('form upload', () => {
         yield chunk;
       }
       yield Buffer.from('\r\n');
-      yield END;
+      yield CLOSING_BOUNDARY;
     }
     const response = await fetch(url(), {
       method: 'POST',
@@ -296,27 +304,35 @@ describe('malformed or truncated form', () => {
     ['a digest header', { 'content-md5': 'AAAA' }],
   ])('rejects %s with 400', async (_label, headers) => {
     expect(
-      (await readProblem(await post([file('x', '1'), END], { headers: headers as Record<string, string> }))).status,
+      (
+        await readProblem(
+          await post([file('x', '1'), CLOSING_BOUNDARY], { headers: headers as Record<string, string> }),
+        )
+      ).status,
     ).toBe(400);
     expect(fixture.node.streams).toEqual([]);
   });
 
   test('rejects a form without files, an invalid prefix, a mismatched boundary and a missing body', async () => {
-    expect(await readProblem(await post([END]))).toMatchObject({ status: 400 });
-    expect(await readProblem(await post([part('Content-Disposition: form-data; name="a"', 'x'), END]))).toMatchObject({
+    expect(await readProblem(await post([CLOSING_BOUNDARY]))).toMatchObject({ status: 400 });
+    expect(
+      await readProblem(await post([part('Content-Disposition: form-data; name="a"', 'x'), CLOSING_BOUNDARY])),
+    ).toMatchObject({
       status: 400,
       detail: 'The form contains no files.',
     });
-    expect(await readProblem(await post([file('x', '1'), END], { query: '?prefix=%ff' }))).toMatchObject({
+    expect(await readProblem(await post([file('x', '1'), CLOSING_BOUNDARY], { query: '?prefix=%ff' }))).toMatchObject({
       status: 400,
     });
-    expect(await readProblem(await post([file('x', '1'), END], { query: '?prefix=R&D/' }))).toMatchObject({
+    expect(await readProblem(await post([file('x', '1'), CLOSING_BOUNDARY], { query: '?prefix=R&D/' }))).toMatchObject({
       status: 400,
       detail: expect.stringContaining('%26') as unknown,
     });
     expect(
       await readProblem(
-        await post([file('x', '1'), END], { headers: { 'content-type': 'multipart/form-data; boundary=other' } }),
+        await post([file('x', '1'), CLOSING_BOUNDARY], {
+          headers: { 'content-type': 'multipart/form-data; boundary=other' },
+        }),
       ),
     ).toMatchObject({ status: 400 });
     expect((await readProblem(await fetch(url(), { method: 'POST' }))).status).toBe(411);
@@ -326,25 +342,37 @@ describe('malformed or truncated form', () => {
   test.each([
     ['a truncated file', [file('b', 'half of it').subarray(0, -6)]],
     ['a truncated part header', [Buffer.from(`--${BOUNDARY}\r\nContent-Dispo`)]],
-    ['a malformed part header', [part('Content-Disposition form-data', 'x'), END]],
-    ['a part without Content-Disposition', [part('Content-Type: text/plain', 'x'), END]],
-    ['a disposition other than form-data', [part('Content-Disposition: attachment; filename="b"', 'x'), END]],
-    ['an unterminated filename', [part('Content-Disposition: form-data; filename="b', 'x'), END]],
-    ['duplicate filename parameters', [part('Content-Disposition: form-data; filename="b"; filename="c"', 'x'), END]],
+    ['a malformed part header', [part('Content-Disposition form-data', 'x'), CLOSING_BOUNDARY]],
+    ['a part without Content-Disposition', [part('Content-Type: text/plain', 'x'), CLOSING_BOUNDARY]],
+    [
+      'a disposition other than form-data',
+      [part('Content-Disposition: attachment; filename="b"', 'x'), CLOSING_BOUNDARY],
+    ],
+    ['an unterminated filename', [part('Content-Disposition: form-data; filename="b', 'x'), CLOSING_BOUNDARY]],
+    [
+      'duplicate filename parameters',
+      [part('Content-Disposition: form-data; filename="b"; filename="c"', 'x'), CLOSING_BOUNDARY],
+    ],
     [
       'duplicate Content-Disposition headers',
-      [part('Content-Disposition: form-data; filename="b"\r\ncontent-disposition: form-data; filename="c"', 'x'), END],
+      [
+        part('Content-Disposition: form-data; filename="b"\r\ncontent-disposition: form-data; filename="c"', 'x'),
+        CLOSING_BOUNDARY,
+      ],
     ],
-    ['an unsupported filename charset', [part("Content-Disposition: form-data; filename*=utf-16''b", 'x'), END]],
+    [
+      'an unsupported filename charset',
+      [part("Content-Disposition: form-data; filename*=utf-16''b", 'x'), CLOSING_BOUNDARY],
+    ],
     [
       'an oversized part header',
-      [part(`Content-Disposition: form-data; filename="b"\r\nX: ${'x'.repeat(20_000)}`, 'x'), END],
+      [part(`Content-Disposition: form-data; filename="b"\r\nX: ${'x'.repeat(20_000)}`, 'x'), CLOSING_BOUNDARY],
     ],
     [
       'a boundary with trailing characters',
-      [Buffer.from(`--${BOUNDARY}x\r\nContent-Disposition: form-data; filename="b"\r\n\r\nx\r\n`), END],
+      [Buffer.from(`--${BOUNDARY}x\r\nContent-Disposition: form-data; filename="b"\r\n\r\nx\r\n`), CLOSING_BOUNDARY],
     ],
-  ])('fails at %s, and stores and reports only the preceding files', async (_label, rest) => {
+  ])('on %s, fails the request and stores only the preceding files', async (_label, rest) => {
     const response = await post([file('a', 'whole'), ...rest]);
     expect(response.status).toBe(400);
     const problem = (await response.json()) as Result;
@@ -363,11 +391,11 @@ describe('malformed or truncated form', () => {
   });
 
   test('does not store a file if the client aborts while sending it', async () => {
-    const head =
+    const headerBlock =
       'POST /v1/objects HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; ' +
       `boundary=${BOUNDARY}\r\nContent-Length: 9000000\r\n\r\n`;
     await fixture.sendRaw(
-      Buffer.concat([Buffer.from(head), file('a', '1'), file('b', Buffer.alloc(MIB)).subarray(0, -100)]),
+      Buffer.concat([Buffer.from(headerBlock), file('a', '1'), file('b', Buffer.alloc(MIB)).subarray(0, -100)]),
       {
         end: true,
       },
@@ -390,15 +418,15 @@ describe('fuzzed form', () => {
     part('Content-Disposition: form-data; name="comment"', 'holiday'),
     file('two', Buffer.alloc(5000, `\r\n--${BOUNDARY.slice(0, 9)}`), 'image/png'),
     part('Content-Disposition: form-data; name="f"; filename*=UTF-8\'\'%e2%82%ac%20rates', 'third'),
-    END,
+    CLOSING_BOUNDARY,
   ]);
-  const head = (length: string): Buffer =>
+  const headerBlock = (length: string): Buffer =>
     Buffer.from(
       'POST /v1/objects HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: multipart/form-data; ' +
         `boundary=${BOUNDARY}\r\n${length}\r\n\r\n`,
     );
   const encodeChunked = (bytes: Buffer, nextChunkSize: () => number): Buffer => {
-    const chunks: Buffer[] = [head('Transfer-Encoding: chunked')];
+    const chunks: Buffer[] = [headerBlock('Transfer-Encoding: chunked')];
     for (let offset = 0; offset < bytes.length;) {
       const chunk = bytes.subarray(offset, offset + nextChunkSize());
       chunks.push(Buffer.from(`${chunk.length.toString(16)}\r\n`), chunk, Buffer.from('\r\n'));
@@ -419,7 +447,7 @@ describe('fuzzed form', () => {
     }
   });
 
-  test('never crashes the server, and gets a response or a closed connection', async () => {
+  test('always gets a response or a closed connection, and never crashes the server', async () => {
     const random = new SimRandom('form-2');
     const fragments = [
       '\r',
@@ -458,7 +486,7 @@ describe('fuzzed form', () => {
       }
       const isTruncated = run % 10 === 0;
       const bytes = isTruncated
-        ? Buffer.concat([head(`Content-Length: ${form.length + 1}`), form])
+        ? Buffer.concat([headerBlock(`Content-Length: ${form.length + 1}`), form])
         : encodeChunked(form, () => 1 + random.below(400));
       const response = await fixture.sendRaw(bytes, { end: isTruncated });
       const status = response.slice(9, 12);
@@ -468,7 +496,9 @@ describe('fuzzed form', () => {
     expect((statuses.get('200') ?? 0) + (statuses.get('207') ?? 0)).toBeGreaterThan(100);
     expect(statuses.get('400')).toBeGreaterThan(100);
     expect(fixture.logLines).toEqual([]);
-    expect((await readResults(await post([file('after', 'all'), END])))[0]).toMatchObject({ name: 'after' });
+    expect((await readResults(await post([file('after', 'all'), CLOSING_BOUNDARY])))[0]).toMatchObject({
+      name: 'after',
+    });
     expect(await (await fixture.fetchAdmin('/metrics')).text()).toMatch(/^dht_gateway_inflight_requests 0$/m);
   });
 });

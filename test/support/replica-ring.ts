@@ -62,13 +62,13 @@ export class ManualClock implements Clock {
   /** Fires timers until the promise settles, and returns its value. */
   async until<T>(promise: Promise<T>): Promise<T> {
     let isDone = false;
-    const watched = promise.finally(() => {
+    const trackedPromise = promise.finally(() => {
       isDone = true;
     });
-    watched.catch(() => undefined);
+    trackedPromise.catch(() => undefined);
     for (;;) {
       await flushMicrotasks();
-      if (isDone) return watched;
+      if (isDone) return trackedPromise;
       this.step();
     }
   }
@@ -106,7 +106,8 @@ export function createSingleRangeLayout(
     })),
     voters: members.slice(0, 1),
     phase: oldReplicas === newReplicas ? 'stable' : 'moving',
-    // `old` and `new` are the range's replica sets; `since` maps a replica to the epoch in which it was added.
+    // `old` and `new` are the replica sets before and after a rebalance. `since` maps a replica to the epoch in which
+    // it was added.
     ranges: [{ end: 0 as Position, old: oldReplicas, new: newReplicas, since: new Map() }],
     recoveries: [],
   };
@@ -201,11 +202,11 @@ export class ReplicaRing {
   interfere: Interference = () => undefined;
   /** The delay of a 'late' reply, in microtask ticks. */
   replyDelayTicks = 0;
-  /** Operations that retried a round. */
+  /** The operation type of each retried Paxos round. */
   readonly retried: string[] = [];
   /** The outcomes of client writes, in order. */
   readonly writes: string[] = [];
-  /** Total over all large-body downloads. */
+  /** Total bytes that replicas downloaded for large objects. */
   downloadedBytes = 0;
 
   constructor(

@@ -37,10 +37,10 @@ export class Scenario {
   readonly cluster: SimCluster;
   /** The maximum peer protocol version by node name, to emulate older releases. */
   readonly protocolMax = new Map<string, number>();
-  /** Supplies the meter each time a node starts. */
+  /** Creates the metrics registry each time a node starts. */
   createMeter: (name: string) => Meter = () => SIM_METER;
   readonly #history = new History();
-  #operations = 0;
+  #operationCount = 0;
 
   constructor(rules: Rules, tuning: Partial<NodeTuning> = {}) {
     this.sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 5_000_000, linesMax: 10_000 });
@@ -145,7 +145,7 @@ export class Scenario {
 
   /** Runs a put and resolves to its outcome kind. */
   put(coordinator: SimNode, name: string, body: string, condition: WriteCondition = { kind: 'none' }): Promise<string> {
-    const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
+    const opId = hash('sha256', `operation ${this.#operationCount++}`).slice(0, 32) as OpId;
     const operationIndex = this.#history.invoke(coordinator.name, name, {
       kind: 'put',
       tag: getOperationPrefix(opId),
@@ -171,7 +171,7 @@ export class Scenario {
 
   /** Runs a delete and resolves to its outcome kind. */
   remove(coordinator: SimNode, name: string): Promise<string> {
-    const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
+    const opId = hash('sha256', `operation ${this.#operationCount++}`).slice(0, 32) as OpId;
     const operationIndex = this.#history.invoke(coordinator.name, name, {
       kind: 'delete',
       condition: { kind: 'none' },
@@ -201,12 +201,12 @@ export class Scenario {
     );
     if (result.kind === 'unavailable')
       throw new Error(`Cannot read "${name}" through ${coordinator.name}: ${result.detail}`);
-    const tag = result.kind === 'found' ? getWriteTag(result.record) : null;
-    this.#history.recordResult(operationIndex, { kind: 'value', tag });
+    const writeId = result.kind === 'found' ? getWriteTag(result.record) : null;
+    this.#history.recordResult(operationIndex, { kind: 'value', tag: writeId });
     return result.kind === 'found' ? String(result.body) : null;
   }
 
-  /** Fails the scenario if the node has a record without its body. */
+  /** Fails the scenario if the node has an object's metadata without its data. */
   async checkBodies(node: SimNode): Promise<void> {
     for (const violation of await checkBodies(node.name, this.program(node).store, () => false))
       this.sim.fail(violation);

@@ -1,7 +1,11 @@
 import type { Rules } from '../../src/common/domain/rules.ts';
 import type { SeedReport } from '../simulation/harness/memory/register-run.ts';
 
-/** Returns the report of the first seed from 1 to `maxSeeds` that produces a violation, or null if none does. */
+/**
+ * Runs a simulation with seeds 1 to `maxSeeds`. Returns the first report that has a violation, or null.
+ *
+ * @param rules - Flags that enable each protocol safety rule.
+ */
 export async function findFirstViolation(
   run: (seed: number, rules: Rules) => Promise<SeedReport>,
   rules: Rules,

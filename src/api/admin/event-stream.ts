@@ -13,13 +13,13 @@ import { BROWSER_HEADERS } from '../http/browser-headers.ts';
 import { sendProblem } from '../http/express-app.ts';
 
 const MAX_CLIENTS = 32;
-/** Per client. Holds a few hundred events. */
+/** Send buffer limit per client, enough for a few hundred events. */
 const MAX_BUFFERED_BYTES = 64 * 1024;
 /** Below the typical proxy idle timeout of 30 to 60 s. */
 const HEARTBEAT_MS = 15_000;
 /** The reconnection delay sent to clients. */
 const RETRY_MS = 2_000;
-const LAST_ID = /^[0-9-]{1,40}$/;
+const EVENT_ID_PATTERN = /^[0-9-]{1,40}$/;
 
 export class EventStreams {
   readonly #clock: Clock;
@@ -51,7 +51,7 @@ export class EventStreams {
     };
     write(`retry: ${RETRY_MS}\n\n`);
     const lastId = req.headers['last-event-id'];
-    for (const event of node.events.after(typeof lastId === 'string' && LAST_ID.test(lastId) ? lastId : null))
+    for (const event of node.events.after(typeof lastId === 'string' && EVENT_ID_PATTERN.test(lastId) ? lastId : null))
       write(formatEvent(event));
     const unsubscribe = node.events.subscribe((event) => {
       write(formatEvent(event));
@@ -62,7 +62,7 @@ export class EventStreams {
       write(': heartbeat\n\n');
     };
     timer = this.#clock.after(HEARTBEAT_MS, sendHeartbeat);
-    // Closing a browser tab only half-closes the connection. Release the slot immediately.
+    // Closing a browser tab only half-closes the connection. Destroy it so that it stops counting toward MAX_CLIENTS.
     if (req.socket.readableEnded) res.destroy();
     else req.socket.once('end', () => res.destroy());
     res.on('close', () => {

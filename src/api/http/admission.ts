@@ -1,6 +1,6 @@
 /**
- * Admission control for S3 and /v1 object requests, which share the same limits. A request is authenticated, takes a
- * slot, and is queued if the event loop is overloaded.
+ * Admission control for S3 and /v1 object requests, which share the same limits. A request is authenticated, acquires a
+ * concurrency slot, and is queued if the event loop is overloaded. An `Exchange` is one HTTP request and its response.
  *
  * Invariant: a request over the limit is rejected before its body is read.
  */
@@ -24,9 +24,14 @@ import { ConcurrencyLimiter } from './concurrency-limiter.ts';
 
 /** Limits the total entries of all listings in progress. An entry typically takes 2 KiB, and at most 25 KiB. */
 const MAX_LISTED_ENTRIES = 8000;
-/** Limits concurrent batch deletes and, separately, multipart completions and aborts. Each uses a few MiB. */
+/**
+ * Concurrency limit for batch deletes. Multipart completions and aborts share a second limit of the same size. Each of
+ * these requests uses a few MiB.
+ */
 const MAX_BULK_WRITES = 32;
-/** One user may hold at most this fraction of either limit, because such requests can run for minutes. */
+/**
+ * One user may occupy at most this fraction of each limit above, because listings and bulk writes can run for minutes.
+ */
 const MAX_USER_SHARE = 3 / 4;
 
 export interface AdmissionDeps {
@@ -48,10 +53,10 @@ export interface AdmissionOptions {
   readonly uploadsMax: number;
 }
 
-/** The API-specific handling of one request. `reject`, `serve` and `onError` must each complete the exchange. */
+/** The API-specific handling of one request. `reject`, `serve` and `onError` must each send the response. */
 export interface AdmissionHandler {
   readonly route: Route;
-  /** For the audit log. Called before authentication, so that rejected requests are described too. */
+  /** Returns the audit log fields. Called before authentication, so that rejected requests are logged too. */
   describe?(): AuditFields;
   reject(exchange: Exchange, rejection: AuthRejection | 'overload'): void;
   serve(exchange: Exchange, identity: RequestIdentity): Promise<void>;
@@ -61,17 +66,17 @@ export interface AdmissionHandler {
 export class Admission {
   readonly #deps: AdmissionDeps;
   readonly #exchangeDeps: ExchangeDeps;
-  readonly #requests: RequestSlots;
-  readonly #uploads: RequestSlots;
+  readonly #requestSlots: RequestSlots;
+  readonly #uploadSlots: RequestSlots;
   readonly #limiter: ConcurrencyLimiter;
 
   constructor(deps: AdmissionDeps, options: AdmissionOptions) {
     this.#deps = deps;
     const { clock, log } = deps;
-    this.#requests = new RequestSlots(clock, options.requestsMax);
-    this.#uploads = new RequestSlots(clock, options.uploadsMax);
+    this.#requestSlots = new RequestSlots(clock, options.requestsMax);
+    this.#uploadSlots = new RequestSlots(clock, options.uploadsMax);
     this.#limiter = new ConcurrencyLimiter(clock);
-    const metrics = new GatewayMetrics(deps.meter, () => this.#requests.usedCount);
+    const metrics = new GatewayMetrics(deps.meter, () => this.#requestSlots.usedCount);
     const createSemaphore = (capacity: number): FairSemaphore =>
       new FairSemaphore(clock, capacity, capacity * MAX_USER_SHARE);
     const listedEntries = createSemaphore(MAX_LISTED_ENTRIES);
@@ -90,7 +95,7 @@ export class Admission {
     const completion = withRechecks(req, () => this.#admit(exchange, handler)).catch((error: unknown) =>
       handler.onError(exchange, error),
     );
-    // Has no effect if a response was sent, because that already finished the audit entry.
+    // Audit the request as a client disconnect, unless sending a response has already finished the audit entry.
     if (audit !== undefined) void completion.then(() => audit.finish(createDisconnectResult(requestId)));
   }
 
@@ -106,31 +111,31 @@ export class Admission {
     exchange.client = client;
     const user = getCanonicalId(identity.principal);
     exchange.queueKey = user === null ? `client ${client}` : `user ${user}`;
-    const release = this.#acquireSlots(exchange, client);
-    if (release === null) {
+    const releaseSlots = this.#acquireSlots(exchange, client);
+    if (releaseSlots === null) {
       exchange.metrics.recordRejection('overload');
       return handler.reject(exchange, 'overload');
     }
     try {
-      const ready = this.#limiter.begin(client);
-      if (ready === null || (await exchange.waitFor(ready))) await handler.serve(exchange, identity);
+      const whenDequeued = this.#limiter.begin(client);
+      if (whenDequeued === null || (await exchange.waitFor(whenDequeued))) await handler.serve(exchange, identity);
     } finally {
       exchange.runDeferredReleases();
       this.#limiter.end();
-      release();
+      releaseSlots();
     }
   }
 
   /** Returns a function that releases the slots, or null if none is available to the client. */
   #acquireSlots(exchange: Exchange, client: string): (() => void) | null {
-    const release = this.#requests.acquire(exchange, client);
-    if (release === null || !isLargeUpload(exchange.req)) return release;
-    const releaseUpload = this.#uploads.acquire(exchange, client);
-    if (releaseUpload === null) release();
+    const releaseSlots = this.#requestSlots.acquire(exchange, client);
+    if (releaseSlots === null || !isLargeUpload(exchange.req)) return releaseSlots;
+    const releaseUpload = this.#uploadSlots.acquire(exchange, client);
+    if (releaseUpload === null) releaseSlots();
     return releaseUpload === null
       ? null
       : () => {
-          release();
+          releaseSlots();
           releaseUpload();
         };
   }

@@ -1,7 +1,7 @@
 /**
  * An adaptive concurrency limit (AIMD) driven by event-loop lag. When the CPU is saturated, more concurrency adds no
- * throughput. It only holds memory for longer, until replica RPCs time out and are retried. Excess requests are queued
- * with their bodies unread, and dequeued round-robin across clients.
+ * throughput. Requests only occupy memory for longer, and eventually replica RPCs time out and are retried. Excess
+ * requests are queued with their bodies unread, and dequeued round-robin across clients.
  */
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -27,11 +27,11 @@ export class ConcurrencyLimiter {
   }
 
   /**
-   * Returns null if the request may start immediately, or else a promise that resolves when it may. The caller must
-   * call `end` in both cases.
+   * Returns null if the request may start immediately. Otherwise returns a promise that resolves when the request is
+   * dequeued. The caller must call `end` in both cases.
    */
   begin(client: string): Promise<void> | null {
-    if (!this.#isMeasuring) this.#measure();
+    if (!this.#isMeasuring) this.#sampleLag();
     if (this.#inFlight < this.#limit) {
       this.#inFlight++;
       return null;
@@ -59,7 +59,7 @@ export class ConcurrencyLimiter {
   }
 
   /** Samples the lag repeatedly for as long as requests are in flight. */
-  #measure(): void {
+  #sampleLag(): void {
     this.#isMeasuring = true;
     const scheduledAt = this.#clock.monotonicNow();
     this.#clock.after(SAMPLE_INTERVAL_MS, () => {
@@ -68,7 +68,7 @@ export class ConcurrencyLimiter {
         this.#limit = Math.max(MIN_LIMIT, Math.floor(Math.min(this.#limit, this.#inFlight) * DECREASE_FACTOR));
       else this.#limit += INCREASE_STEP;
       this.#dispatch();
-      if (this.#inFlight > 0) return this.#measure();
+      if (this.#inFlight > 0) return this.#sampleLag();
       this.#isMeasuring = false;
       this.#limit = Infinity;
     });

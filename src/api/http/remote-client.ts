@@ -37,13 +37,14 @@ export function applyForwardedHeaders(req: IncomingMessage, trustedProxies: read
   const peer = getDirectClient(req);
   if (!isTrusted(peer.address)) return null;
 
-  // Each proxy appends its own peer. Entries to the left of the first untrusted one are controlled by the client.
+  // Each proxy appends the address that connected to it. Read from right to left and stop at the first untrusted
+  // address, because the client can forge the entries before it.
   let { address, scheme } = peer;
   for (const hop of splitHeaderList(req.headers['x-forwarded-for']).slice(-MAX_PROXY_HOPS).reverse()) {
     address = parseAddress(hop);
     if (!isTrusted(address)) break;
   }
-  // A proxy may append instead of replacing, so a value sent by the client must not be able to upgrade the scheme.
+  // A proxy may append to a value that the client forged, so report https only if every value is https.
   const schemes = splitHeaderList(req.headers['x-forwarded-proto']);
   if (schemes.length > 0) scheme = schemes.every((value) => value.toLowerCase() === 'https') ? 'https' : 'http';
 

@@ -23,7 +23,7 @@ export interface ExpectedChecksum {
   readonly algorithm: ChecksumAlgorithm;
   /** Base64. Null if the value is in a trailer or only the algorithm was named. */
   readonly value: string | null;
-  /** Whether x-amz-trailer declares it. */
+  /** Whether x-amz-trailer declares the checksum. */
   readonly isTrailing: boolean;
 }
 
@@ -44,11 +44,11 @@ export function toChecksumHeaderName(algorithm: string): string {
  * @throws S3Error InvalidArgument for the XXHASH algorithms, InvalidRequest for an unknown name.
  */
 export function requireAlgorithm(name: string): ChecksumAlgorithm {
-  const upper = name.toUpperCase();
-  const found = CHECKSUM_ALGORITHMS.find((algorithm) => algorithm === upper);
-  if (found !== undefined) return found;
+  const upperCaseName = name.toUpperCase();
+  const supportedAlgorithm = CHECKSUM_ALGORITHMS.find((algorithm) => algorithm === upperCaseName);
+  if (supportedAlgorithm !== undefined) return supportedAlgorithm;
   throw new S3Error(
-    UNSUPPORTED_ALGORITHMS.includes(upper) ? 'InvalidArgument' : 'InvalidRequest',
+    UNSUPPORTED_ALGORITHMS.includes(upperCaseName) ? 'InvalidArgument' : 'InvalidRequest',
     `Unsupported checksum algorithm "${name}". Use one of ${CHECKSUM_ALGORITHMS.join(', ')}.`,
   );
 }
@@ -72,7 +72,7 @@ export function parseChecksumHeader(request: HeaderSource): ChecksumValue | null
     const value = request.header(toChecksumHeaderName(name));
     return value === null ? [] : [{ algorithm: requireAlgorithm(name), value }];
   });
-  if (checksums.length > 1) throw multipleChecksumsError();
+  if (checksums.length > 1) throw createMultipleChecksumsError();
   return checksums[0] ?? null;
 }
 
@@ -80,7 +80,7 @@ export function parseChecksumHeader(request: HeaderSource): ChecksumValue | null
 export function parseChecksumTrailer(request: HeaderSource): ExpectedChecksum | null {
   const name = request.header('x-amz-trailer')?.toLowerCase() ?? '';
   if (name === '') return null;
-  if (name.includes(',')) throw multipleChecksumsError();
+  if (name.includes(',')) throw createMultipleChecksumsError();
   if (!name.startsWith(PREFIX)) throw new S3Error('InvalidRequest', 'x-amz-trailer must name a checksum header.');
   return { algorithm: requireAlgorithm(name.slice(PREFIX.length)), value: null, isTrailing: true };
 }
@@ -97,7 +97,8 @@ export function parseExpectedChecksum(
 ): ExpectedChecksum | null {
   const header = parseChecksumHeader(request);
   const trailer = parseChecksumTrailer(request);
-  if (header !== null && trailer !== null && header.algorithm !== trailer.algorithm) throw multipleChecksumsError();
+  if (header !== null && trailer !== null && header.algorithm !== trailer.algorithm)
+    throw createMultipleChecksumsError();
   const declaredAlgorithms = ALGORITHM_HEADERS.flatMap((name) => parseAlgorithm(request.header(name)) ?? []);
   const algorithm = header?.algorithm ?? trailer?.algorithm ?? declaredAlgorithms[0] ?? uploadAlgorithm;
   if (algorithm === null) return null;
@@ -111,7 +112,7 @@ export function parseExpectedChecksum(
   return { algorithm, value: header?.value ?? null, isTrailing: trailer !== null };
 }
 
-function multipleChecksumsError(): S3Error {
+function createMultipleChecksumsError(): S3Error {
   return new S3Error('InvalidRequest', 'Expecting a single x-amz-checksum- header or trailer.');
 }
 

@@ -1,6 +1,6 @@
 /**
- * A minimal S3 client on the HttpClient port, used by the canary and by the history and chaos tests. Unlike an SDK, it
- * never retries, and it distinguishes "definitely not applied" from "outcome unknown".
+ * A minimal S3 client used by the canary and by the consistency and chaos tests. Unlike an SDK, it never retries, and
+ * it distinguishes "definitely not applied" from "outcome unknown".
  *
  * @see S3 API Reference; "Authenticating Requests (AWS Signature Version 4)"
  */
@@ -16,7 +16,7 @@ export interface AccessKey {
   readonly secret: string;
 }
 
-/** A token without a name has no access key ID, so it cannot sign and is sent as a bearer token. */
+/** A token without a name has no access key ID, so it is sent as a bearer token instead of being used for SigV4. */
 export type S3Credential = AccessKey | { readonly bearerToken: string };
 
 export type S3Request = Omit<HttpRequest, 'idleTimeoutMs'>;
@@ -33,7 +33,10 @@ export interface S3ClientOptions {
 }
 
 export interface S3Failure {
-  /** `rejected`: a 3xx or 4xx response. `unsent`: the write was never sent. `unknown`: it may apply, now or later. */
+  /**
+   * `rejected`: a 3xx or 4xx response. `unsent`: the write was never sent. `unknown`: the write may have been applied,
+   * or may be applied later.
+   */
   readonly kind: 'rejected' | 'unsent' | 'unknown';
   /** The S3 error code, if the response had one. */
   readonly code: string | null;
@@ -259,8 +262,8 @@ export class S3Client {
     const code = root?.name === 'Error' ? getChildText(root, 'Code') : null;
     const serverMs = Date.parse(response.headers.get('date') ?? '');
     if (code === 'RequestTimeTooSkewed' && !Number.isNaN(serverMs)) this.#clockOffsetMs = serverMs - wallNow();
-    // S3 errors do not indicate whether a write was applied, so every 5xx is unknown. So is OperationAborted, which is
-    // returned for a CompleteMultipartUpload whose earlier attempt may have been applied.
+    // S3 errors do not indicate whether a write was applied, so the outcome of every 5xx is unknown. The same holds for
+    // OperationAborted, which CompleteMultipartUpload returns if an earlier attempt may have been applied.
     const kind = response.status >= 500 || code === 'OperationAborted' ? 'unknown' : 'rejected';
     const detail = root === null || code === null ? 'without an S3 error' : `${code}: ${getChildText(root, 'Message')}`;
     return { kind, code, reason: `${response.status} ${detail}`, response };

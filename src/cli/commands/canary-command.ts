@@ -11,7 +11,7 @@ import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-
 import { createIntegerParser, MAX_PORT } from './option-parsers.ts';
 import { escapeControlCharacters, printResult } from './output.ts';
 
-/** Each object adds up to 150 bytes to the state, which is saved before every write. */
+/** Each object adds up to 150 bytes to the canary's state object, which is saved before every write. */
 const MAX_OBJECTS = 10_000;
 /** Large enough to exercise streamed bodies as well as small ones that are stored inline. */
 const DEFAULT_MAX_SIZE_BYTES = 256 * 1024;
@@ -79,7 +79,7 @@ async function runCanary(
 
 async function runCleanup(context: CommandContext, options: CanaryOptions): Promise<void> {
   const deps = { ...context.deps, random: context.deps.random.fork('clean') };
-  // Deleting the state first stops any canary that is still running.
+  // Delete the /v1 objects first. They include the state object, and deleting it stops any running canary.
   const steps = [() => cleanUpV1Objects(new V1Requests(deps, options), options.prefix)];
   if (options.api !== 'v1') steps.push(() => cleanUpBucket(new S3Requests(deps, options).client, options.prefix));
   let removed = 0;
@@ -97,7 +97,7 @@ async function resolveCanaryOptions(context: CommandContext, flags: CanaryFlags)
   if (!/^[\w.-]{1,64}(?:\/[\w.-]{1,64}){0,3}\/$/.test(prefix) || /(?:^|\/)\.{1,2}\//.test(prefix))
     throw createUsageError(`invalid --prefix "${prefix}"; use letters, digits, dots and dashes, and end with a slash`);
   if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) throw createUsageError(`invalid bucket name "${bucket}"`);
-  // The state is rewritten before every write, so its versions would accumulate.
+  // The state object is rewritten before every write, so its versions would accumulate in a versioned bucket.
   if (api !== 'v1' && prefix.startsWith(`${bucket}/`))
     throw createUsageError(`--prefix must not start with "${bucket}/": the state cannot be in the versioned bucket`);
   return {

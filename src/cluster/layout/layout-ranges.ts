@@ -1,7 +1,8 @@
 /**
- * Computes the token ranges of the next layout. Each range has three stored fields: `old` and `new` are its replica
- * sets before and after the membership change, and `since` maps a node to the epoch in which it became a replica. A
- * `since` entry is dropped once the node has persisted that epoch (L10).
+ * Computes the token ranges of the next layout (the versioned assignment of ranges to nodes). Each range has three
+ * stored fields: `old` and `new` are its replica sets before and after the membership change, and `since` maps a node
+ * to the epoch in which the node became a replica. A `since` entry is dropped once the node has persisted that epoch
+ * (protocol rule L10).
  *
  * The ring is first split at every token and every current range boundary, so that each subrange lies within one
  * current range. Adjacent subranges are then merged if all three fields are equal.
@@ -58,15 +59,17 @@ export function buildRanges(
   getSets: (end: Position) => Pick<LayoutRange, 'old' | 'new'>,
   persistedEpochs: ReadonlyMap<NodeId, Epoch>,
 ): LayoutRange[] {
-  const getSince = createSinceLookup(current);
+  const getReplicaStartEpochs = createStartEpochLookup(current);
   return mergeAdjacentRanges(
     sortUnique(boundaries).map((end): LayoutRange => {
       const sets = getSets(end);
-      const active = new Set(findReplicaSets(current, end).all);
+      const currentReplicas = new Set(findReplicaSets(current, end).all);
       const since = new Map<NodeId, Epoch>();
       for (const nodeId of new Set([...sets.old, ...sets.new])) {
-        const sinceEpoch = active.has(nodeId) ? (getSince(end).get(nodeId) ?? 0) : current.epoch + 1;
-        if (sinceEpoch > (persistedEpochs.get(nodeId) ?? 0)) since.set(nodeId, sinceEpoch);
+        const startEpoch = currentReplicas.has(nodeId)
+          ? (getReplicaStartEpochs(end).get(nodeId) ?? 0)
+          : current.epoch + 1;
+        if (startEpoch > (persistedEpochs.get(nodeId) ?? 0)) since.set(nodeId, startEpoch);
       }
       return { end, ...sets, since };
     }),
@@ -90,7 +93,7 @@ export function computeRecoveryRanges(
   getOldSet: (sets: ReplicaSets) => RecoveredSets,
 ): LayoutRange[] {
   const getReplicas = createReplicaLookup(survivors, current.replicas);
-  const getSince = createSinceLookup(current);
+  const getReplicaStartEpochs = createStartEpochLookup(current);
   const boundaries = [...survivors.flatMap((member) => member.tokens), ...current.ranges.map((range) => range.end)];
   return mergeAdjacentRanges(
     sortUnique(boundaries).map((end): LayoutRange => {
@@ -99,8 +102,8 @@ export function computeRecoveryRanges(
       const next = getReplicas(end);
       const since = new Map<NodeId, Epoch>();
       for (const nodeId of new Set([...old, ...next])) {
-        const sinceEpoch = sets.all.includes(nodeId) ? (getSince(end).get(nodeId) ?? 0) : epoch;
-        if (!skipsDiscard && sinceEpoch > 0) since.set(nodeId, sinceEpoch);
+        const startEpoch = sets.all.includes(nodeId) ? (getReplicaStartEpochs(end).get(nodeId) ?? 0) : epoch;
+        if (!skipsDiscard && startEpoch > 0) since.set(nodeId, startEpoch);
       }
       return { end, old, new: next, since };
     }),
@@ -123,7 +126,7 @@ function createReplicaLookup(members: readonly LayoutMember[], replicas: number)
   return (position) => buildPreferenceList(ring, position, replicas);
 }
 
-function createSinceLookup(layout: Layout): (position: Position) => ReadonlyMap<NodeId, Epoch> {
+function createStartEpochLookup(layout: Layout): (position: Position) => ReadonlyMap<NodeId, Epoch> {
   const byEnd = new Map(layout.ranges.map((range) => [range.end, range.since]));
   return (position) => byEnd.get(findReplicaSets(layout, position).end) ?? new Map();
 }
@@ -133,7 +136,7 @@ function mergeAdjacentRanges(ranges: readonly LayoutRange[]): LayoutRange[] {
     const next = ranges[(i + 1) % ranges.length];
     return next === undefined || !isEqualRange(range, next);
   });
-  // All ranges are equal, so a single range covers the ring.
+  // If all ranges are equal, the filter removes every one. Keep a single range that covers the ring.
   return merged.length > 0 ? merged : ranges.slice(-1);
 }
 

@@ -8,14 +8,15 @@
 const REFUTATIONS_PER_BOOT = 2 ** 20;
 
 /**
- * A random starting offset distinguishes two processes started from clones of one disk. Only a node can raise its own
- * incarnation, so gossip with a higher one reveals a duplicate.
+ * Each boot starts at a random offset below this bound, so two processes started from clones of one disk get different
+ * incarnations. Only a node can raise its own incarnation, so a node that receives gossip about itself with a higher
+ * incarnation has detected a duplicate process.
  */
-const RANDOM_RANGE = 2 ** 16;
+const RANDOM_OFFSET_LIMIT = 2 ** 16;
 
 /** Returns the first incarnation of a boot. `randomFraction` is in [0, 1). */
 export function createInitialIncarnation(boot: number, randomFraction: number): number {
-  return boot * REFUTATIONS_PER_BOOT + Math.floor(randomFraction * RANDOM_RANGE);
+  return boot * REFUTATIONS_PER_BOOT + Math.floor(randomFraction * RANDOM_OFFSET_LIMIT);
 }
 
 /** Extracts the boot counter from an incarnation. */

@@ -1,13 +1,15 @@
 /**
- * Connects the Paxos acceptor and proposer for cluster layouts to messaging and storage.
+ * Connects the Paxos acceptor and proposer to messaging and storage. Each Paxos instance decides the next cluster
+ * layout (membership and token assignment). `slot` is the acceptor's state for that instance.
  *
- * As an acceptor, the node adopts the request's layout, votes, and replies once the vote is durable. As a proposer, it
- * runs one round at a time, with jittered exponential backoff to avoid dueling proposers. It announces a decided layout
- * to all members of that layout and of the previous one.
+ * As an acceptor, the node adopts the request's layout, votes, and replies once the vote is durable. As a proposer, the
+ * node runs one round at a time, with jittered exponential backoff to avoid dueling proposers. It announces a decided
+ * layout to all members of that layout and of the previous one.
  *
  * A ballot's counter is round * 2^24 + the node's boot count. The boot count keeps ballots unique across restarts;
- * otherwise two values could be accepted under one ballot. The counter is stored in the ballot's `hlc` field, which
- * holds a timestamp only in per-key Paxos.
+ * otherwise two values could be accepted under one ballot. The counter reuses the ballot's `hlc` field, which in
+ * per-key Paxos holds a hybrid logical clock timestamp.
+ *
  * Source: protocol L1, L2; [PaxosSimple] "Choosing a Value", "Progress".
  */
 import { assertNever } from '../../common/domain/assert.ts';
@@ -42,7 +44,7 @@ export interface LayoutPaxosDriverDeps {
   readonly random: Random;
   readonly times: MembershipTimes;
   readonly rules: Rules;
-  /** Voting is fenced while a forced recovery may be in progress (recovery-coordinator.ts). */
+  /** Whether voting is suspended because a forced recovery may be in progress (recovery-coordinator.ts). */
   readonly isFenced: (now: MonotonicMs) => boolean;
 }
 
@@ -74,8 +76,8 @@ export class LayoutPaxosDriver {
     if (request.kind === 'layout-accept' && !isSuccessor(request.value, request.layout)) {
       return this.#reject(id, 'DHT_ERR_PEER_PROTOCOL', 'proposed layout is not the successor of the current layout');
     }
-    const isQueued = layoutState.runAfterAdoption((at) => {
-      if (this.#deps.isFenced(at)) return this.#reject(id, 'DHT_ERR_NOT_READY', 'a recovery is in progress');
+    const isQueued = layoutState.runAfterAdoption((resumedAt) => {
+      if (this.#deps.isFenced(resumedAt)) return this.#reject(id, 'DHT_ERR_NOT_READY', 'a recovery is in progress');
       const paxosRequest: LayoutPaxosRequest =
         request.kind === 'layout-prepare'
           ? { kind: 'prepare', layout: request.layout, ballot: request.ballot }
@@ -86,7 +88,7 @@ export class LayoutPaxosDriver {
       );
       switch (step.kind) {
         case 'adopt':
-          if (layoutState.offer(step.layout, from) && layoutState.isChanging) this.serve(id, from, request, at);
+          if (layoutState.offer(step.layout, from) && layoutState.isChanging) this.serve(id, from, request, resumedAt);
           else this.#reject(id, 'DHT_ERR_NOT_READY', 'not a member of that cluster');
           return;
         case 'vote':
@@ -102,7 +104,7 @@ export class LayoutPaxosDriver {
         case 'reply':
           exchange.afterWrites(() => {
             exchange.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
-          }, at);
+          }, resumedAt);
           return;
         default:
           assertNever(step);
@@ -134,7 +136,7 @@ export class LayoutPaxosDriver {
     this.#applyStep(round, step, now);
   }
 
-  /** Discards the current round, which belongs to an older instance. */
+  /** Discards the current round, which belongs to the Paxos instance of an older layout. */
   onLayoutChanged(): void {
     this.#round = null;
     this.#failures = 0;

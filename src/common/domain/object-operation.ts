@@ -20,7 +20,7 @@ export type WriteCondition =
   | { readonly kind: 'unused' }
   /**
    * A custom pure predicate on the current record, which is null if there is none. Conditions with the same `id` must
-   * be equivalent. The tag `judged` means "custom predicate"; it is hashed into stored data and cannot be renamed.
+   * be equivalent. `judged` is the stored name for this kind of condition.
    */
   | { readonly kind: 'judged'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
 
@@ -38,7 +38,7 @@ export const ALWAYS_AWAITED: IsAwaited = () => true;
 
 /**
  * Called before each Paxos proposal with the record about to be replaced, or null. Returning false fails the write like
- * an unmet precondition. A retry of a write that was already applied cannot see the replaced record.
+ * an unmet precondition. The replaced record is not reported if a retry finds that the write was already applied.
  */
 export type OnReplace = (replaced: LiveRecord | null) => boolean;
 
@@ -51,7 +51,7 @@ export interface WriteIdentity {
    * set it if the content changes between retries.
    */
   readonly fingerprint?: string;
-  /** The ID that release 0.1 nodes use for the same write. */
+  /** The operation ID that nodes running release 0.1 assign to the same write. */
   readonly opIdInVersion1?: OpId;
   /** Unix time in milliseconds of the client's first attempt, if known. */
   readonly firstSentMs?: number | null;
@@ -66,7 +66,7 @@ export interface PutRequest extends WriteIdentity {
   readonly contentType: string;
   readonly meta: Meta;
   readonly condition: WriteCondition;
-  /** Defaults to ALWAYS_AWAITED. */
+  /** Defaults to CLIENT_ALWAYS_WAITING. */
   readonly isAwaited?: IsAwaited;
   readonly onReplace?: OnReplace;
 }
@@ -175,7 +175,7 @@ export interface WriteReceipt {
   /** A strong ETag, including the quotes. */
   readonly etag: string;
   readonly version: string;
-  /** Name (`host:port`) of the owner. */
+  /** Name (`host:port`) of the node that owns the ring position. */
   readonly owner: string;
   readonly replicas: readonly { readonly node: string; readonly durable: boolean }[];
   readonly replicationFactor: number;
@@ -184,7 +184,7 @@ export interface WriteReceipt {
 
 export type WriteFailure =
   | { readonly kind: 'precondition-failed'; readonly current: Ballot | null }
-  /** The write had no effect: no ACCEPT was sent, or it provably failed. */
+  /** The write had no effect: no Paxos ACCEPT was sent, or the ACCEPT provably failed. */
   | { readonly kind: 'not-applied'; readonly code: ErrorCode; readonly detail: string }
   /** With DHT_ERR_EARLIER_TRY_UNKNOWN, this attempt had no effect but an earlier attempt may have been applied. */
   | {

@@ -2,12 +2,12 @@ import type { NodeId } from './ids.ts';
 
 /** The target of a peer call. A null `nodeId` accepts any node at the address, as when contacting a seed. */
 export interface PeerTarget {
-  /** `host:port` to dial. */
+  /** The peer's advertised address, as `host:port`. */
   readonly advertise: string;
   readonly nodeId: NodeId | null;
 }
 
-/** The identity that a peer declared in its HELLO. */
+/** The identity that a peer declared in its HELLO handshake message. */
 export interface PeerIdentity {
   readonly nodeId: NodeId;
   readonly name: string;

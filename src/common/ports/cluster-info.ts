@@ -1,7 +1,8 @@
 /**
- * Interface to Kubernetes, which provides the desired node count and a record shared by all nodes of the installation.
- * It never determines data ownership or node liveness. Only cluster bootstrap depends on it, so an `unknown` result is
- * always safe.
+ * Interface to Kubernetes, which provides the desired node count and a record (a Secret) shared by all nodes of the
+ * installation. Kubernetes never determines data ownership or node liveness. Only cluster bootstrap requires a
+ * response, so an `unknown` result is always safe.
+ *
  * Source: protocol#bootstrap; [K8s StatefulSet] "Deployment and Scaling Guarantees".
  */
 
@@ -39,12 +40,14 @@ export type ClusterRecordOutcome =
   | { readonly kind: 'unknown'; readonly detail: string };
 
 export type RecordUpdateOutcome =
-  | { readonly kind: 'filled' }
+  | { readonly kind: 'updated' }
   /** The record was modified concurrently. Read it again. */
   | { readonly kind: 'conflict' }
   | { readonly kind: 'unknown'; readonly detail: string };
 
-/** Data volume claims that predate the current StatefulSet and may therefore hold an earlier installation's data. */
+/**
+ * PersistentVolumeClaims that predate the current StatefulSet and may therefore hold an earlier installation's data.
+ */
 export type RetainedClaims =
   | { readonly kind: 'known'; readonly statefulSetUid: string; readonly names: readonly string[] }
   | { readonly kind: 'unknown'; readonly detail: string };

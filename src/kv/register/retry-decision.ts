@@ -1,13 +1,13 @@
 /**
- * Determines whether an earlier attempt of a write was applied. A blind retry is unsafe, because the first attempt may
- * have been chosen and then overwritten.
+ * Determines whether an earlier attempt of a write was applied. A blind retry is unsafe, because Paxos may have chosen
+ * the first attempt, and another write may since have overwritten it.
  *
  * `decideRetry` covers ACCEPTs sent by this coordinator. `checkEarlierAttempt` covers attempts that the client sent
- * through other nodes. The ballots of those attempts are unknown, but every coordinator uses a ballot timestamp at or
- * after the time at which the client first sent the write.
+ * through other nodes. The ballots of those attempts are unknown, but their timestamps are never earlier than the
+ * client's first attempt.
  *
  * `not-applied` permits a new proposal. That result is not final until the new proposal is chosen, because a replica
- * outside the quorum may still hold the earlier one. Source: protocol R9.
+ * outside the quorum may still hold the earlier proposal. Source: protocol R9.
  */
 import { compareBallots, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { OpId } from '../../common/domain/ids.ts';
@@ -31,12 +31,13 @@ const UNKNOWN: RetryDecision = { kind: 'unknown' };
  * Determines whether the operation's earlier ACCEPTs took effect.
  *
  * @param current - The quorum's highest accepted value.
- * @param ops - The operations leading up to `current`, without gaps.
- * @param watermark - The highest watermark that the quorum reported.
+ * @param ops - The key's recent operation history up to `current`, without gaps.
+ * @param watermark - The highest tombstone GC watermark that the quorum reported. History at or below it may have been
+ *   purged.
  */
 export function decideRetry(
   opId: OpId,
-  sent: SentProposal,
+  sentProposal: SentProposal,
   current: ObjectRecord | null,
   ops: readonly OpResult[],
   watermark: Ballot,
@@ -44,11 +45,14 @@ export function decideRetry(
 ): RetryDecision {
   const op = ops.find((entry) => entry.opId === opId);
   if (op !== undefined) return { kind: 'applied', op };
-  if (rules.retryChecksPurgedHistory && compareBallots(current?.historyWatermark ?? watermark, sent.firstBallot) >= 0)
+  if (
+    rules.retryChecksPurgedHistory &&
+    compareBallots(current?.historyWatermark ?? watermark, sentProposal.firstBallot) >= 0
+  )
     return UNKNOWN;
-  if (current === null) return sent.baseVersion === null ? NOT_APPLIED : UNKNOWN;
-  if (sent.baseVersion !== null && equalBallots(current.version, sent.baseVersion)) return NOT_APPLIED;
-  return isCompleteSince(ops, sent.firstBallot) ? NOT_APPLIED : UNKNOWN;
+  if (current === null) return sentProposal.baseVersion === null ? NOT_APPLIED : UNKNOWN;
+  if (sentProposal.baseVersion !== null && equalBallots(current.version, sentProposal.baseVersion)) return NOT_APPLIED;
+  return isCompleteSince(ops, sentProposal.firstBallot) ? NOT_APPLIED : UNKNOWN;
 }
 
 /** Returns whether the history is at capacity, in which case older operations may have been evicted. */
@@ -66,17 +70,17 @@ function isCompleteSince(ops: readonly OpResult[], ballot: Ballot): boolean {
  * Checks whether an operation that is missing from `ops` could still have been applied.
  *
  * @param historyWatermark - Operations at or below this ballot may have been purged by tombstone GC.
- * @param sinceHlc - The hybrid logical clock time at which the client first sent the operation.
- * @returns `evicted` if newer operations may have displaced it from the history, `purged` if tombstone GC may have
- *   removed it, or `none` if it was not applied.
+ * @param firstSentHlc - The hybrid logical clock time at which the client first sent the operation.
+ * @returns `evicted` if newer operations may have displaced the operation from the history, `purged` if tombstone GC
+ *   may have removed it, or `none` if it was not applied.
  */
 export function checkEarlierAttempt(
   ops: readonly OpResult[],
   historyWatermark: Ballot,
-  sinceHlc: number,
+  firstSentHlc: number,
   rules: Rules,
 ): 'none' | 'evicted' | 'purged' {
-  if (rules.retryChecksPurgedHistory && historyWatermark.hlc >= sinceHlc) return 'purged';
+  if (rules.retryChecksPurgedHistory && historyWatermark.hlc >= firstSentHlc) return 'purged';
   const [oldest] = ops;
-  return isHistoryFull(ops) && oldest !== undefined && oldest.version.hlc > sinceHlc ? 'evicted' : 'none';
+  return isHistoryFull(ops) && oldest !== undefined && oldest.version.hlc > firstSentHlc ? 'evicted' : 'none';
 }

@@ -1,13 +1,14 @@
 /**
  * Repair queue for individual keys that are known to be stale or incomplete on this replica.
  *
- * A key is queued because its body is missing (cause `body`), because this replica missed a write (`write`), or because
- * a read found this replica stale (`read`). The repair fetches the key's record from a quorum and then downloads any
- * missing body. Failures are retried with exponential backoff and jitter.
+ * A key is queued because its body (object data) is missing, because this replica missed a write, or because a read
+ * found this replica stale. The repair fetches the key's record from a quorum and then downloads any missing body.
+ * Failures are retried with exponential backoff and jitter.
  *
- * The queue is bounded and in memory, so it need not be kept crash-consistent with the index. After a restart or
- * overflow, `scanBodies` finds the missing bodies again and anti-entropy finds the missing records. Source:
- * protocol#large-bodies, protocol#hints, protocol#anti-entropy, R10, R12.
+ * The queue is bounded and not persisted. After a restart or overflow, `scanBodies` finds the missing bodies again and
+ * anti-entropy finds the missing records.
+ *
+ * Source: protocol#large-bodies, protocol#hints, protocol#anti-entropy, R10, R12.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots, ZERO_BALLOT } from '../../common/domain/ballot.ts';
@@ -98,7 +99,7 @@ export class KeyRepair {
     if (layout !== undefined) this.#add(objectKey(name, layout.keyBits), 'body', this.#options.delayMinMs);
   }
 
-  /** Queues hinted keys until the queue is full, and replies with the number consumed. */
+  /** Queues the keys of a hinted handoff until the queue is full. Replies with the number of hints consumed. */
   handleHints({ cause, entries }: MissedRequest): MissedReply {
     let consumedCount = 0;
     for (const { key, accepted } of entries) {
@@ -229,21 +230,27 @@ export class KeyRepair {
     return this.#downloadBody(key);
   }
 
-  /** Downloads the body of the locally accepted record from any replica, if it is missing. */
+  /** Downloads the locally accepted record's body from any replica, if the body is missing. */
   async #downloadBody(key: ObjectKey): Promise<SyncOutcome> {
     const { store, downloads, views } = this.#deps;
-    const head = store.head(key);
+    const summary = store.head(key);
     const layout = views.current()?.layout;
-    if (head?.kind !== 'object' || head.bodyId === null || layout === undefined || store.hasBody(key, head.bodyId))
+    if (
+      summary?.kind !== 'object' ||
+      summary.bodyId === null ||
+      layout === undefined ||
+      store.hasBody(key, summary.bodyId)
+    )
       return 'done';
-    const loaded = await store.load(key, head);
+    const loaded = await store.load(key, summary);
     if (loaded?.record.kind !== 'object') return 'failed';
-    const holders = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all;
+    const replicaIds = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all;
+    // The result 'held' means that the body is now stored locally.
     return (await downloads.download({
       key,
       name: loaded.name,
       body: loaded.record.body,
-      holders,
+      holders: replicaIds,
       isBackground: true,
     })) === 'held'
       ? 'done'

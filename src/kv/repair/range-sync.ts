@@ -2,18 +2,19 @@
  * Synchronizes one token range by merging the Paxos state of a quorum of source replicas into the local store.
  *
  * Each step requests the next page of keys from every source, waits for enough replies, and processes the keys that all
- * pages cover. A record newer than the local one is copied with its body (R10). If a copy would be unsafe, a write-back
- * re-proposes the current value in a full Paxos round instead (register/copy-decision.ts).
+ * pages cover. A record newer than the local one is copied with its body (R10). If copying would violate a Paxos
+ * promise, a write-back re-proposes the current value in a full round instead (register/copy-decision.ts).
  *
  * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. If the index is
  * full, new keys are skipped, existing keys are still updated, and the sync is reported as partial.
  *
- * A crash can lose recent promises. `store.recoveredPromiseCeiling` is an upper bound on those, so it is treated as a
- * promise for every key. A record that a majority holds is copied regardless, because any later proposer must have seen
- * it.
+ * A crash can lose recent promises. `store.recoveredPromiseCeiling` is an upper bound on the lost ballots, so it is
+ * treated as a promise for every key. A record stored on a majority is copied despite that bound, because any later
+ * proposer must have read the record.
  *
- * All replies must come from the task's epoch, and the sync stops if the local epoch advances. Source:
- * protocol#catch-up, L8, R10, R11.
+ * All replies must come from the task's layout epoch, and the sync stops if the local epoch advances.
+ *
+ * Source: protocol#catch-up, L8, R10, R11.
  */
 import { hash } from 'node:crypto';
 import {
@@ -87,7 +88,10 @@ interface SourcePage {
   readonly page: Pick<PageReply, 'entries' | 'isLast' | 'watermark'>;
 }
 
-/** Merged state of a key across the sources: the highest accepted ballot, its source, and the highest promise. */
+/**
+ * Merged state of a key across the sources: the highest accepted ballot, the replica that has it, and the highest
+ * promise.
+ */
 interface MergedEntry {
   readonly key: ObjectKey;
   readonly accepted: Ballot;
@@ -107,8 +111,8 @@ export class RangeSync {
   readonly #task: RangeSyncTask;
   #isPartial = false;
   #watermark = ZERO_BALLOT;
-  /** Majority size of the old replica set. */
-  #majority = 0;
+  /** Majority size of the old replica set (the replicas before any rebalance in progress). */
+  #majoritySize = 0;
 
   constructor(deps: RangeSyncDeps, options: RangeSyncOptions, task: RangeSyncTask) {
     this.#deps = deps;
@@ -121,18 +125,18 @@ export class RangeSync {
     const view = this.#deps.views.current();
     if (view === null) return 'superseded';
     const { old } = findReplicaSets(view.layout, this.#task.range.to);
-    this.#majority = majoritySize(old.length);
-    const isRetained = this.#task.isMoving && old.includes(view.self);
+    this.#majoritySize = majoritySize(old.length);
+    const isOldReplica = this.#task.isMoving && old.includes(view.self);
     for (;;) {
-      if (!this.#isCurrent()) return 'superseded';
+      if (!this.#isEpochCurrent()) return 'superseded';
       if (this.#task.requiredReplies === 0) return 'done';
       const pages = await this.#fetchPages(after);
-      if (!this.#isCurrent()) return 'superseded';
+      if (!this.#isEpochCurrent()) return 'superseded';
       if (pages === null) return 'failed';
       await this.#deps.throttle(pages.reduce((sum, { page }) => sum + page.entries.length * PAGE_ENTRY_BYTES, 0));
-      if (!this.#isCurrent()) return 'superseded';
+      if (!this.#isEpochCurrent()) return 'superseded';
       for (const { page } of pages) this.#watermark = maxBallot(this.#watermark, page.watermark);
-      const merged = isRetained ? [...pages, this.#readLocalPage(after)] : pages;
+      const merged = isOldReplica ? [...pages, this.#readLocalPage(after)] : pages;
       const end = findLastCoveredKey(merged.map(({ page }) => page));
       const outcome = await this.#copyAll(this.#mergePages(merged, end));
       if (outcome !== 'done') return outcome;
@@ -143,11 +147,11 @@ export class RangeSync {
     if (compareBallots(this.#watermark, this.#deps.store.getRangeWatermark(this.#task.range)) > 0)
       await this.#deps.store.raiseWatermark(this.#task.range, this.#watermark);
     await this.#deps.store.flushed();
-    return this.#isCurrent() ? 'done' : 'superseded';
+    return this.#isEpochCurrent() ? 'done' : 'superseded';
   }
 
   /** Returns whether the task's epoch is still in effect and no newer layout is being persisted. */
-  #isCurrent(): boolean {
+  #isEpochCurrent(): boolean {
     const { views } = this.#deps;
     return views.layoutBarrier() === null && views.current()?.layout.epoch === this.#task.epoch;
   }
@@ -172,15 +176,15 @@ export class RangeSync {
   }
 
   /**
-   * After a local crash, returns the size of a majority if that many peers are reachable. A record that a majority
-   * holds can be copied without a write-back.
+   * Returns how many sources to wait for if possible. After a local crash this is a majority, limited to the reachable
+   * sources, because a record stored on a majority can be copied without a write-back. Otherwise it is 0.
    */
   #getPreferredSourceCount(): number {
     const { store, views } = this.#deps;
     if (isZeroBallot(store.recoveredPromiseCeiling)) return 0;
     const unreachable = views.current()?.unreachable;
     const reachable = this.#task.sources.filter(({ nodeId }) => nodeId !== null && unreachable?.has(nodeId) === false);
-    return Math.min(this.#majority, reachable.length);
+    return Math.min(this.#majoritySize, reachable.length);
   }
 
   /** Reads the local page. This node counts toward the majority if it is in the old replica set. */
@@ -234,14 +238,17 @@ export class RangeSync {
   }
 
   /** Decides how to handle a key. `accepted` is the ballot of the source's current record. */
-  #decide(merged: MergedEntry, accepted: Ballot, recordKind: ObjectRecord['kind']): CatchUpDecision {
+  #decideAction(merged: MergedEntry, accepted: Ballot, recordKind: ObjectRecord['kind']): CatchUpDecision {
     const { store, rules } = this.#deps;
-    const head = store.head(merged.key);
-    const isChosen = merged.holderCount >= this.#majority && equalBallots(accepted, merged.accepted);
+    const summary = store.head(merged.key);
+    const isChosen = merged.holderCount >= this.#majoritySize && equalBallots(accepted, merged.accepted);
     const mayBeSuperseded = !isChosen && !isZeroBallot(accepted);
     const local = {
-      promised: maxBallot(head?.promised ?? ZERO_BALLOT, mayBeSuperseded ? store.recoveredPromiseCeiling : ZERO_BALLOT),
-      accepted: head?.accepted ?? ZERO_BALLOT,
+      promised: maxBallot(
+        summary?.promised ?? ZERO_BALLOT,
+        mayBeSuperseded ? store.recoveredPromiseCeiling : ZERO_BALLOT,
+      ),
+      accepted: summary?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(merged.key),
     };
     if (!this.#task.isMoving) return decideRepair(local, accepted, recordKind, rules);
@@ -252,29 +259,29 @@ export class RangeSync {
   async #copyAll(merged: readonly MergedEntry[]): Promise<SyncOutcome> {
     const bySource = new Map<PeerTarget, MergedEntry[]>();
     const local: MergedEntry[] = [];
-    const promises: Promise<void>[] = [];
+    const promiseWrites: Promise<void>[] = [];
     for (const entry of merged) {
       // The record kind is unknown until the record is fetched, so assume an object.
-      const decision = this.#decide(entry, entry.accepted, 'object');
+      const decision = this.#decideAction(entry, entry.accepted, 'object');
       if (decision.kind === 'already-higher' || decision.kind === 'skip') continue;
       if (this.#deps.store.checkCapacity(entry.key, 'replica')?.code === 'DHT_ERR_INDEX_FULL') {
         this.#isPartial = true;
         continue;
       }
       if (decision.kind === 'promise') {
-        promises.push(this.#deps.store.promise(entry.key, '', decision.ballot, null));
+        promiseWrites.push(this.#deps.store.promise(entry.key, '', decision.ballot, null));
         continue;
       }
       const entries = entry.source === null ? local : bySource.get(entry.source);
       if (entries !== undefined) entries.push(entry);
       else if (entry.source !== null) bySource.set(entry.source, [entry]);
     }
-    await Promise.all(promises);
+    await Promise.all(promiseWrites);
     while (local.length > 0) {
       const results = await Promise.all(
         local.splice(0, this.#options.recordKeysMax).map((entry) => this.#writeBackLocal(entry)),
       );
-      if (!this.#isCurrent()) return 'superseded';
+      if (!this.#isEpochCurrent()) return 'superseded';
       if (results.includes('failed')) return 'failed';
     }
     // Fetch the next batch while the previous one is being written.
@@ -287,7 +294,7 @@ export class RangeSync {
           batch.map(({ key }) => key),
         );
         const writeOutcome = await pendingWrite;
-        if (!this.#isCurrent()) return 'superseded';
+        if (!this.#isEpochCurrent()) return 'superseded';
         if (writeOutcome !== 'done') return writeOutcome;
         if (reply === null || reply.coveredKeys === 0) return 'failed';
         offset += reply.coveredKeys;
@@ -309,7 +316,7 @@ export class RangeSync {
     const results = await Promise.all(
       records.flatMap((record) => {
         const entry = merged.get(record.key);
-        return entry === undefined ? [] : [this.#copy(record, entry, body, source)];
+        return entry === undefined ? [] : [this.#copyRecord(record, entry, body, source)];
       }),
     );
     this.#deps.onRecordsStreamed(results.filter((result) => result === 'done').length);
@@ -321,10 +328,10 @@ export class RangeSync {
   /** Handles a key whose highest record is already local: writes it back if a source has promised a higher ballot. */
   async #writeBackLocal(merged: MergedEntry): Promise<SyncOutcome> {
     const { store, writeBack } = this.#deps;
-    const head = store.head(merged.key);
-    const loaded = head === null ? null : await store.load(merged.key, head).catch(() => null);
+    const summary = store.head(merged.key);
+    const loaded = summary === null ? null : await store.load(merged.key, summary).catch(() => null);
     if (loaded === null) return 'done';
-    const decision = this.#decide(merged, merged.accepted, loaded.record.kind);
+    const decision = this.#decideAction(merged, merged.accepted, loaded.record.kind);
     return decision.kind !== 'write-back' || (await writeBack(loaded.name, decision.above)) ? 'done' : 'failed';
   }
 
@@ -340,21 +347,25 @@ export class RangeSync {
     return outcome.reply;
   }
 
-  /** Stores one record (R10). The body is fetched first; the checks and the accept then run in one synchronous step. */
-  async #copy(
-    transferred: TransferredRecord,
+  /**
+   * Stores one record and its body (R10). A large body is downloaded first, so that no await separates the ballot
+   * checks from the accept.
+   */
+  async #copyRecord(
+    transferredRecord: TransferredRecord,
     merged: MergedEntry,
     frameBody: Buffer | null,
     source: PeerTarget,
   ): Promise<SyncOutcome> {
     const { store, rules } = this.#deps;
-    const { key, name, ballot, record } = transferred;
+    const { key, name, ballot, record } = transferredRecord;
     const largeBody = record.kind === 'object' && record.body.where === 'file' ? record.body : null;
     for (;;) {
-      const decision = this.#decide(merged, ballot, record.kind);
+      const decision = this.#decideAction(merged, ballot, record.kind);
       if (decision.kind === 'write-back') return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'failed';
       if (decision.kind !== 'copy') return 'done';
       if (largeBody === null || !rules.repairRespectsPromise || store.hasBody(key, largeBody.bodyId)) break;
+      // The result 'held' means that the body is now stored locally.
       if (
         (await this.#deps.downloads.download({
           key,
@@ -365,24 +376,24 @@ export class RangeSync {
         })) !== 'held'
       )
         return 'failed';
-      // The epoch and the register may have changed during the download.
-      if (!this.#isCurrent()) return 'superseded';
+      // The epoch and the key's Paxos state may have changed during the download.
+      if (!this.#isEpochCurrent()) return 'superseded';
     }
-    const staged: Promise<void>[] = [];
+    const bodyWrites: Promise<void>[] = [];
     if (largeBody === null && record.kind === 'object' && !store.hasBody(key, record.body.bodyId)) {
       const bytes = (frameBody ?? Buffer.alloc(0)).subarray(
-        transferred.bodyOffset,
-        transferred.bodyOffset + transferred.bodyLength,
+        transferredRecord.bodyOffset,
+        transferredRecord.bodyOffset + transferredRecord.bodyLength,
       );
       if (bytes.length !== record.body.size || hash('sha256', bytes, 'hex') !== record.body.sha256) return 'failed';
       this.#deps.onBytes(bytes.length);
-      staged.push(store.stage(key, record.body.bodyId, bytes));
+      bodyWrites.push(store.stage(key, record.body.bodyId, bytes));
     }
     // A nearly full volume rejects the body but would accept the record, which would leave a record without a body
     // (R6). `stage` updates `hasBody` synchronously, so the rejection can be detected here.
-    const isBodyRejected = staged.length > 0 && record.kind === 'object' && !store.hasBody(key, record.body.bodyId);
+    const isBodyRejected = bodyWrites.length > 0 && record.kind === 'object' && !store.hasBody(key, record.body.bodyId);
     try {
-      await Promise.all(isBodyRejected ? staged : [...staged, store.accept(key, name, ballot, record)]);
+      await Promise.all(isBodyRejected ? bodyWrites : [...bodyWrites, store.accept(key, name, ballot, record)]);
     } catch (error) {
       // Nothing was changed, and these conditions may clear before the next attempt.
       const code = error instanceof DhtError ? error.code : null;
@@ -390,7 +401,7 @@ export class RangeSync {
       if (code === 'DHT_ERR_DISK_FULL' || code === 'DHT_ERR_OVERLOADED') return 'failed';
       throw error;
     }
-    return this.#isCurrent() ? 'done' : 'superseded';
+    return this.#isEpochCurrent() ? 'done' : 'superseded';
   }
 
   /** Lists the nodes to download from, starting with the record's source. */

@@ -22,7 +22,7 @@ import type { OperationTimers } from './operation-timers.ts';
 import type { RetryBudget, RetryBudgetOptions } from './retry-budget.ts';
 
 export interface OperationOptions {
-  /** Overall timeout of an operation. A write that exceeds it ends as not applied or unknown. */
+  /** Overall timeout of an operation. A write that times out is reported as `not-applied` or `unknown`. */
   readonly operationDeadlineMs: number;
   /**
    * Timeout per RPC. Higher values tolerate slow replicas; lower values recover sooner from a lost message. A dead
@@ -47,8 +47,8 @@ export interface OperationOptions {
  */
 export type RetriedOp = 'put' | 'delete' | 'identity' | 'get' | 'list';
 /**
- * The `result` label of the write metric. `full`: applied and acknowledged by all replicas. `quorum`: applied, but some
- * replicas never acknowledged it. `not_applied`: definitely changed nothing, including failed preconditions. `unknown`:
+ * The `result` label of the write metric. `full`: applied and acknowledged by all replicas. `quorum`: applied, but not
+ * acknowledged by all replicas. `not_applied`: definitely changed nothing, including failed preconditions. `unknown`:
  * may have been applied. Deletes of absent keys are not counted.
  */
 export const WRITE_COUNTS = ['full', 'quorum', 'not_applied', 'unknown'] as const;
@@ -64,7 +64,7 @@ export interface LargeBodies {
 
 /** Callbacks that report replica divergence to the repair subsystem. They must be fast and must not throw. */
 export interface RepairListener {
-  /** Reports that a replica did not accept a chosen write, or that a read found it stale. */
+  /** Reports that a replica did not accept a committed write, or that a read found the replica stale. */
   readonly onMissedWrite: (nodeId: NodeId, name: string, accepted: Ballot, cause: 'write' | 'read') => void;
   /** Reports the result of a write-back triggered by a read. */
   readonly onReadRepair: (isOk: boolean) => void;
@@ -100,11 +100,15 @@ export function rankReplicas(view: ClusterView, sets: ReplicaSets): readonly Nod
   return sets.all.toSorted((a, b) => getRank(a) - getRank(b));
 }
 
-/** Returns whether so many replicas are too full for client uploads that no quorum remains. */
-export function isTooFull({ overload }: ClusterView, sets: ReplicaSets, alsoFull: readonly NodeId[]): boolean {
-  if (overload.full.size + alsoFull.length === 0) return false;
+/** Returns whether the replicas that still have space for client uploads are too few to form a quorum. */
+export function isTooFull(
+  { overload }: ClusterView,
+  sets: ReplicaSets,
+  additionalFullReplicas: readonly NodeId[],
+): boolean {
+  if (overload.full.size + additionalFullReplicas.length === 0) return false;
   const quorum = new JointQuorum(sets);
-  for (const id of sets.all) if (overload.full.has(id) || alsoFull.includes(id)) quorum.fail(id);
+  for (const id of sets.all) if (overload.full.has(id) || additionalFullReplicas.includes(id)) quorum.fail(id);
   return quorum.isImpossible();
 }
 
@@ -125,18 +129,18 @@ export function getRemainingMs(context: OperationContext, deadline: MonotonicMs)
 }
 
 /**
- * Returns an earlier deadline if a quorum is impossible because requests could not be sent to the `unsent` replicas.
- * Use it only if the operation has proposed nothing, because only then is it safe to fail early.
+ * Returns an earlier deadline if no quorum is possible without the unreachable replicas. Use it only if the operation
+ * has proposed nothing, because only then is it safe to fail early.
  */
 export function shortenDeadlineIfUnreachable(
   context: OperationContext,
-  unsent: readonly NodeId[],
+  unreachableReplicas: readonly NodeId[],
   sets: ReplicaSets,
   startedAt: MonotonicMs,
   deadline: MonotonicMs,
 ): MonotonicMs {
   const quorum = new JointQuorum(sets);
-  for (const id of unsent) quorum.fail(id);
+  for (const id of unreachableReplicas) quorum.fail(id);
   if (!quorum.isImpossible()) return deadline;
   const shortDeadline = plusMs(startedAt, context.options.unreachableDeadlineMs);
   return shortDeadline < deadline ? shortDeadline : deadline;

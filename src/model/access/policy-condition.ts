@@ -7,6 +7,7 @@ import { createRangeMatcher, parseIp, parseRange } from './ip-range.ts';
 import { matchesWildcard, parsePattern, type Budget, type Pattern, type Variable } from './wildcard.ts';
 
 export interface MatchContext {
+  /** Remaining evaluation steps, which bound the CPU time spent on one request. */
   readonly budget: Budget;
   readonly resolve: (variable: Variable) => string | null;
 }
@@ -15,7 +16,7 @@ export interface MatchContext {
 type Matcher = (actual: string, context: MatchContext) => boolean;
 
 export interface Condition {
-  /** The positive form: StringEquals for StringNotEquals. */
+  /** The operator without negation. For example, StringNotEquals is stored as StringEquals with `isNegated` set. */
   readonly operator: string;
   readonly isNegated: boolean;
   readonly isIfExists: boolean;
@@ -27,8 +28,8 @@ export interface Condition {
   readonly matchesAny: Matcher;
 }
 
-const OPERATOR = /^(?:(ForAllValues|ForAnyValue):)?([A-Za-z]+?)(IfExists)?$/;
-const NEGATED =
+const OPERATOR_PATTERN = /^(?:(ForAllValues|ForAnyValue):)?([A-Za-z]+?)(IfExists)?$/;
+const NEGATED_OPERATOR =
   /^(?:(?:String|Arn)Not(?:Equals|Like)|StringNotEqualsIgnoreCase|(?:Numeric|Date)NotEquals|NotIpAddress)$/;
 const STRING_OPERATOR = /^(?:(?:String|Arn)(?:Equals|Like)|StringEqualsIgnoreCase)$/;
 const COMPARISONS: ReadonlyMap<string, (actual: number, expected: number) => boolean> = new Map([
@@ -49,11 +50,11 @@ export function parseCondition(
   rawValues: readonly string[],
   hasVariables: boolean,
 ): Condition | string {
-  const [, set, base = '', ifExists] = OPERATOR.exec(name) ?? [];
-  const isNegated = NEGATED.test(base);
+  const [, set, base = '', ifExists] = OPERATOR_PATTERN.exec(name) ?? [];
+  const isNegated = NEGATED_OPERATOR.test(base);
   const operator = isNegated ? base.replace('Not', '') : base;
   const key = canonicalizeConditionKey(rawKey);
-  // The request's copy source is normalized to "bucket/key".
+  // The request's copy source is normalized to "bucket/key", so strip any leading slash from the policy's values.
   const values = key === 's3:x-amz-copy-source' ? rawValues.map((value) => value.replace(/^\//, '')) : rawValues;
   const isString = STRING_OPERATOR.test(operator);
   const syntax = { hasWildcards: !operator.startsWith('StringEquals'), hasVariables };
@@ -77,8 +78,8 @@ export function isConditionMet(condition: Condition, actual: readonly string[], 
   if (actual.length === 0 && isIfExists) return true;
   const isMatch = (value: string): boolean => matchesAny(value, context);
   if (setOperator === null) return actual.some(isMatch) !== isNegated;
-  const holds = (value: string): boolean => isMatch(value) !== isNegated;
-  return setOperator === 'ForAllValues' ? actual.every(holds) : actual.some(holds);
+  const isSatisfied = (value: string): boolean => isMatch(value) !== isNegated;
+  return setOperator === 'ForAllValues' ? actual.every(isSatisfied) : actual.some(isSatisfied);
 }
 
 function createStringMatcher(operator: string, patterns: readonly Pattern[]): Matcher {

@@ -29,7 +29,7 @@ export class Keyring {
     this.#deps = deps;
   }
 
-  /** Rewraps the master key under the active cluster secret, if a previous secret still wraps it. */
+  /** Rewraps the master key under the active cluster secret, if it is still wrapped under a previous secret. */
   async rewrap(): Promise<void> {
     if ((await this.#deps.documents.read(KEYRING_NAME)) !== null) await this.#getMasterKey();
   }

@@ -10,7 +10,8 @@ type NotReady<K extends string> = Promise<{ kind: K; code: ErrorCode; detail: st
 
 /**
  * Wraps the coordinator for client requests. Operations fail with `DHT_ERR_NOT_READY` before the node has joined a
- * cluster and after it has terminated. Their latency is reported to the rate limiter for background work.
+ * cluster and after it has terminated. Operation latency is recorded so that background transfers can be throttled when
+ * clients slow down.
  */
 export function createClientOperations(node: NodeContext, status: StatusReporter): ObjectService {
   const { parts } = node;

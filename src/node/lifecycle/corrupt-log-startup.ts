@@ -1,14 +1,15 @@
 /**
- * Decides how a node starts when its log is corrupt. The node must never vote under its old ID again, because it may
- * have lost a Paxos promise. It also must not discard data that no other node has. It therefore fetches the newest
- * layout (the membership and token assignment) from the other members.
+ * Decides how a node starts when its write-ahead log is corrupt. The node must never vote under its old ID again,
+ * because it may have lost a Paxos promise. It also must not discard data that no other node has. It therefore fetches
+ * the newest layout (the membership and token assignment) from the other members.
  *
- * The node takes a new identity (`renew`) if it is no longer in that layout, or if the layout voters and all of its
- * replica sets have a live majority without it. Such a majority holds every acknowledged write. Otherwise the node
- * retries until a timeout and then fails to start, leaving the disk unchanged.
+ * The node takes a new ID if it is no longer in that layout. It also does so if the layout's Paxos voters and every
+ * replica set that includes the node have a live majority without it, because such a majority holds every acknowledged
+ * write. Otherwise the node retries until a timeout and then fails to start, leaving the disk unchanged.
  *
- * With the new ID and an empty log, the node replaces its old membership through a normal join. The old log and the
- * body files are kept. A cluster of one or two nodes needs every member, so this never happens automatically there.
+ * With the new ID and an empty log, the node joins normally and replaces its old member entry. The old log and the
+ * object data files are kept. In a cluster of one or two nodes a majority needs every member, so this recovery is never
+ * automatic.
  *
  * Source: protocol#log-recovery, R11, R16; [ProtocolAware18] "Safety"; [Amnesia17].
  */
@@ -41,7 +42,8 @@ export interface CorruptNode {
 
 export type CorruptLogDecision =
   /**
-   * `rejoin` lists the addresses of the other members. `blocked` means that the cluster may depend on this node's data.
+   * `renew`: take a new ID and join through the addresses in `rejoin`. `blocked`: the cluster may depend on this node's
+   * data.
    */
   | { readonly kind: 'renew'; readonly rejoin: readonly string[] }
   | { readonly kind: 'blocked'; readonly detail: string };
@@ -60,12 +62,12 @@ export async function decideCorruptLogStartup(
   const startedAt = clock.monotonicNow();
   const addresses = new Set(node.addresses);
   for (;;) {
-    const { layout, live, isForked } = await fetchLayouts(deps, options, addresses);
+    const { layout, live: liveNodeIds, isForked } = await fetchLayouts(deps, options, addresses);
     const blocker = isForked
       ? CLUSTER_FORKED
       : layout === null
         ? NO_MEMBER_REACHABLE
-        : describeQuorumLoss(layout, node.nodeId, live);
+        : describeQuorumLoss(layout, node.nodeId, liveNodeIds);
     if (layout !== null && blocker === null) {
       return {
         kind: 'renew',
@@ -80,19 +82,19 @@ export async function decideCorruptLogStartup(
   }
 }
 
-/** Describes which quorum would be lost without the node. Returns null if none would. */
-export function describeQuorumLoss(layout: Layout, nodeId: NodeId, live: ReadonlySet<NodeId>): string | null {
+/** Describes which quorum would be lost without the node. Returns null if every quorum survives. */
+export function describeQuorumLoss(layout: Layout, nodeId: NodeId, liveNodeIds: ReadonlySet<NodeId>): string | null {
   if (!layout.members.some((member) => member.nodeId === nodeId)) return null;
   const hasMajority = (set: readonly NodeId[]): boolean =>
-    set.filter((id) => id !== nodeId && live.has(id)).length > set.length / 2;
+    set.filter((id) => id !== nodeId && liveNodeIds.has(id)).length > set.length / 2;
   const ranges = getAllReplicaSets(layout);
   const rangesWithoutQuorum = ranges.filter((range) =>
     [range.old, range.new].some((set) => set.includes(nodeId) && !hasMajority(set)),
   );
-  const down = layout.members
-    .filter((member) => member.nodeId !== nodeId && !live.has(member.nodeId))
+  const downNodeNames = layout.members
+    .filter((member) => member.nodeId !== nodeId && !liveNodeIds.has(member.nodeId))
     .map((member) => member.name);
-  const cause = down.length === 0 ? 'the cluster is too small' : `down: ${down.join(', ')}`;
+  const cause = downNodeNames.length === 0 ? 'the cluster is too small' : `down: ${downNodeNames.join(', ')}`;
   if (rangesWithoutQuorum.length > 0)
     return `${rangesWithoutQuorum.length} of ${ranges.length} token ranges have no quorum without this node (${cause})`;
   return hasMajority(layout.voters) ? null : `the layout voters have no quorum without this node (${cause})`;
@@ -103,7 +105,7 @@ async function fetchLayouts(
   options: CorruptLogStartupOptions,
   addresses: ReadonlySet<string>,
 ): Promise<{ readonly layout: Layout | null; readonly live: ReadonlySet<NodeId>; readonly isForked: boolean }> {
-  const live = new Set<NodeId>();
+  const liveNodeIds = new Set<NodeId>();
   const layouts: Layout[] = [];
   await Promise.all(
     [...addresses].map(async (advertise) => {
@@ -113,7 +115,7 @@ async function fetchLayouts(
         options.callTimeoutMs,
       );
       if (outcome.kind !== 'reply' || outcome.reply.kind !== 'layout-reply') return;
-      live.add(outcome.from);
+      liveNodeIds.add(outcome.from);
       const { layout } = outcome.reply;
       if (layout !== null) layouts.push(layout);
     }),
@@ -125,5 +127,5 @@ async function fetchLayouts(
     if (lineage === 'forked' || lineage === 'foreign') isForked = true;
     else if (lineage !== 'older') newest = layout;
   }
-  return { layout: newest, live, isForked };
+  return { layout: newest, live: liveNodeIds, isForked };
 }

@@ -2,12 +2,12 @@
 import type { Counter, Meter } from '../../common/ports/meter.ts';
 import type { MaintenanceStats } from '../../storage/log/log-maintenance.ts';
 
-export function registerMaintenanceMetrics(meter: Meter, source: () => MaintenanceStats | null): void {
-  const live = meter.gauge({
+export function registerMaintenanceMetrics(meter: Meter, getStats: () => MaintenanceStats | null): void {
+  const liveBytes = meter.gauge({
     name: 'dht_storage_log_live_bytes',
     help: 'Live bytes in the log, as measured at startup and at each checkpoint.',
   });
-  const sinceCheckpoint = meter.gauge({
+  const sinceCheckpointBytes = meter.gauge({
     name: 'dht_storage_log_since_checkpoint_bytes',
     help: 'Log bytes that a restart would replay.',
   });
@@ -19,47 +19,47 @@ export function registerMaintenanceMetrics(meter: Meter, source: () => Maintenan
     name: 'dht_storage_checkpoint_duration_seconds',
     help: 'Time taken to write the latest checkpoint, including throttling.',
   });
-  const counters: readonly (readonly [Counter, (report: MaintenanceStats) => number])[] = [
+  const counters: readonly (readonly [Counter, (stats: MaintenanceStats) => number])[] = [
     [
       meter.counter({ name: 'dht_storage_checkpoints_total', help: 'Checkpoints written.' }),
-      (report) => report.checkpoints,
+      (stats) => stats.checkpoints,
     ],
     [
       meter.counter({
         name: 'dht_storage_compacted_segments_total',
         help: 'Log segments compacted.',
       }),
-      (report) => report.compactedSegments,
+      (stats) => stats.compactedSegments,
     ],
     [
       meter.counter({ name: 'dht_storage_compacted_bytes_total', help: 'Bytes rewritten by compaction.' }),
-      (report) => report.copiedBytes,
+      (stats) => stats.copiedBytes,
     ],
     [
       meter.counter({ name: 'dht_storage_removed_segments_total', help: 'Log segments deleted.' }),
-      (report) => report.removedSegments,
+      (stats) => stats.removedSegments,
     ],
   ];
   const previousValues = counters.map(() => 0);
   meter.onScrape(() => {
-    const report = source();
-    if (report === null) return;
-    live.set(report.liveBytes);
-    sinceCheckpoint.set(report.sinceCheckpointBytes);
-    checkpointBytes.set(report.checkpointBytes);
-    checkpointSeconds.set(report.checkpointMs / 1000);
+    const stats = getStats();
+    if (stats === null) return;
+    liveBytes.set(stats.liveBytes);
+    sinceCheckpointBytes.set(stats.sinceCheckpointBytes);
+    checkpointBytes.set(stats.checkpointBytes);
+    checkpointSeconds.set(stats.checkpointMs / 1000);
     for (const [index, [counter, getValue]] of counters.entries()) {
-      counter.add(getValue(report) - (previousValues[index] ?? 0));
-      previousValues[index] = getValue(report);
+      counter.add(getValue(stats) - (previousValues[index] ?? 0));
+      previousValues[index] = getValue(stats);
     }
   });
 }
 
 /** Formats a summary such as `log 312 MB, 210 MB live; 12 MB to replay on restart`. */
-export function formatLogSummary(logBytes: number, report: MaintenanceStats): string {
-  const hasCheckpoint = report.checkpoints > 0 || report.checkpointBytes > 0;
-  const usage = hasCheckpoint ? `${formatMegabytes(report.liveBytes)} live` : 'no checkpoint yet';
-  const replaySize = formatMegabytes(report.sinceCheckpointBytes);
+export function formatLogSummary(logBytes: number, stats: MaintenanceStats): string {
+  const hasCheckpoint = stats.checkpoints > 0 || stats.checkpointBytes > 0;
+  const usage = hasCheckpoint ? `${formatMegabytes(stats.liveBytes)} live` : 'no checkpoint yet';
+  const replaySize = formatMegabytes(stats.sinceCheckpointBytes);
   return `log ${formatMegabytes(logBytes)}, ${usage}; ${replaySize} to replay on restart`;
 }
 

@@ -1,4 +1,4 @@
-/** Returns a member's host, port and `key`, which is Chord's term for the ring position of its first token. */
+/** Returns a member's host, port and `key`. As in Chord, `key` is a ring position: here, the member's first token. */
 import { must } from '../../common/domain/assert.ts';
 import type { LayoutMember } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';

@@ -7,18 +7,18 @@ export interface ClusterHealthSnapshot {
   readonly ring: RingView;
 }
 
-/** @param source - Returns null until the node is assembled. */
-export function registerClusterHealthMetrics(meter: Meter, source: () => ClusterHealthSnapshot | null): void {
+/** @param getSnapshot - Returns null while the node is starting. */
+export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => ClusterHealthSnapshot | null): void {
   const info = meter.gauge({
     name: 'dht_node_info',
     help: 'Always 1. The labels identify the node and its cluster. Absent until the node has joined one.',
     labelNames: ['cluster_id', 'node_id', 'zone'],
   });
-  const safe = meter.gauge({
+  const safeGauge = meter.gauge({
     name: 'dht_ring_safe',
     help: '1 if all replicas are up and every object is fully replicated on at least two nodes, as seen by this node.',
   });
-  const removable = meter.gauge({
+  const removableGauge = meter.gauge({
     name: 'dht_node_safe_to_remove',
     help: '1 if this node can safely leave the cluster now.',
   });
@@ -26,25 +26,25 @@ export function registerClusterHealthMetrics(meter: Meter, source: () => Cluster
     name: 'dht_rebalance_pending_ranges',
     help: 'Token ranges that this node has yet to receive.',
   });
-  const bytes = meter.gauge({
+  const pendingBytes = meter.gauge({
     name: 'dht_rebalance_pending_bytes',
     help: 'Estimated bytes still to be transferred to or from this node.',
   });
-  const seconds = meter.gauge({
+  const remainingSeconds = meter.gauge({
     name: 'dht_rebalance_remaining_seconds',
     help: 'Estimated time until this node has caught up; 0 if nothing is pending, NaN if there is no estimate yet.',
   });
   let previousLabels: Readonly<Record<string, string>> | null = null;
   meter.onScrape(() => {
-    const status = source();
+    const status = getSnapshot();
     if (status === null) return;
     const { nodeId, ring } = status;
-    safe.set(ring.isSafe ? 1 : 0);
-    removable.set(ring.isRemovable ? 1 : 0);
-    // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
+    safeGauge.set(ring.isSafe ? 1 : 0);
+    removableGauge.set(ring.isRemovable ? 1 : 0);
+    // In the status API, `moves` is the rebalance progress and `arcs` is the number of token ranges left.
     pendingRanges.set(ring.moves.arcs);
-    bytes.set(ring.moves.bytesLeft);
-    seconds.set(ring.moves.arcs === 0 ? 0 : (ring.moves.estimatedSeconds ?? Number.NaN));
+    pendingBytes.set(ring.moves.bytesLeft);
+    remainingSeconds.set(ring.moves.arcs === 0 ? 0 : (ring.moves.estimatedSeconds ?? Number.NaN));
     if (ring.clusterId === null) return;
     const labels = {
       cluster_id: ring.clusterId,

@@ -2,18 +2,18 @@
 import type { Meter } from '../../common/ports/meter.ts';
 import type { RepairView } from './node-service.ts';
 
-/** @param view - Returns null until the node is assembled. */
-export function registerRepairGauges(meter: Meter, view: () => RepairView | null): void {
+/** @param getRepairView - Returns null while the node is starting. */
+export function registerRepairGauges(meter: Meter, getRepairView: () => RepairView | null): void {
   const underReplicated = meter.gauge({
     name: 'dht_replication_under_replicated_objects',
     help: 'Objects that this node has detected as under-replicated. May lag until the next anti-entropy round.',
   });
-  const queued = meter.gauge({ name: 'dht_hints_queued', help: 'Hints queued for members that missed writes.' });
-  const oldest = meter.gauge({
+  const queuedHints = meter.gauge({ name: 'dht_hints_queued', help: 'Hints queued for members that missed writes.' });
+  const oldestHintTime = meter.gauge({
     name: 'dht_hints_oldest_timestamp_seconds',
     help: 'Creation time of the oldest queued hint, or the current time if there is none.',
   });
-  const pending = meter.gauge({
+  const pendingKeys = meter.gauge({
     name: 'dht_resync_pending',
     help: 'Records and object bodies waiting to be replicated to this node.',
   });
@@ -21,18 +21,18 @@ export function registerRepairGauges(meter: Meter, view: () => RepairView | null
     name: 'dht_resync_oldest_seconds',
     help: 'Age of the oldest pending repair or hint.',
   });
-  const rate = meter.gauge({
+  const rateLimit = meter.gauge({
     name: 'dht_repair_rate_limit_bytes_per_second',
     help: 'Current rate limit for background transfers on this node. Lowered while client latency is elevated.',
   });
   meter.onScrape(() => {
-    const repair = view();
+    const repair = getRepairView();
     if (repair === null) return;
     underReplicated.set(repair.underReplicatedObjects);
-    queued.set(repair.hintsQueued);
-    oldest.set(repair.oldestHintMs / 1000);
-    pending.set(repair.keysPending);
-    rate.set(repair.bytesPerSecond);
+    queuedHints.set(repair.hintsQueued);
+    oldestHintTime.set(repair.oldestHintMs / 1000);
+    pendingKeys.set(repair.keysPending);
+    rateLimit.set(repair.bytesPerSecond);
     pendingAge.set(repair.oldestUnrepairedSeconds ?? 0);
   });
 }

@@ -129,7 +129,7 @@ export class ClusterAgreement {
         const changes = await change(readResult.record);
         if (changes === null) return readResult.record;
         const writeResult = await this.#deps.info.fill(changes, readResult.version);
-        if (writeResult.kind === 'filled') {
+        if (writeResult.kind === 'updated') {
           this.#deps.log.info('Updated the Kubernetes Secret', { entry });
           return { ...readResult.record, ...changes };
         }

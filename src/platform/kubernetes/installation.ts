@@ -1,9 +1,10 @@
 /**
  * A pod's interface to its Kubernetes installation (one StatefulSet and its shared Secret). It provides the cluster
- * secret, authorizes bootstrap, verifies the cluster ID, chooses the action on SIGTERM and detects orphaned members.
+ * secret, authorizes bootstrap, verifies the cluster ID, chooses the action on SIGTERM and detects members whose pods
+ * were removed by a scale-down.
  *
- * None of this is on the data path. During a Kubernetes API outage a running cluster keeps serving; only fetching the
- * initial secret, bootstrapping and leaving are delayed or skipped.
+ * None of this is on the data path. During a Kubernetes API outage a running cluster keeps serving. Only the initial
+ * secret fetch, bootstrap and decommissioning are delayed or skipped.
  */
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { ClusterInfo, DesiredNodes, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
@@ -50,22 +51,22 @@ export class Installation {
     this.#agreement = new ClusterAgreement(deps);
   }
 
-  /** Returns the cluster secret, waiting until it is recorded. */
+  /** Returns the cluster secret, waiting until it is stored in the Secret. */
   ensureSecret(): Promise<string> {
     return this.#agreement.ensureSecret();
   }
 
-  /** Returns the gateway tokens, waiting until they are recorded. */
+  /** Returns the gateway tokens, waiting until they are stored in the Secret. */
   ensureTokens(allowLegacyAnonymous: boolean): Promise<string> {
     return this.#agreement.ensureTokens(allowLegacyAnonymous);
   }
 
   /** Returns the initial cluster size (the desired replica count, at most three), or null if it cannot be read. */
   async readBootstrapCount(): Promise<number | null> {
-    const desired = await this.#readWithRetry(MAX_STARTUP_READ_ATTEMPTS);
-    if (desired.kind !== 'known') return null;
-    this.#uidAtStart = desired.uid;
-    return Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desired.replicas));
+    const desiredNodes = await this.#readWithRetry(MAX_STARTUP_READ_ATTEMPTS);
+    if (desiredNodes.kind !== 'known') return null;
+    this.#uidAtStart = desiredNodes.uid;
+    return Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desiredNodes.replicas));
   }
 
   /** Requests permission to bootstrap a cluster. The new cluster's ID is `nodeId`. */
@@ -96,7 +97,7 @@ export class Installation {
     readonly memberCount: number;
   }): Promise<ShutdownDecision> {
     const { podName, statefulSet, leavePolicy } = this.#options;
-    const desired =
+    const desiredNodes =
       leavePolicy === 'auto'
         ? await this.#readWithRetry(MAX_SHUTDOWN_READ_ATTEMPTS)
         : ({ kind: 'unknown', detail: 'the StatefulSet was not read' } as const);
@@ -104,12 +105,12 @@ export class Installation {
       policy: leavePolicy,
       ordinal: parseOrdinal(podName, statefulSet),
       uidAtStart: this.#uidAtStart,
-      desired,
+      desired: desiredNodes,
       ...ring,
     });
   }
 
-  /** Periodically reports orphans (members that are down and whose pods were scaled away) until `stop` is called. */
+  /** Periodically reports orphans (down members whose pods were removed by a scale-down) until `stop` is called. */
   watchOrphans(members: () => OrphanCheckInput['members'], onOrphans: (names: readonly string[]) => void): void {
     this.#timer = this.#deps.clock.after(ORPHAN_CHECK_INTERVAL_MS, () => {
       void this.#checkForOrphans(members, onOrphans).then(() => {
@@ -128,7 +129,7 @@ export class Installation {
     onOrphans: (names: readonly string[]) => void,
   ): Promise<void> {
     const { statefulSet, reapAfterMs } = this.#options;
-    const latestRead = await this.#readDesired();
+    const latestRead = await this.#readDesiredNodes();
     const orphans = findOrphanMembers({
       statefulSet,
       reapAfterMs,
@@ -142,17 +143,17 @@ export class Installation {
     if (orphans.length > 0) onOrphans(orphans);
   }
 
-  async #readDesired(): Promise<DesiredNodes> {
-    const desired = await this.#deps.info.desired();
-    this.#desiredMembers = desired.kind === 'known' ? desired.replicas : null;
-    return desired;
+  async #readDesiredNodes(): Promise<DesiredNodes> {
+    const desiredNodes = await this.#deps.info.desired();
+    this.#desiredMembers = desiredNodes.kind === 'known' ? desiredNodes.replicas : null;
+    return desiredNodes;
   }
 
   async #readWithRetry(maxAttempts: number): Promise<DesiredNodes> {
     for (let attempt = 1; ; attempt++) {
-      const desired = await this.#readDesired();
-      if (desired.kind !== 'unknown' || attempt >= maxAttempts) return desired;
-      this.#deps.log.warn('Cannot read the desired replica count', { detail: desired.detail });
+      const desiredNodes = await this.#readDesiredNodes();
+      if (desiredNodes.kind !== 'unknown' || attempt >= maxAttempts) return desiredNodes;
+      this.#deps.log.warn('Cannot read the desired replica count', { detail: desiredNodes.detail });
       await new Promise<void>((resolve) => {
         this.#deps.clock.after(RETRY_DELAY_MS, resolve);
       });

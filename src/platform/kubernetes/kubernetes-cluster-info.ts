@@ -174,7 +174,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
     const result = await this.#call('secrets', 'update', () =>
       this.#core.replaceNamespacedSecret({ namespace, name: secret, body: { ...secretResult.body, data } }),
     );
-    if (result.kind === 'ok') return { kind: 'filled' };
+    if (result.kind === 'ok') return { kind: 'updated' };
     return result.kind === 'http-error' && result.code === CONFLICT
       ? { kind: 'conflict' }
       : { kind: 'unknown', detail: result.detail };

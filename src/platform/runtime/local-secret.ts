@@ -2,8 +2,8 @@
  * The default cluster secret: the file `cluster-secret` in the data directory. The bootstrap node generates it, so that
  * other local users cannot join the cluster and read or delete its data.
  *
- * Nodes with and without a secret cannot communicate. A cluster that has run without one keeps doing so until all its
- * nodes are stopped and restarted with the same file.
+ * A node with a secret cannot communicate with a node without one. To add a secret to an existing cluster, all nodes
+ * must be stopped and restarted with the same file.
  */
 import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -34,7 +34,8 @@ export async function loadLocalSecret(
   { dataDir, isJoining }: { readonly dataDir: string; readonly isJoining: boolean },
 ): Promise<string | null> {
   const file = resolve(dataDir, 'cluster-secret');
-  // Check this before reading the secret: a concurrently bootstrapping node writes the secret before its directory.
+  // Check for node directories first. A bootstrapping node writes the secret before it creates its node directory, so
+  // this order cannot observe the directory and miss the secret.
   const hasNodes = await hasNodeDirectory(dataDir);
   const read = async (): Promise<string | null> => {
     const bytes = await files.read(file, MAX_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
@@ -44,7 +45,7 @@ export async function loadLocalSecret(
     return bytes?.toString('utf8') ?? null;
   };
   let secret = await read();
-  // The same script may have started the bootstrap node only a moment ago.
+  // A startup script may launch all nodes at once, so give the bootstrap node time to write the file.
   for (let waitedMs = 0; secret === null && isJoining && !hasNodes && waitedMs < SECRET_WAIT_MS; waitedMs += POLL_MS) {
     await sleep(POLL_MS);
     secret = await read();

@@ -38,6 +38,7 @@ export interface ServerConnectionDeps {
 
 export interface ServerConnectionEvents {
   onClosed(connection: ServerConnection, reason: CloseReason): void;
+  /** Called after `onClosed`, once the socket has been released. */
   onReleased(connection: ServerConnection): void;
 }
 
@@ -133,6 +134,7 @@ export class ServerConnection {
       return;
     }
     const waitedMs = elapsedMs(this.#frames.lastReceivedAt, this.#deps.clock.monotonicNow());
+    // The `deadlineMs` wire field is a duration: the time that the sender is still willing to wait.
     const remainingMs = frame.deadlineMs - waitedMs;
     if (remainingMs <= 0) {
       meters.drops.add('expired', 1);

@@ -1,10 +1,10 @@
 /**
- * The HELLO handshake. The client sends HELLO first. The server replies with its own HELLO, or sends a rejection and
- * closes the connection. A node sends HELLO again after it joins a cluster.
+ * The HELLO handshake between nodes. The client sends HELLO first. The server replies with its own HELLO, or sends a
+ * rejection and closes the connection. A node sends HELLO again after it joins a cluster.
  *
  * Each side advertises a range of protocol versions, and the highest common version is used. Nodes of different
- * clusters reject each other, so that a DNS mistake cannot merge two clusters. A node without a cluster may connect to
- * any node, which lets it discover its cluster.
+ * clusters reject each other, so that a DNS mistake cannot merge two clusters. A node that has not joined yet may
+ * connect to any node in order to discover the cluster.
  *
  * Every version must be able to parse HELLO, so fields may only be appended.
  *
@@ -26,7 +26,7 @@ export const HELLO_LIMITS: FrameLimits = { headBytesMax: 4096, bodyBytesMax: 0 }
 
 const channel = field.oneOf<Channel>(['control', 'data', 'body']);
 const MAX_DETAIL_CHARS = 500;
-const HEADER_SPACE = Buffer.alloc(FRAME_HEADER_BYTES);
+const HEADER_PLACEHOLDER = Buffer.alloc(FRAME_HEADER_BYTES);
 
 export interface Hello {
   readonly versionMin: number;
@@ -36,10 +36,14 @@ export interface Hello {
   /** Null if the node has not joined a cluster. */
   readonly clusterId: ClusterId | null;
   readonly identity: PeerIdentity;
-  /** The node's incarnation number and the position up to which its log is fsynced (R16). */
+  /**
+   * The node's incarnation number and the fsynced offset of its log. Peers use them to detect a rolled-back disk (R16).
+   */
   readonly position: BootPosition;
   readonly epoch: Epoch;
-  /** The channel for which the client opened the connection. */
+  /**
+   * The traffic class of the connection: cluster control, key-value requests (`data`) or large object data (`body`).
+   */
   readonly channel: Channel;
 }
 
@@ -50,7 +54,7 @@ export interface HelloRejection {
 
 export function encodeHello(hello: Hello): Buffer {
   const writer = new BinaryWriter();
-  writer.raw(HEADER_SPACE);
+  writer.raw(HEADER_PLACEHOLDER);
   writer.u16(hello.versionMin);
   writer.u16(hello.versionMax);
   writer.u32(hello.features);
@@ -66,7 +70,7 @@ export function encodeHello(hello: Hello): Buffer {
 
 export function encodeRejection(rejection: HelloRejection): Buffer {
   const writer = new BinaryWriter();
-  writer.raw(HEADER_SPACE);
+  writer.raw(HEADER_PLACEHOLDER);
   writer.text(rejection.code);
   writer.text(rejection.detail.slice(0, MAX_DETAIL_CHARS));
   return finishFrame(writer, REJECTION_TYPE, { reqId: 0, epoch: 0, deadlineMs: 0 });

@@ -1,14 +1,15 @@
 /**
- * Writes a checkpoint of the state as of a boundary between two log batches, without blocking the store.
+ * Writes a checkpoint of the state as of a boundary between two write-ahead log batches, without blocking the store.
  *
- * Only small structures are copied at the boundary: node state, watermarks and staged body references. The key index is
- * copied incrementally (see index-snapshot.ts). The index of object names needs no consistent snapshot, because readers
- * ignore names that are not in the key index, and log replay restores names added later. The writer encodes one block
- * at a time, which bounds both event loop stalls and memory.
+ * Only small structures are copied at the boundary: node state, tombstone GC watermarks and references to staged
+ * (stored but uncommitted) object data. The key index is copied incrementally (see index-snapshot.ts). The sorted index
+ * of object names needs no consistent snapshot, because readers ignore names that are not in the key index, and log
+ * replay restores names added later. The writer encodes one block at a time, which bounds both event loop stalls and
+ * memory.
  *
- * A checkpoint is published only after its file is fsynced and *the log is durable up to its position*. It is then
- * renamed and the directory is fsynced. Otherwise a crash could leave a checkpoint that is ahead of the log and
- * contains unacknowledged changes.
+ * A checkpoint is renamed into place only after its file is fsynced and the log is durable up to the checkpoint's log
+ * offset (`position`). Otherwise a crash could leave a checkpoint that is ahead of the log and contains unacknowledged
+ * changes.
  *
  * Source: protocol#checkpoints; [ALICE] "Persistence properties".
  */
@@ -40,7 +41,7 @@ export interface CheckpointWriterDeps {
   readonly disk: Disk;
   readonly log: WriteAheadLog;
   readonly state: StoreState;
-  /** Throttle, awaited after each write of `bytes`. Rejects when the store is closing. */
+  /** Awaited after each write, with the number of bytes written. Rejects when the store is closing. */
   readonly throttle: (bytes: number) => Promise<void>;
 }
 
@@ -88,12 +89,12 @@ class CheckpointWriter {
   readonly #index: IndexSnapshot;
   readonly #records: readonly LogRecord[];
   readonly #watermarks: readonly (readonly [number, Ballot])[];
-  readonly #staged: { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] };
+  readonly #stagedBodies: { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] };
   #buffer = new BinaryWriter(2 * CHECKPOINT_BLOCK_BYTES);
   #spareBuffer = new BinaryWriter(2 * CHECKPOINT_BLOCK_BYTES);
   #openBlock: { readonly kind: BlockKind; readonly at: number } | null = null;
-  #blocks = 0;
-  #registers = 0;
+  #blockCount = 0;
+  #keyCount = 0;
   #writtenBytes = 0;
   #unsyncedBytes = 0;
 
@@ -107,7 +108,7 @@ class CheckpointWriter {
     this.#watermarks = state.watermarks.runs();
     // Node IDs must precede the entries that reference them.
     for (const id of state.index.nodeIds()) this.#ensureBlock('node-ids').hex(id, 16);
-    this.#staged = state.snapshotStaged();
+    this.#stagedBodies = state.snapshotStaged();
     this.#index = new IndexSnapshot(state.index, (bucket, entries) => {
       this.#encodeBucket(bucket, entries);
     });
@@ -143,16 +144,15 @@ class CheckpointWriter {
 
   async #writeBlocks(file: DiskFile): Promise<void> {
     const { state, log } = this.#deps;
-    // A concurrent write can make the snapshot emit an index bucket at any time, so finish the index before other
-    // blocks.
+    // A concurrent write can make the snapshot emit an index bucket at any time, so write the whole index first.
     while (this.#index.advance(CHECKPOINT_BLOCK_BYTES) === 'more') await this.#flush(file);
     await this.#flush(file);
     await this.#writeItems(file, 'records', this.#records, (writer, record) => {
       writer.u8(recordType(record.kind));
-      const at = writer.length;
+      const offset = writer.length;
       writer.u32(0);
       writeLogRecord(writer, record);
-      writer.patchU32(at, writer.length - at - 4);
+      writer.patchU32(offset, writer.length - offset - 4);
     });
     await this.#writeItems(file, 'watermarks', this.#watermarks, (writer, [bucket, watermark]) => {
       writer.u16(bucket);
@@ -164,11 +164,11 @@ class CheckpointWriter {
       });
       await this.#flush(file);
     }
-    const { ids, locations } = this.#staged;
-    await this.#writeItems(file, 'staged', locations, (writer, { at, size }, index) => {
-      this.usage.addBody(at, size);
+    const { ids, locations } = this.#stagedBodies;
+    await this.#writeItems(file, 'staged', locations, (writer, { at: offset, size }, index) => {
+      this.usage.addBody(offset, size);
       writer.hex(ids[index] ?? '', 16);
-      writer.u64(at);
+      writer.u64(offset);
       writer.u64(size);
     });
     // The segment list comes last, because a batch that precedes the checkpoint may still create a segment. No segment
@@ -182,8 +182,8 @@ class CheckpointWriter {
       writer.u64(Math.min(position, segment.end ?? position));
     });
     const writer = this.#ensureBlock('end');
-    writer.u32(this.#blocks - 1);
-    writer.u64(this.#registers);
+    writer.u32(this.#blockCount - 1);
+    writer.u64(this.#keyCount);
     await this.#flush(file);
   }
 
@@ -195,14 +195,15 @@ class CheckpointWriter {
   }
 
   #encodeBucket(bucket: number, entries: BucketEntries): void {
-    const { bytes, fullAt } = entries;
-    const fullBytes = bytes.length - fullAt;
+    // A bucket stores its entries in the compact encoding first, followed by those in the full encoding.
+    const { bytes, fullAt: fullEntriesOffset } = entries;
+    const fullBytes = bytes.length - fullEntriesOffset;
     const writer = this.#ensureBlock('entries');
     writer.u16(bucket);
     writer.u32(bytes.length);
     writer.u32(fullBytes);
     writer.raw(bytes);
-    this.#registers += fullAt / COMPACT.bytes + fullBytes / FULL.bytes;
+    this.#keyCount += fullEntriesOffset / COMPACT.bytes + fullBytes / FULL.bytes;
     this.usage.addEntries(entries);
   }
 
@@ -221,15 +222,15 @@ class CheckpointWriter {
 
   /** Returns the encoder for the current block, starting a new block if it is full or of another kind. */
   #ensureBlock(kind: BlockKind): BinaryWriter {
-    const open = this.#openBlock;
+    const openBlock = this.#openBlock;
     if (
-      open !== null &&
-      (open.kind !== kind || this.#buffer.length - open.at - BLOCK_HEADER_BYTES >= CHECKPOINT_BLOCK_BYTES)
+      openBlock !== null &&
+      (openBlock.kind !== kind || this.#buffer.length - openBlock.at - BLOCK_HEADER_BYTES >= CHECKPOINT_BLOCK_BYTES)
     )
       this.#closeBlock();
     if (this.#openBlock === null) {
       this.#openBlock = { kind, at: beginBlock(this.#buffer, kind) };
-      this.#blocks++;
+      this.#blockCount++;
     }
     return this.#buffer;
   }

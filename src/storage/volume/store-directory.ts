@@ -42,7 +42,9 @@ export interface StoreDirectoryOptions {
   /** The node name, `host:port`. */
   readonly name: string;
   readonly keyBits: number;
-  /** Test only: reuses the node ID after a disk wipe, violating R16. */
+  /**
+   * Test only: reuses the node ID after a disk wipe, which is unsafe because the node has lost its Paxos state (R16).
+   */
   readonly reuseIdAfterWipe: boolean;
 }
 
@@ -64,12 +66,13 @@ export type OpenFailure =
       readonly offset: number;
       readonly detail: string;
       readonly nodeId: NodeId | null;
+      /** Member addresses through which the node can rejoin, from the identity file. */
       readonly rejoin: readonly string[];
     };
 
 export type DirectoryOutcome = { readonly kind: 'opened'; readonly opened: StoreDirectory } | OpenFailure;
 
-/** Opens the directory and, on success, keeps it locked. Only disk errors reject. */
+/** Opens the directory and, on success, keeps it locked. Rejects only on a disk error. */
 export async function openStoreDirectory(
   deps: StoreDirectoryDeps,
   options: StoreDirectoryOptions,
@@ -98,13 +101,16 @@ async function openLocked(
 ): Promise<DirectoryOutcome> {
   const { disk, random } = deps;
   const { directory, name, keyBits } = options;
-  const stored = await readIdentity(disk, directory);
-  if (stored.kind === 'newer') return stored;
-  if (stored.kind === 'corrupt') return { ...stored, offset: 0, nodeId: null, rejoin: [] };
-  if (stored.kind === 'identity' && (stored.identity.name !== name || stored.identity.keyBits !== keyBits)) {
-    return { kind: 'foreign', name: stored.identity.name, keyBits: stored.identity.keyBits };
+  const identityResult = await readIdentity(disk, directory);
+  if (identityResult.kind === 'newer') return identityResult;
+  if (identityResult.kind === 'corrupt') return { ...identityResult, offset: 0, nodeId: null, rejoin: [] };
+  if (
+    identityResult.kind === 'identity' &&
+    (identityResult.identity.name !== name || identityResult.identity.keyBits !== keyBits)
+  ) {
+    return { kind: 'foreign', name: identityResult.identity.name, keyBits: identityResult.identity.keyBits };
   }
-  if (stored.kind === 'missing' && (await disk.list(`${directory}/${INITIAL_LOG_NAME}`)).some(isLogFile)) {
+  if (identityResult.kind === 'missing' && (await disk.list(`${directory}/${INITIAL_LOG_NAME}`)).some(isLogFile)) {
     return {
       kind: 'corrupt',
       file: `${directory}/node.json`,
@@ -114,9 +120,9 @@ async function openLocked(
       rejoin: [],
     };
   }
-  const previous: Identity =
-    stored.kind === 'identity'
-      ? stored.identity
+  const previousIdentity: Identity =
+    identityResult.kind === 'identity'
+      ? identityResult.identity
       : {
           name,
           keyBits,
@@ -127,33 +133,34 @@ async function openLocked(
           hasLog: false,
           rejoin: [],
         };
-  const logDirectory = `${directory}/${previous.logName}`;
+  const logDirectory = `${directory}/${previousIdentity.logName}`;
   await disk.makeDirectory(logDirectory);
   const recovered = await recoverStore(deps, {
     directory: logDirectory,
     keyBits,
-    salt: Buffer.from(previous.logSalt, 'hex'),
+    salt: Buffer.from(previousIdentity.logSalt, 'hex'),
   });
-  if (recovered.kind === 'corrupt') return { ...recovered, nodeId: previous.nodeId, rejoin: previous.rejoin };
+  if (recovered.kind === 'corrupt')
+    return { ...recovered, nodeId: previousIdentity.nodeId, rejoin: previousIdentity.rejoin };
   if (recovered.kind !== 'recovered') return recovered;
-  if (previous.hasLog && recovered.segments.last() === null)
+  if (previousIdentity.hasLog && recovered.segments.last() === null)
     return {
       kind: 'corrupt',
       file: logDirectory,
       offset: 0,
       detail: 'the log is missing',
-      nodeId: previous.nodeId,
-      rejoin: previous.rejoin,
+      nodeId: previousIdentity.nodeId,
+      rejoin: previousIdentity.rejoin,
     };
   // On a network volume, a process on another machine may have started concurrently. Boot numbers must be unique.
   const current = await readIdentity(disk, directory);
-  if (current.kind === 'identity' && current.identity.boot !== previous.boot) {
+  if (current.kind === 'identity' && current.identity.boot !== previousIdentity.boot) {
     await recovered.segments.close();
     return { kind: 'in-use' };
   }
-  // An empty segment does not set `hasLog`, because the file may exist only in the page cache.
-  const hasLog = previous.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
-  const identity: Identity = { ...previous, boot: previous.boot + 1, hasLog };
+  // An empty segment does not count as a log, because its file may exist only in the page cache and vanish in a crash.
+  const hasLog = previousIdentity.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
+  const identity: Identity = { ...previousIdentity, boot: previousIdentity.boot + 1, hasLog };
   try {
     await writeReclaimingBallast(deps, directory, async () => {
       await repairTail(deps, logDirectory, recovered);
@@ -177,16 +184,20 @@ async function writeReclaimingBallast(
 ): Promise<void> {
   const parent = directory.slice(0, directory.lastIndexOf('/'));
   const siblings = (await disk.list(parent)).map((name) => `${parent}/${name}`).filter((path) => path !== directory);
-  for (const owner of [directory, ...siblings]) {
+  for (const ballastDirectory of [directory, ...siblings]) {
     try {
       return await write();
     } catch (error) {
       if (!isOutOfSpace(error)) throw error;
     }
     const isReleased =
-      owner === directory ? await removeBallast(disk, directory) : await removeUnusedBallast(disk, owner);
+      ballastDirectory === directory
+        ? await removeBallast(disk, directory)
+        : await removeUnusedBallast(disk, ballastDirectory);
     if (isReleased)
-      log.warn('Volume is full; released the space reserved for deletes in order to start', { directory: owner });
+      log.warn('Volume is full; released the space reserved for deletes in order to start', {
+        directory: ballastDirectory,
+      });
   }
   await write();
 }
@@ -218,15 +229,16 @@ async function repairTail(
 ): Promise<void> {
   const { segments, truncateTo, lastBatch, leftovers } = recovered;
   for (const path of leftovers) await removeIfExists(disk, path);
-  const last = segments.last();
-  if (last !== null && truncateTo !== null) {
-    log.warn('Truncating a torn write at the end of the log', { segment: last.number, bytes: truncateTo });
-    await last.file.truncate(truncateTo);
-    await last.file.sync();
+  const lastSegment = segments.last();
+  if (lastSegment !== null && truncateTo !== null) {
+    log.warn('Truncating a torn write at the end of the log', { segment: lastSegment.number, bytes: truncateTo });
+    await lastSegment.file.truncate(truncateTo);
+    await lastSegment.file.sync();
   }
-  if (last !== null && lastBatch !== null) await last.file.writeDurably(lastBatch.offset, [lastBatch.bytes]);
+  if (lastSegment !== null && lastBatch !== null)
+    await lastSegment.file.writeDurably(lastBatch.offset, [lastBatch.bytes]);
   // The directory entry of the last segment may not be durable either.
-  if (last !== null || leftovers.length > 0) await disk.syncDirectory(logDirectory);
+  if (lastSegment !== null || leftovers.length > 0) await disk.syncDirectory(logDirectory);
 }
 
 function isLogFile(file: string): boolean {

@@ -27,17 +27,17 @@ const RELEASE = 'dht';
 const READY_TIMEOUT_MS = 120_000;
 /** Time allowed for a pod to terminate on scale-down, including drain delay and handoff. */
 const TERMINATION_TIMEOUT_MS = 180_000;
-/** Covers the reap delay plus two StatefulSet reads one minute apart. */
+/** Time allowed for automatic removal of a dead node: `reapAfterSeconds` plus two StatefulSet reads a minute apart. */
 const REAP_TIMEOUT_MS = 300_000;
 /**
- * Allows for objects written by the background load and for retransmission after broken connections. The simulator
- * checks the exact byte count.
+ * Limit on bytes streamed relative to the bytes that a rebalance must move. The margin allows for background writes and
+ * retransmissions.
  */
 const MAX_STREAMED_RATIO = 1.5;
 const OBJECT_COUNT = 120;
 
-const reason = findMissingPrerequisite();
-if (reason !== null) throw new Error(reason);
+const missingPrerequisite = findMissingPrerequisite();
+if (missingPrerequisite !== null) throw new Error(missingPrerequisite);
 
 describe('Helm chart on Kubernetes', () => {
   const client = new KubeClient(`dht-test-${randomBytes(3).toString('hex')}`);
@@ -274,7 +274,7 @@ describe('Helm chart on Kubernetes', () => {
     expect(await findLostKeys(url)).toEqual([]);
   });
 
-  test('a reinstall on the old volumes keeps the cluster, its encrypted objects and its access keys', async () => {
+  test('a reinstall on the old volumes preserves the cluster ID, encrypted objects and access keys', async () => {
     const [pod] = await client.listPods(RELEASE);
     const { clusterId } = await fetchAdminJson<NodeView>(pod?.ip ?? '', '/v1/node');
     const headers = { authorization: `Bearer ${await client.readToken(RELEASE)}`, 'content-type': 'application/json' };
@@ -310,11 +310,11 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('removes a node that was killed before it could leave', async () => {
-    const sets = ['membership.reapAfterSeconds=60'];
-    await install(client, RELEASE, ...sets, 'replicaCount=4');
+    const helmValues = ['membership.reapAfterSeconds=60'];
+    await install(client, RELEASE, ...helmValues, 'replicaCount=4');
     await client.waitUntilReady(RELEASE, 4, READY_TIMEOUT_MS);
     await waitUntilStable(4);
-    // Force deletion kills the pod during the drain delay, before it can leave.
+    // Force deletion kills the pod during the drain delay, before the node can leave the cluster.
     await client.scale(RELEASE, 3);
     await client.deletePod(`${RELEASE}-3`, 0);
     await waitUntilStable(3, REAP_TIMEOUT_MS);
@@ -331,15 +331,17 @@ describe('Helm chart on Kubernetes', () => {
       'networkPolicy.enabled=true',
       'podLabels.topology\\.kubernetes\\.io/zone=zone-x',
     );
-    const others = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
+    const otherPods = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
     const ids = new Set<string>();
     for (const { ip } of await client.listPods(RELEASE))
       ids.add((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
     ids.add((await client.readSecretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
-    expect(others.length).toBe(2);
+    expect(otherPods.length).toBe(2);
     expect(ids.size).toBe(2);
     expect((await http('GET', `${await client.getServiceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
-    const { members } = await fetchAdminJson<RingView>(others[0]?.ip ?? '', '/v1/ring').catch(() => ({ members: [] }));
+    const { members } = await fetchAdminJson<RingView>(otherPods[0]?.ip ?? '', '/v1/ring').catch(() => ({
+      members: [],
+    }));
     // The network policy may block the admin port from this machine, in which case the zone check is skipped.
     for (const { zone } of members) expect(zone).toBe('zone-x');
     expect(await helm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
@@ -363,8 +365,8 @@ describe('Helm chart on Kubernetes', () => {
     const oldId = await readRecordedId();
     expect(oldId).not.toBeNull();
     await deleteClaim('data-other-dht-0');
-    const sets = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
-    await helm('install', 'other', CHART, '--namespace', client.namespace, ...buildImageArguments(), ...sets);
+    const helmValues = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
+    await helm('install', 'other', CHART, '--namespace', client.namespace, ...buildImageArguments(), ...helmValues);
     await until(
       async () => {
         const [pod] = await client.listPods('other');

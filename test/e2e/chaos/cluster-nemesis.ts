@@ -1,6 +1,6 @@
 /**
- * Overlapping pod, network and membership faults on a Kubernetes cluster. Volume loss and scale-in happen only while
- * the cluster is healthy.
+ * Injects overlapping pod, network and membership faults into a Kubernetes cluster, like a Jepsen nemesis. Volume loss
+ * and scale-in happen only while the cluster is healthy.
  */
 import { between, chance, pick, shuffled, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import { isCommandSet } from '../../deploy/kube/kube-client.ts';
@@ -12,7 +12,7 @@ export interface ClusterNemesisOptions {
   readonly maxReplicas: number;
 }
 
-/** The operations that the nemesis performs on a release. */
+/** The operations that the nemesis performs on a Helm release. */
 export type NemesisTarget = Pick<
   ClusterRing,
   | 'replicas'
@@ -39,12 +39,17 @@ export type NemesisTarget = Pick<
 const HEALTHY_TIMEOUT_MS = 120_000;
 
 export class ClusterNemesis extends FaultLoops {
-  readonly #ring: NemesisTarget;
+  readonly #cluster: NemesisTarget;
   readonly #options: ClusterNemesisOptions;
 
-  constructor(ring: NemesisTarget, random: SimRandom, options: ClusterNemesisOptions, note: (event: string) => void) {
-    super(random, note);
-    this.#ring = ring;
+  constructor(
+    cluster: NemesisTarget,
+    random: SimRandom,
+    options: ClusterNemesisOptions,
+    logEvent: (event: string) => void,
+  ) {
+    super(random, logEvent);
+    this.#cluster = cluster;
     this.#options = options;
   }
 
@@ -69,8 +74,8 @@ export class ClusterNemesis extends FaultLoops {
         false,
       ),
     ]);
-    await this.#ring.healPartitions();
-    await this.#ring.restoreHosts();
+    await this.#cluster.healPartitions();
+    await this.#cluster.restoreHosts();
   }
 
   /**
@@ -85,82 +90,82 @@ export class ClusterNemesis extends FaultLoops {
   }
 
   async #injectPodFault(random: SimRandom): Promise<void> {
-    const draw = random.float();
+    const roll = random.float();
     const kinds = ['delete with grace 0', 'delete with grace 0', 'delete', 'evict', 'SIGKILL', 'SIGKILL'];
     const kind = pick(random, kinds);
     // SIGKILL only one pod at a time. With the kubelet's restart backoff, killing all of them would cause minutes of
     // downtime.
-    const count = kind === 'SIGKILL' || draw < 0.8 ? 1 : draw < 0.94 ? 2 : this.#ring.pods.length;
+    const count = kind === 'SIGKILL' || roll < 0.8 ? 1 : roll < 0.94 ? 2 : this.#cluster.pods.length;
     // Includes pods that are leaving.
     const victims = shuffled(
       random,
-      this.#ring.pods.map((_, i) => i),
+      this.#cluster.pods.map((_, i) => i),
     ).slice(0, count);
-    const names = victims.map((ordinal) => this.#ring.podName(ordinal)).join(', ');
+    const names = victims.map((ordinal) => this.#cluster.podName(ordinal)).join(', ');
     this.recordFault(kind, `of ${names}`);
     await Promise.all(
       victims.map(async (ordinal) => {
         switch (kind) {
           case 'delete with grace 0':
-            await this.#ring.deletePod(ordinal, 0);
+            await this.#cluster.deletePod(ordinal, 0);
             break;
           case 'delete':
-            await this.#ring.deletePod(ordinal);
+            await this.#cluster.deletePod(ordinal);
             break;
           case 'evict':
-            if (!(await this.#ring.evict(ordinal)))
-              this.note(`eviction of ${this.#ring.podName(ordinal)} rejected by the disruption budget`);
+            if (!(await this.#cluster.evict(ordinal)))
+              this.note(`eviction of ${this.#cluster.podName(ordinal)} rejected by the disruption budget`);
             break;
           default:
-            await this.#ring.killContainer(ordinal);
+            await this.#cluster.killContainer(ordinal);
         }
       }),
     );
   }
 
   async #injectNetworkFault(random: SimRandom): Promise<void> {
-    const ordinals = shuffled(random, [...this.#ring.ordinals]);
+    const ordinals = shuffled(random, [...this.#cluster.ordinals]);
     const [victim, other] = ordinals;
     if (victim === undefined || other === undefined) return;
-    const draw = random.float();
+    const roll = random.float();
     const durationMs = between(random, 2_000, 40_000);
-    if (draw < 0.15 && isCommandSet('DHT_TEST_NODE_CUT')) {
+    if (roll < 0.15 && isCommandSet('DHT_TEST_NODE_CUT')) {
       this.recordFault(
         'node disconnected',
-        `${await this.#ring.disconnectHost(victim)} with ${this.#ring.podName(victim)}`,
+        `${await this.#cluster.disconnectHost(victim)} with ${this.#cluster.podName(victim)}`,
       );
       await this.sleep(durationMs);
-      await this.#ring.restoreHosts();
+      await this.#cluster.restoreHosts();
       this.note('node reconnected');
       return;
     }
-    if (draw < 0.25 && isCommandSet('DHT_TEST_NODE_KILL')) {
+    if (roll < 0.25 && isCommandSet('DHT_TEST_NODE_KILL')) {
       this.recordFault(
         'node powered off',
-        `${await this.#ring.powerOffHost(victim)} with ${this.#ring.podName(victim)}`,
+        `${await this.#cluster.powerOffHost(victim)} with ${this.#cluster.podName(victim)}`,
       );
       await this.sleep(durationMs);
-      await this.#ring.restoreHosts();
+      await this.#cluster.restoreHosts();
       this.note('node powered on');
       return;
     }
     const isolated = chance(random, 0.2) ? [victim, other] : [victim];
     this.recordFault(
       'partition',
-      `of ${isolated.map((ordinal) => this.#ring.podName(ordinal)).join(' and ')} by NetworkPolicy`,
+      `of ${isolated.map((ordinal) => this.#cluster.podName(ordinal)).join(' and ')} by NetworkPolicy`,
     );
-    for (const ordinal of isolated) await this.#ring.partition(ordinal);
+    for (const ordinal of isolated) await this.#cluster.partition(ordinal);
     await this.sleep(durationMs);
-    await this.#ring.healPartitions();
+    await this.#cluster.healPartitions();
     this.note('network policies removed');
   }
 
   async #injectMembershipFault(random: SimRandom): Promise<void> {
-    const { replicas } = this.#ring;
+    const { replicas } = this.#cluster;
     const { minReplicas, maxReplicas } = this.#options;
-    const draw = random.float();
-    if (draw < 0.25) await this.#loseVolume(random);
-    else if (draw < 0.75) {
+    const roll = random.float();
+    if (roll < 0.25) await this.#loseVolume(random);
+    else if (roll < 0.75) {
       // Remove one node at a time, and only from a healthy cluster. If two nodes were killed while leaving, the token
       // ranges they share would lose quorum.
       const sizes = Array.from({ length: maxReplicas - minReplicas + 1 }, (_, i) => minReplicas + i).filter(
@@ -170,24 +175,24 @@ export class ClusterNemesis extends FaultLoops {
       const size = pick(random, sizes);
       const scale = async (): Promise<void> => {
         this.recordFault('scale', `from ${replicas} to ${size}`);
-        await this.#ring.scale(size);
+        await this.#cluster.scale(size);
       };
       if (size < replicas)
-        await this.runWhenHealthy('scale-in skipped', () => this.#ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS), scale);
+        await this.runWhenHealthy('scale-in skipped', () => this.#cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS), scale);
       else await scale();
-    } else if (draw < 0.9) {
+    } else if (roll < 0.9) {
       this.recordFault('rolling restart', '');
-      await this.#ring.rollingRestart();
+      await this.#cluster.rollingRestart();
       this.note('rolled out');
     } else {
       const isDrain = chance(random, 0.5);
       if (isDrain) {
-        this.recordFault('drain', `of the node of ${this.#ring.podName(0)}`);
-        await this.#ring.drainHost(0);
+        this.recordFault('drain', `of the node of ${this.#cluster.podName(0)}`);
+        await this.#cluster.drainHost(0);
       } else {
         const level = pick(random, ['debug', 'info']);
         this.recordFault('helm upgrade', `log level ${level}`);
-        await this.#ring.upgrade(`logging.level=${level}`);
+        await this.#cluster.upgrade(`logging.level=${level}`);
       }
       this.note(isDrain ? 'drained' : 'upgraded');
     }
@@ -196,11 +201,11 @@ export class ClusterNemesis extends FaultLoops {
   async #loseVolume(random: SimRandom): Promise<void> {
     await this.runWhenHealthy(
       'volume loss skipped',
-      () => this.#ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS),
+      () => this.#cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS),
       async () => {
-        const victim = pick(random, [...this.#ring.ordinals]);
-        this.recordFault('lost volume', `of ${this.#ring.podName(victim)}`);
-        await this.#ring.loseVolume(victim);
+        const victim = pick(random, [...this.#cluster.ordinals]);
+        this.recordFault('lost volume', `of ${this.#cluster.podName(victim)}`);
+        await this.#cluster.loseVolume(victim);
       },
     );
   }

@@ -1,6 +1,6 @@
 /**
- * Watches the pods of a release during a scenario. Saves their logs, which would be deleted with the pod, and records
- * unexpected container exits.
+ * Watches the pods of a Helm release during a chaos scenario. Saves their logs, which Kubernetes deletes with the pod,
+ * and records unexpected container exits.
  */
 import { createWriteStream } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
@@ -22,7 +22,7 @@ export class PodWatch {
   /** Number of container exits, by exit code. */
   readonly exitCounts = new Map<number, number>();
   readonly #client: KubeClient;
-  readonly #release: string;
+  readonly #releaseName: string;
   readonly #directory: string;
   readonly #config = new KubeConfig();
   readonly #unexpectedExits: { readonly uid: string; readonly code: number; readonly text: string }[] = [];
@@ -31,23 +31,23 @@ export class PodWatch {
    * new one is expected to exit with code 1 and restart.
    */
   readonly #lockedOutPods = new Set<string>();
-  readonly #followed = new Set<string>();
-  readonly #seen = new Set<string>();
+  readonly #streamedContainers = new Set<string>();
+  readonly #exitedContainerIds = new Set<string>();
   #isRunning = true;
   readonly #loop: Promise<void>;
 
-  private constructor(client: KubeClient, release: string, directory: string) {
+  private constructor(client: KubeClient, releaseName: string, directory: string) {
     this.#client = client;
-    this.#release = release;
+    this.#releaseName = releaseName;
     this.#directory = directory;
     this.#config.loadFromDefault();
     this.#loop = this.#run();
   }
 
   /** @param directory - Where the logs are saved. */
-  static async begin(client: KubeClient, release: string, directory: string): Promise<PodWatch> {
+  static async begin(client: KubeClient, releaseName: string, directory: string): Promise<PodWatch> {
     await mkdir(directory, { recursive: true });
-    return new PodWatch(client, release, directory);
+    return new PodWatch(client, releaseName, directory);
   }
 
   get fatalLogLines(): readonly string[] {
@@ -77,11 +77,11 @@ export class PodWatch {
   async #poll(): Promise<void> {
     const { items } = await this.#client.core.listNamespacedPod({
       namespace: this.#client.namespace,
-      labelSelector: `app.kubernetes.io/instance=${this.#release},app.kubernetes.io/component=node`,
+      labelSelector: `app.kubernetes.io/instance=${this.#releaseName},app.kubernetes.io/component=node`,
     });
     for (const pod of items) {
       this.#recordExit(pod);
-      this.#follow(pod);
+      this.#streamLog(pod);
     }
   }
 
@@ -90,8 +90,8 @@ export class PodWatch {
       if (name !== 'dht') continue;
       const terminated = lastState?.terminated ?? state?.terminated;
       const id = terminated?.containerID ?? containerID ?? '';
-      if (terminated === undefined || this.#seen.has(id)) continue;
-      this.#seen.add(id);
+      if (terminated === undefined || this.#exitedContainerIds.has(id)) continue;
+      this.#exitedContainerIds.add(id);
       this.exitCounts.set(terminated.exitCode, (this.exitCounts.get(terminated.exitCode) ?? 0) + 1);
       if (!EXPECTED_CODES.includes(terminated.exitCode) || terminated.reason === 'OOMKilled') {
         this.#unexpectedExits.push({
@@ -109,13 +109,13 @@ export class PodWatch {
    * Streams the log of each container instance. Starts over if the stream breaks, which happens after five idle
    * minutes.
    */
-  #follow(pod: V1Pod): void {
+  #streamLog(pod: V1Pod): void {
     const { name = '', namespace = '', uid = '' } = pod.metadata ?? {};
     const status = pod.status?.containerStatuses?.find((container) => container.name === 'dht');
     if (status?.state?.running === undefined) return;
     const id = `${uid} ${status.restartCount}`;
-    if (this.#followed.has(id)) return;
-    this.#followed.add(id);
+    if (this.#streamedContainers.has(id)) return;
+    this.#streamedContainers.add(id);
     const file = createWriteStream(path.join(this.#directory, `${name}-${uid.slice(0, 8)}-${status.restartCount}.log`));
     file.on('error', () => undefined);
     const logStream = new PassThrough();
@@ -132,11 +132,11 @@ export class PodWatch {
     logStream.once('pipe', (source: Readable) => {
       source.once('error', () => {
         logStream.end();
-        this.#followed.delete(id);
+        this.#streamedContainers.delete(id);
       });
     });
     new Log(this.#config).log(namespace, name, 'dht', logStream, { follow: true }).catch(() => {
-      this.#followed.delete(id);
+      this.#streamedContainers.delete(id);
     });
   }
 }

@@ -1,4 +1,4 @@
-/** Scenarios 6 to 15: scaling, bootstrap, volume loss and Kubernetes API failures. */
+/** Chaos scenarios for scaling, bootstrap, volume loss and Kubernetes API failures. */
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import { until } from '../../support/real-ring.ts';
 import type { ChaosRing } from './chaos-ring.ts';
@@ -6,17 +6,17 @@ import { LOOSE_LIMITS, type Scenario, type ScenarioContext } from './scenario.ts
 
 const READY_TIMEOUT_MS = 300_000;
 const HEALTHY_TIMEOUT_MS = 300_000;
-/** Load time before a membership change, so that there is data to rebalance. */
-const LOAD_MS = 3_000;
-/** The cluster removes a dead, scaled-in node after a one-minute delay and two Kubernetes API reads a minute apart. */
+/** How long clients run before a membership change, so that there is data to rebalance. */
+const PRELOAD_MS = 3_000;
+/** Automatic removal of a dead node takes a one-minute delay plus two Kubernetes API reads a minute apart. */
 const REMOVAL_TIMEOUT_MS = 300_000;
-/** Time for a scaled-in pod to request its leave: the drain delay plus an API call. */
+/** Time for a terminating pod to request to leave the cluster: the drain delay plus an API call. */
 const LEAVE_REQUEST_TIMEOUT_MS = 60_000;
 /** Shorter than the delay between SIGTERM and the node's request to leave the cluster. */
 const EARLY_KILL_MS = 500;
 /** Time for killed nodes to be marked down. */
 const DETECTION_MS = 10_000;
-const MAX_SHARE_RATIO = 1.25;
+const MAX_OWNERSHIP_TO_MEAN_RATIO = 1.25;
 
 export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
   {
@@ -25,23 +25,24 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     description: 'scales from three to five under load; ownership stays balanced',
     replicas: 3,
     needs: [],
-    steps: async (ring, context) => {
-      await context.sleep(LOAD_MS);
-      const before = await sumTransferredBytes(ring);
-      await scaleTo(ring, context, 5);
-      const moved = (await sumTransferredBytes(ring)) - before;
-      const view = await fetchRingView(ring);
+    steps: async (cluster, context) => {
+      await context.sleep(PRELOAD_MS);
+      const before = await sumTransferredBytes(cluster);
+      await scaleTo(cluster, context, 5);
+      const movedBytes = (await sumTransferredBytes(cluster)) - before;
+      const view = await fetchRingView(cluster);
       // `heldShare` is the admin API's field name for the fraction of the ring that a node replicates.
       const shares = view.members.map(({ heldShare }) => heldShare);
       const ratio = Math.max(...shares) / (shares.reduce((sum, share) => sum + share, 0) / shares.length);
-      const stored = (
-        await Promise.all(ring.nodes.map((node) => node.metric('dht_storage_objects_bytes')))
+      const storedBytes = (
+        await Promise.all(cluster.nodes.map((node) => node.metric('dht_storage_objects_bytes')))
       ).reduce<number>((sum, bytes) => sum + (bytes ?? 0), 0);
       context.report(
-        `${moved} bytes moved of ${stored} bytes on all replicas (${(moved / Math.max(1, stored)).toFixed(2)}); ` +
+        `${movedBytes} bytes moved of ${storedBytes} bytes on all replicas ` +
+          `(${(movedBytes / Math.max(1, storedBytes)).toFixed(2)}); ` +
           `largest share ${ratio.toFixed(2)} times the mean`,
       );
-      if (ratio > MAX_SHARE_RATIO) context.fail(`the largest share is ${ratio.toFixed(2)} times the mean`);
+      if (ratio > MAX_OWNERSHIP_TO_MEAN_RATIO) context.fail(`the largest share is ${ratio.toFixed(2)} times the mean`);
     },
   },
   {
@@ -53,8 +54,8 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     replicas: 5,
     needs: [],
     isShort: true,
-    steps: async (ring, context) => {
-      await scaleTo(ring, context, 3);
+    steps: async (cluster, context) => {
+      await scaleTo(cluster, context, 3);
     },
   },
   {
@@ -66,17 +67,17 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     replicas: 4,
     needs: ['delayed-restart'],
     allowedExitCodes: [0],
-    steps: async (ring, context) => {
-      await killLeavingNodes(ring, context, [3], 3, true);
+    steps: async (cluster, context) => {
+      await killLeavingNodes(cluster, context, [3], 3, true);
       context.report(
-        `leave completed after ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`,
+        `leave completed after ${((await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`,
       );
       context.note('scale to 4');
-      await ring.scale(4);
-      await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-      await killLeavingNodes(ring, context, [3], 3, false);
+      await cluster.scale(4);
+      await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      await killLeavingNodes(cluster, context, [3], 3, false);
       context.report(
-        `removed automatically after ${((await ring.waitUntilHealthy(REMOVAL_TIMEOUT_MS)) / 1000).toFixed(0)} s`,
+        `removed automatically after ${((await cluster.waitUntilHealthy(REMOVAL_TIMEOUT_MS)) / 1000).toFixed(0)} s`,
       );
     },
   },
@@ -89,15 +90,15 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     replicas: 5,
     needs: ['delayed-restart'],
     allowedExitCodes: [0],
-    steps: async (ring, context) => {
-      await killLeavingNodes(ring, context, [3, 4], 3, false);
+    steps: async (cluster, context) => {
+      await killLeavingNodes(cluster, context, [3, 4], 3, false);
       await context.sleep(DETECTION_MS);
-      const ranges = await ring.nodes[0]?.metric('dht_ring_ranges', 'status="unavailable"');
+      const ranges = await cluster.nodes[0]?.metric('dht_ring_ranges', 'status="unavailable"');
       context.report(`${ranges ?? 'unknown'} token ranges without quorum`);
       context.note('scale to 5');
-      await ring.scale(5);
+      await cluster.scale(5);
       context.report(
-        `healthy with five nodes after ${((await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`,
+        `healthy with five nodes after ${((await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`,
       );
     },
   },
@@ -108,17 +109,18 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, context) => {
-      const before = await listMemberIds(ring);
+    steps: async (cluster, context) => {
+      const before = await listMemberIds(cluster);
       await context.sleep(1_000);
       context.note('scale to 0');
-      await ring.scale(0);
+      await cluster.scale(0);
       await context.sleep(8_000);
       context.note('scale to 3');
-      await ring.scale(3);
-      const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-      context.report(`healthy ${(ms / 1000).toFixed(1)} s after scaling up`);
-      if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) context.fail('the membership changed');
+      await cluster.scale(3);
+      const elapsedMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      context.report(`healthy ${(elapsedMs / 1000).toFixed(1)} s after scaling up`);
+      if (JSON.stringify(await listMemberIds(cluster)) !== JSON.stringify(before))
+        context.fail('the membership changed');
     },
   },
   {
@@ -129,10 +131,10 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
       'resurrect no deleted objects',
     replicas: 5,
     needs: [],
-    steps: async (ring, context) => {
-      await scaleTo(ring, context, 3);
-      await context.sleep(LOAD_MS);
-      await scaleTo(ring, context, 5);
+    steps: async (cluster, context) => {
+      await scaleTo(cluster, context, 3);
+      await context.sleep(PRELOAD_MS);
+      await scaleTo(cluster, context, 5);
     },
   },
   {
@@ -141,15 +143,15 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     description: 'scales from five to three, then back to five while two nodes are leaving',
     replicas: 5,
     needs: [],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       for (const afterMs of [300, 1_500]) {
         context.note('scale to 3');
-        await ring.scale(3);
+        await cluster.scale(3);
         await context.sleep(afterMs);
         context.note('scale to 5');
-        await ring.scale(5);
-        const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-        context.report(`healthy with five nodes after ${(ms / 1000).toFixed(1)} s`);
+        await cluster.scale(5);
+        const elapsedMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        context.report(`healthy with five nodes after ${(elapsedMs / 1000).toFixed(1)} s`);
       }
     },
   },
@@ -160,27 +162,28 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     needs: ['api-faults'],
     isShort: true,
-    steps: async (ring, context) => {
-      const before = await listMemberIds(ring);
+    steps: async (cluster, context) => {
+      const before = await listMemberIds(cluster);
       for (const [i, fault] of (['silent', 403, 404, 500] as const).entries()) {
         const ordinal = i % 3;
-        await ring.setApiFault(fault);
+        await cluster.setApiFault(fault);
         context.note(`API fault ${String(fault)}; SIGTERM of node ${ordinal}`);
         const startedAt = performance.now();
-        await ring.restart(ordinal);
-        const ms = performance.now() - startedAt;
-        context.report(`with API fault ${String(fault)}, the node exited after ${(ms / 1000).toFixed(1)} s`);
+        await cluster.restart(ordinal);
+        const elapsedMs = performance.now() - startedAt;
+        context.report(`with API fault ${String(fault)}, the node exited after ${(elapsedMs / 1000).toFixed(1)} s`);
         // The node takes up to ten seconds to decide whether to leave, and up to ten more to drain its requests.
-        if (ms > 25_000)
-          context.reportLimitExceeded(`shutdown took ${ms.toFixed(0)} ms with API fault ${String(fault)}`);
+        if (elapsedMs > 25_000)
+          context.reportLimitExceeded(`shutdown took ${elapsedMs.toFixed(0)} ms with API fault ${String(fault)}`);
         // A starting node queries the API for its cluster ID, but must become ready even if that fails.
-        await ring
+        await cluster
           .waitUntilReady([ordinal], READY_TIMEOUT_MS)
           .catch(() => context.fail(`node ${ordinal} did not become ready with API fault ${String(fault)}`));
-        await ring.setApiFault(null);
-        await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+        await cluster.setApiFault(null);
+        await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       }
-      if (JSON.stringify(await listMemberIds(ring)) !== JSON.stringify(before)) context.fail('the membership changed');
+      if (JSON.stringify(await listMemberIds(cluster)) !== JSON.stringify(before))
+        context.fail('the membership changed');
     },
   },
   {
@@ -190,10 +193,10 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     needs: ['bootstrap'],
     isShort: true,
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       for (let i = 0; i < 5; i++) {
         context.note(`bootstrap ${i + 1} of 5`);
-        const ids = await ring.bootstrapNewCluster(() => context.random.float());
+        const ids = await cluster.bootstrapNewCluster(() => context.random.float());
         if (ids.size !== 1) context.fail(`bootstrap formed ${ids.size} clusters: ${[...ids].join(', ')}`);
       }
     },
@@ -205,20 +208,20 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     replicas: 3,
     needs: [],
     isShort: true,
-    steps: async (ring, context) => {
-      const before = await ring.nodes[0]?.view();
+    steps: async (cluster, context) => {
+      const before = await cluster.nodes[0]?.view();
       await context.observe(
         'volume loss',
         async () => {
           context.note('node 0 loses its volume');
-          await ring.loseVolumes([0]);
-          await ring.waitUntilReady([0], READY_TIMEOUT_MS);
-          const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-          context.report(`fully replicated ${(ms / 1000).toFixed(1)} s after the node was ready`);
+          await cluster.loseVolumes([0]);
+          await cluster.waitUntilReady([0], READY_TIMEOUT_MS);
+          const elapsedMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+          context.report(`fully replicated ${(elapsedMs / 1000).toFixed(1)} s after the node was ready`);
         },
         LOOSE_LIMITS,
       );
-      const after = await ring.nodes[0]?.view();
+      const after = await cluster.nodes[0]?.view();
       if (after?.nodeId === before?.nodeId) context.fail('the wiped node kept its old ID');
     },
   },
@@ -229,50 +232,50 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
       "wipes the first node's volume while its peers are down; it waits instead of bootstrapping a new cluster",
     replicas: 3,
     needs: ['delayed-restart'],
-    steps: async (ring, context) => {
+    steps: async (cluster, context) => {
       const downMs = 20_000;
       context.note('node 0 loses its volume, 1 and 2 are killed');
-      await Promise.all([ring.kill([1, 2], downMs), ring.loseVolumes([0])]);
+      await Promise.all([cluster.kill([1, 2], downMs), cluster.loseVolumes([0])]);
       const deadline = performance.now() + downMs - 3_000;
       while (performance.now() < deadline) {
-        const view = await ring.nodes[0]?.view().catch(() => null);
+        const view = await cluster.nodes[0]?.view().catch(() => null);
         if (view?.clusterId !== null && view?.clusterId !== undefined)
           context.fail(`the wiped node is in cluster ${view.clusterId} while its peers are down`);
-        if (ring.nodes[0]?.isReady === true) context.fail('the wiped node is ready while its peers are down');
+        if (cluster.nodes[0]?.isReady === true) context.fail('the wiped node is ready while its peers are down');
         await context.sleep(500);
       }
-      const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-      context.report(`healthy after another ${(ms / 1000).toFixed(1)} s`);
+      const elapsedMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+      context.report(`healthy after another ${(elapsedMs / 1000).toFixed(1)} s`);
     },
   },
 ];
 
-async function scaleTo(ring: ChaosRing, context: ScenarioContext, replicas: number): Promise<void> {
+async function scaleTo(cluster: ChaosRing, context: ScenarioContext, replicas: number): Promise<void> {
   await context.observe(`scaling to ${replicas}`, async () => {
     context.note(`scale to ${replicas}`);
-    await ring.scale(replicas);
-    const ms = await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-    context.report(`healthy with ${replicas} nodes after ${(ms / 1000).toFixed(1)} s`);
+    await cluster.scale(replicas);
+    const elapsedMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+    context.report(`healthy with ${replicas} nodes after ${(elapsedMs / 1000).toFixed(1)} s`);
   });
 }
 
 /**
- * Scales in and kills the surplus nodes. With `waitsForLeave`, the kill comes after the cluster has marked them as
- * leaving; otherwise it comes before they request to leave.
+ * Scales in and kills the surplus nodes. With `waitsForLeave`, the nodes are killed after the cluster has marked them
+ * as leaving. Otherwise they are killed before they request to leave.
  */
 async function killLeavingNodes(
-  ring: ChaosRing,
+  cluster: ChaosRing,
   context: ScenarioContext,
   ordinals: readonly number[],
   replicas: number,
   waitsForLeave: boolean,
 ): Promise<void> {
-  const names = ordinals.map((ordinal) => ring.nodes[ordinal]?.name);
+  const names = ordinals.map((ordinal) => cluster.nodes[ordinal]?.name);
   context.note(`scale to ${replicas}`);
-  await ring.scale(replicas);
+  await cluster.scale(replicas);
   let states: readonly string[] = [];
   const areLeaving = async (): Promise<boolean> => {
-    const view = await fetchRingView(ring).catch(() => null);
+    const view = await fetchRingView(cluster).catch(() => null);
     states = names.map((name) =>
       view === null ? 'member' : (view.members.find((member) => member.name === name)?.state ?? 'removed'),
     );
@@ -280,24 +283,24 @@ async function killLeavingNodes(
   };
   if (waitsForLeave) await until(areLeaving, LEAVE_REQUEST_TIMEOUT_MS, 'the layout marks the nodes as leaving');
   else await context.sleep(EARLY_KILL_MS);
-  await ring.kill(ordinals);
+  await cluster.kill(ordinals);
   if (!waitsForLeave) await areLeaving();
   context.note(`SIGKILL of ${ordinals.join(' and ')} (layout state: ${states.join(' and ')})`);
 }
 
-async function fetchRingView(ring: ChaosRing): Promise<RingView> {
-  const [node] = ring.nodes;
+async function fetchRingView(cluster: ChaosRing): Promise<RingView> {
+  const [node] = cluster.nodes;
   if (node === undefined) throw new Error('The cluster has no nodes.');
   return await node.ring();
 }
 
-async function listMemberIds(ring: ChaosRing): Promise<readonly string[]> {
-  return (await fetchRingView(ring)).members.map(({ nodeId }) => nodeId).sort();
+async function listMemberIds(cluster: ChaosRing): Promise<readonly string[]> {
+  return (await fetchRingView(cluster)).members.map(({ nodeId }) => nodeId).sort();
 }
 
-async function sumTransferredBytes(ring: ChaosRing): Promise<number> {
+async function sumTransferredBytes(cluster: ChaosRing): Promise<number> {
   const counts = await Promise.all(
-    ring.nodes.map((node) => node.metric('dht_rebalance_transferred_bytes_total', 'direction="in"')),
+    cluster.nodes.map((node) => node.metric('dht_rebalance_transferred_bytes_total', 'direction="in"')),
   );
   return counts.reduce<number>((sum, bytes) => sum + (bytes ?? 0), 0);
 }

@@ -5,26 +5,27 @@ import { ExerciseSteps, STEP_TITLES } from './exercise-steps.ts';
 
 const STEP_TIMEOUT_MS = 60_000;
 
+// The steps share one cluster and depend on each other, so the first failure also fails all later steps.
 describe('Chord acceptance tests on real processes (16 key bits, one token per node)', () => {
-  let ring: ProcessRing;
-  let exercise: ExerciseSteps;
+  let cluster: ProcessRing;
+  let acceptanceSteps: ExerciseSteps;
   let failedStep: string | null = null;
 
   beforeAll(async () => {
-    ring = await ProcessRing.open();
-    exercise = new ExerciseSteps(ring);
+    cluster = await ProcessRing.open();
+    acceptanceSteps = new ExerciseSteps(cluster);
   });
-  afterAll(() => ring.close(), STEP_TIMEOUT_MS);
+  afterAll(() => cluster.close(), STEP_TIMEOUT_MS);
 
   test.each(STEP_TITLES.map((title, index) => [title, index] as const))(
     '%s',
     async (title, index) => {
       if (failedStep !== null) throw new Error(`Skipped because an earlier step failed: ${failedStep}`);
       try {
-        await exercise.steps[index]?.run();
+        await acceptanceSteps.steps[index]?.run();
       } catch (error) {
         failedStep = title;
-        throw new Error(`${String(error)}\n${ring.tailLogs()}`, { cause: error });
+        throw new Error(`${String(error)}\n${cluster.tailLogs()}`, { cause: error });
       }
     },
     STEP_TIMEOUT_MS,
@@ -34,13 +35,13 @@ describe('Chord acceptance tests on real processes (16 key bits, one token per n
     'dht get downloads a stored file and exits with code 4 for a missing one',
     async () => {
       if (failedStep !== null) throw new Error(`Skipped because an earlier step failed: ${failedStep}`);
-      const stored = ring.resolveTempPath('stored');
-      const { exitCode, output } = await ring.runGetCommand(exercise.files[0] ?? '', stored);
+      const downloadPath = cluster.resolveTempPath('stored');
+      const { exitCode, output } = await cluster.runGetCommand(acceptanceSteps.files[0] ?? '', downloadPath);
       expect({ exitCode, output }).toMatchObject({ exitCode: 0 });
-      expect(readFileSync(stored, 'utf8')).toContain(`the content of ${exercise.files[0]}`);
-      const absent = ring.resolveTempPath('absent');
-      expect((await ring.runGetCommand('never-stored.txt', absent)).exitCode).toBe(4);
-      expect(existsSync(absent)).toBe(false);
+      expect(readFileSync(downloadPath, 'utf8')).toContain(`the content of ${acceptanceSteps.files[0]}`);
+      const missingPath = cluster.resolveTempPath('absent');
+      expect((await cluster.runGetCommand('never-stored.txt', missingPath)).exitCode).toBe(4);
+      expect(existsSync(missingPath)).toBe(false);
     },
     STEP_TIMEOUT_MS,
   );

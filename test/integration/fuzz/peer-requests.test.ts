@@ -1,7 +1,7 @@
 /**
- * Fuzzes the peer port of a node process with bytes before HELLO, malformed HELLOs, corrupt frames, and well-formed but
- * meaningless requests of every kind. The node may close the connection, but must keep serving clients and must not log
- * an error.
+ * Fuzzes the node-to-node port of a real process with garbage before the HELLO handshake, malformed HELLOs, corrupt
+ * frames, and well-formed but meaningless requests of every kind. The node may close the connection, but must keep
+ * serving clients and must not log an error.
  */
 import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
@@ -71,7 +71,7 @@ async function sendBytes(bytes: Buffer): Promise<number> {
 }
 
 /** Pipelines the requests, then waits until all replies have arrived or the connection closes. */
-async function sendRequests(requests: readonly PeerMessage[], channel: Channel, offset: number): Promise<number> {
+async function sendRequests(requests: readonly PeerMessage[], channel: Channel, requestEpoch: number): Promise<number> {
   const socket = await dial();
   const decoder = new FrameDecoder(FRAME_LIMITS);
   let replyCount = -1;
@@ -85,7 +85,7 @@ async function sendRequests(requests: readonly PeerMessage[], channel: Channel, 
   });
   socket.write(buildHello(channel));
   for (const [i, request] of requests.entries()) {
-    const outcome = encodeMessage(request, { reqId: i + 1, epoch: offset, deadlineMs: 2_000 });
+    const outcome = encodeMessage(request, { reqId: i + 1, epoch: requestEpoch, deadlineMs: 2_000 });
     if (outcome.kind === 'encoded') for (const chunk of outcome.chunks) socket.write(chunk);
     else replyCount += 1;
   }
@@ -127,9 +127,9 @@ describe('peer port', () => {
         fc.uint8Array({ minLength: 1, maxLength: 300 }),
         fc.nat(200),
         fc.boolean(),
-        async (bytes, offset, hasHelloPrefix) => {
+        async (bytes, byteOffset, hasHelloPrefix) => {
           const start = buildHello('data');
-          await sendBytes(hasHelloPrefix ? Buffer.concat([start.subarray(0, offset), bytes]) : Buffer.from(bytes));
+          await sendBytes(hasHelloPrefix ? Buffer.concat([start.subarray(0, byteOffset), bytes]) : Buffer.from(bytes));
         },
       ),
       { numRuns: 60 },
@@ -143,11 +143,11 @@ describe('peer port', () => {
         fc.constantFrom(...REQUESTS).chain(([, arbitrary]) => arbitrary),
         fc.nat(),
         fc.uint8Array({ minLength: 1, maxLength: 20 }),
-        async (message, offset, bytes) => {
+        async (message, byteOffset, bytes) => {
           const outcome = encodeMessage(message, { reqId: 1, epoch, deadlineMs: 1_000 });
           if (outcome.kind !== 'encoded') return;
           const frame = Buffer.concat([...outcome.chunks]);
-          const start = offset % frame.length;
+          const start = byteOffset % frame.length;
           await sendBytes(
             Buffer.concat([
               buildHello('control'),
@@ -172,7 +172,7 @@ describe('peer port', () => {
           fc.constantFrom<Channel>('control', 'data', 'body'),
           fc.constantFrom(0, 0, 1, 1000),
           async (messages, channel, epochOffset) => {
-            // Give half of the requests a realistic epoch so that they get past epoch fencing.
+            // Give half of the requests a realistic layout epoch so that they are not rejected as stale.
             const requests = messages.map((message, i) =>
               'epoch' in message && i % 2 === 0 ? { ...message, epoch: epoch + epochOffset } : message,
             );

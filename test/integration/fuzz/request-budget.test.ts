@@ -1,9 +1,9 @@
 /**
- * Fuzzes signatures, aws-chunked bodies, forms, XML, policies and headers against a real node with the chart's heap
- * limit. No request may crash the node, cause an internal error, or exceed a CPU and memory budget that is linear in
- * its size. Wall time is not measured.
+ * Fuzzes signatures, aws-chunked bodies, forms, XML, policies and headers against a real node with the Helm chart's
+ * heap limit. No request may crash the node, cause an internal error, or exceed a CPU and memory budget that is linear
+ * in the request size. Wall time is not measured.
  *
- * FUZZ_RUNS sets the number of requests per target, and FUZZ_SEED (a number or "random") the seed.
+ * FUZZ_RUNS sets the number of requests per fuzz target. FUZZ_SEED sets the seed, as a number or "random".
  */
 import { createHmac } from 'node:crypto';
 import { expect, test } from '@jest/globals';
@@ -27,7 +27,7 @@ const HEAP_LIMIT = '--max-old-space-size=512';
 const cpuBudgetMs = (bytes: number): number => 250 + bytes / 500;
 const memoryBudgetMiB = (bytes: number): number => 64 + (16 * bytes) / 2 ** 20;
 
-type Probe = RawRequest & { readonly port?: keyof SecuredNode['ports'] };
+type FuzzRequest = RawRequest & { readonly port?: keyof SecuredNode['ports'] };
 
 const TOKENS = [
   ...[' ', '\t', ',', ';', ':', '=', '&', '/', '.', '*', '?', '"', '\\', '\\"', '+', '%', '%00', '%FF', '%2F', '\xa0'],
@@ -36,7 +36,7 @@ const TOKENS = [
 ];
 const LINE_TOKENS = ['\r', '\n', '\r\n', '\r\n ', '\r\n--b', '\r\n--b\r\n\r\n', '1\r\nx\r\n'];
 
-/** Inserts a repeated token, repeats a slice, or deletes one. Repetition is what exposes superlinear code. */
+/** Inserts a repeated token, repeats a slice, or deletes a slice. Repetition exposes superlinear code. */
 function mutateText(text: string, maxGrowth: number, tokens: readonly string[]): fc.Arbitrary<string> {
   const edit = fc.record({
     kind: fc.constantFrom('insert', 'insert', 'repeat', 'delete'),
@@ -46,40 +46,45 @@ function mutateText(text: string, maxGrowth: number, tokens: readonly string[]):
     growth: fc.constantFrom(1, 100, maxGrowth / 2, maxGrowth),
   });
   return fc.array(edit, { minLength: 1, maxLength: 2 }).map((edits) =>
-    edits.reduce((result, { kind, at, length, token, growth }) => {
-      if (kind === 'delete') return result.slice(0, at) + result.slice(at + length);
-      const unit = kind === 'insert' ? token : result.slice(at, at + length);
+    edits.reduce((result, { kind, at: offset, length, token, growth }) => {
+      if (kind === 'delete') return result.slice(0, offset) + result.slice(offset + length);
+      const unit = kind === 'insert' ? token : result.slice(offset, offset + length);
       const count = Math.ceil(growth / edits.length / Math.max(1, unit.length));
-      return result.slice(0, at) + unit.repeat(count) + result.slice(at);
+      return result.slice(0, offset) + unit.repeat(count) + result.slice(offset);
     }, text),
   );
 }
 const mutateBody = (text: string, maxGrowth: number): fc.Arbitrary<string> =>
   mutateText(text, maxGrowth, [...TOKENS, ...LINE_TOKENS]);
 
-/** Mutates the target or one header, within the 16 KiB limit of a request head. */
-function mutateHead(probe: Probe): fc.Arbitrary<Probe> {
+/** Mutates the request URI or one header, within the 16 KiB header size limit. */
+function mutateUriOrHeader(fuzzRequest: FuzzRequest): fc.Arbitrary<FuzzRequest> {
   const targetTokens = TOKENS.filter((token) => !/[\s\xa0]/.test(token));
   return fc.oneof(
-    mutateText(probe.target, 14_000, targetTokens).map((target) => ({ ...probe, target })),
-    ...Object.entries(probe.headers).map(([name, value]) =>
+    mutateText(fuzzRequest.target, 14_000, targetTokens).map((target) => ({ ...fuzzRequest, target })),
+    ...Object.entries(fuzzRequest.headers).map(([name, value]) =>
       mutateText(String(value), 14_000, TOKENS).map((text) => ({
-        ...probe,
-        headers: { ...probe.headers, [name]: text },
+        ...fuzzRequest,
+        headers: { ...fuzzRequest.headers, [name]: text },
       })),
     ),
   );
 }
 
-const unsignedRequest = (method: string, target: string, headers: Probe['headers'] = {}, body = ''): Probe => ({
+const buildRequest = (
+  method: string,
+  target: string,
+  headers: FuzzRequest['headers'] = {},
+  body = '',
+): FuzzRequest => ({
   method,
   target,
   headers: { host: 'localhost', ...headers },
   body,
 });
 const BEARER = { authorization: `Bearer ${NODE_KEY.id}:${NODE_KEY.secret}` };
-const postForm = (body: string): Probe => unsignedRequest('POST', '/files', { 'content-type': FORM_TYPE }, body);
-const putChunked = (body: string, length: number): Probe => ({
+const postForm = (body: string): FuzzRequest => buildRequest('POST', '/files', { 'content-type': FORM_TYPE }, body);
+const putChunked = (body: string, length: number): FuzzRequest => ({
   ...signRequest('PUT', '/files/chunked', '', {
     'content-encoding': 'aws-chunked',
     'x-amz-content-sha256': 'STREAMING-UNSIGNED-PAYLOAD-TRAILER',
@@ -87,13 +92,14 @@ const putChunked = (body: string, length: number): Probe => ({
   }),
   body,
 });
-function signedForm(policyText: string): string {
+function buildSignedForm(policyText: string): string {
   const policy = Buffer.from(policyText).toString('base64');
   const signature = createHmac('sha1', NODE_KEY.secret).update(policy).digest('base64');
   const fields = { key: 'up/${filename}', 'Content-Type': 'a/b', policy, AWSAccessKeyId: NODE_KEY.id, signature };
   return encodeForm(Object.entries(fields));
 }
-const withBody = (method: string, target: string, body: string): Probe => unsignedRequest(method, target, BEARER, body);
+const buildAuthorizedRequest = (method: string, target: string, body: string): FuzzRequest =>
+  buildRequest(method, target, BEARER, body);
 
 const POST_POLICY = JSON.stringify({
   expiration: '2999-01-01T00:00:00Z',
@@ -133,18 +139,18 @@ const XML_BODIES = [
   ],
 ] as const;
 
-/**
- * Request generators by target. Each runs just before its requests are sent, so that their signatures have not expired.
- */
-const TARGETS: Readonly<Record<string, () => fc.Arbitrary<Probe>>> = {
+/** Request generators by fuzz target. They are called lazily so that signatures have not expired when sent. */
+const TARGETS: Readonly<Record<string, () => fc.Arbitrary<FuzzRequest>>> = {
   signatures: () => {
     const presigned = signedQuery(NODE_KEY, { method: 'GET', host: 'localhost', path: '/files/a' }, { 'x-amz-a': 'b' });
     const date = new Date().toUTCString();
     return fc.oneof(
-      mutateHead(signRequest('GET', '/files/a?versionId=null', '', { 'x-amz-meta-a': 'b  c' })),
-      mutateHead(unsignedRequest('GET', `/files/a?${presigned}`)),
-      mutateHead(unsignedRequest('GET', '/files/a?acl', { date, authorization: 'AWS root:abc=', 'x-amz-a': 'b' })),
-      mutateHead(unsignedRequest('GET', '/files/a?AWSAccessKeyId=root&Expires=99999999999&Signature=a&content-type=b')),
+      mutateUriOrHeader(signRequest('GET', '/files/a?versionId=null', '', { 'x-amz-meta-a': 'b  c' })),
+      mutateUriOrHeader(buildRequest('GET', `/files/a?${presigned}`)),
+      mutateUriOrHeader(buildRequest('GET', '/files/a?acl', { date, authorization: 'AWS root:abc=', 'x-amz-a': 'b' })),
+      mutateUriOrHeader(
+        buildRequest('GET', '/files/a?AWSAccessKeyId=root&Expires=99999999999&Signature=a&content-type=b'),
+      ),
     );
   },
   headers: () => {
@@ -158,24 +164,24 @@ const TARGETS: Readonly<Record<string, () => fc.Arbitrary<Probe>>> = {
     const write = { ...BEARER, 'x-amz-tagging': 'a=b', 'x-amz-grant-read': 'id="root"', 'content-encoding': 'gzip' };
     const preflight = { origin: 'a', 'access-control-request-method': 'GET', 'access-control-request-headers': 'x,y' };
     return fc.oneof(
-      mutateHead(unsignedRequest('GET', '/files/a?response-content-type=a', read)),
-      mutateHead(unsignedRequest('PUT', '/files/b', write)),
-      mutateHead(unsignedRequest('PUT', '/files/c', { ...BEARER, 'x-amz-copy-source': '/files/a?versionId=null' })),
-      mutateHead(unsignedRequest('OPTIONS', '/policies/a', preflight)),
-      mutateHead(unsignedRequest('GET', '/v1/objects/files/a', { ...read, 'if-match': '"a"' })),
-      mutateHead(
-        unsignedRequest('PUT', '/v1/objects/d', {
+      mutateUriOrHeader(buildRequest('GET', '/files/a?response-content-type=a', read)),
+      mutateUriOrHeader(buildRequest('PUT', '/files/b', write)),
+      mutateUriOrHeader(buildRequest('PUT', '/files/c', { ...BEARER, 'x-amz-copy-source': '/files/a?versionId=null' })),
+      mutateUriOrHeader(buildRequest('OPTIONS', '/policies/a', preflight)),
+      mutateUriOrHeader(buildRequest('GET', '/v1/objects/files/a', { ...read, 'if-match': '"a"' })),
+      mutateUriOrHeader(
+        buildRequest('PUT', '/v1/objects/d', {
           ...BEARER,
           'content-digest': 'sha-256=:YQ==:',
           'content-type': 'a/b',
         }),
       ),
-      mutateHead({
-        ...unsignedRequest('GET', '/v1/ring/lookup?name=a', { authorization: 'Basic YTpi' }),
+      mutateUriOrHeader({
+        ...buildRequest('GET', '/v1/ring/lookup?name=a', { authorization: 'Basic YTpi' }),
         port: 'admin',
       }),
-      mutateHead({
-        ...unsignedRequest('GET', '/gateway/v1/objects', { cookie: 'a=b; dht-session=a.1.b' }),
+      mutateUriOrHeader({
+        ...buildRequest('GET', '/gateway/v1/objects', { cookie: 'a=b; dht-session=a.1.b' }),
         port: 'console',
       }),
     );
@@ -189,26 +195,26 @@ const TARGETS: Readonly<Record<string, () => fc.Arbitrary<Probe>>> = {
     ),
   forms: () =>
     fc.oneof(
-      mutateBody(signedForm(POST_POLICY), 15_000).map(postForm),
-      mutateBody(signedForm(POST_POLICY), 600_000).map(postForm),
-      mutateBody(POST_POLICY, 40_000).map((policy) => postForm(signedForm(policy))),
-      mutateHead(postForm(signedForm(POST_POLICY))),
-      mutateBody('{"accessKey":"root","secretKey":"a"}', 15_000).map((body): Probe => ({
-        ...unsignedRequest('POST', '/session', { 'x-console': '1' }, body),
+      mutateBody(buildSignedForm(POST_POLICY), 15_000).map(postForm),
+      mutateBody(buildSignedForm(POST_POLICY), 600_000).map(postForm),
+      mutateBody(POST_POLICY, 40_000).map((policy) => postForm(buildSignedForm(policy))),
+      mutateUriOrHeader(postForm(buildSignedForm(POST_POLICY))),
+      mutateBody('{"accessKey":"root","secretKey":"a"}', 15_000).map((body): FuzzRequest => ({
+        ...buildRequest('POST', '/session', { 'x-console': '1' }, body),
         port: 'console',
       })),
     ),
   XML: () =>
     fc.oneof(
-      mutateBody(XML_BODIES[0][2], 250_000).map((body) => unsignedRequest('POST', '/files?delete', {}, body)),
+      mutateBody(XML_BODIES[0][2], 250_000).map((body) => buildRequest('POST', '/files?delete', {}, body)),
       ...XML_BODIES.map(([method, target, xml]) =>
-        mutateBody(xml, 200_000).map((body) => withBody(method, target, body)),
+        mutateBody(xml, 200_000).map((body) => buildAuthorizedRequest(method, target, body)),
       ),
     ),
   policies: () =>
     fc.oneof(
-      mutateBody(BUCKET_POLICY, 19_000).map((body) => withBody('PUT', '/policies?policy', body)),
-      mutateHead(unsignedRequest('GET', `/policies/${'a'.repeat(500)}b`, { referer: 'a'.repeat(500) })),
+      mutateBody(BUCKET_POLICY, 19_000).map((body) => buildAuthorizedRequest('PUT', '/policies?policy', body)),
+      mutateUriOrHeader(buildRequest('GET', `/policies/${'a'.repeat(500)}b`, { referer: 'a'.repeat(500) })),
     ),
 };
 
@@ -216,8 +222,8 @@ function repeatNumbered(count: number, template: string): string {
   return Array.from({ length: count }, (_, i) => template.replace('#', String(i))).join('');
 }
 
-/** Inputs that are quadratic or worse in a naive implementation, and that random edits rarely assemble. */
-function buildKnownAttacks(): Readonly<Record<string, Probe>> {
+/** Inputs that take quadratic time or worse in a naive implementation, and that random edits rarely produce. */
+function buildKnownAttacks(): Readonly<Record<string, FuzzRequest>> {
   const signed = signRequest('GET', '/');
   const authorization = String(signed.headers['authorization']).replace('Headers=', `Headers=${'a;'.repeat(2000)}`);
   const data = 'x'.repeat(300_000);
@@ -235,34 +241,35 @@ function buildKnownAttacks(): Readonly<Record<string, Probe>> {
     'many empty parts': postForm('--b\r\n\r\n\r\n'.repeat(50_000)),
     'blanks before a bare CR in a part header': postForm(`--b\r\na:${' '.repeat(16_000)}\rb\r\n\r\n`),
     'a deeply nested POST policy': postForm(
-      signedForm(POST_POLICY.replace('"starts-with"', '['.repeat(20_000) + ']'.repeat(20_000))),
+      buildSignedForm(POST_POLICY.replace('"starts-with"', '['.repeat(20_000) + ']'.repeat(20_000))),
     ),
     'one-byte aws-chunks': putChunked(`${encodeChunks(data, 1)}\r\n`, data.length),
     'one-byte aws-chunks of a small object': putChunked(`${encodeChunks(data.slice(0, 40_000), 1)}\r\n`, 40_000),
-    'one-byte HTTP chunks on S3': { ...withBody('PUT', '/files/tiny', data.slice(0, 100_000)), chunkBytes: 1 },
-    'one-byte HTTP chunks on /v1': { ...withBody('PUT', '/v1/objects/tiny', data.slice(0, 100_000)), chunkBytes: 1 },
-    'one-byte HTTP chunks of XML': {
-      ...unsignedRequest('POST', '/files?delete', {}, data.slice(0, 100_000)),
+    'one-byte HTTP chunks on S3': {
+      ...buildAuthorizedRequest('PUT', '/files/tiny', data.slice(0, 100_000)),
       chunkBytes: 1,
     },
-    'many XML attributes': unsignedRequest(
-      'POST',
-      '/files?delete',
-      {},
-      `<Delete ${repeatNumbered(20_000, 'a#="" ')}/>`,
-    ),
+    'one-byte HTTP chunks on /v1': {
+      ...buildAuthorizedRequest('PUT', '/v1/objects/tiny', data.slice(0, 100_000)),
+      chunkBytes: 1,
+    },
+    'one-byte HTTP chunks of XML': {
+      ...buildRequest('POST', '/files?delete', {}, data.slice(0, 100_000)),
+      chunkBytes: 1,
+    },
+    'many XML attributes': buildRequest('POST', '/files?delete', {}, `<Delete ${repeatNumbered(20_000, 'a#="" ')}/>`),
     'many x-amz-* query parameters': signRequest('GET', `/files/a?${repeatNumbered(1100, 'x-amz-#=&')}z=`),
-    'a long Referer against a long wildcard pattern': unsignedRequest('GET', '/wildcards/a', {
+    'a long Referer against a long wildcard pattern': buildRequest('GET', '/wildcards/a', {
       referer: 'a'.repeat(15_000),
     }),
-    'a long Referer against a long wildcard pattern for 1,000 keys': unsignedRequest(
+    'a long Referer against a long wildcard pattern for 1,000 keys': buildRequest(
       'POST',
       '/wildcards?delete',
       { referer: 'a'.repeat(15_000) },
       deleteMany,
     ),
-    'an anonymous DeleteObjects of 1,000 keys': unsignedRequest('POST', '/files?delete', {}, deleteMany),
-    'a preflight request for 2,500 headers': unsignedRequest('OPTIONS', '/files/a', {
+    'an anonymous DeleteObjects of 1,000 keys': buildRequest('POST', '/files?delete', {}, deleteMany),
+    'a preflight request for 2,500 headers': buildRequest('OPTIONS', '/files/a', {
       origin: 'a',
       'access-control-request-method': 'GET',
       'access-control-request-headers': headerNames,
@@ -270,26 +277,26 @@ function buildKnownAttacks(): Readonly<Record<string, Probe>> {
   };
 }
 
-let probeCount = 0;
+let requestCount = 0;
 
-/** Sends the probe and returns a description of the budget violation, or null. */
-async function measure({ program, ports }: SecuredNode, probe: Probe): Promise<string | null> {
+/** Sends the request and returns a description of the budget violation, or null. */
+async function findBudgetViolation({ program, ports }: SecuredNode, fuzzRequest: FuzzRequest): Promise<string | null> {
   const pid = program.process.pid ?? 0;
   await resetPeakResident(pid);
   const [cpuBefore, memoryBefore] = await Promise.all([readCpuSeconds(pid), residentMiB(pid)]);
-  // Use a new source address for each probe so that sign-in throttling does not mask the code under test.
-  const localAddress = `127.1.${(++probeCount >> 7) & 255}.${1 + (probeCount & 127)}`;
-  const { status, text } = await sendRaw(ports[probe.port ?? 'gateway'], { ...probe, localAddress });
+  // Use a new source address for each request so that sign-in throttling does not mask the code under test.
+  const localAddress = `127.1.${(++requestCount >> 7) & 255}.${1 + (requestCount & 127)}`;
+  const { status, text } = await sendRaw(ports[fuzzRequest.port ?? 'gateway'], { ...fuzzRequest, localAddress });
   const cpuMs = 1000 * ((await readCpuSeconds(pid)) - cpuBefore);
   const memoryMiB = (await peakResidentMiB(pid)) - memoryBefore;
   if (program.hasExited) throw new Error(`The node crashed: ${program.errors.slice(-2000)}`);
   if (status === 500) return `status 500: ${text} ${program.errors.slice(-1000)}`;
-  const bytes = encodeRequest(probe).length;
+  const bytes = encodeRequest(fuzzRequest).length;
   if (cpuMs > cpuBudgetMs(bytes)) return `${Math.round(cpuMs)} ms of CPU for ${bytes} bytes`;
   return memoryMiB > memoryBudgetMiB(bytes) ? `${Math.round(memoryMiB)} MiB for ${bytes} bytes` : null;
 }
 
-async function prepare({ send }: SecuredNode): Promise<void> {
+async function createFixtures({ send }: SecuredNode): Promise<void> {
   const patterns = repeatNumbered(999, '<AllowedHeader>y#*</AllowedHeader>');
   const Condition = { StringLike: { 'aws:Referer': [`*${'a'.repeat(900)}b*`, `*${'a?'.repeat(450)}b*`] } };
   const Statement = {
@@ -315,27 +322,27 @@ async function prepare({ send }: SecuredNode): Promise<void> {
   `no request exceeds its budget (FUZZ_SEED=${SEED}, FUZZ_RUNS=${RUNS})`,
   async () => {
     const node = await startSecuredNode([], { NODE_OPTIONS: HEAP_LIMIT });
-    await prepare(node);
+    await createFixtures(node);
     const violations: string[] = [];
-    const check = async (name: string, probe: Probe): Promise<void> => {
+    const check = async (name: string, fuzzRequest: FuzzRequest): Promise<void> => {
       // Retry, because JIT compilation, garbage collection and background work can inflate a single measurement.
-      let violation = await measure(node, probe);
+      let violation = await findBudgetViolation(node, fuzzRequest);
       for (let retry = 0; retry < 2 && violation !== null && !violation.startsWith('status'); retry++)
-        violation = await measure(node, probe);
+        violation = await findBudgetViolation(node, fuzzRequest);
       const summary = (): string =>
-        encodeRequest(probe)
+        encodeRequest(fuzzRequest)
           .toString('latin1')
           .replace(/(.{1,60}?)\1{20,}/gs, '$1[...]');
       if (violation !== null) violations.push(`${name}: ${violation}: ${JSON.stringify(summary().slice(0, 1000))}`);
     };
-    for (const [name, probe] of Object.entries(buildKnownAttacks())) await check(name, probe);
+    for (const [name, fuzzRequest] of Object.entries(buildKnownAttacks())) await check(name, fuzzRequest);
     for (let runsDone = 0; runsDone < RUNS; runsDone += 100)
       for (const [name, arbitrary] of Object.entries(TARGETS)) {
-        const probes = fc.sample(fc.noBias(arbitrary()), {
+        const fuzzRequests = fc.sample(fc.noBias(arbitrary()), {
           seed: SEED + runsDone,
           numRuns: Math.min(100, RUNS - runsDone),
         });
-        for (const probe of probes) await check(name, probe);
+        for (const fuzzRequest of fuzzRequests) await check(name, fuzzRequest);
       }
     expect(violations).toEqual([]);
     expect((await node.send('GET', '/files/a')).text).toBe('abc');

@@ -8,16 +8,16 @@ import { Scenario } from '../../support/scenario.ts';
 import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
-const { min: OLD, max: NEW } = PROTOCOL_VERSIONS;
+const { min: OLD_VERSION, max: NEW_VERSION } = PROTOCOL_VERSIONS;
 
 function runScenario(oldNodes: readonly string[], steps: ThreeNodeSteps): Promise<void> {
   const scenario = new Scenario(ALL_RULES);
-  for (const name of oldNodes) scenario.protocolMax.set(name, OLD);
+  for (const name of oldNodes) scenario.protocolMax.set(name, OLD_VERSION);
   return runOnThreeNodes(steps, scenario);
 }
 
 /** Stops the node and restarts it with `version` as its highest protocol version. */
-async function restartAs(scenario: Scenario, node: SimNode, version: number): Promise<void> {
+async function restartWithVersion(scenario: Scenario, node: SimNode, version: number): Promise<void> {
   scenario.protocolMax.set(node.name, version);
   await node.stop();
   node.start();
@@ -63,15 +63,15 @@ test('reads and writes succeed throughout a rolling upgrade with one rollback', 
     const [a, b, c] = nodes;
     let version = 0;
     for (const [node, protocolVersion] of [
-      [a, NEW],
-      [b, NEW],
-      [a, OLD],
-      [c, NEW],
-      [a, NEW],
+      [a, NEW_VERSION],
+      [b, NEW_VERSION],
+      [a, OLD_VERSION],
+      [c, NEW_VERSION],
+      [a, NEW_VERSION],
     ] as const) {
       version++;
       await scenario.put(a, 'file', `version ${version}`);
-      await restartAs(scenario, node, protocolVersion);
+      await restartWithVersion(scenario, node, protocolVersion);
       expect(node.protocolMax()).toBe(protocolVersion);
       for (const reader of nodes) expect(await scenario.get(reader, 'file')).toBe(`version ${version}`);
     }

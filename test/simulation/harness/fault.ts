@@ -1,9 +1,10 @@
 /**
- * Fault definitions as plain data, so that a plan can be printed, shrunk and replayed. `victim` is taken modulo the
- * node count at injection time, so a fault applies to any cluster.
+ * Fault definitions as plain data, so that a fault plan can be printed, shrunk and replayed. `victim` is a node index,
+ * taken modulo the node count at injection time. `skip` is the number of matching operations that succeed first. A body
+ * file holds the data of one large object.
  *
  * There is no fault for lost or reordered messages. Traffic uses simulated TCP, where packet loss appears as delay.
- * Requests are lost when connections break, and `repeat` duplicates them. Source: protocol#tests.
+ * Requests are lost when connections break, and the `repeat` fault duplicates them. Source: protocol#tests.
  */
 
 /** Operations on body files and log files. */
@@ -21,7 +22,7 @@ export type Fault =
   | { readonly kind: 'body-crash'; readonly victim: number; readonly operation: FileOperation; readonly downMs: number }
   /** Power failure right after an operation on a log file, leaving a torn batch or an unlinked segment. */
   | { readonly kind: 'log-crash'; readonly victim: number; readonly operation: FileOperation; readonly downMs: number }
-  /** SIGKILL at a log operation, then power failure soon after restart. Tests that recovered data is synced. */
+  /** SIGKILL at a log operation, then a power failure `upMs` after the restart. Tests that recovered data is synced. */
   | {
       readonly kind: 'log-kill';
       readonly victim: number;
@@ -31,11 +32,13 @@ export type Fault =
     }
   /** Power failure on all nodes. */
   | { readonly kind: 'crash-all'; readonly downMs: number }
-  /** One node restarts with an empty disk. Waits until earlier losses are repaired. */
+  /** One node restarts with an empty disk. Deferred until earlier data loss is repaired. */
   | { readonly kind: 'wipe'; readonly victim: number; readonly downMs: number }
-  /** A wipe during a range movement. */
+  /** A disk wipe during a rebalance. */
   | { readonly kind: 'wipe-during-rebalance'; readonly victim: number; readonly downMs: number }
-  /** Permanent loss of a node and its disk, requiring automatic removal. Waits until earlier losses are repaired. */
+  /**
+   * Permanent loss of a node and its disk, requiring automatic removal. Deferred until earlier data loss is repaired.
+   */
   | { readonly kind: 'loss'; readonly victim: number }
   /** An outage long enough for automatic removal, after which the node returns with its disk. */
   | { readonly kind: 'long-outage'; readonly victim: number; readonly downMs: number }
@@ -45,7 +48,10 @@ export type Fault =
   | { readonly kind: 'leave'; readonly victim: number }
   /** Splits the nodes into two sides. `sides` has one bit per node. */
   | { readonly kind: 'partition'; readonly sides: number; readonly durationMs: number }
-  /** Disconnects some pairs of nodes while others still reach both. `links` has one bit per pair. */
+  /**
+   * Disconnects some pairs of nodes, while both nodes of a pair stay reachable from others. `links` has one bit per
+   * pair.
+   */
   | { readonly kind: 'partial-partition'; readonly links: number; readonly durationMs: number }
   | { readonly kind: 'one-way-partition'; readonly from: number; readonly to: number; readonly durationMs: number }
   /** Resets all connections of one node. */
@@ -80,9 +86,9 @@ export type Fault =
     }
   /** Temporarily limits free space to `freeBytes`. */
   | { readonly kind: 'disk-full'; readonly victim: number; readonly freeBytes: number; readonly durationMs: number }
-  /** Flips a bit in a body file. Waits until earlier losses are repaired. */
+  /** Flips a bit in a body file. Deferred until earlier data loss is repaired. */
   | { readonly kind: 'body-corruption'; readonly victim: number; readonly position: number }
-  /** Flips a bit in an older part of a log segment. Waits until earlier losses are repaired. */
+  /** Flips a bit in an older part of a log segment. Deferred until earlier data loss is repaired. */
   | { readonly kind: 'log-corruption'; readonly victim: number; readonly position: number }
   /** Suspends the process, as in a frozen container or a long GC pause. */
   | { readonly kind: 'pause'; readonly victim: number; readonly durationMs: number };

@@ -1,6 +1,7 @@
 /**
- * Checks replica placement against the "Replication" and "Partitioning Algorithm" sections of [Dynamo]. No rebalance is
- * in progress, so `old` is the current replica set.
+ * Checks replica placement against the "Replication" and "Partitioning Algorithm" sections of [Dynamo].
+ * `findReplicaSets` returns the replicas before (`old`) and after a rebalance. These tests run no rebalance, so they
+ * read `old`.
  */
 import { describe, expect, test } from '@jest/globals';
 import { findRangesHeldBy } from '../../../src/cluster/ring/replicated-ranges.ts';
@@ -26,35 +27,39 @@ describe('[Dynamo] "Replication"', () => {
   });
 
   test('the preference list skips positions in the ring so that it contains only distinct physical nodes', () => {
-    const virtual = buildStableLayout(
+    const vnodeRing = buildStableLayout(
       [buildMember('A', [10, 40]), buildMember('B', [20, 60]), buildMember('C', [80])],
       { replicas: 3 },
     );
-    expect(toLabels(findReplicaSets(virtual, position(5)).old)).toBe('ABC');
-    expect(toLabels(findReplicaSets(virtual, position(30)).old)).toBe('ABC');
-    expect(toLabels(findReplicaSets(virtual, position(50)).old)).toBe('BCA');
+    expect(toLabels(findReplicaSets(vnodeRing, position(5)).old)).toBe('ABC');
+    expect(toLabels(findReplicaSets(vnodeRing, position(30)).old)).toBe('ABC');
+    expect(toLabels(findReplicaSets(vnodeRing, position(50)).old)).toBe('BCA');
   });
 });
 
 describe('[Dynamo] "Partitioning Algorithm"', () => {
   test('departure or arrival of a node only affects its immediate neighbors (the N preceding ranges)', () => {
-    const after = buildStableLayout(
+    const ringWithoutE = buildStableLayout(
       labels.filter((label) => label !== 'E').map((label) => buildMember(label, [10 + 30 * labels.indexOf(label)])),
       { replicas: 3 },
     );
     for (let token = 0; token < 256; token++) {
       const isChanged =
-        toLabels(findReplicaSets(ring, position(token)).old) !== toLabels(findReplicaSets(after, position(token)).old);
+        toLabels(findReplicaSets(ring, position(token)).old) !==
+        toLabels(findReplicaSets(ringWithoutE, position(token)).old);
       expect(isChanged).toBe(token > 40 && token <= 130);
     }
   });
 
   test('a node is assigned to multiple points in the ring, so its load goes to several others when it fails', () => {
-    const virtual = buildStableLayout([buildMember('A', [10, 110]), buildMember('B', [40]), buildMember('C', [140])], {
-      replicas: 2,
-    });
+    const vnodeRing = buildStableLayout(
+      [buildMember('A', [10, 110]), buildMember('B', [40]), buildMember('C', [140])],
+      {
+        replicas: 2,
+      },
+    );
     const fallbacks = new Set(
-      [5, 100].map((token) => toLabels(findReplicaSets(virtual, position(token)).old.slice(1))),
+      [5, 100].map((token) => toLabels(findReplicaSets(vnodeRing, position(token)).old.slice(1))),
     );
     expect(fallbacks).toEqual(new Set(['B', 'C']));
   });

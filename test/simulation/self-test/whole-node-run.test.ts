@@ -17,6 +17,7 @@ function run(seed: number, bug: InjectedBug): Promise<WholeNodeRunResult> {
       initialNodesMax: 5,
       durationMs: 20_000,
       extraFaultsMax: 8,
+      // Liveness mode heals a majority of the nodes and requires that majority (the core) to make progress.
       livenessModeShare: bug === 'stuck layout' ? 1 : 0.2,
       disasterShare: 0,
     },
@@ -55,7 +56,7 @@ describe('WholeNodeRun with fake nodes', () => {
       expect({ seed, violations: result.violations }).toEqual({ seed, violations: [] });
       totals = addRun(totals, result);
     }
-    // Fake nodes have no frames, data files, range movements or automatic removal.
+    // These faults do not apply, because fake nodes have no frames, data files, rebalancing or automatic removal.
     expect(
       findCoverageGaps(totals).filter(
         (name) =>
@@ -72,7 +73,7 @@ describe('WholeNodeRun with fake nodes', () => {
     ).toEqual([]);
   });
 
-  test('produces the same digest for the same seed', async () => {
+  test('produces the same trace digest for the same seed', async () => {
     const first = await run(3, 'none');
     expect(await run(3, 'none')).toEqual(first);
     expect((await run(4, 'none')).digest).not.toBe(first.digest);

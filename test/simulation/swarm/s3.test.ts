@@ -16,7 +16,8 @@ test("each key's history is linearizable, and garbage collection leaves no orpha
     for (const [name, count] of Object.entries(counts)) totals.set(name, (totals.get(name) ?? 0) + count);
   }
   expect(failures).toEqual([]);
-  // Guard against a vacuous run.
+  // Verify that the runs exercised each of these events. Operation counters are named "s3 OPERATION OUTCOME".
+  // The "label" operation sets an object tag.
   for (const name of [
     'crashes',
     's3 put stored',

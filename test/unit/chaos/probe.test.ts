@@ -9,7 +9,7 @@ const sample = (
 ): { sentAt: number; ms: number; failure: string | null } => ({ sentAt, ms, failure });
 
 describe('availability', () => {
-  test('reports no gap if all requests succeed, regardless of their spacing', () => {
+  test('reports no outage if all requests succeed, regardless of their spacing', () => {
     expect(computeAvailability([sample(0), sample(5_000), sample(5_010)])).toMatchObject({
       requests: 3,
       failed: 0,
@@ -17,7 +17,7 @@ describe('availability', () => {
     });
   });
 
-  test('measures a gap from the last success before a failure to the first success after it', () => {
+  test('measures an outage from the last success before a failure to the first success after it', () => {
     expect(
       computeAvailability([
         sample(0),
@@ -42,7 +42,7 @@ describe('availability', () => {
     expect(computeAvailability([sample(300), sample(100, '503'), sample(0, null, 5_000)]).longestOutageMs).toBe(300);
   });
 
-  test('counts leading and trailing failures but reports no gap for them', () => {
+  test('counts leading and trailing failures but reports no outage for them', () => {
     expect(computeAvailability([sample(0, '503'), sample(10), sample(20, '503')])).toMatchObject({
       failed: 2,
       longestOutageMs: 0,

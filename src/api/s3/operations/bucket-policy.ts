@@ -19,12 +19,12 @@ export const putBucketPolicy: ResourceHandler = async (request, _authz, bucket) 
   const policy = parsePolicy(text, bucket.name);
   if (typeof policy === 'string') throw new S3Error('MalformedPolicy', policy);
   const policyPrincipalIds = await resolvePrincipals(request, policy, bucket);
-  const change = ({ publicAccessBlock }: Bucket): Partial<BucketSettings> => {
+  const applyPolicy = ({ publicAccessBlock }: Bucket): Partial<BucketSettings> => {
     if (publicAccessBlock?.blockPublicPolicy === true && isPublicPolicy(policy))
       throw new S3Error('AccessDenied', 'Public policies are blocked by the BlockPublicPolicy setting.');
     return { policy: text, policyPrincipalIds };
   };
-  await request.store.buckets.update(bucket, change);
+  await request.store.buckets.update(bucket, applyPolicy);
   request.respond(204);
 };
 

@@ -23,7 +23,7 @@ export async function createBucket(request: S3Request): Promise<void> {
   if (ownership === undefined)
     throw new S3Error('InvalidArgument', `Invalid ObjectOwnership: ${ownershipHeader ?? ''}`);
   checkOwnership(ownership ?? null, acl, owner);
-  const hasLock = request.parseFlag('x-amz-bucket-object-lock-enabled');
+  const hasObjectLock = request.parseFlag('x-amz-bucket-object-lock-enabled');
   if ((request.header('x-amz-bucket-namespace') ?? 'global') !== 'global')
     throw new S3Error('NotImplemented', 'Only the global bucket namespace is supported.');
   const tags = configuration?.children.filter(({ name }) => name === 'Tags').flatMap(parseTags) ?? [];
@@ -37,16 +37,16 @@ export async function createBucket(request: S3Request): Promise<void> {
         tags,
         location: location === '' ? null : location,
         ...(ownership !== null && { ownership }),
-        ...(hasLock && { versioning: 'enabled', objectLock: { default: null } }),
+        ...(hasObjectLock && { versioning: 'enabled', objectLock: { default: null } }),
       },
       isAdmin(principal),
     );
   } catch (error) {
     // As on AWS, re-creating one's own bucket succeeds only in us-east-1.
     const isAlreadyOwned = error instanceof S3Error && error.code === 'BucketAlreadyOwnedByYou';
-    if (!isAlreadyOwned || hasLock || !['', 'us-east-1'].includes(location ?? '')) throw error;
+    if (!isAlreadyOwned || hasObjectLock || !['', 'us-east-1'].includes(location ?? '')) throw error;
     const existing = await store.buckets.get(bucket);
-    // Fail rather than imply that these settings were applied.
+    // The existing bucket is not modified, so fail if the request has tags or a different object ownership.
     if (tags.length > 0 || (ownership ?? existing.ownership) !== existing.ownership) throw error;
     if (acl !== null || existing.acl !== null)
       throw new S3Error('BucketAlreadyExists', 'The bucket already exists with a different ACL.');

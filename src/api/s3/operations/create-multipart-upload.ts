@@ -19,6 +19,7 @@ export async function createMultipartUpload(request: S3Request, authz: Authoriza
   const encryption = cipher === null ? null : JSON.stringify(cipher.encryption);
   const upload = await request.store.uploads.create({
     bucket: bucket.name,
+    // `bucketMs` is the stored name for the bucket's creation time, which distinguishes a re-created bucket.
     bucketMs: bucket.createdMs,
     key: authz.key ?? '',
     owner: getAttribute(headers, 'owner') ?? request.user,
@@ -44,7 +45,11 @@ export async function createMultipartUpload(request: S3Request, authz: Authoriza
   );
 }
 
-/** Applies the default type. @throws S3Error InvalidRequest if the algorithm does not support the given type. */
+/**
+ * Returns the requested checksum type, or the algorithm's default.
+ *
+ * @throws S3Error InvalidRequest if the algorithm does not support the requested type.
+ */
 function resolveChecksumType(requestedType: ChecksumType | null, algorithm: ChecksumAlgorithm | null): ChecksumType {
   if (requestedType === null) return algorithm === 'CRC64NVME' ? 'FULL_OBJECT' : 'COMPOSITE';
   if (algorithm === null) throw new S3Error('InvalidRequest', 'x-amz-checksum-type requires x-amz-checksum-algorithm.');

@@ -25,15 +25,16 @@ export async function listMultipartUploads(request: S3Request, _authz: Authoriza
   const commonPrefixes: string[] = [];
   let isTruncated = false;
   let bufferedBytes = 0;
-  // With their metadata, the uploads of one batch can take as much memory as a page of objects.
+  // A batch of upload records can be as large as a page of objects, so count it against the listing memory limit.
   const runBatch = (read: () => Promise<Upload[]>): Promise<Upload[]> =>
     request.exchange.runListing(MAX_LIST_PAGE_SIZE, async () => (await read()).map(stripHeaders));
   for await (const upload of store.uploads.list(bucket.name, prefix, keyMarker, runBatch)) {
+    // Skip uploads that belong to a deleted bucket of the same name.
     if ((upload.bucketMs ?? bucket.createdMs) !== bucket.createdMs) continue;
     const order = compareNames(upload.key, keyMarker);
     if (keyMarker !== '' && (order < 0 || (order === 0 && (idMarker === '' || upload.id <= idMarker)))) continue;
-    const at = delimiter === '' ? -1 : upload.key.indexOf(delimiter, prefix.length);
-    const commonPrefix = at < 0 ? null : upload.key.slice(0, at + delimiter.length);
+    const delimiterIndex = delimiter === '' ? -1 : upload.key.indexOf(delimiter, prefix.length);
+    const commonPrefix = delimiterIndex < 0 ? null : upload.key.slice(0, delimiterIndex + delimiter.length);
     // A common prefix that is not greater than key-marker was on an earlier page.
     if (commonPrefix !== null && (commonPrefixes.at(-1) === commonPrefix || compareNames(commonPrefix, keyMarker) <= 0))
       continue;

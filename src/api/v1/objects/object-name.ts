@@ -1,10 +1,11 @@
 /**
- * Parses object names from the raw request target, percent-decoding them exactly once. Router parameters are not used,
- * because routers may decode twice, merge slashes or send their own error page for a malformed escape.
+ * Parses object names (keys) from the raw request target, percent-decoding them exactly once. Router parameters are not
+ * used, because routers may decode twice, merge slashes or send their own error page for a malformed escape.
  *
- * Invariants: an accepted name is 1 to 1,088 bytes of UTF-8 without NUL, and round-trips identically on every node. "."
- * and ".." segments are rejected in any encoding, because many clients silently normalize such paths. Cost: a plain
- * ASCII name is not copied. Source: [RFC 3986] "Percent-Encoding", "Remove Dot Segments".
+ * An accepted name is 1 to 1,088 bytes of UTF-8 without NUL. "." and ".." segments are rejected in any encoding,
+ * because many clients silently normalize such paths.
+ *
+ * Source: [RFC 3986] "Percent-Encoding", "Remove Dot Segments".
  */
 import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
@@ -14,7 +15,7 @@ export type NameOutcome =
   | { readonly kind: 'name'; readonly name: string }
   | { readonly kind: 'rejected'; readonly code: ErrorCode; readonly detail: string };
 
-const PLAIN = /^[!$&-;=@-Z_a-z~[\]]*$/;
+const UNESCAPED_ASCII_PATTERN = /^[!$&-;=@-Z_a-z~[\]]*$/;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 const reject = (code: ErrorCode, detail: string): NameOutcome => ({ kind: 'rejected', code, detail });
@@ -27,7 +28,7 @@ export function parseObjectName(encoded: string): NameOutcome {
     return reject('DHT_ERR_NAME_TOO_LONG', `The object name exceeds ${MAX_OBJECT_NAME_BYTES} bytes.`);
   let name = encoded;
   let byteCount = encoded.length;
-  if (!PLAIN.test(encoded)) {
+  if (!UNESCAPED_ASCII_PATTERN.test(encoded)) {
     const bytes = percentDecode(encoded);
     if (typeof bytes === 'string') return reject('DHT_ERR_NAME_INVALID', bytes);
     byteCount = bytes.length;
@@ -45,7 +46,7 @@ export function parseObjectName(encoded: string): NameOutcome {
 export function validateObjectName(text: string): NameOutcome {
   if (text === '') return reject('DHT_ERR_NAME_EMPTY', 'The object name is empty.');
   if (text.includes('\0')) return reject('DHT_ERR_NAME_INVALID', 'The object name contains a NUL byte.');
-  // The decoder substitutes U+FFFD for invalid UTF-8.
+  // The form parser substitutes U+FFFD for invalid UTF-8.
   if (text.includes('\ufffd') || !text.isWellFormed())
     return reject(
       'DHT_ERR_NAME_INVALID',

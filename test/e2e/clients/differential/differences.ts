@@ -9,7 +9,10 @@ export interface Comparison {
   readonly isVersioned: boolean;
 }
 
-/** A request that the two servers reject differently, or that only one rejects. Outcomes are "STATUS CODE". */
+/**
+ * A request that the two servers reject differently, or that only one rejects. `ours` and `minio` match the HTTP status
+ * and error code, such as "404 NoSuchKey".
+ */
 interface OutcomeDifference {
   readonly operations: RegExp;
   readonly ours: RegExp;
@@ -22,7 +25,7 @@ interface OutcomeDifference {
 interface FieldDifference {
   readonly operations: RegExp;
   readonly field: RegExp;
-  /** Whether this difference accounts for the two values. A missing field is "". */
+  /** Returns whether this known difference explains the two values. A missing field is passed as "". */
   readonly explains: (ours: string, minio: string, comparison: Comparison) => boolean;
   readonly reason: string;
 }

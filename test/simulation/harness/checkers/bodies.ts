@@ -1,7 +1,9 @@
 /**
- * Checks that every accepted record has its complete body on the same disk (I15, I16, R6, R7). Runs at the end and
- * after each restart, before catch-up can hide crash damage. Failed reads are inconclusive and skipped. A body
- * corrupted by the fault plan is tolerated once the node has marked it missing.
+ * Checks that every record accepted by a replica has its complete body (object data) on the same disk. The check runs
+ * at the end of a simulation and after each restart, before repair can hide a loss. Failed reads are inconclusive and
+ * skipped. Injected corruption is tolerated once the node has marked the body as missing.
+ *
+ * Source: protocol I15, I16, R6, R7.
  */
 import { hash } from 'node:crypto';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
@@ -28,28 +30,29 @@ export async function checkBodies(
   let after: ObjectKey | null = null;
   for (;;) {
     const page = store.scan(FULL_RING, after, PAGE_SIZE);
-    for (const { key, ...head } of page.entries) {
+    for (const { key, ...summary } of page.entries) {
       after = key;
-      if (head.kind !== 'object' || head.bodyId === null) continue;
-      const loaded = await store.load(key, head).catch(ignoreDiskError);
-      if (loaded === null) continue;
-      if (loaded.record.kind !== 'object') {
+      if (summary.kind !== 'object' || summary.bodyId === null) continue;
+      const stored = await store.load(key, summary).catch(ignoreDiskError);
+      if (stored === null) continue;
+      if (stored.record.kind !== 'object') {
         violations.push(`${nodeName} can't read the record of ${key}`);
         continue;
       }
-      const { body } = loaded.record;
+      const { body } = stored.record;
       let hasFailed = false;
-      const read = await store.readBody(key, body.bodyId, 0, Math.max(1, body.size)).catch((error: unknown) => {
+      const storedBody = await store.readBody(key, body.bodyId, 0, Math.max(1, body.size)).catch((error: unknown) => {
         hasFailed = true;
         return ignoreDiskError(error);
       });
       if (hasFailed) continue;
       if (mayBeLost(body.bodyId) && !store.hasBody(key, body.bodyId)) continue;
-      const isIntact = read !== null && read.size === body.size && hash('sha256', read.bytes) === body.sha256;
+      const isIntact =
+        storedBody !== null && storedBody.size === body.size && hash('sha256', storedBody.bytes) === body.sha256;
       // A concurrently replaced record no longer needs its body.
       if (!isIntact && store.head(key)?.bodyId === body.bodyId)
         violations.push(
-          `${nodeName} accepted "${loaded.name}" without holding its body ${body.bodyId.slice(0, 8)} ` +
+          `${nodeName} accepted "${stored.name}" without holding its body ${body.bodyId.slice(0, 8)} ` +
             `(${body.size} bytes)`,
         );
     }

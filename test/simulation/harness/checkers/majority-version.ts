@@ -1,7 +1,8 @@
 /**
- * Checks that, right after a read in a quiescent cluster, a majority of the key's replicas hold the same version (I14).
- * Their ballots may differ, because read repair rewrites a version at a higher ballot. A minority may hold a newer
- * value that was never committed. A replica that has purged a tombstone counts as holding it.
+ * Checks that, right after a read in a quiescent cluster, a majority of the key's replicas store the same version
+ * (protocol invariant I14). Their Paxos ballots may differ, because read repair rewrites a version at a higher ballot.
+ * A minority may store a newer value that was never committed. A replica whose tombstone GC watermark covers a
+ * tombstone counts as storing that tombstone.
  */
 import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
@@ -9,21 +10,21 @@ import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { NodeProgram } from '../sim-node.ts';
 
 /**
- * @param programs - All nodes of a quiescent cluster.
+ * @param nodes - All nodes of a quiescent cluster.
  * @returns The violation, or null.
  */
-export async function checkMajorityVersion(name: string, programs: readonly NodeProgram[]): Promise<string | null> {
-  const layout = programs[0]?.layout() ?? null;
+export async function checkMajorityVersion(name: string, nodes: readonly NodeProgram[]): Promise<string | null> {
+  const layout = nodes[0]?.layout() ?? null;
   if (layout === null) return 'no layout';
   const key = objectKey(name, layout.keyBits);
   const replicas = findReplicaSets(layout, hasher(name, layout.keyBits)).new.map(String);
   const states: { readonly version: string; readonly tombstone: Ballot | null; readonly watermark: Ballot }[] = [];
-  for (const program of programs) {
-    const { store } = program;
-    if (!replicas.includes(program.status().nodeId)) continue;
-    const head = store.head(key);
-    const loaded = head === null ? null : await store.load(key, head);
-    const tombstone = head?.kind === 'tombstone' ? head.accepted : null;
+  for (const node of nodes) {
+    const { store } = node;
+    if (!replicas.includes(node.status().nodeId)) continue;
+    const summary = store.head(key);
+    const loaded = summary === null ? null : await store.load(key, summary);
+    const tombstone = summary?.kind === 'tombstone' ? summary.accepted : null;
     states.push({
       version: loaded === null ? 'nothing' : formatBallot(loaded.record.version),
       tombstone,
@@ -31,12 +32,12 @@ export async function checkMajorityVersion(name: string, programs: readonly Node
     });
   }
   const isOnMajority = ({ version, tombstone }: (typeof states)[number]): boolean => {
-    const holders = states.filter(
+    const matchingReplicas = states.filter(
       (other) =>
         other.version === version ||
         (tombstone !== null && other.version === 'nothing' && compareBallots(other.watermark, tombstone) >= 0),
     );
-    return 2 * holders.length > replicas.length;
+    return 2 * matchingReplicas.length > replicas.length;
   };
   if (states.some(isOnMajority)) return null;
   return (

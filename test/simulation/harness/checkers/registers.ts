@@ -1,14 +1,16 @@
 /**
- * Samples each node periodically and checks the invariants of its per-key Paxos registers.
+ * Samples each node periodically and checks three invariants of its per-key Paxos state. The codes refer to
+ * docs/internals/protocol.md.
  *
  * I8: A key's promised and accepted ballots never decrease, even across restarts. The exceptions are when the node
- * discards a token range after a layout change (L10), stops replicating the key (R15), or purges its tombstone (R13).
+ * discards a token range after a layout change (L10), stops replicating the key (R15), or purges the key's tombstone
+ * (R13).
  *
  * I9: All replicas accept the same value under a given ballot.
  *
- * I11: No node holds a ballot from an epoch that it has not reached.
+ * I11: No node holds a ballot from a layout epoch that it has not reached.
  *
- * A sample becomes the baseline only once it is durable, because a crash may roll it back.
+ * A sample becomes the baseline for I8 only once it is durable, because a crash may roll it back.
  */
 import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -35,7 +37,7 @@ interface Sample {
 export type CheckedStore = Pick<RegisterStore, 'scan' | 'watermark' | 'flushed' | 'head'>;
 
 export class RegisterChecker {
-  readonly #durable = new Map<NodeId, Map<ObjectKey, Sample>>();
+  readonly #baselines = new Map<NodeId, Map<ObjectKey, Sample>>();
   readonly #valueByBallot = new Map<string, string>();
   readonly #report: (violation: string) => void;
 
@@ -43,14 +45,14 @@ export class RegisterChecker {
     this.#report = report;
   }
 
-  observe(name: string, nodeId: NodeId, layout: Layout, store: CheckedStore): void {
+  observe(nodeName: string, nodeId: NodeId, layout: Layout, store: CheckedStore): void {
     const { epoch } = layout;
     const { entries } = store.scan(FULL_RING, null, MAX_KEYS);
     const samples = new Map<ObjectKey, Sample>();
     for (const { key, promised, accepted, kind, bodyId } of entries) {
       samples.set(key, { promised, accepted, epoch });
       if (promised.epoch > epoch || accepted.epoch > epoch)
-        this.#report(`${name} in epoch ${epoch} holds the ballot ${formatBallot(promised)} of ${key}`);
+        this.#report(`${nodeName} in epoch ${epoch} holds the ballot ${formatBallot(promised)} of ${key}`);
       if (kind === 'none') continue;
       const ballotKey = `${key} ${formatBallot(accepted)}`;
       const value = `${kind} ${bodyId ?? ''}`;
@@ -58,11 +60,11 @@ export class RegisterChecker {
       if (existing === undefined) this.#valueByBallot.set(ballotKey, value);
       else if (existing !== value)
         this.#report(
-          `two values under one ballot (${ballotKey}): ${name} accepted ${value}, another replica ${existing}`,
+          `two values under one ballot (${ballotKey}): ${nodeName} accepted ${value}, another replica ${existing}`,
         );
     }
-    for (const [key, before] of this.#durable.get(nodeId) ?? [])
-      this.#compare(name, nodeId, layout, store, key, before, samples.get(key) ?? null);
+    for (const [key, baseline] of this.#baselines.get(nodeId) ?? [])
+      this.#checkForRegression(nodeName, nodeId, layout, store, key, baseline, samples.get(key) ?? null);
     store.flushed().then(
       () => {
         this.#saveBaseline(nodeId, samples);
@@ -71,41 +73,45 @@ export class RegisterChecker {
     );
   }
 
-  #compare(
-    name: string,
+  #checkForRegression(
+    nodeName: string,
     nodeId: NodeId,
     layout: Layout,
     store: CheckedStore,
     key: ObjectKey,
-    before: Sample,
-    now: Sample | null,
+    baseline: Sample,
+    current: Sample | null,
   ): void {
     const hasRegressed =
-      now === null ||
-      compareBallots(now.promised, before.promised) < 0 ||
-      compareBallots(now.accepted, before.accepted) < 0;
-    if (!hasRegressed || layout.epoch > before.epoch) return;
+      current === null ||
+      compareBallots(current.promised, baseline.promised) < 0 ||
+      compareBallots(current.accepted, baseline.accepted) < 0;
+    if (!hasRegressed || layout.epoch > baseline.epoch) return;
     const isReplica = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(nodeId);
-    const isPurged = compareBallots(store.watermark(key), before.accepted) >= 0;
+    const isPurged = compareBallots(store.watermark(key), baseline.accepted) >= 0;
     if (!isReplica || isPurged) return;
     const formatBallots = ({ promised, accepted }: Sample): string =>
       `${formatBallot(promised)}, ${formatBallot(accepted)}`;
     this.#report(
-      `${name} regressed on ${key} from promised and accepted ${formatBallots(before)} to ` +
-        `${now === null ? 'nothing' : formatBallots(now)}`,
+      `${nodeName} regressed on ${key} from promised and accepted ${formatBallots(baseline)} to ` +
+        `${current === null ? 'nothing' : formatBallots(current)}`,
     );
-    this.#durable.get(nodeId)?.delete(key);
+    this.#baselines.get(nodeId)?.delete(key);
   }
 
   #saveBaseline(nodeId: NodeId, samples: ReadonlyMap<ObjectKey, Sample>): void {
-    const existing = this.#durable.get(nodeId) ?? new Map<ObjectKey, Sample>();
+    const existing = this.#baselines.get(nodeId) ?? new Map<ObjectKey, Sample>();
     for (const key of existing.keys()) if (!samples.has(key)) existing.delete(key);
     for (const [key, value] of samples) {
-      const before = existing.get(key);
+      const baseline = existing.get(key);
       // Two samples may become durable in the same batch and resolve in either order.
-      if (before === undefined || value.epoch > before.epoch || compareBallots(value.promised, before.promised) >= 0)
+      if (
+        baseline === undefined ||
+        value.epoch > baseline.epoch ||
+        compareBallots(value.promised, baseline.promised) >= 0
+      )
         existing.set(key, value);
     }
-    this.#durable.set(nodeId, existing);
+    this.#baselines.set(nodeId, existing);
   }
 }

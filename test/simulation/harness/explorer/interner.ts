@@ -1,10 +1,11 @@
 /**
- * Maps each distinct value to a small integer, so that a search state is a few integers. Transitions are computed by
- * production code once per (state, event) pair and then memoized, which makes millions of states affordable.
+ * Interns values for the model checker: each distinct value maps to a small integer, so that a search state is a few
+ * integers. Each transition is computed once per (state, event) pair and memoized, which makes it feasible to explore
+ * millions of states.
  */
 import { assert } from '../../../../src/common/domain/assert.ts';
 
-/** Largest ID that fits in one character of a packed state. */
+/** A search state is packed into a string with one UTF-16 code unit per ID. */
 export const MAX_INTERNED_ID = 0xffff;
 
 export class Interner<T> {

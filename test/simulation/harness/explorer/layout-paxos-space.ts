@@ -1,7 +1,7 @@
 /**
- * State space of layout Paxos, which decides the cluster layout of each epoch. It covers every message order for a few
- * voters and concurrent proposals, using the production acceptor and proposer. A `slot` is an acceptor's Paxos state
- * for the next epoch.
+ * Model checker state space for layout Paxos, which decides the cluster layout of each epoch. It covers every message
+ * order for a few voters and concurrent proposals, using the production acceptor and proposer. A `slot` is an
+ * acceptor's Paxos state for the next epoch, and a probe is a proposal that only completes an unfinished round.
  *
  * A request and its reply form one action, and an ACCEPT reply may also be lost. A crashed proposer takes no further
  * steps. Nodes may learn layouts from each other at any time.
@@ -37,7 +37,7 @@ import type { StateSpace } from './search.ts';
 
 type Visit = (next: string, action: () => string) => void;
 
-interface NodeCell {
+interface NodeState {
   readonly layout: Layout | null;
   readonly slot: LayoutSlot;
   /** The node has left and its state is gone. */
@@ -52,8 +52,8 @@ interface Outcome {
 }
 
 /** Mutable state while an action is applied. */
-interface Draft {
-  readonly nodes: NodeCell[];
+interface MutableState {
+  readonly nodes: NodeState[];
   readonly proposals: (ProposerState | null)[];
   outcome: Outcome;
 }
@@ -62,14 +62,14 @@ export class LayoutPaxosSpace implements StateSpace {
   readonly #scope: LayoutPaxosScope;
   readonly #layouts = new Interner<Layout>(serializeLayout);
   readonly #layoutIds = new WeakMap<Layout, number>();
-  readonly #nodes: Interner<NodeCell>;
+  readonly #nodes: Interner<NodeState>;
   readonly #proposals: Interner<ProposerState | null>;
   readonly #outcomes: Interner<Outcome>;
   readonly initial: string;
 
   constructor(scope: LayoutPaxosScope) {
     this.#scope = scope;
-    const layoutId = (layout: Layout | null): string => (layout === null ? '-' : String(this.#layoutId(layout)));
+    const layoutId = (layout: Layout | null): string => (layout === null ? '-' : String(this.#getLayoutId(layout)));
     const formatVote = (
       vote: { readonly ballot: Parameters<typeof formatBallotLabel>[0]; readonly value: Layout } | null,
     ): string => (vote === null ? '-' : `${formatBallotLabel(vote.ballot)}=${layoutId(vote.value)}`);
@@ -118,13 +118,13 @@ export class LayoutPaxosSpace implements StateSpace {
   successors(packed: string, visit: Visit): void {
     const state = this.#unpack(packed);
     this.#scope.proposals.forEach((_, proposalIndex) => {
-      this.#start(packed, state, proposalIndex, visit);
+      this.#startProposal(packed, state, proposalIndex, visit);
       this.#deliver(packed, state, proposalIndex, visit);
     });
-    state.nodes.forEach((cell, node) => {
-      if (cell.hasLeft) return;
+    state.nodes.forEach((nodeState, node) => {
+      if (nodeState.hasLeft) return;
       state.nodes.forEach(({ layout, hasLeft }, other) => {
-        if (hasLeft || layout === null || !isNewerLayout(layout, cell.layout)) return;
+        if (hasLeft || layout === null || !isNewerLayout(layout, nodeState.layout)) return;
         this.#applyAction(
           packed,
           visit,
@@ -134,12 +134,12 @@ export class LayoutPaxosSpace implements StateSpace {
           () => `${this.#formatNode(node)} learns ${formatLayoutLabel(layout)} from ${this.#formatNode(other)}`,
         );
       });
-      if (!this.#scope.rules.voteDurable && state.outcome.votesLost < 1 && cell.slot !== EMPTY_SLOT) {
+      if (!this.#scope.rules.voteDurable && state.outcome.votesLost < 1 && nodeState.slot !== EMPTY_SLOT) {
         this.#applyAction(
           packed,
           visit,
           (draft) => {
-            draft.nodes[node] = { ...cell, slot: EMPTY_SLOT };
+            draft.nodes[node] = { ...nodeState, slot: EMPTY_SLOT };
             draft.outcome = { ...draft.outcome, votesLost: 1 };
           },
           () => `${this.#formatNode(node)} crashes and loses its unsynced vote`,
@@ -159,8 +159,8 @@ export class LayoutPaxosSpace implements StateSpace {
     });
   }
 
-  /** L9: the node is no longer a member, and a majority of voters have adopted its layout. */
-  #mayLeave(state: Draft, node: number): boolean {
+  /** A node may exit once its layout no longer lists it and a majority of the voters have adopted that layout (L9). */
+  #mayLeave(state: MutableState, node: number): boolean {
     const layout = state.nodes[node]?.layout ?? null;
     const { nodes, rules } = this.#scope;
     if (
@@ -175,8 +175,12 @@ export class LayoutPaxosSpace implements StateSpace {
     );
   }
 
-  #start(packed: string, state: Draft, proposalIndex: number, visit: Visit): void {
-    const { node, hlc, change: plannedChange } = must(this.#scope.proposals[proposalIndex], 'a proposal');
+  #startProposal(packed: string, state: MutableState, proposalIndex: number, visit: Visit): void {
+    const {
+      node,
+      hlc: ballotCounter,
+      change: plannedChange,
+    } = must(this.#scope.proposals[proposalIndex], 'a proposal');
     const self = must(this.#scope.nodes[node], 'a node');
     const { layout } = must(state.nodes[node], 'a node');
     if (
@@ -187,7 +191,7 @@ export class LayoutPaxosSpace implements StateSpace {
     )
       return;
     const epochs = new Map(
-      state.nodes.map((cell, i) => [must(this.#scope.nodes[i], 'a node'), cell.layout?.epoch ?? 0]),
+      state.nodes.map((nodeState, i) => [must(this.#scope.nodes[i], 'a node'), nodeState.layout?.epoch ?? 0]),
     );
     const change = planScopeLayout(this.#scope, layout, plannedChange, epochs);
     if (change === null && plannedChange !== 'probe') return;
@@ -195,7 +199,11 @@ export class LayoutPaxosSpace implements StateSpace {
       packed,
       visit,
       (draft) => {
-        draft.proposals[proposalIndex] = startProposal(layout, createLayoutBallot(layout, hlc, self), change).state;
+        draft.proposals[proposalIndex] = startProposal(
+          layout,
+          createLayoutBallot(layout, ballotCounter, self),
+          change,
+        ).state;
       },
       () =>
         `${this.#formatNode(node)} begins proposal ${proposalIndex} after ${formatLayoutLabel(layout)}: ` +
@@ -203,7 +211,7 @@ export class LayoutPaxosSpace implements StateSpace {
     );
   }
 
-  #deliver(packed: string, state: Draft, proposalIndex: number, visit: Visit): void {
+  #deliver(packed: string, state: MutableState, proposalIndex: number, visit: Visit): void {
     const proposal = state.proposals[proposalIndex] ?? null;
     if (proposal === null) return;
     const { layout, ballot, phase, value } = proposal;
@@ -256,7 +264,7 @@ export class LayoutPaxosSpace implements StateSpace {
     );
   }
 
-  #vote(draft: Draft, node: number, request: LayoutPaxosRequest): LayoutPaxosReply {
+  #vote(draft: MutableState, node: number, request: LayoutPaxosRequest): LayoutPaxosReply {
     const self = must(this.#scope.nodes[node], 'a node');
     const { rules } = this.#scope;
     const current = must(draft.nodes[node], 'a node');
@@ -266,14 +274,14 @@ export class LayoutPaxosSpace implements StateSpace {
       if (step.kind !== 'adopt') return step.reply;
     }
     for (;;) {
-      const cell = must(draft.nodes[node], 'a node');
-      const step = stepLayoutAcceptor({ self, layout: cell.layout, slot: cell.slot }, request);
+      const nodeState = must(draft.nodes[node], 'a node');
+      const step = stepLayoutAcceptor({ self, layout: nodeState.layout, slot: nodeState.slot }, request);
       if (step.kind === 'adopt') {
         this.#adopt(draft, node, step.layout);
         continue;
       }
       if (step.kind === 'vote') {
-        draft.nodes[node] = { ...cell, slot: step.slot };
+        draft.nodes[node] = { ...nodeState, slot: step.slot };
         if (request.kind === 'accept') this.#chooseIfMajority(draft, request);
       }
       if (!rules.acceptedIsNotDecided && step.reply.kind === 'accepted' && request.kind === 'accept')
@@ -282,7 +290,7 @@ export class LayoutPaxosSpace implements StateSpace {
     }
   }
 
-  #handleReply(draft: Draft, proposalIndex: number, node: number, reply: LayoutPaxosReply): void {
+  #handleReply(draft: MutableState, proposalIndex: number, node: number, reply: LayoutPaxosReply): void {
     const received =
       reply.kind === 'promised' && !this.#scope.rules.adoptHighest ? { ...reply, accepted: null } : reply;
     const proposal = draft.proposals[proposalIndex] ?? null;
@@ -297,10 +305,10 @@ export class LayoutPaxosSpace implements StateSpace {
   }
 
   /** Adopting a newer layout clears the slot and ends the node's proposals. */
-  #adopt(draft: Draft, node: number, layout: Layout): void {
-    const cell = must(draft.nodes[node], 'a node');
-    if (cell.hasLeft || !isNewerLayout(layout, cell.layout)) return;
-    draft.nodes[node] = { ...cell, layout, slot: EMPTY_SLOT };
+  #adopt(draft: MutableState, node: number, layout: Layout): void {
+    const nodeState = must(draft.nodes[node], 'a node');
+    if (nodeState.hasLeft || !isNewerLayout(layout, nodeState.layout)) return;
+    draft.nodes[node] = { ...nodeState, layout, slot: EMPTY_SLOT };
     this.#endProposals(draft, node);
     const chosen = draft.outcome.chosen.find(({ epoch }) => epoch === layout.epoch);
     if (chosen === undefined)
@@ -308,7 +316,7 @@ export class LayoutPaxosSpace implements StateSpace {
         draft,
         `${this.#formatNode(node)} adopts ${formatLayoutLabel(layout)}, which was never chosen`,
       );
-    else if (this.#layoutId(chosen) !== this.#layoutId(layout))
+    else if (this.#getLayoutId(chosen) !== this.#getLayoutId(layout))
       this.#recordViolation(
         draft,
         `I1: ${this.#formatNode(node)} adopts ${formatLayoutLabel(layout)}, ` +
@@ -316,42 +324,45 @@ export class LayoutPaxosSpace implements StateSpace {
       );
   }
 
-  #endProposals(draft: Draft, node: number): void {
+  #endProposals(draft: MutableState, node: number): void {
     draft.proposals.forEach((proposal, proposalIndex) => {
       if (proposal !== null && this.#scope.proposals[proposalIndex]?.node === node)
         draft.proposals[proposalIndex] = { ...proposal, phase: 'ended' };
     });
   }
 
-  #chooseIfMajority(draft: Draft, { layout, ballot, value }: LayoutPaxosRequest & { readonly kind: 'accept' }): void {
+  #chooseIfMajority(
+    draft: MutableState,
+    { layout, ballot, value }: LayoutPaxosRequest & { readonly kind: 'accept' },
+  ): void {
     const isAccepted = (voter: NodeId): boolean => {
-      const cell = must(draft.nodes[this.#scope.nodes.indexOf(voter)], 'a voter');
+      const nodeState = must(draft.nodes[this.#scope.nodes.indexOf(voter)], 'a voter');
       return (
-        cell.layout?.epoch === layout.epoch &&
-        cell.slot.accepted !== null &&
-        equalBallots(cell.slot.accepted.ballot, ballot)
+        nodeState.layout?.epoch === layout.epoch &&
+        nodeState.slot.accepted !== null &&
+        equalBallots(nodeState.slot.accepted.ballot, ballot)
       );
     };
     if (isMajority(layout.voters, isAccepted)) this.#choose(draft, value);
   }
 
-  #choose(draft: Draft, layout: Layout): void {
+  #choose(draft: MutableState, layout: Layout): void {
     const { outcome } = draft;
     const before = outcome.chosen.find(({ epoch }) => epoch === layout.epoch);
     if (before === undefined)
       draft.outcome = { ...outcome, chosen: [...outcome.chosen, layout].sort((a, b) => a.epoch - b.epoch) };
-    else if (this.#layoutId(before) !== this.#layoutId(layout))
+    else if (this.#getLayoutId(before) !== this.#getLayoutId(layout))
       this.#recordViolation(
         draft,
         `I1: fork, both ${formatLayoutLabel(before)} and ${formatLayoutLabel(layout)} are chosen`,
       );
   }
 
-  #recordViolation(draft: Draft, description: string): void {
+  #recordViolation(draft: MutableState, description: string): void {
     draft.outcome = { ...draft.outcome, violation: draft.outcome.violation ?? description };
   }
 
-  #applyAction(packed: string, visit: Visit, run: (draft: Draft) => void, action: () => string): void {
+  #applyAction(packed: string, visit: Visit, run: (draft: MutableState) => void, action: () => string): void {
     const draft = this.#unpack(packed);
     try {
       run(draft);
@@ -382,20 +393,20 @@ export class LayoutPaxosSpace implements StateSpace {
     return packed;
   }
 
-  #pack({ nodes, proposals, outcome }: Draft): string {
+  #pack({ nodes, proposals, outcome }: MutableState): string {
     return String.fromCharCode(
-      ...nodes.map((cell) => this.#nodes.id(cell)),
+      ...nodes.map((nodeState) => this.#nodes.id(nodeState)),
       ...proposals.map((state) => this.#proposals.id(state)),
       this.#outcomes.id(outcome),
     );
   }
 
   /** Interns only the components that the action replaced. */
-  #repack(before: string, { nodes, proposals, outcome }: Draft): string {
+  #repack(before: string, { nodes, proposals, outcome }: MutableState): string {
     const codes: number[] = [];
-    nodes.forEach((cell, i) => {
+    nodes.forEach((nodeState, i) => {
       const code = before.charCodeAt(i);
-      codes.push(this.#nodes.value(code) === cell ? code : this.#nodes.id(cell));
+      codes.push(this.#nodes.value(code) === nodeState ? code : this.#nodes.id(nodeState));
     });
     proposals.forEach((state, proposalIndex) => {
       const code = before.charCodeAt(nodes.length + proposalIndex);
@@ -406,7 +417,7 @@ export class LayoutPaxosSpace implements StateSpace {
     return String.fromCharCode(...codes);
   }
 
-  #unpack(packed: string): Draft {
+  #unpack(packed: string): MutableState {
     const count = this.#scope.nodes.length;
     const nodes = Array.from({ length: count }, (_, i) => this.#nodes.value(packed.charCodeAt(i)));
     const proposals = this.#scope.proposals.map((_, proposalIndex) =>
@@ -416,7 +427,7 @@ export class LayoutPaxosSpace implements StateSpace {
   }
 
   /** Cached per object, because serializing a layout is expensive. */
-  #layoutId(layout: Layout): number {
+  #getLayoutId(layout: Layout): number {
     const cached = this.#layoutIds.get(layout);
     if (cached !== undefined) return cached;
     const id = this.#layouts.id(layout);

@@ -1,7 +1,7 @@
 /**
- * Background task state for the register model checker: anti-entropy, tombstone GC, and catch-up (streaming to new
- * replicas during a rebalance). A cell is the state of one task. `old` is the replica set from before the rebalance.
- * The transitions are in register-space.ts.
+ * Background task state for the per-key Paxos model checker: anti-entropy, tombstone GC, and catch-up (streaming to new
+ * replicas during a rebalance). A cell is the state of one task or replica. `old` is the replica set from before the
+ * rebalance. The transitions are in register-space.ts.
  */
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
@@ -94,8 +94,8 @@ export interface MergedPages {
 }
 
 /**
- * Merges the source replicas' replies by taking the highest record, promise and watermark. Returns null until a
- * majority of the previous replica set has replied (R11).
+ * Merges the source replicas' replies by taking the highest record, promise and tombstone GC watermark. Returns null
+ * until a majority of the previous replica set has replied (R11).
  */
 export function mergeCatchUpPages(pages: readonly ReplicaReply[], sets: ReplicaSets): MergedPages | null {
   const quorum = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });
@@ -105,17 +105,18 @@ export function mergeCatchUpPages(pages: readonly ReplicaReply[], sets: ReplicaS
   for (const { replica, cell } of pages) {
     quorum.add(replicaId(replica));
     promised = maxBallot(promised, cell.promised);
+    // `floor` is an upper bound on the promises that the replica may have lost in a crash.
     watermark = [watermark, cell.watermark, cell.floor].reduce(maxBallot);
     const isHigher =
       cell.accepted !== null && (value === null || maxBallot(cell.accepted.ballot, value.ballot) !== value.ballot);
     if (isHigher) value = cell.accepted;
   }
   if (!quorum.isMet) return null;
-  const holders = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });
+  const valueQuorum = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });
   for (const { replica, cell } of pages)
     if (equalBallots(cell.accepted?.ballot ?? ZERO_BALLOT, value?.ballot ?? ZERO_BALLOT))
-      holders.add(replicaId(replica));
-  const isChosen = value === null || holders.isMet;
+      valueQuorum.add(replicaId(replica));
+  const isChosen = value === null || valueQuorum.isMet;
   return { value, isChosen, promised: isChosen ? promised : maxBallot(promised, watermark), watermark };
 }
 
@@ -123,14 +124,17 @@ export function sortByReplica(replies: readonly ReplicaReply[]): readonly Replic
   return [...replies].sort((a, b) => a.replica - b.replica);
 }
 
-export function permuteReplies(replies: readonly ReplicaReply[], to: readonly number[]): readonly ReplicaReply[] {
-  return sortByReplica(replies.map(({ replica, cell }) => ({ replica: to[replica] ?? replica, cell })));
+export function permuteReplies(
+  replies: readonly ReplicaReply[],
+  permutation: readonly number[],
+): readonly ReplicaReply[] {
+  return sortByReplica(replies.map(({ replica, cell }) => ({ replica: permutation[replica] ?? replica, cell })));
 }
 
 /** Applies a replica permutation to a bitmask. */
-export function permuteBits(bits: number, to: readonly number[]): number {
-  return to.reduce(
-    (renamed, target, replica) => ((bits & (1 << replica)) === 0 ? renamed : renamed | (1 << target)),
+export function permuteBits(bits: number, permutation: readonly number[]): number {
+  return permutation.reduce(
+    (permutedBits, target, replica) => ((bits & (1 << replica)) === 0 ? permutedBits : permutedBits | (1 << target)),
     0,
   );
 }

@@ -1,6 +1,7 @@
 /**
- * Clients of an in-memory cluster. Each issues sequential puts, gets and deletes, some conditional, through random
- * running nodes. An operation that times out or whose coordinator crashes has an unknown outcome.
+ * Clients of an in-memory cluster. Each client issues sequential puts, gets and deletes, some conditional, through
+ * random running nodes. An operation that times out or whose coordinator crashes has an unknown outcome. In the
+ * recorded history, a `tag` is the unique value of one write.
  */
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { GetOutcome, WriteCondition, WriteFailure } from '../../../../src/common/domain/object-operation.ts';
@@ -13,7 +14,7 @@ import type { Simulation } from '../simulation.ts';
 import type { MemoryNode } from './memory-node.ts';
 
 const CLIENT_TIMEOUT_MS = 1_500;
-/** Step limit per key. About one history in 80,000 needs more than 200,000 steps. */
+/** Step limit of the linearizability search per key. About one history in 80,000 needs more than 200,000 steps. */
 const MAX_SEARCH_STEPS = 2_000_000;
 
 type WriteResult = { readonly kind: 'done'; readonly result: ModelResult } | WriteFailure;
@@ -22,13 +23,13 @@ export class MemoryClients {
   readonly #sim: Simulation;
   readonly #random: SimRandom;
   readonly #nodes: readonly MemoryNode[];
-  readonly #names: readonly string[];
+  readonly #keys: readonly string[];
   /** Fraction of operations that are deletes. */
   readonly #deleteShare: number;
   readonly #history = new History();
   /** The last value read for each key, used for conditional writes. */
   readonly #lastRead = new Map<string, { readonly tag: string; readonly version: Ballot }>();
-  #writes = 0;
+  #writeCount = 0;
   #isRunning = true;
   readonly counts = { operations: 0, unknown: 0 };
 
@@ -36,7 +37,7 @@ export class MemoryClients {
     this.#sim = sim;
     this.#random = sim.random.fork('clients');
     this.#nodes = nodes;
-    this.#names = names;
+    this.#keys = names;
     this.#deleteShare = pick(this.#random, [0.15, 0.4]);
   }
 
@@ -54,7 +55,7 @@ export class MemoryClients {
       await clock.sleep(1 + this.#random.below(thinkMsMax));
       if (!this.#isRunning) return;
       const coordinator = pick(this.#random, this.#nodes).process?.core.replication.coordinator;
-      const name = pick(this.#random, this.#names);
+      const name = pick(this.#random, this.#keys);
       if (coordinator === undefined) continue;
       this.counts.operations++;
       const roll = this.#random.float();
@@ -95,7 +96,7 @@ export class MemoryClients {
     return outcome;
   }
 
-  #drawCondition(name: string): { readonly wire: WriteCondition; readonly model: ModelCondition } {
+  #pickCondition(name: string): { readonly wire: WriteCondition; readonly model: ModelCondition } {
     const lastRead = this.#lastRead.get(name);
     if (lastRead !== undefined && chance(this.#random, 0.3))
       return { wire: { kind: 'version', versions: [lastRead.version] }, model: { kind: 'tag', tag: lastRead.tag } };
@@ -104,8 +105,8 @@ export class MemoryClients {
   }
 
   #put(client: string, name: string, coordinator: Coordinator): Promise<void> {
-    const tag = `v${this.#writes++}`;
-    const { wire: condition, model } = this.#drawCondition(name);
+    const tag = `v${this.#writeCount++}`;
+    const { wire: condition, model } = this.#pickCondition(name);
     return this.#write(client, name, { kind: 'put', tag, condition: model }, async () => {
       const body = Buffer.from(tag);
       const outcome = await coordinator.put({ name, body, condition, opId: null, contentType: '', meta: [] });
@@ -116,7 +117,7 @@ export class MemoryClients {
   }
 
   #delete(client: string, name: string, coordinator: Coordinator): Promise<void> {
-    const { wire: condition, model } = this.#drawCondition(name);
+    const { wire: condition, model } = this.#pickCondition(name);
     return this.#write(client, name, { kind: 'delete', condition: model }, async () => {
       const outcome = await coordinator.delete({ name, condition, opId: null });
       return outcome.kind === 'deleted'

@@ -1,6 +1,6 @@
 /**
  * In-memory RPC without frames or connections. Messages may be delayed, lost, duplicated, or blocked in one direction.
- * The callee receives the caller's identity, as it would from a HELLO.
+ * The callee receives the caller's identity, as it would from the connection handshake.
  */
 import type { ClusterId, Epoch } from '../../../../src/common/domain/ids.ts';
 import type { PeerIdentity, PeerTarget } from '../../../../src/common/domain/peer-identity.ts';
@@ -10,14 +10,14 @@ import type { ProcessGate } from '../process-gate.ts';
 import { chance, type SimRandom } from '../sim-random.ts';
 import type { SimClock } from '../sim-clock.ts';
 
-/** A process that sends and receives RPCs. */
+/** A process that sends and receives RPCs. Its `gate` blocks callbacks while the process is paused or dead. */
 export interface Peer {
   readonly identity: PeerIdentity;
   readonly gate: ProcessGate;
   readonly handler: RequestHandler;
   clusterId(): ClusterId | null;
   epoch(): Epoch;
-  /** Reports that a peer is alive in this epoch. */
+  /** Called when a message arrives from `peer`, with that peer's layout epoch. */
   onPeerSeen(peer: PeerIdentity, epoch: Epoch): void;
 }
 
@@ -49,18 +49,18 @@ export class MemoryNetwork {
     this.faults = faults;
   }
 
-  createCaller(self: () => Peer): PeerCaller {
-    return { call: (target, request, timeoutMs) => this.#call(self(), target, request, timeoutMs) };
+  createCaller(getSelf: () => Peer): PeerCaller {
+    return { call: (target, request, timeoutMs) => this.#call(getSelf(), target, request, timeoutMs) };
   }
 
   /** Calls `arrive` for each delivery of one message: zero, one or two times. */
-  transmit(from: string, to: string, arrive: () => void): void {
+  transmit(from: string, to: string, onArrival: () => void): void {
     const { lossRate, duplicateRate, slowRate } = this.faults;
     const delayMsMax = slowRate > 0 && chance(this.#random, slowRate) ? 1_000 : this.faults.delayMsMax;
     if ((this.blockedLinks.size > 0 && this.blockedLinks.has(`${from}>${to}`)) || chance(this.#random, lossRate))
       return;
-    this.#clock.after(1 + this.#random.below(delayMsMax), arrive);
-    if (chance(this.#random, duplicateRate)) this.#clock.after(1 + this.#random.below(3 * delayMsMax), arrive);
+    this.#clock.after(1 + this.#random.below(delayMsMax), onArrival);
+    if (chance(this.#random, duplicateRate)) this.#clock.after(1 + this.#random.below(3 * delayMsMax), onArrival);
   }
 
   #call<K extends RequestKind>(

@@ -20,7 +20,7 @@ describe('a canary payload', () => {
     expect(new Set(bodies.map((body) => body.toString('hex'))).size).toBe(bodies.length);
   });
 
-  test('fails verification if bit-flipped, truncated, extended or read under another key', () => {
+  test('fails verification if bit-flipped, truncated, extended, or checked against another key or seed', () => {
     const body = generatePayload(PAYLOAD_ID, 200);
     for (let bit = 0; bit < body.length * 8; bit++) {
       const flipped = Buffer.from(body);

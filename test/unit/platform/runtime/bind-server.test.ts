@@ -35,7 +35,7 @@ test('a specific IPv6 address has no fallback', async () => {
   await expect(bindServer(track(new Ipv4Server()), '::1', 0)).rejects.toMatchObject({ code: 'EAFNOSUPPORT' });
 });
 
-test('a host name binds its IPv4 address', async () => {
+test('binds to the IPv4 address of a host name', async () => {
   const server = track(createServer());
   await bindServer(server, 'localhost', 0);
   expect(getAddress(server)).toBe('127.0.0.1');

@@ -5,25 +5,25 @@ import {
   capConcurrentRequests,
 } from '../../../../src/platform/runtime/connection-limits.ts';
 
-const CONFIGURED = { gateway: 10_000, admin: 256, console: 256, probes: 32, peers: 2_048, handshakes: 1_024 };
+const CONFIGURED_LIMITS = { gateway: 10_000, admin: 256, console: 256, probes: 32, peers: 2_048, handshakes: 1_024 };
 
 describe('connection limits', () => {
   test('are unchanged if the open file limit is high', () => {
-    expect(fitConnectionLimits(1_048_576, CONFIGURED)).toEqual(CONFIGURED);
-    expect(fitConnectionLimits(Number.MAX_SAFE_INTEGER, CONFIGURED)).toEqual(CONFIGURED);
+    expect(fitConnectionLimits(1_048_576, CONFIGURED_LIMITS)).toEqual(CONFIGURED_LIMITS);
+    expect(fitConnectionLimits(Number.MAX_SAFE_INTEGER, CONFIGURED_LIMITS)).toEqual(CONFIGURED_LIMITS);
   });
 
   test.each([256, 512, 1024, 4096, 16_384])(
     'reserve at least a quarter of %i descriptors for disk I/O and peer connections',
-    (filesMax) => {
-      const limits = Object.values(fitConnectionLimits(filesMax, CONFIGURED)) as number[];
-      expect(limits.reduce((sum, limit) => sum + limit)).toBeLessThanOrEqual(filesMax * 0.75);
+    (openFileLimit) => {
+      const limits = Object.values(fitConnectionLimits(openFileLimit, CONFIGURED_LIMITS)) as number[];
+      expect(limits.reduce((sum, limit) => sum + limit)).toBeLessThanOrEqual(openFileLimit * 0.75);
       expect(Math.min(...limits)).toBeGreaterThanOrEqual(8);
     },
   );
 
   test('never exceed the configured values', () => {
-    expect(fitConnectionLimits(16_384, { ...CONFIGURED, gateway: 5, peers: 5 })).toMatchObject({
+    expect(fitConnectionLimits(16_384, { ...CONFIGURED_LIMITS, gateway: 5, peers: 5 })).toMatchObject({
       gateway: 5,
       peers: 5,
     });

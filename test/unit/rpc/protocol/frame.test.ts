@@ -31,26 +31,26 @@ function decodeChunks(chunks: readonly Buffer[]): {
 } {
   const decoder = new FrameDecoder(FRAME_LIMITS);
   const messages: PeerMessage[] = [];
-  let last: FrameResult = { kind: 'need-more' };
+  let lastResult: FrameResult = { kind: 'need-more' };
   for (const chunk of chunks) {
     decoder.push(Buffer.from(chunk));
-    for (last = decoder.next(); last.kind === 'frame'; last = decoder.next()) {
-      const outcome = decodeMessage(last);
+    for (lastResult = decoder.next(); lastResult.kind === 'frame'; lastResult = decoder.next()) {
+      const outcome = decodeMessage(lastResult);
       if (outcome.kind === 'message') messages.push(outcome.message);
     }
   }
-  return { messages, last, decoder };
+  return { messages, last: lastResult, decoder };
 }
 
-function buildHeader(change: (header: Buffer) => void, type = PING_TYPE): Buffer {
+function buildHeader(mutate: (header: Buffer) => void, type = PING_TYPE): Buffer {
   const bytes = Buffer.alloc(FRAME_HEADER_BYTES);
   writeFrameHeader(bytes, new Uint8Array(0), type, { reqId: 1, epoch: 2, deadlineMs: 3 });
-  change(bytes);
+  mutate(bytes);
   return bytes;
 }
 
 describe('FrameDecoder', () => {
-  test('decodes the same messages for a split at every offset', () => {
+  test('decodes the same messages wherever the input is split', () => {
     const messages: PeerMessage[] = [
       { kind: 'probe-reply', isReachable: true },
       { kind: 'notify-reply' },
@@ -75,9 +75,9 @@ describe('FrameDecoder', () => {
           let offset = 0;
           for (const length of lengths) chunks.push(bytes.subarray(offset, (offset += length)));
           chunks.push(bytes.subarray(offset));
-          const { messages: decoded, last, decoder } = decodeChunks(chunks);
+          const { messages: decoded, last: lastResult, decoder } = decodeChunks(chunks);
           expect(decoded).toEqual(messages);
-          expect(last.kind).toBe('need-more');
+          expect(lastResult.kind).toBe('need-more');
           expect(decoder.bufferedBytes).toBe(0);
         },
       ),
@@ -109,56 +109,56 @@ describe('FrameDecoder', () => {
   test.each([
     [
       'magic',
-      buildHeader((h) => {
-        h[0] = 0x47;
+      buildHeader((header) => {
+        header[0] = 0x47;
       }),
     ],
     [
       'version',
-      buildHeader((h) => {
-        h[2] = 9;
+      buildHeader((header) => {
+        header[2] = 9;
       }),
     ],
     [
       'type',
-      buildHeader((h) => {
-        h[3] = 0xee;
+      buildHeader((header) => {
+        header[3] = 0xee;
       }),
     ],
     [
       'number',
-      buildHeader((h) => {
-        h[8] = 0xff;
+      buildHeader((header) => {
+        header[8] = 0xff;
       }),
     ],
     [
       'head-length',
-      buildHeader((h) => {
-        h.writeUInt32BE(64 * 1024 + 1, 28);
+      buildHeader((header) => {
+        header.writeUInt32BE(64 * 1024 + 1, 28);
       }),
     ],
     [
       'body-length',
-      buildHeader((h) => {
-        h.writeUInt32BE(1, 32);
+      buildHeader((header) => {
+        header.writeUInt32BE(1, 32);
       }),
     ],
     [
       'body-length',
-      buildHeader((h) => {
-        h.writeUInt32BE(0xffff_ffff, 32);
+      buildHeader((header) => {
+        header.writeUInt32BE(0xffff_ffff, 32);
       }, 0x55),
     ],
     [
       'crc',
-      buildHeader((h) => {
-        h[39] = (h[39] ?? 0) ^ 1;
+      buildHeader((header) => {
+        header[39] = (header[39] ?? 0) ^ 1;
       }),
     ],
   ])('rejects a frame with an invalid %s, and all subsequent input', (reason, bytes) => {
     for (const chunks of [[bytes], [bytes.subarray(0, 10), bytes.subarray(10)]]) {
-      const { last, decoder } = decodeChunks([...chunks, encodeAll([{ kind: 'notify-reply' }])]);
-      expect(last).toMatchObject({ kind: 'invalid', reason });
+      const { last: lastResult, decoder } = decodeChunks([...chunks, encodeAll([{ kind: 'notify-reply' }])]);
+      expect(lastResult).toMatchObject({ kind: 'invalid', reason });
       expect(decoder.next()).toMatchObject({ kind: 'invalid', reason });
       expect(decoder.bufferedBytes).toBe(0);
     }
@@ -194,7 +194,7 @@ describe('FrameDecoder', () => {
     expect(second.body).toEqual(reply.body);
   });
 
-  test('never references a chunk after detaching from it', () => {
+  test('does not read a pushed chunk after detach(), so the caller can reuse it', () => {
     const step = fc.record({ bytes: fc.integer({ min: 1, max: 600 }), frames: fc.nat(3) });
     fc.assert(
       fc.property(fc.array(anyMessage, { maxLength: 6 }), fc.array(step, { maxLength: 30 }), (messages, steps) => {
