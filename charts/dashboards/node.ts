@@ -4,7 +4,7 @@ import { dashboard, type Row } from './dashboard.ts';
 import { barGauge, heatmap, timeSeries, stat } from './panels.ts';
 import { buckets, increase, increaseOverRange, selector, onlyNodes, quantile, query, rate } from './queries.ts';
 
-const CLAIMS = 'namespace=~"$namespace",persistentvolumeclaim=~"data-($job)-[0-9]+"';
+const DATA_PVCS = 'namespace=~"$namespace",persistentvolumeclaim=~"data-($job)-[0-9]+"';
 
 export function buildNodeDashboard(): Dashboard {
   return dashboard({
@@ -57,8 +57,8 @@ function buildStorageRow(): Row {
         ],
         description:
           'Data volume utilization. The node warns at 85%, rejects new uploads at 92% and rejects all object ' +
-          'data at 97%. On large volumes these apply only below 200, 100 and 40 GiB free. Expand the volumes or ' +
-          'add a node.',
+          'data at 97%. On large volumes, these thresholds apply only when less than 200, 100 and 40 GiB are ' +
+          'free, respectively. Expand the volumes or add a node.',
         queries: [
           query(
             `max by (instance) (1 - ${selector('dht_storage_disk_available_bytes')} / ` +
@@ -118,8 +118,8 @@ function buildStorageRow(): Row {
         title: 'Store size on disk',
         unit: 'bytes',
         description:
-          'Combined size of the log, checkpoint, large objects and ballast. If volume usage is much higher, ' +
-          'other files share the volume.',
+          'Combined size of the log, checkpoint, large objects and the ballast file that reserves emergency ' +
+          'space. If volume usage is much higher, other files share the volume.',
         queries: [query(`max by (instance) (${selector('dht_storage_disk_used_bytes')})`, '{{instance}}')],
       }),
       heatmap({
@@ -370,7 +370,7 @@ function buildKubernetesRow(): Row {
         queries: [
           query(
             'max by (persistentvolumeclaim) ' +
-              `(kubelet_volume_stats_used_bytes{${CLAIMS}} / kubelet_volume_stats_capacity_bytes{${CLAIMS}})`,
+              `(kubelet_volume_stats_used_bytes{${DATA_PVCS}} / kubelet_volume_stats_capacity_bytes{${DATA_PVCS}})`,
             '{{persistentvolumeclaim}}',
           ),
         ],

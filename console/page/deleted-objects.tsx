@@ -1,4 +1,7 @@
-/** Lists the objects under a prefix whose current version is a delete marker, to restore or permanently delete them. */
+/**
+ * Lists the objects under a prefix whose current version is a delete marker. The user can restore or permanently delete
+ * them.
+ */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { ObjectGrid } from './object-grid.tsx';
@@ -24,9 +27,9 @@ export function DeletedObjects({ bucket, folder }: { readonly bucket: string; re
   const allowedActions = useRequest(() => getAllowedActions(bucket, folder), [bucket, folder]);
   const mayDelete = allowedActions.value?.includes('s3:DeleteObject') ?? false;
   const selectedEntries = entries.filter(({ key }) => selected.has(key));
-  const restorable = selectedEntries.filter(({ versions }) => versions.length > 0);
+  const restorableEntries = selectedEntries.filter(({ versions }) => versions.length > 0);
 
-  const toggle = ({ key }: DeletedEntry): void => {
+  const toggleSelection = ({ key }: DeletedEntry): void => {
     const next = new Set(selected);
     if (!next.delete(key)) next.add(key);
     setSelected(next);
@@ -46,8 +49,8 @@ export function DeletedObjects({ bucket, folder }: { readonly bucket: string; re
     }
   };
   const restore = (): void => {
-    const markers = restorable.flatMap((entry) => entry.markers);
-    runAction(restorable, deleteVersions(markers), 'restored').catch(showErrorToast);
+    const markers = restorableEntries.flatMap((entry) => entry.markers);
+    runAction(restorableEntries, deleteVersions(markers), 'restored').catch(showErrorToast);
   };
   const deletePermanently = async (): Promise<void> => {
     const deleteAll = async (): Promise<void> => {
@@ -78,7 +81,7 @@ export function DeletedObjects({ bucket, folder }: { readonly bucket: string; re
         )}
         {mayDelete && (
           <>
-            <button type="button" disabled={restorable.length === 0} onClick={restore}>
+            <button type="button" disabled={restorableEntries.length === 0} onClick={restore}>
               Restore
             </button>
             <button
@@ -98,7 +101,7 @@ export function DeletedObjects({ bucket, folder }: { readonly bucket: string; re
         entries={entries}
         selected={selected}
         onSelect={setSelected}
-        onOpen={toggle}
+        onOpen={toggleSelection}
         onDelete={() => setConfirming(mayDelete && selectedEntries.length > 0)}
       />
       {entries.length === 0 && isComplete && error === '' && <p class="empty">No deleted objects.</p>}

@@ -1,12 +1,13 @@
 /**
- * Checks one client's reads of a key against its earlier reads and writes.
+ * Checks one client's reads of a key against its earlier reads and writes. Each PUT carries a sequence number, called
+ * its generation, that determines the payload.
  *
  * - lost: an acknowledged PUT is missing.
  * - stale: the version is older than one the client has read or written, or the client deleted the object.
  * - corrupt: the body does not match the payload for its generation.
  *
- * A write with an unknown outcome may take effect at any later time, so its generation remains valid indefinitely. A
- * shared key cannot be compared with this client's last write, but its version must never decrease.
+ * A write with an unknown outcome may take effect at any later time, so later reads may always return its generation.
+ * If other clients also write the key, only the version order is checked: it must never decrease.
  */
 import { compareVersions, type ReadResult, type WriteResult } from './responses.ts';
 
@@ -52,8 +53,8 @@ export class KeyChecker {
   readonly #unknownWrites = new Set<KeyState>();
 
   /**
-   * @param options - `isExclusive` is true if only this client writes the key. `initial` is its known state, if any;
-   *   for a shared key it only asserts that the key exists.
+   * @param options - `isExclusive` is true if only this client writes the key. `initial` is the key's known state, if
+   *   any. If other clients also write the key, `initial` only asserts that the key exists.
    */
   constructor(
     key: string,

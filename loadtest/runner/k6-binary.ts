@@ -65,7 +65,7 @@ export function runK6(options: K6Options): Promise<number | null> {
       script,
     ],
     {
-      // Pipe stderr to filter out k6's line per failed request. The report already counts them.
+      // Pipe stderr to drop the line that k6 prints for each failed request. The report already counts failures.
       stdio: ['ignore', 'inherit', 'pipe'],
       env: { ...process.env, ...dashboard, ...environment },
     },
@@ -83,7 +83,7 @@ export type Outcome = 'passed' | 'failed' | 'not-run';
 
 /**
  * Exit code 99 (thresholds crossed) is a valid result; any other nonzero code means that the test did not run. The
- * report decides between pass and fail, because `ramp` is expected to cross a threshold.
+ * report decides between pass and fail, because the `ramp` scenario raises the load until it crosses a threshold.
  */
 export function toOutcome(exitCode: number | null, isReportPassed: boolean | null): Outcome {
   if (isReportPassed === null) return 'not-run';

@@ -29,8 +29,8 @@ export const RENDERS: readonly Render[] = [
 if (process.argv[1] === import.meta.filename) {
   if (HELM === null) throw new Error('Neither helm nor helm3 was found on the PATH');
   for (const { file, args } of RENDERS) {
-    const rendered = render('dht', 'dht', args);
-    if (rendered.kind === 'failed') throw new Error(rendered.message);
-    writeFileSync(file, rendered.text);
+    const result = render('dht', 'dht', args);
+    if (result.kind === 'failed') throw new Error(result.message);
+    writeFileSync(file, result.text);
   }
 }

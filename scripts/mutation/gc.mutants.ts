@@ -1,4 +1,7 @@
-/** Garbage collection of parts, and AbortMultipartUpload. */
+/**
+ * Mutants for AbortMultipartUpload and for the garbage collection of multipart parts. Each entry is [the injected bug,
+ * the original code, its replacement]. "Unavailable" means that a read failed.
+ */
 import { mutantsOf, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -9,7 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['there is no grace period', '? this.#options.graceMs : 0', '? 0 : 0'],
       ['references are checked only once', 'rules.partGcChecksTwice && !(await this.#isUnused(id))', 'false'],
       [
-        'the first check is skipped',
+        'the first of the two reference checks is skipped',
         'if (await this.#isUnused(id)) this.scheduleCheck(id);',
         'this.scheduleCheck(id);',
       ],
@@ -19,30 +22,38 @@ export const MUTANTS: readonly Mutant[] = [
         'false',
       ],
       [
-        'parts without a manifest are unreferenced',
+        'parts without a manifest count as unreferenced',
         'if (manifest === null) return false;',
         'if (manifest === null) return true;',
       ],
-      ['an aborted manifest is collected at once', 'clock.wallNow() - manifest.decidedMs < ORPHAN_AGE_MS', 'false'],
-      ['an open upload is not a reference', '(await uploads.read(uploadName({ ...manifest, id }))) !== null', 'false'],
       [
-        'an unavailable upload is not a reference',
+        'the parts of an aborted upload are collected immediately',
+        'clock.wallNow() - manifest.decidedMs < ORPHAN_AGE_MS',
+        'false',
+      ],
+      [
+        'references from an in-progress upload are ignored',
+        '(await uploads.read(uploadName({ ...manifest, id }))) !== null',
+        'false',
+      ],
+      [
+        'an unavailable upload counts as missing',
         'uploads.read(uploadName({ ...manifest, id }))',
         'uploads.read(uploadName({ ...manifest, id })).catch(() => null)',
       ],
       [
-        'an unavailable object is not a reference',
+        'an unavailable object counts as missing',
         "if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);",
         '',
       ],
-      ['the current version is not a reference', "found.kind === 'found' && names(found.record)", 'false'],
+      ['references from the current version are ignored', "found.kind === 'found' && names(found.record)", 'false'],
       [
-        'a noncurrent version is not a reference',
+        'references from noncurrent versions are ignored',
         '(await findNoncurrent(registers, bucket, key, names)) !== null',
         'false',
       ],
       [
-        'unavailable noncurrent versions are not references',
+        'unavailable noncurrent versions count as missing',
         'findNoncurrent(registers, bucket, key, names)',
         'findNoncurrent(registers, bucket, key, names).catch(() => null)',
       ],
@@ -55,7 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['an upload without a bucket creation time is aborted', 'bucketMs !== undefined &&', ''],
       ['new parts count as orphaned', 'clock.wallNow() - part.record.createdMs < ORPHAN_AGE_MS', 'false'],
       [
-        'parts of an open upload count as orphaned',
+        'parts of an in-progress upload count as orphaned',
         'upload !== null && (await uploads.read(upload)) !== null',
         'false',
       ],
@@ -64,7 +75,7 @@ export const MUTANTS: readonly Mutant[] = [
         'uploads.read(upload))',
         'uploads.read(upload).catch(() => null))',
       ],
-      ['parts of a just completed upload count as orphaned', 'if ((await parts.read(id)) === null) await', 'await'],
+      ['parts of a newly completed upload count as orphaned', 'if ((await parts.read(id)) === null) await', 'await'],
     ],
   ),
   ...mutantsOf(
@@ -100,7 +111,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
       [
-        'an abort overtakes a completion in flight',
+        'an abort does not wait for a completion in flight',
         'clock.wallNow() - manifest.decidedMs < MAX_COMPLETION_MS',
         'false',
       ],
@@ -118,12 +129,12 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       ['an aborted upload can be completed', "if (manifest.state === 'aborted') throw noSuchUpload();", ''],
       [
-        'a completion that loses to an abort succeeds',
+        'a completion succeeds although a concurrent abort won',
         'if (await parts.decide(id, manifest)) return manifest;',
         'await parts.decide(id, manifest); return manifest;',
       ],
       ['a retried completion is applied again', "hash('sha256', `complete ${id}`, 'hex')", 'this.#deps.random.hex(32)'],
-      ['an upload outlives its bucket', 'isInCurrentBucket ? upload : null', 'upload'],
+      ['an upload remains valid after its bucket is deleted', 'isInCurrentBucket ? upload : null', 'upload'],
     ],
   ),
 ];

@@ -32,9 +32,13 @@ async function loadMutants(): Promise<Mutant[]> {
 }
 
 function runTests(tests: readonly string[], mutant: Mutant | null): TestResult {
-  const node = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
-  const jest = ['--runInBand', '--forceExit', '--json', '--runTestsByPath'];
-  const { stdout, stderr, error } = spawnSync(process.execPath, [...node, ...jest, ...tests], {
+  const nodeArgs = [
+    '--experimental-vm-modules',
+    '--disable-warning=ExperimentalWarning',
+    'node_modules/jest/bin/jest.js',
+  ];
+  const jestArgs = ['--runInBand', '--forceExit', '--json', '--runTestsByPath'];
+  const { stdout, stderr, error } = spawnSync(process.execPath, [...nodeArgs, ...jestArgs, ...tests], {
     cwd: ROOT,
     env: { ...process.env, DHT_MUTANT: JSON.stringify(mutant) },
     encoding: 'utf8',
@@ -83,9 +87,9 @@ async function main(): Promise<boolean> {
   // A test that already fails would appear to kill every mutant.
   const baseline = runTests([...new Set(mutants.flatMap(({ tests }) => tests))], null);
   if (baseline.kind !== 'passed') throw new Error(`The tests fail without a mutant: ${baseline.detail}`);
-  const killed = mutants.filter(isKilled).length;
-  console.log(`${killed} of ${selected.length} mutants killed`);
-  return killed === selected.length;
+  const killedCount = mutants.filter(isKilled).length;
+  console.log(`${killedCount} of ${selected.length} mutants killed`);
+  return killedCount === selected.length;
 }
 
 process.exitCode = (await main()) ? 0 : 1;

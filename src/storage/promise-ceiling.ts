@@ -3,10 +3,10 @@
  * may acknowledge any promise up to the ceiling before that promise is durable. After a crash, the node treats every
  * ballot up to the logged ceiling as promised. That recovered ceiling is called the floor.
  *
- * Ballots contain a timestamp, and regular log batches keep the ceiling up to CEILING_LEAD_MS ahead of the clock. Under
- * load, no PREPARE waits for an fsync; after an idle period, the first one does. If the clock is set back, the next
- * batch lowers the ceiling. A promise therefore skips the fsync only if its ballot exceeds neither the durable ceiling
- * nor the one being written.
+ * Ballots contain a hybrid logical clock (HLC) timestamp. Each group commit to the log (a batch) may advance the
+ * ceiling to CEILING_LEAD_MS ahead of the clock. Under load, no PREPARE waits for an fsync; after an idle period, the
+ * first PREPARE does. If the clock is set back, the next batch lowers the ceiling. A promise therefore skips the fsync
+ * only if its ballot is covered by both the durable ceiling and the ceiling being written.
  *
  * The ceiling record is the last in its batch, and only one batch is in flight at a time.
  *
@@ -29,36 +29,36 @@ export const CEILING_LEAD_MS = 1000;
 export class PromiseCeiling {
   readonly #state: NodeState;
   readonly #self: NodeId;
-  #durable: Ballot;
+  #durableCeiling: Ballot;
   #isClosed = false;
 
   constructor(state: NodeState, self: NodeId) {
     this.#state = state;
     this.#self = self;
-    this.#durable = state.ceiling;
+    this.#durableCeiling = state.ceiling;
     state.floor = state.ceiling;
   }
 
   covers(ballot: Ballot): boolean {
-    return [this.#durable, this.#state.ceiling].every(
+    return [this.#durableCeiling, this.#state.ceiling].every(
       (ceiling) => ceiling.epoch === ballot.epoch && compareBallots(ballot, ceiling) <= 0,
     );
   }
 
-  /** Returns the ceiling to log in the batch being sealed, or null if it is unchanged or this node is not a member. */
+  /** Returns the ceiling to log in the current batch, or null if it is unchanged or this node is not a member. */
   next(wallMs: number): Ballot | null {
     const { layout, ceiling, floor } = this.#state;
     if (this.#isClosed || layout?.members.some(({ nodeId }) => nodeId === this.#self) !== true) return null;
     const leadMs = ceiling.epoch === layout.epoch ? ceiling.hlc / HLC_STEPS_PER_MS - wallMs : 0;
     if (leadMs > CEILING_LEAD_MS / 2 && leadMs <= CEILING_LEAD_MS) return null;
     const hlc = Math.floor(wallMs + CEILING_LEAD_MS) * HLC_STEPS_PER_MS;
-    const next = maxBallot(floor, toCeilingBallot({ epoch: layout.epoch, hlc }));
-    return equalBallots(next, ceiling) ? null : next;
+    const nextCeiling = maxBallot(floor, toCeilingBallot({ epoch: layout.epoch, hlc }));
+    return equalBallots(nextCeiling, ceiling) ? null : nextCeiling;
   }
 
   /** Must be called when a batch becomes durable. */
   onDurable(): void {
-    this.#durable = this.#state.ceiling;
+    this.#durableCeiling = this.#state.ceiling;
   }
 
   /**

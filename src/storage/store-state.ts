@@ -1,6 +1,7 @@
 /**
  * The store's in-memory state, derived from log records: one Paxos register per key, object names, watermarks, staged
- * (uncommitted) bodies and node state. A watermark is a ballot that counts as promised for every key in a hash bucket.
+ * (uncommitted) bodies and node state. A watermark is the minimum Paxos promise of every key in a hash bucket. Fields
+ * named `at`, `recordAt` and `bodyAt` are log offsets; a `bodyAt` of 0 means that the body is not stored.
  *
  * Live changes and replay both go through `apply`, so a restart reproduces the same state. All methods are synchronous.
  *
@@ -47,7 +48,8 @@ export interface RecordLocation {
 }
 
 /**
- * Removing a key leaves a stale entry in the name index. Checking this many names per removal keeps about 90% valid.
+ * Removing a key leaves a stale entry in the name index, which an incremental sweep deletes later. Sweeping this many
+ * names per removal keeps about 90% of the entries valid.
  */
 const SWEEP_NAMES_PER_REMOVAL = 10;
 /** Maximum names swept per record, so that removing millions of registers does not block the event loop. */
@@ -60,13 +62,11 @@ export class StoreState {
   readonly watermarks = new WatermarkMap();
   readonly node = new NodeState();
   readonly names: NameIndex;
-  readonly #staged: StagedBodies;
+  readonly #stagedBodies: StagedBodies;
   /** Body files that are no longer referenced. */
-  #unreferenced = new Set<BodyId>();
+  #unreferencedBodyFiles = new Set<BodyId>();
   readonly #keyBits: number;
-  /**
-   * The remaining work of the stale name sweep, in names and in index blocks. The sweep stops when either reaches zero.
-   */
+  /** The names and index blocks left to sweep. The sweep stops when either count reaches zero. */
   #unsweptNames = 0;
   #unsweptBlocks = 0;
 
@@ -76,11 +76,11 @@ export class StoreState {
       hashName: (name) => computeObjectKey(name, options.keyBits),
       isLive: (key) => this.index.isAccepted(key),
     });
-    this.#staged = new StagedBodies({
+    this.#stagedBodies = new StagedBodies({
       countMax: options.stagedBodiesMax,
       timeToLiveMs: options.bodies.stagingTtlMs,
       onDrop: (bodyId, { at }) => {
-        if (at === BODY_IN_FILE) this.#unreferenced.add(bodyId);
+        if (at === BODY_IN_FILE) this.#unreferencedBodyFiles.add(bodyId);
       },
     });
   }
@@ -99,7 +99,7 @@ export class StoreState {
       case 'promise': {
         const promised = this.index.find(record.key)?.promised ?? ZERO_BALLOT;
         this.index.setPromised(record.key, maxBallot(promised, record.ballot));
-        if (record.staged !== null) this.#staged.add(record.staged, { at: at.bodyAt, size: bodyBytes }, now);
+        if (record.staged !== null) this.#stagedBodies.add(record.staged, { at: at.bodyAt, size: bodyBytes }, now);
         return;
       }
       case 'accept':
@@ -112,7 +112,7 @@ export class StoreState {
         this.#moveBody(record, at.bodyAt);
         return;
       case 'stage':
-        this.#staged.add(record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
+        this.#stagedBodies.add(record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
         return;
       case 'watermark':
         for (const buckets of findOverlappingBuckets(record.range, this.#keyBits))
@@ -151,9 +151,9 @@ export class StoreState {
         this.node.ceiling = record.ballot;
         return;
       case 'body-file':
-        this.#unreferenced.delete(record.bodyId);
+        this.#unreferencedBodyFiles.delete(record.bodyId);
         if (this.index.find(record.key)?.bodyId === record.bodyId) this.index.setBodyAt(record.key, BODY_IN_FILE);
-        else this.#staged.add(record.bodyId, { at: BODY_IN_FILE, size: record.size }, now);
+        else this.#stagedBodies.add(record.bodyId, { at: BODY_IN_FILE, size: record.size }, now);
         return;
       default:
         assertNever(record);
@@ -161,16 +161,16 @@ export class StoreState {
   }
 
   snapshotStaged(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
-    return this.#staged.snapshot();
+    return this.#stagedBodies.snapshot();
   }
 
   loadStaged(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
-    this.#staged.add(bodyId, location, now);
+    this.#stagedBodies.add(bodyId, location, now);
   }
 
   /** Locates a body that is staged or referenced by the key's accepted record. Returns null if it is not stored. */
   locateBody(key: ObjectKey, bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
-    const staged = this.#staged.get(bodyId, now);
+    const staged = this.#stagedBodies.get(bodyId, now);
     if (staged !== null) return staged;
     const entry = this.index.find(key);
     return entry !== null && entry.bodyId === bodyId && entry.bodyAt !== 0
@@ -180,22 +180,22 @@ export class StoreState {
 
   /** Returns whether the staged bodies or the key's accepted record reference the body at this log position. */
   isBodyAt(key: ObjectKey | null, bodyId: BodyId, at: number): boolean {
-    if (this.#staged.peek(bodyId)?.at === at) return true;
+    if (this.#stagedBodies.peek(bodyId)?.at === at) return true;
     const entry = key === null ? null : this.index.find(key);
     return entry !== null && entry.bodyId === bodyId && entry.bodyAt === at;
   }
 
   /** Marks a corrupt or missing body as not stored. `key` is null for a staged body. */
   markBodyLost(key: ObjectKey | null, bodyId: BodyId, at: number): void {
-    if (this.#staged.peek(bodyId)?.at === at) this.#staged.delete(bodyId);
+    if (this.#stagedBodies.peek(bodyId)?.at === at) this.#stagedBodies.delete(bodyId);
     const entry = key === null ? null : this.index.find(key);
     if (key !== null && entry?.bodyId === bodyId && entry.bodyAt === at) this.index.setBodyAt(key, 0);
   }
 
-  /** Marks the inline bodies at matching positions as not stored. Returns how many belonged to accepted records. */
+  /** Marks the inline bodies whose offsets satisfy `isLost` as not stored. Returns how many of them were committed. */
   markBodiesLost(isLost: (at: number) => boolean): number {
     const lost: { readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly at: number }[] = [];
-    for (const [bodyId, { at }] of this.#staged.entries()) {
+    for (const [bodyId, { at }] of this.#stagedBodies.entries()) {
       if (at !== BODY_IN_FILE && isLost(at)) lost.push({ key: null, bodyId, at });
     }
     const stagedCount = lost.length;
@@ -217,20 +217,20 @@ export class StoreState {
 
   /** Returns and clears the body files that became unreferenced since the last call. */
   takeUnreferenced(): readonly BodyId[] {
-    if (this.#unreferenced.size === 0) return NO_BODIES;
-    const unreferenced = [...this.#unreferenced];
-    this.#unreferenced = new Set();
+    if (this.#unreferencedBodyFiles.size === 0) return NO_BODIES;
+    const unreferenced = [...this.#unreferencedBodyFiles];
+    this.#unreferencedBodyFiles = new Set();
     return unreferenced;
   }
 
   dropExpired(now: MonotonicMs): void {
-    this.#staged.dropExpired(now);
+    this.#stagedBodies.dropExpired(now);
   }
 
   /** Maps each body that has its own file to the referencing key, or to null if it is staged. */
   listBodyFiles(): ReadonlyMap<BodyId, ObjectKey | null> {
     const bodies = new Map<BodyId, ObjectKey | null>();
-    for (const [bodyId, { at }] of this.#staged.entries()) if (at === BODY_IN_FILE) bodies.set(bodyId, null);
+    for (const [bodyId, { at }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) bodies.set(bodyId, null);
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
       const entries = this.index.readBucket(bucket);
       visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, at) => {
@@ -244,7 +244,7 @@ export class StoreState {
 
   head(key: ObjectKey): RegisterSummary | null {
     const entry = this.index.find(key);
-    return entry === null ? null : toHead(entry);
+    return entry === null ? null : toRegisterSummary(entry);
   }
 
   watermark(key: ObjectKey): Ballot {
@@ -262,7 +262,7 @@ export class StoreState {
     const entries: ScanEntry[] = [];
     const result = this.visitRange(range, after, (key, entry) => {
       if (entries.length === limit) return 'stop';
-      entries.push({ key, ...toHead(entry) });
+      entries.push({ key, ...toRegisterSummary(entry) });
       return 'continue';
     });
     return { entries, isLast: result === 'end' };
@@ -331,7 +331,8 @@ export class StoreState {
   }
 
   /**
-   * Returns the hash tree digests of disjoint token ranges: one per tree page, or one per bucket of the given `page`.
+   * Returns the Merkle tree digests of disjoint token ranges. If `page` is null, there is one digest per page (256
+   * buckets). Otherwise, there is one per bucket of that page.
    */
   digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
     const { tree } = this.index;
@@ -343,12 +344,12 @@ export class StoreState {
       {
         page:
           page === null
-            ? (number) => {
-                tree.addPage(number, digests, number);
+            ? (index) => {
+                tree.addPage(index, digests, index);
               }
             : null,
-        bucket: (number) => {
-          tree.addBucket(number, digests, toChildIndex(number));
+        bucket: (index) => {
+          tree.addBucket(index, digests, toChildIndex(index));
         },
         part: (span) => {
           this.index.scan(span, null, (key, { kind, accepted }) => {
@@ -369,11 +370,11 @@ export class StoreState {
       ranges.flatMap((range) => toSpans(range, this.#keyBits)),
       null,
       {
-        page: (number) => {
-          objects += tree.countPageObjects(number);
+        page: (index) => {
+          objects += tree.countPageObjects(index);
         },
-        bucket: (number) => {
-          objects += tree.countBucketObjects(number);
+        bucket: (index) => {
+          objects += tree.countBucketObjects(index);
         },
         part: (span) => {
           this.index.scan(span, null, (_key, { kind }) => {
@@ -401,12 +402,12 @@ export class StoreState {
     });
     if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (replaced.fileBodyId !== null && replaced.fileBodyId !== body?.bodyId)
-      this.#unreferenced.add(replaced.fileBodyId);
-    if (body !== null && bodyAt !== 0) this.#staged.delete(body.bodyId);
+      this.#unreferencedBodyFiles.add(replaced.fileBodyId);
+    if (body !== null && bodyAt !== 0) this.#stagedBodies.delete(body.bodyId);
   }
 
   #moveBody({ key, bodyId, from }: LogRecord & { kind: 'move-body' }, to: number): void {
-    if (this.#staged.peek(bodyId)?.at === from) this.#staged.move(bodyId, to);
+    if (this.#stagedBodies.peek(bodyId)?.at === from) this.#stagedBodies.move(bodyId, to);
     const entry = key === null ? null : this.index.find(key);
     if (key !== null && entry !== null && entry.bodyId === bodyId && entry.bodyAt === from)
       this.index.setBodyAt(key, to);
@@ -415,7 +416,7 @@ export class StoreState {
   #removeRegister(key: ObjectKey): void {
     this.#scheduleSweep(1);
     const { fileBodyId } = this.index.remove(key);
-    if (fileBodyId !== null) this.#unreferenced.add(fileBodyId);
+    if (fileBodyId !== null) this.#unreferencedBodyFiles.add(fileBodyId);
   }
 
   #scheduleSweep(registers: number): void {
@@ -424,8 +425,8 @@ export class StoreState {
   }
 
   /**
-   * Drops the registers in the ranges, but keeps their bodies as staged in case the range is streamed back. A bucket's
-   * watermark is cleared only if the ranges cover the entire bucket.
+   * Drops the registers in the ranges. Their bodies are kept as staged, to be reused if the range returns to this node.
+   * A bucket's watermark is cleared only if the ranges cover the entire bucket.
    */
   #discard(ranges: readonly TokenRange[], now: MonotonicMs): void {
     const discarded: ObjectKey[] = [];
@@ -433,7 +434,7 @@ export class StoreState {
       this.visitRange(range, null, (key, entry) => {
         discarded.push(key);
         if (entry.bodyId !== null && entry.bodyAt !== 0)
-          this.#staged.add(entry.bodyId, { at: entry.bodyAt, size: entry.size }, now);
+          this.#stagedBodies.add(entry.bodyId, { at: entry.bodyAt, size: entry.size }, now);
         return 'continue';
       });
     }
@@ -443,7 +444,7 @@ export class StoreState {
   }
 }
 
-function toHead(entry: IndexEntry): RegisterSummary {
+function toRegisterSummary(entry: IndexEntry): RegisterSummary {
   const { promised, accepted, version, kind, bodyId, size, recordAt, recordBytes } = entry;
   const location: RecordLocation = { position: recordAt, bytes: recordBytes };
   return { promised, accepted, version, kind, bodyId, size, recordAt: location };

@@ -38,7 +38,7 @@ describe('NodeLocalFiles', () => {
     fs.rmSync(directory, { recursive: true });
   });
 
-  /** Resolves an -o argument to a file target. */
+  /** Resolves the argument of `dht get -o` to a file target. */
   async function resolveTarget(file: string): Promise<FileTarget> {
     const destination = await files.destination(file);
     if (destination.kind !== 'file') throw new Error(`${file} is a ${destination.kind}`);
@@ -47,14 +47,14 @@ describe('NodeLocalFiles', () => {
 
   const save = (target: FileTarget, text: string): Promise<string> => saveAs(target, '1-a', text);
 
-  async function saveAs(target: FileTarget, tag: string, text: string): Promise<string> {
-    const part = await target.begin(tag);
+  async function saveAs(target: FileTarget, etag: string, text: string): Promise<string> {
+    const part = await target.begin(etag);
     await part.append(Buffer.from(text));
     await part.finish();
     return target.path;
   }
 
-  test('saves under the current directory, creates subdirectories and leaves no part file', async () => {
+  test('saves under the current directory, creates subdirectories and leaves no partial download file', async () => {
     expect(await save(await files.resolveTarget(['a', 'b', 'c.txt']), 'x')).toBe('a/b/c.txt');
     files = new NodeLocalFiles();
     expect(await save(await files.resolveTarget(['a', 'b', 'c.txt']), 'y')).toBe('a/b/c.txt');
@@ -184,19 +184,19 @@ describe('NodeLocalFiles', () => {
     expect(fs.readdirSync('.', { recursive: true }).filter((name) => String(name).endsWith('part'))).toEqual([]);
   });
 
-  test('concurrent downloads never share a part file', async () => {
+  test('concurrent downloads never share a partial download file', async () => {
     fs.mkdirSync('d');
     fs.symlinkSync('d/y', 'x');
-    for (const tags of [
+    for (const etags of [
       ['1-a', '2-b'],
       ['1-a', '1-a'],
     ] as const) {
       files = new NodeLocalFiles();
-      const one = await (await files.resolveTarget(['x'])).begin(tags[0]);
+      const one = await (await files.resolveTarget(['x'])).begin(etags[0]);
       await one.append(Buffer.from('one'));
       const target = await files.resolveTarget(['d', 'x']);
       expect(await target.findPartialTag()).toBeNull();
-      const two = await target.begin(tags[1]);
+      const two = await target.begin(etags[1]);
       await two.append(Buffer.from('2'));
       await one.finish();
       await two.finish();
@@ -236,7 +236,7 @@ describe('NodeLocalFiles', () => {
     expect(fs.readFileSync('inherited', 'utf8')).toBe('before after');
   });
 
-  test('resumes a partial download only for the same version tag', async () => {
+  test('resumes a partial download only if the ETag is unchanged', async () => {
     const target = await resolveTarget('f');
     const part = await target.begin('1-a');
     await part.append(Buffer.from('half'));
@@ -261,7 +261,7 @@ describe('NodeLocalFiles', () => {
     expect(fs.readdirSync('.')).toEqual(['f']);
   });
 
-  test('ignores similarly named files and rejects targets named like part files', async () => {
+  test('ignores files that resemble partial downloads, and rejects reserved target names', async () => {
     const others = ['.f.0123abc.part', '.f.1-a.part', '.f.part'];
     for (const name of others) fs.writeFileSync(name, 'precious');
     expect(await (await resolveTarget('f')).findPartialTag()).toBeNull();
@@ -288,10 +288,10 @@ describe('NodeLocalFiles', () => {
     ]);
   });
 
-  test('long names and untagged versions get distinct part files', async () => {
-    const long = (end: string): string => `${'ä'.repeat(60)}${end}`;
-    const one = await (await files.resolveTarget([long('1')])).begin('1-a');
-    const two = await (await files.resolveTarget([long('2')])).begin('2-b');
+  test('long file names and missing or weak ETags still get distinct partial download files', async () => {
+    const buildLongName = (end: string): string => `${'ä'.repeat(60)}${end}`;
+    const one = await (await files.resolveTarget([buildLongName('1')])).begin('1-a');
+    const two = await (await files.resolveTarget([buildLongName('2')])).begin('2-b');
     const [weakTagged, other] = [
       await (await files.resolveTarget(['x'])).begin('W/"weak"'),
       await (await files.resolveTarget(['x'])).begin(''),
@@ -303,7 +303,7 @@ describe('NodeLocalFiles', () => {
 
   const MIB = 1024 * 1024;
   /** Large enough that the reader detects changes by timestamp. Smaller files are always read twice and compared. */
-  const LARGE = 65 * MIB;
+  const LARGE_FILE_BYTES = 65 * MIB;
 
   /** Reads a whole file, calling `change` after the first chunk. */
   async function read(
@@ -339,15 +339,15 @@ describe('NodeLocalFiles', () => {
   });
 
   test.each<readonly [string, () => void]>([
-    ['is overwritten', () => fs.writeFileSync('f', Buffer.alloc(LARGE, 'b'), { flag: 'r+' })],
+    ['is overwritten', () => fs.writeFileSync('f', Buffer.alloc(LARGE_FILE_BYTES, 'b'), { flag: 'r+' })],
     ['has its first byte changed', () => fs.writeFileSync('f', 'b', { flag: 'r+' })],
     ['shrinks', () => fs.truncateSync('f', 300_000)],
-    ['is truncated and rewritten', () => fs.writeFileSync('f', Buffer.alloc(2 * LARGE, 'c'))],
-  ])('withholds the last chunk of a file that %s during the read', async (_name, change) => {
+    ['is truncated and rewritten', () => fs.writeFileSync('f', Buffer.alloc(2 * LARGE_FILE_BYTES, 'c'))],
+  ])('fails before returning the last chunk of a file that %s during the read', async (_name, change) => {
     for (const [size, ageMs] of [
       [MIB, 0],
-      [LARGE, 0],
-      [LARGE, 3_600_000],
+      [LARGE_FILE_BYTES, 0],
+      [LARGE_FILE_BYTES, 3_600_000],
     ] as const) {
       fs.writeFileSync('f', Buffer.alloc(size, 'a'));
       fs.utimesSync('f', (Date.now() - ageMs) / 1000, (Date.now() - ageMs) / 1000);
@@ -367,7 +367,7 @@ describe('NodeLocalFiles', () => {
 
   const HAS_PYTHON = spawnSync('python3', ['--version']).status === 0;
   const TMPFS = 0x01021994;
-  (HAS_PYTHON ? test : test.skip)('withholds the last chunk of a file that is modified through mmap', async () => {
+  (HAS_PYTHON ? test : test.skip)('fails before returning the last chunk of a file modified through mmap', async () => {
     const program = [
       'import mmap, sys',
       "file = open('f', 'r+b')",
@@ -378,7 +378,7 @@ describe('NodeLocalFiles', () => {
       '  sys.stdin.readline()',
     ].join('\n');
     // On tmpfs, mmap writes never update timestamps, so large files cannot be checked.
-    for (const size of fs.statfsSync('.').type === TMPFS ? [MIB] : [MIB, LARGE]) {
+    for (const size of fs.statfsSync('.').type === TMPFS ? [MIB] : [MIB, LARGE_FILE_BYTES]) {
       fs.writeFileSync('f', Buffer.alloc(size));
       const writer = spawn('python3', ['-c', program]);
       const waitForWrite = () => new Promise((resolve) => writer.stdout.once('data', resolve));
@@ -417,7 +417,7 @@ describe('NodeLocalFiles', () => {
   });
 
   const hasProcFiles = fs.existsSync('/proc/version') && fs.existsSync('/proc/kallsyms');
-  (hasProcFiles ? test : test.skip)('reads files that misreport their size to the end', async () => {
+  (hasProcFiles ? test : test.skip)('reads to EOF when a file misreports its size', async () => {
     const version = fs.readFileSync('/proc/version');
     expect(await read('/proc/version')).toEqual({ size: version.length, bytes: version });
     const symbols = fs.readFileSync('/proc/kallsyms');
@@ -426,7 +426,7 @@ describe('NodeLocalFiles', () => {
     expect(result.size).toBe(symbols.length < 262_144 ? symbols.length : null);
   });
 
-  /** Returns one line per walked entry: its name and size, or the reason it was skipped. */
+  /** Returns one line per entry: its name and size, or why it was omitted ("missing" is an error, "skipped" is not). */
   async function listEntries(directory: string): Promise<readonly string[]> {
     const lines = [];
     for await (const file of files.walk(directory))
@@ -480,7 +480,7 @@ describe('NodeLocalFiles', () => {
     rejoin: [],
   });
 
-  test('walks directories that only resemble node directories', async () => {
+  test("does not skip directories that only resemble a node's data directory", async () => {
     createNodeDirectory('hosts/web_01', '{"run_list":[]}');
     fs.mkdirSync('hosts/web_02/log', { recursive: true });
     spawnSync('mkfifo', ['hosts/web_02/node.json']);
@@ -491,7 +491,7 @@ describe('NodeLocalFiles', () => {
     const pipe = 'missing: hosts/web_02/node.json: it is not a regular file';
     expect(await listEntries('hosts')).toEqual([...userFiles, pipe]);
     expect(await listEntries('hosts/web_01')).toEqual(['node.json 15']);
-    // With a real node directory as a sibling, only that directory and the secret are skipped.
+    // Once a real node directory exists here, the walk skips that directory and the cluster secret, but nothing else.
     createNodeDirectory('hosts/localhost_7400', IDENTITY);
     const formatSkipped = (name: string): string => `skipped: hosts/${name}: it belongs to a node's data directory`;
     expect(await listEntries('hosts')).toEqual([
@@ -511,7 +511,7 @@ describe('NodeLocalFiles', () => {
     fs.writeFileSync('work/notes', 'x');
     const reason = "it belongs to a node's data directory";
     expect(await listEntries('work')).toEqual([`skipped: work/data: ${reason}`, 'notes 1']);
-    // A directory that was specified explicitly is reported as missing.
+    // If the user names the data directory explicitly, omitting it is an error.
     expect(await listEntries('work/data')).toEqual([`missing: work/data: ${reason}`]);
     expect(await listEntries('work/data/localhost_7400')).toEqual([`missing: work/data/localhost_7400: ${reason}`]);
     fs.writeFileSync('work/data/own', 'x');
@@ -531,27 +531,27 @@ describe('NodeLocalFiles', () => {
     await expect(files.read('/dev/zero', 4)).rejects.toThrow('/dev/zero is larger than 4 bytes');
   });
 
-  test('reads a pipe to EOF, and caches it when used as a setting file', async () => {
+  test('reads a settings file that is a pipe to EOF and caches its content', async () => {
     expect(spawnSync('mkfifo', ['pipe']).status).toBe(0);
     const writer = fs.openSync('pipe', 'r+');
     fs.writeSync(writer, 'one');
     const settings = new SettingFiles(files, []);
-    const reading = settings.read('pipe', 9);
+    const pendingRead = settings.read('pipe', 9);
     setTimeout(() => {
       fs.writeSync(writer, 'two');
       fs.closeSync(writer);
     }, 50);
-    expect((await reading).toString()).toBe('onetwo');
+    expect((await pendingRead).toString()).toBe('onetwo');
     expect((await settings.read('pipe', 9)).toString()).toBe('onetwo');
   });
 
   test('a joining node waits for the secret that the bootstrap node generates', async () => {
     const deps = { files, random: new NodeRandom(), log: silentLog };
-    const joining = loadLocalSecret(deps, { dataDir: 'data', isJoining: true });
+    const joiningNodeSecret = loadLocalSecret(deps, { dataDir: 'data', isJoining: true });
     await new Promise((resolve) => setTimeout(resolve, 50));
     const generatedSecret = await loadLocalSecret(deps, { dataDir: 'data', isJoining: false });
     expect(generatedSecret).toMatch(/^[0-9a-f]{64}\n$/);
-    expect(await joining).toBe(generatedSecret);
+    expect(await joiningNodeSecret).toBe(generatedSecret);
   });
 
   test('createSecret sets mode 0600 and never overwrites', async () => {
@@ -673,9 +673,9 @@ describe('NodeHttpClient', () => {
       res.write('half');
       setTimeout(() => res.destroy(), 5);
     };
-    const broken = await download();
-    expect((await broken.body.next())?.toString()).toBe('half');
-    await expect(broken.body.next()).rejects.toThrow('no response from http://127.0.0.1');
+    const truncatedResponse = await download();
+    expect((await truncatedResponse.body.next())?.toString()).toBe('half');
+    await expect(truncatedResponse.body.next()).rejects.toThrow('no response from http://127.0.0.1');
     const canceled = await download();
     canceled.body.cancel();
   });
@@ -732,19 +732,19 @@ describe('NodeHttpClient', () => {
         [false, false],
         [true, true],
       ]) {
-        const secure = https.createServer(
+        const tlsServer = https.createServer(
           { ...options, requestCert: requiresClientCert, rejectUnauthorized: requiresClientCert },
           () => void requestCount++,
         );
-        await new Promise<void>((resolve) => secure.listen(0, '127.0.0.1', resolve));
+        await new Promise<void>((resolve) => tlsServer.listen(0, '127.0.0.1', resolve));
         const tlsClient = new NodeHttpClient({ bytesMax: 100, connect: { rejectUnauthorized: !isServerTrusted } });
-        const secureUrl = `https://127.0.0.1:${(secure.address() as net.AddressInfo).port}`;
+        const secureUrl = `https://127.0.0.1:${(tlsServer.address() as net.AddressInfo).port}`;
         await expect(
           tlsClient.send({ method: 'DELETE', url: secureUrl, headers: {}, body: null, idleTimeoutMs: 300 }),
         ).rejects.toMatchObject({
           mayHaveArrived: false,
         });
-        secure.close();
+        tlsServer.close();
       }
       expect(requestCount).toBe(0);
     });
@@ -766,17 +766,17 @@ describe('HttpServer', () => {
     let received = '';
     socket.on('data', (chunk: Buffer) => (received += chunk.toString()));
     const ended = new Promise((resolve) => socket.on('close', resolve));
-    const until = async (condition: () => boolean): Promise<void> => {
+    const waitUntil = async (condition: () => boolean): Promise<void> => {
       while (!condition()) await new Promise((resolve) => setImmediate(resolve));
     };
     const request = 'GET / HTTP/1.1\r\nHost: x\r\n\r\n';
     socket.write(request);
-    await until(() => responses.length === 1);
+    await waitUntil(() => responses.length === 1);
     const closed = server.close(60_000);
     // Send the second request before the first response ends.
     socket.write(request);
     responses[0]?.end('first');
-    await until(() => responses.length === 2);
+    await waitUntil(() => responses.length === 2);
     responses[1]?.end('second');
     await Promise.all([closed, ended]);
     expect(received).toMatch(/keep-alive[^]*first[^]*Connection: close[^]*second/);

@@ -35,17 +35,18 @@ async function addUser(name: string, permissions: Partial<User>): Promise<void> 
 
 beforeAll(async () => {
   gateway = await S3Gateway.start();
-  const grant = (permissions: readonly UserPermission[]): readonly Grant[] => [
-    // `rights` is the API's field name for permissions.
+  const buildGrants = (permissions: readonly UserPermission[]): readonly Grant[] => [
+    // Public API names: `rights` are permissions, `may` lists allowed actions, and `see` and `run` are the viewer and
+    // operator roles.
     { resource: 'photos/', rights: permissions },
   ];
   for (const permission of USER_PERMISSIONS) {
-    await addUser(`only-${permission}`, { grants: grant([permission]) });
+    await addUser(`only-${permission}`, { grants: buildGrants([permission]) });
     await addUser(`all-but-${permission}`, {
-      grants: grant(USER_PERMISSIONS.filter((other) => other !== permission && other !== 'backup')),
+      grants: buildGrants(USER_PERMISSIONS.filter((other) => other !== permission && other !== 'backup')),
     });
   }
-  await addUser('copier', { grants: grant(['read', 'write']) });
+  await addUser('copier', { grants: buildGrants(['read', 'write']) });
   await addUser('lister', { grants: [{ resource: 'albums/', rights: ['list'] }] });
   await addUser('creator', { mayCreateBuckets: true });
   await addUser('outsider', { grants: [{ resource: 'photos2/', rights: USER_PERMISSIONS }], roles: ['see', 'run'] });
@@ -60,11 +61,11 @@ beforeAll(async () => {
   initialRegisters = [...gateway.registers.registers];
 });
 afterAll(() => gateway.stop());
-const restore = (): void => {
+const restoreInitialState = (): void => {
   gateway.registers.registers.clear();
   for (const [name, value] of initialRegisters) gateway.registers.registers.set(name, value);
 };
-beforeEach(restore);
+beforeEach(restoreInitialState);
 
 /** Asserts that the request returns 401 or 403, discloses no object data and changes nothing. */
 async function expectDenied(
@@ -96,7 +97,7 @@ interface Case {
   readonly init?: BearerRequestInit;
 }
 
-/** Copies need two permissions and are tested separately. */
+/** Copy operations need two permissions and are tested separately. */
 const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly [string, Case])[] => {
   if (handler.scope !== 'resource' || route.endsWith('x-amz-copy-source')) return [];
   const [method = '', path = ''] = route.replace(' with ?list-type', '?list-type=2').split(' ');
@@ -108,7 +109,7 @@ const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly
   return [[`${name} (${handler.action})`, { method, target, permission: requiredPermission(handler.action) }]];
 });
 
-const form = (): FormData => {
+const createForm = (): FormData => {
   const fields = new FormData();
   fields.set('key', 'b.txt');
   fields.set('file', new Blob(['b']), 'b.txt');
@@ -120,7 +121,7 @@ describe.each<readonly [string, Case]>([
   ...OPERATION_CASES,
   ['GET a version', { method: 'GET', target: () => '/photos/a.txt?versionId=null', permission: 'read' }],
   ['DELETE a version', { method: 'DELETE', target: () => '/photos/a.txt?versionId=null', permission: 'delete' }],
-  ['POST a form', { method: 'POST', target: () => '/photos', permission: 'write', init: { body: form() } }],
+  ['POST a form', { method: 'POST', target: () => '/photos', permission: 'write', init: { body: createForm() } }],
   ['GET /v1 object', { method: 'GET', target: objectPath, permission: 'read' }],
   ['HEAD /v1 object', { method: 'HEAD', target: objectPath, permission: 'read' }],
   ['PUT /v1 object', { method: 'PUT', target: objectPath, permission: 'write', init: { body: 'x' } }],
@@ -128,7 +129,7 @@ describe.each<readonly [string, Case]>([
   ['GET /v1 listing', { method: 'GET', target: () => '/v1/objects?prefix=photos/', permission: 'list' }],
   [
     'POST /v1 form',
-    { method: 'POST', target: () => '/v1/objects?prefix=photos/', permission: 'write', init: { body: form() } },
+    { method: 'POST', target: () => '/v1/objects?prefix=photos/', permission: 'write', init: { body: createForm() } },
   ],
   ['GET quota', { method: 'GET', target: () => '/v1/buckets/photos/quota', permission: 'administer' }],
   [
@@ -251,7 +252,7 @@ test('the user and access key routes require the admin role', async () => {
     for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('administer')])
       await expectDenied(method, target, init, key);
     expect((await gateway.sendWithToken(method, target, { ...init, key: ROOT })).status).toBeLessThan(300);
-    restore();
+    restoreInitialState();
   }
 });
 

@@ -1,4 +1,7 @@
-/** Tests each combination of checksum algorithm, transport and operation, with correct and incorrect values. */
+/**
+ * Tests each combination of checksum algorithm, operation and transport (header, trailer or presigned URL), with
+ * correct and incorrect values.
+ */
 import { createHmac, hash, randomBytes } from 'node:crypto';
 import { ChecksumAlgorithm as ModelAlgorithm } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
@@ -16,10 +19,10 @@ type Fields = Readonly<Record<string, string>>;
 /** Sends `body` with the given checksum header, and returns the S3 error code or "OK". */
 type Transport = (method: string, target: string, body: Buffer, name: string, value: string) => Promise<string>;
 
-const SMALL = Buffer.from('123456789');
-const LARGE = randomBytes(MAX_INLINE_BODY_BYTES + 1);
+const SMALL_BODY = Buffer.from('123456789');
+const LARGE_BODY = randomBytes(MAX_INLINE_BODY_BYTES + 1);
 const FULL_PART = randomBytes(5 * 2 ** 20);
-const UNSUPPORTED = Object.values(ModelAlgorithm).filter(
+const UNSUPPORTED_ALGORITHMS = Object.values(ModelAlgorithm).filter(
   (name) => !CHECKSUM_ALGORITHMS.some((supported) => supported === name),
 );
 const UNSIGNED_TRAILER = { 'x-amz-content-sha256': 'STREAMING-UNSIGNED-PAYLOAD-TRAILER' };
@@ -37,13 +40,13 @@ const newPath = (): string => `/data/key-${keyCount++}`;
 const checksumHeader = (algorithm: string): string => `x-amz-checksum-${algorithm.toLowerCase()}`;
 const findElement = (xml: string, name: string): string | undefined => new RegExp(`<${name}>(.*?)</`).exec(xml)?.[1];
 
-function checksum(algorithm: ChecksumAlgorithm, ...bodies: readonly Buffer[]): string {
+function computeChecksum(algorithm: ChecksumAlgorithm, ...bodies: readonly Buffer[]): string {
   const hasher = startChecksum(algorithm);
   for (const body of bodies) hasher.update(body);
   return hasher.digest().toString('base64');
 }
 
-const wrongChecksum = (algorithm: ChecksumAlgorithm): string => checksum(algorithm, Buffer.from('other'));
+const wrongChecksum = (algorithm: ChecksumAlgorithm): string => computeChecksum(algorithm, Buffer.from('other'));
 
 async function send(method: string, target: string, body: Buffer | string, headers: Fields): Promise<string> {
   const { status, code } = await gateway.send(method, target, { body, headers });
@@ -54,7 +57,7 @@ async function readErrorCode(response: Response): Promise<string> {
   return findElement(await response.text(), 'Code') ?? (response.ok ? 'OK' : String(response.status));
 }
 
-function unsignedChunks(body: Buffer, trailers: string): Buffer {
+function encodeUnsignedChunks(body: Buffer, trailers: string): Buffer {
   return Buffer.from(`${body.length.toString(16)}\r\n${body.toString('latin1')}\r\n0\r\n${trailers}\r\n`, 'latin1');
 }
 
@@ -111,7 +114,7 @@ const TRANSPORTS: readonly (readonly [string, Transport])[] = [
   [
     'an unsigned trailer',
     (method, target, body, name, value) =>
-      send(method, target, unsignedChunks(body, `${name}:${value}\r\n`), {
+      send(method, target, encodeUnsignedChunks(body, `${name}:${value}\r\n`), {
         ...chunkedHeaders(body),
         ...UNSIGNED_TRAILER,
         'x-amz-trailer': name,
@@ -135,7 +138,7 @@ async function getStoredChecksum(path: string, algorithm: string): Promise<unkno
   return status === 200 ? headers[checksumHeader(algorithm)] : status;
 }
 
-/** Returns the target of CompleteMultipartUpload. */
+/** Creates a multipart upload and returns its path and query. */
 async function createUpload(path: string, headers: Fields = {}): Promise<string> {
   const { text } = await gateway.send('POST', `${path}?uploads`, { headers });
   return `${path}?uploadId=${findElement(text, 'UploadId') ?? ''}`;
@@ -143,7 +146,7 @@ async function createUpload(path: string, headers: Fields = {}): Promise<string>
 
 const partTarget = (upload: string, number: number): string => upload.replace('?', `?partNumber=${number}&`);
 
-function manifest(bodies: readonly Buffer[], extra: (body: Buffer) => string = () => ''): string {
+function buildManifest(bodies: readonly Buffer[], extra: (body: Buffer) => string = () => ''): string {
   const parts = bodies.map(
     (body, i) => `<Part><PartNumber>${i + 1}</PartNumber><ETag>${hash('md5', body)}</ETag>${extra(body)}</Part>`,
   );
@@ -158,13 +161,13 @@ async function postForm(path: string, fields: Fields): Promise<string> {
   const signature = createHmac('sha1', ROOT_KEY.secret).update(policy).digest('base64');
   for (const [name, value] of Object.entries({ ...allFields, AWSAccessKeyId: ROOT_KEY.id, policy, signature }))
     form.append(name, value);
-  form.append('file', new Blob([SMALL]));
+  form.append('file', new Blob([SMALL_BODY]));
   return readErrorCode(await gateway.sendWithToken('POST', '/data', { body: form }));
 }
 
 test('the algorithms produce the published check values', () => {
   const hex = (algorithm: ChecksumAlgorithm): string =>
-    Buffer.from(checksum(algorithm, SMALL), 'base64').toString('hex');
+    Buffer.from(computeChecksum(algorithm, SMALL_BODY), 'base64').toString('hex');
   expect(Object.fromEntries(CHECKSUM_ALGORITHMS.map((name) => [name, hex(name).slice(0, 16)]))).toEqual({
     CRC32: 'cbf43926',
     CRC32C: 'e3069283',
@@ -183,79 +186,84 @@ describe.each(CHECKSUM_ALGORITHMS)('%s', (algorithm) => {
 
   describe.each(TRANSPORTS)('in %s', (_name, transport) => {
     test.each([
-      ['small', SMALL],
-      ['large', LARGE],
-    ])('PutObject verifies and stores it for a %s body', async (_size, body) => {
+      ['small', SMALL_BODY],
+      ['large', LARGE_BODY],
+    ])('PutObject verifies and stores the checksum of a %s body', async (_size, body) => {
       const path = newPath();
       expect(await transport('PUT', path, body, name, wrongValue)).toBe('BadDigest');
       expect(await getStoredChecksum(path, algorithm)).toBe(404);
-      expect(await transport('PUT', path, body, name, checksum(algorithm, body))).toBe('OK');
-      expect(await getStoredChecksum(path, algorithm)).toBe(checksum(algorithm, body));
+      expect(await transport('PUT', path, body, name, computeChecksum(algorithm, body))).toBe('OK');
+      expect(await getStoredChecksum(path, algorithm)).toBe(computeChecksum(algorithm, body));
     });
 
-    test('UploadPart verifies and stores it', async () => {
+    test('UploadPart verifies and stores the checksum', async () => {
       const upload = await createUpload(newPath(), algorithmHeader);
-      expect(await transport('PUT', partTarget(upload, 1), SMALL, name, checksum(algorithm, SMALL))).toBe('OK');
-      expect(await transport('PUT', partTarget(upload, 1), LARGE, name, wrongValue)).toBe('BadDigest');
+      expect(
+        await transport('PUT', partTarget(upload, 1), SMALL_BODY, name, computeChecksum(algorithm, SMALL_BODY)),
+      ).toBe('OK');
+      expect(await transport('PUT', partTarget(upload, 1), LARGE_BODY, name, wrongValue)).toBe('BadDigest');
       const { text } = await gateway.send('GET', upload);
-      expect(findElement(text, `Checksum${algorithm}`)).toBe(checksum(algorithm, SMALL));
+      expect(findElement(text, `Checksum${algorithm}`)).toBe(computeChecksum(algorithm, SMALL_BODY));
     });
 
-    test('DeleteObjects deletes only if it matches', async () => {
+    test('DeleteObjects deletes only if the checksum matches', async () => {
       const path = newPath();
       await gateway.send('PUT', path);
       const body = Buffer.from(`<Delete><Object><Key>${path.slice('/data/'.length)}</Key></Object></Delete>`);
       expect(await transport('POST', '/data?delete=', body, name, wrongValue)).toBe('BadDigest');
       expect((await gateway.send('HEAD', path)).status).toBe(200);
-      expect(await transport('POST', '/data?delete=', body, name, checksum(algorithm, body))).toBe('OK');
+      expect(await transport('POST', '/data?delete=', body, name, computeChecksum(algorithm, body))).toBe('OK');
       expect((await gateway.send('HEAD', path)).status).toBe(404);
     });
   });
 
-  test('POST Object verifies and stores it', async () => {
+  test('POST Object verifies and stores the checksum', async () => {
     const path = newPath();
     expect(await postForm(path, { ...algorithmHeader, [name]: wrongValue })).toBe('BadDigest');
     expect(await getStoredChecksum(path, algorithm)).toBe(404);
-    expect(await postForm(path, { ...algorithmHeader, [name]: checksum(algorithm, SMALL) })).toBe('OK');
-    expect(await getStoredChecksum(path, algorithm)).toBe(checksum(algorithm, SMALL));
+    expect(await postForm(path, { ...algorithmHeader, [name]: computeChecksum(algorithm, SMALL_BODY) })).toBe('OK');
+    expect(await getStoredChecksum(path, algorithm)).toBe(computeChecksum(algorithm, SMALL_BODY));
   });
 
   test.each([
-    ['small', SMALL],
-    ['large', LARGE],
-  ])('CopyObject and UploadPartCopy compute it for a %s source with another algorithm', async (_size, body) => {
-    const [source, copy] = [newPath(), newPath()];
-    await send('PUT', source, body, { 'x-amz-sdk-checksum-algorithm': algorithm === 'SHA1' ? 'CRC32' : 'SHA1' });
-    expect(await send('PUT', copy, '', { ...algorithmHeader, 'x-amz-copy-source': source })).toBe('OK');
-    expect(await getStoredChecksum(copy, algorithm)).toBe(checksum(algorithm, body));
-    const headers = { 'x-amz-copy-source': source, 'x-amz-copy-source-range': `bytes=0-${body.length - 1}` };
-    const { text } = await gateway.send('PUT', partTarget(await createUpload(copy, algorithmHeader), 1), { headers });
-    expect(findElement(text, `Checksum${algorithm}`)).toBe(checksum(algorithm, body));
-    expect(text).not.toContain('ChecksumType');
-  });
+    ['small', SMALL_BODY],
+    ['large', LARGE_BODY],
+  ])(
+    'CopyObject and UploadPartCopy compute the checksum of a %s source that used another algorithm',
+    async (_size, body) => {
+      const [source, copy] = [newPath(), newPath()];
+      await send('PUT', source, body, { 'x-amz-sdk-checksum-algorithm': algorithm === 'SHA1' ? 'CRC32' : 'SHA1' });
+      expect(await send('PUT', copy, '', { ...algorithmHeader, 'x-amz-copy-source': source })).toBe('OK');
+      expect(await getStoredChecksum(copy, algorithm)).toBe(computeChecksum(algorithm, body));
+      const headers = { 'x-amz-copy-source': source, 'x-amz-copy-source-range': `bytes=0-${body.length - 1}` };
+      const { text } = await gateway.send('PUT', partTarget(await createUpload(copy, algorithmHeader), 1), { headers });
+      expect(findElement(text, `Checksum${algorithm}`)).toBe(computeChecksum(algorithm, body));
+      expect(text).not.toContain('ChecksumType');
+    },
+  );
 
   test.each(['COMPOSITE', 'FULL_OBJECT'])(
-    'a %s multipart upload is verified, or rejected if the type is unsupported',
+    'a multipart upload verifies a %s checksum, or is rejected if the algorithm does not support that type',
     async (type) => {
       const path = newPath();
       const headers = { ...algorithmHeader, 'x-amz-checksum-type': type };
       const isSupported = type === 'COMPOSITE' ? algorithm !== 'CRC64NVME' : isCrc(algorithm);
       if (!isSupported) return expect(await send('POST', `${path}?uploads`, '', headers)).toBe('InvalidRequest');
       const upload = await createUpload(path, headers);
-      const bodies = [FULL_PART, SMALL];
+      const bodies = [FULL_PART, SMALL_BODY];
       for (const [i, body] of bodies.entries()) await send('PUT', partTarget(upload, i + 1), body, {});
-      const digests = bodies.map((body) => Buffer.from(checksum(algorithm, body), 'base64'));
-      const value = checksum(algorithm, ...(type === 'COMPOSITE' ? digests : bodies));
+      const digests = bodies.map((body) => Buffer.from(computeChecksum(algorithm, body), 'base64'));
+      const value = computeChecksum(algorithm, ...(type === 'COMPOSITE' ? digests : bodies));
       const stored = type === 'COMPOSITE' ? `${value}-2` : value;
       const tag = `Checksum${algorithm}`;
-      const document = manifest(bodies, (body) => `<${tag}>${checksum(algorithm, body)}</${tag}>`);
+      const document = buildManifest(bodies, (body) => `<${tag}>${computeChecksum(algorithm, body)}</${tag}>`);
       const expectRejections = async (): Promise<void> => {
         const otherType = { 'x-amz-checksum-type': type === 'COMPOSITE' ? 'FULL_OBJECT' : 'COMPOSITE' };
         for (const badHeaders of [{ [name]: wrongValue }, { [name]: `${value}-3` }, otherType])
           expect(await send('POST', upload, document, badHeaders)).toBe('BadDigest');
         const otherAlgorithm = { [checksumHeader(algorithm === 'CRC32' ? 'CRC32C' : 'CRC32')]: value };
         expect(await send('POST', upload, document, otherAlgorithm)).toBe('InvalidRequest');
-        const badParts = manifest(bodies, () => `<${tag}>${wrongValue}</${tag}>`);
+        const badParts = buildManifest(bodies, () => `<${tag}>${wrongValue}</${tag}>`);
         expect(await send('POST', upload, badParts, {})).toBe('InvalidPart');
       };
       await expectRejections();
@@ -273,32 +281,32 @@ describe.each(CHECKSUM_ALGORITHMS)('%s', (algorithm) => {
   );
 });
 
-describe.each(UNSUPPORTED)('%s is rejected', (algorithm) => {
+describe.each(UNSUPPORTED_ALGORITHMS)('%s is rejected', (algorithm) => {
   const [name, value] = [checksumHeader(algorithm), 'AAAAAAAAAAA='];
 
   test.each(TRANSPORTS)('in %s', async (_name, transport) => {
     const path = newPath();
     for (const target of [path, partTarget(await createUpload(path), 1), '/data?tagging='])
-      expect(await transport('PUT', target, SMALL, name, value)).toBe('InvalidArgument');
+      expect(await transport('PUT', target, SMALL_BODY, name, value)).toBe('InvalidArgument');
   });
 
-  test('as an algorithm name, a form field and in CompleteMultipartUpload', async () => {
+  test('as an algorithm name, as a form field and in CompleteMultipartUpload', async () => {
     const [source, path] = [newPath(), newPath()];
     const algorithmHeader = { 'x-amz-checksum-algorithm': algorithm };
     const upload = await createUpload(path);
-    await send('PUT', source, SMALL, {});
-    await send('PUT', partTarget(upload, 1), SMALL, {});
+    await send('PUT', source, SMALL_BODY, {});
+    await send('PUT', partTarget(upload, 1), SMALL_BODY, {});
     const part = (): string => `<Checksum${algorithm}>${value}</Checksum${algorithm}>`;
     const codes = [
-      await send('PUT', path, SMALL, { 'x-amz-sdk-checksum-algorithm': algorithm }),
+      await send('PUT', path, SMALL_BODY, { 'x-amz-sdk-checksum-algorithm': algorithm }),
       await send('PUT', path, '', { ...algorithmHeader, 'x-amz-copy-source': source }),
       await send('POST', `${path}?uploads`, '', algorithmHeader),
-      await send('POST', upload, manifest([SMALL]), { [name]: value }),
+      await send('POST', upload, buildManifest([SMALL_BODY]), { [name]: value }),
       await postForm(path, { [name]: value }),
       await postForm(path, algorithmHeader),
     ];
     expect(codes).toEqual(codes.map(() => 'InvalidArgument'));
-    expect(await send('POST', upload, manifest([SMALL], part), {})).toBe('NotImplemented');
+    expect(await send('POST', upload, buildManifest([SMALL_BODY], part), {})).toBe('NotImplemented');
   });
 });
 
@@ -312,64 +320,88 @@ test.each([
 ])('PUT %s verifies its body before parsing it', async (target) => {
   await send('PUT', '/locked', '', { 'x-amz-bucket-object-lock-enabled': 'true' });
   await send('PUT', '/locked/key', '', {});
-  expect(await send('PUT', target, SMALL, { 'x-amz-checksum-sha1': wrongChecksum('SHA1') })).toBe('BadDigest');
-  expect(await send('PUT', target, SMALL, { 'content-md5': wrongChecksum('MD5') })).toBe('BadDigest');
+  expect(await send('PUT', target, SMALL_BODY, { 'x-amz-checksum-sha1': wrongChecksum('SHA1') })).toBe('BadDigest');
+  expect(await send('PUT', target, SMALL_BODY, { 'content-md5': wrongChecksum('MD5') })).toBe('BadDigest');
   const payloadHash = { 'x-amz-content-sha256': hash('sha256', 'other') };
-  expect(await send('PUT', target, SMALL, payloadHash)).toBe('XAmzContentSHA256Mismatch');
+  expect(await send('PUT', target, SMALL_BODY, payloadHash)).toBe('XAmzContentSHA256Mismatch');
 });
 
 describe('contradictory declarations', () => {
-  const crc32 = checksum('CRC32', SMALL);
-  const sha1 = checksum('SHA1', SMALL);
-  const chunked = { ...chunkedHeaders(SMALL), ...UNSIGNED_TRAILER };
-  const declared = { ...chunked, 'x-amz-trailer': 'x-amz-checksum-crc32' };
+  const crc32 = computeChecksum('CRC32', SMALL_BODY);
+  const sha1 = computeChecksum('SHA1', SMALL_BODY);
+  const awsChunkedHeaders = { ...chunkedHeaders(SMALL_BODY), ...UNSIGNED_TRAILER };
+  const crc32TrailerHeaders = { ...awsChunkedHeaders, 'x-amz-trailer': 'x-amz-checksum-crc32' };
   const trailer = `x-amz-checksum-crc32:${crc32}\r\n`;
 
   test.each<[string, Fields, string | null, string]>([
     ['two headers', { 'x-amz-checksum-crc32': crc32, 'x-amz-checksum-sha1': sha1 }, null, 'InvalidRequest'],
-    ['another algorithm', { 'x-amz-checksum-crc32': crc32, 'x-amz-sdk-checksum-algorithm': 'SHA1' }, null, 'BadDigest'],
+    [
+      'a checksum header that contradicts the declared algorithm',
+      { 'x-amz-checksum-crc32': crc32, 'x-amz-sdk-checksum-algorithm': 'SHA1' },
+      null,
+      'BadDigest',
+    ],
     ['an unknown algorithm', { 'x-amz-sdk-checksum-algorithm': 'CRC16' }, null, 'InvalidRequest'],
     ['a trailer without aws-chunked', { 'x-amz-trailer': 'x-amz-checksum-crc32' }, null, 'InvalidRequest'],
     ['a decoded length without aws-chunked', { 'x-amz-decoded-content-length': '3' }, null, 'InvalidRequest'],
-    ['a header and another trailer', { ...declared, 'x-amz-checksum-sha1': sha1 }, trailer, 'InvalidRequest'],
-    ['a trailer of another algorithm', { ...declared, 'x-amz-sdk-checksum-algorithm': 'SHA1' }, trailer, 'BadDigest'],
-    ['a wrong header and a correct trailer', { ...declared, 'x-amz-checksum-crc32': 'AAAAAA==' }, trailer, 'BadDigest'],
+    [
+      'a header and a trailer with different algorithms',
+      { ...crc32TrailerHeaders, 'x-amz-checksum-sha1': sha1 },
+      trailer,
+      'InvalidRequest',
+    ],
+    [
+      'a trailer that contradicts the declared algorithm',
+      { ...crc32TrailerHeaders, 'x-amz-sdk-checksum-algorithm': 'SHA1' },
+      trailer,
+      'BadDigest',
+    ],
+    [
+      'a wrong header and a correct trailer',
+      { ...crc32TrailerHeaders, 'x-amz-checksum-crc32': 'AAAAAA==' },
+      trailer,
+      'BadDigest',
+    ],
     [
       'a trailer that is not a checksum',
-      { ...chunked, 'x-amz-trailer': 'x-amz-acl' },
+      { ...awsChunkedHeaders, 'x-amz-trailer': 'x-amz-acl' },
       'x-amz-acl:a\r\n',
       'InvalidRequest',
     ],
-    ['an undeclared trailer', chunked, trailer, 'MalformedTrailerError'],
-    ['an extra trailer', declared, `${trailer}x-amz-checksum-sha1:${sha1}\r\n`, 'MalformedTrailerError'],
-    ['a missing trailer', declared, '', 'MalformedTrailerError'],
+    ['an undeclared trailer', awsChunkedHeaders, trailer, 'MalformedTrailerError'],
+    ['an extra trailer', crc32TrailerHeaders, `${trailer}x-amz-checksum-sha1:${sha1}\r\n`, 'MalformedTrailerError'],
+    ['a missing trailer', crc32TrailerHeaders, '', 'MalformedTrailerError'],
   ])('PutObject rejects %s', async (_name, headers, trailers, code) => {
     const path = newPath();
-    expect(await send('PUT', path, trailers === null ? SMALL : unsignedChunks(SMALL, trailers), headers)).toBe(code);
+    expect(
+      await send('PUT', path, trailers === null ? SMALL_BODY : encodeUnsignedChunks(SMALL_BODY, trailers), headers),
+    ).toBe(code);
     expect((await gateway.send('HEAD', path)).status).toBe(404);
   });
 
   test("UploadPart rejects a checksum whose algorithm differs from the upload's", async () => {
     const upload = await createUpload(newPath(), { 'x-amz-checksum-algorithm': 'CRC32C' });
-    expect(await send('PUT', partTarget(upload, 1), SMALL, { 'x-amz-checksum-crc32': crc32 })).toBe('InvalidRequest');
+    expect(await send('PUT', partTarget(upload, 1), SMALL_BODY, { 'x-amz-checksum-crc32': crc32 })).toBe(
+      'InvalidRequest',
+    );
   });
 
   test('a redundant x-amz-decoded-content-length does not make a body aws-chunked', async () => {
     const path = newPath();
-    expect(await send('PUT', path, SMALL, { 'x-amz-decoded-content-length': '9' })).toBe('OK');
+    expect(await send('PUT', path, SMALL_BODY, { 'x-amz-decoded-content-length': '9' })).toBe('OK');
     expect((await gateway.send('GET', path)).text).toBe('123456789');
   });
 
   test('the empty-body checksum that SDKs put in presigned URLs is not enforced', async () => {
     const placeholder = { 'x-amz-checksum-crc32': 'AAAAAA==', 'x-amz-sdk-checksum-algorithm': 'CRC32' };
-    expect(await sendPresigned('PUT', newPath(), SMALL, placeholder)).toBe('OK');
+    expect(await sendPresigned('PUT', newPath(), SMALL_BODY, placeholder)).toBe('OK');
   });
 
-  test('an upload without an algorithm verifies an object checksum from its part checksums', async () => {
+  test('a multipart upload with no declared algorithm is verified against its part checksums', async () => {
     const upload = await createUpload(newPath());
-    await send('PUT', partTarget(upload, 1), SMALL, { 'x-amz-checksum-crc32': crc32 });
-    const complete = (headers: Fields): Promise<string> => send('POST', upload, manifest([SMALL]), headers);
-    const otherAlgorithm = manifest([SMALL], () => `<ChecksumCRC32C>${crc32}</ChecksumCRC32C>`);
+    await send('PUT', partTarget(upload, 1), SMALL_BODY, { 'x-amz-checksum-crc32': crc32 });
+    const complete = (headers: Fields): Promise<string> => send('POST', upload, buildManifest([SMALL_BODY]), headers);
+    const otherAlgorithm = buildManifest([SMALL_BODY], () => `<ChecksumCRC32C>${crc32}</ChecksumCRC32C>`);
     expect(await send('POST', upload, otherAlgorithm, {})).toBe('InvalidPart');
     expect(await complete({ 'x-amz-checksum-sha1': sha1 })).toBe('InvalidRequest');
     expect(await complete({ 'x-amz-checksum-crc32': 'AAAAAA==' })).toBe('BadDigest');

@@ -11,7 +11,7 @@ const ETAG = `"${createHash('md5').update('hello').digest('hex')}"`;
 let gateway: S3Gateway;
 const send = (method: string, init: BearerRequestInit = {}): Promise<Response> =>
   gateway.sendWithToken(method, '/photos/a.txt', { key, ...init });
-const read = async (): Promise<string | null> => {
+const readObject = async (): Promise<string | null> => {
   const response = await send('GET');
   return response.status === 200 ? await response.text() : null;
 };
@@ -49,9 +49,9 @@ test('an XML body must match its signed payload hash and Content-MD5', async () 
     (await gateway.sendWithToken('POST', '/photos?delete=', { body, headers })).status;
   expect(await post(signBody(body.replace('a.txt', 'b.txt')))).toBe(400);
   expect(await post({ ...signBody(body), 'content-md5': ETAG })).toBe(400);
-  expect(await read()).toBe('hello');
+  expect(await readObject()).toBe('hello');
   expect(await post(signBody(body))).toBe(200);
-  expect(await read()).toBeNull();
+  expect(await readObject()).toBeNull();
 });
 
 test('a multipart upload does not survive deleting and re-creating its bucket', async () => {
@@ -71,7 +71,7 @@ test('a multipart upload does not survive deleting and re-creating its bucket', 
   expect((await gateway.sendWithToken('POST', `/album/a?uploadId=${id}`, { key, body })).status).toBe(404);
 });
 
-test('a null version restored by CopyObject is retained when it becomes noncurrent', async () => {
+test('a "null" version written by CopyObject is retained once it becomes noncurrent', async () => {
   const setVersioning = async (status: string): Promise<void> => {
     const body = `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`;
     expect((await gateway.sendWithToken('PUT', '/films?versioning', { key, body })).status).toBe(200);
@@ -97,7 +97,7 @@ describe('PutObject integrity', () => {
     return checksum.toString('base64');
   };
   const TRAILER = 'x-amz-checksum-crc32';
-  const awsChunked = (body: string, length = '5'): BearerRequestInit => ({
+  const buildAwsChunkedRequest = (body: string, length = '5'): BearerRequestInit => ({
     body,
     headers: {
       'content-encoding': 'aws-chunked, gzip',
@@ -114,7 +114,7 @@ describe('PutObject integrity', () => {
     ['small', 'hello', validBody],
     ['large', large, largeBody],
   ])('strips aws-chunked framing from a %s body', async (_label, text, body) => {
-    const response = await send('PUT', awsChunked(body, String(text.length)));
+    const response = await send('PUT', buildAwsChunkedRequest(body, String(text.length)));
     expect([response.status, response.headers.get(TRAILER)]).toEqual([200, computeCrc32(text)]);
     const head = await send('HEAD');
     expect([head.headers.get('content-length'), head.headers.get('content-encoding')]).toEqual([
@@ -126,18 +126,22 @@ describe('PutObject integrity', () => {
   test.each<readonly [string, BearerRequestInit, string]>([
     [
       'a mismatched trailing checksum',
-      awsChunked(validBody.replace(computeCrc32('hello'), computeCrc32('other'))),
+      buildAwsChunkedRequest(validBody.replace(computeCrc32('hello'), computeCrc32('other'))),
       'BadDigest',
     ],
     [
       'a mismatched trailing checksum on a large body',
-      awsChunked(largeBody.replace('xxx\r', 'xxy\r'), '300000'),
+      buildAwsChunkedRequest(largeBody.replace('xxx\r', 'xxy\r'), '300000'),
       'BadDigest',
     ],
-    ['a missing declared trailer', awsChunked('5\r\nhello\r\n0\r\n\r\n'), 'MalformedTrailerError'],
-    ['a missing final chunk', awsChunked('5\r\nhello\r\n'), 'IncompleteBody'],
-    ['a missing final chunk on a large body', awsChunked(largeBody.slice(0, 300_010), '300000'), 'IncompleteBody'],
-    ['a mismatched decoded length', awsChunked(validBody, '6'), 'IncompleteBody'],
+    ['a missing declared trailer', buildAwsChunkedRequest('5\r\nhello\r\n0\r\n\r\n'), 'MalformedTrailerError'],
+    ['a missing final chunk', buildAwsChunkedRequest('5\r\nhello\r\n'), 'IncompleteBody'],
+    [
+      'a missing final chunk on a large body',
+      buildAwsChunkedRequest(largeBody.slice(0, 300_010), '300000'),
+      'IncompleteBody',
+    ],
+    ['a mismatched decoded length', buildAwsChunkedRequest(validBody, '6'), 'IncompleteBody'],
     ['a mismatched checksum header', { body: 'hello', headers: { [TRAILER]: computeCrc32('other') } }, 'BadDigest'],
     ['a malformed checksum header', { body: 'hello', headers: { [TRAILER]: 'AAAA' } }, 'BadDigest'],
     ['a mismatched Content-MD5', { body: 'hello', headers: { 'content-md5': 'A'.repeat(22) + '==' } }, 'BadDigest'],
@@ -145,7 +149,7 @@ describe('PutObject integrity', () => {
   ])('rejects %s and stores nothing', async (_label, init, code) => {
     const response = await send('PUT', init);
     expect([response.status, await response.text()]).toEqual([400, expect.stringContaining(`<Code>${code}</Code>`)]);
-    expect(await read()).toBeNull();
+    expect(await readObject()).toBeNull();
   });
 });
 
@@ -160,9 +164,9 @@ describe('conditional requests', () => {
     expect(await put({ 'if-none-match': '*' })).toBe(412);
     expect(await put({ 'if-match': OTHER_ETAG })).toBe(412);
     expect(await put({ 'if-none-match': ETAG })).toBe(412);
-    expect(await read()).toBe('hello');
+    expect(await readObject()).toBe('hello');
     expect(await put({ 'if-match': ETAG.replaceAll('"', '') })).toBe(200);
-    expect(await read()).toBe('other');
+    expect(await readObject()).toBe('other');
   });
 
   test('exactly one concurrent PutObject with If-None-Match: * succeeds', async () => {
@@ -179,16 +183,16 @@ describe('conditional requests', () => {
     expect(await getStatus('GET', 'if-none-match', `${OTHER_ETAG}, ${ETAG}`)).toBe(304);
     expect(await getStatus('GET', 'if-none-match', OTHER_ETAG)).toBe(200);
     expect(await getStatus('DELETE', 'if-match', OTHER_ETAG)).toBe(412);
-    expect(await read()).toBe('hello');
+    expect(await readObject()).toBe('hello');
     expect(await getStatus('DELETE', 'if-match', ETAG)).toBe(204);
-    expect(await read()).toBeNull();
+    expect(await readObject()).toBeNull();
   });
 });
 
 test("cross-origin requests follow the bucket's CORS rules", async () => {
-  const rule = (origin: string, method: string, extra = ''): string =>
+  const buildRule = (origin: string, method: string, extra = ''): string =>
     `<CORSRule><AllowedOrigin>${origin}</AllowedOrigin><AllowedMethod>${method}</AllowedMethod>${extra}</CORSRule>`;
-  const rules = rule('https://*.example', 'PUT', '<AllowedHeader>x-amz-*</AllowedHeader>') + rule('*', 'GET');
+  const rules = buildRule('https://*.example', 'PUT', '<AllowedHeader>x-amz-*</AllowedHeader>') + buildRule('*', 'GET');
   const body = `<CORSConfiguration>${rules}</CORSConfiguration>`;
   expect((await gateway.sendWithToken('PUT', '/photos?cors', { key, body })).status).toBe(200);
   const preflight = async (origin: string, method: string, header = ''): Promise<readonly [number, string | null]> => {
@@ -207,11 +211,11 @@ test("cross-origin requests follow the bucket's CORS rules", async () => {
 });
 
 test('an invalid lifecycle rule is reported before an unsupported transition', async () => {
-  const rule = (date: string): string =>
+  const buildRule = (date: string): string =>
     '<LifecycleConfiguration><Rule><ID>a</ID><Prefix/><Status>Enabled</Status><Transition>' +
     `<Date>${date}</Date><StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>`;
   const put = async (date: string): Promise<number> =>
-    (await gateway.sendWithToken('PUT', '/photos?lifecycle', { key, body: rule(date) })).status;
+    (await gateway.sendWithToken('PUT', '/photos?lifecycle', { key, body: buildRule(date) })).status;
   expect([await put('20220927'), await put('2022-09-27')]).toEqual([400, 501]);
 });
 
@@ -219,13 +223,13 @@ test('BucketOwnerEnforced is rejected while the bucket ACL grants access to othe
   const ownership =
     '<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule></OwnershipControls>';
   await gateway.sendWithToken('PUT', '/shared', { key, headers: { 'x-amz-acl': 'public-read' } });
-  const enforce = async (): Promise<string> => {
+  const enforceBucketOwner = async (): Promise<string> => {
     const response = await gateway.sendWithToken('PUT', '/shared?ownershipControls', { key, body: ownership });
     return `${response.status} ${/<Code>(\w+)/.exec(await response.text())?.[1] ?? ''}`;
   };
-  expect(await enforce()).toBe('400 InvalidBucketAclWithObjectOwnership');
+  expect(await enforceBucketOwner()).toBe('400 InvalidBucketAclWithObjectOwnership');
   await gateway.sendWithToken('PUT', '/shared?acl', { key, headers: { 'x-amz-acl': 'private' } });
-  expect(await enforce()).toBe('200 ');
+  expect(await enforceBucketOwner()).toBe('200 ');
   const headers = { 'x-amz-acl': 'public-read', 'x-amz-object-ownership': 'BucketOwnerEnforced' };
   expect((await gateway.sendWithToken('PUT', '/shared2', { key, headers })).status).toBe(400);
 });
@@ -243,7 +247,7 @@ test('DeleteObject on a delete marker succeeds with If-Match: * and fails with a
   ).toBe(200);
 });
 
-test('GetObjectAttributes on an SSE-C object requires the key', async () => {
+test('GetObjectAttributes on an SSE-C object requires the encryption key', async () => {
   const secret = Buffer.alloc(32, 7);
   const headers = {
     'x-amz-server-side-encryption-customer-algorithm': 'AES256',
@@ -319,5 +323,5 @@ test('a body that exceeds its declared length is rejected without waiting for th
   const headers = { 'content-encoding': 'aws-chunked', 'x-amz-decoded-content-length': String(declaredBytes) };
   const response = await send('PUT', { headers, body, duplex: 'half' } as BearerRequestInit);
   expect([response.status, await response.text()]).toEqual([400, expect.stringContaining('IncompleteBody')]);
-  expect(await read()).toBeNull();
+  expect(await readObject()).toBeNull();
 }, 5000);

@@ -66,39 +66,42 @@ export function startPut(
 }
 
 export function putBytes(
-  ring: ReplicaRing,
+  cluster: ReplicaRing,
   node: RingNode,
   bytes: Buffer,
   overrides: Partial<PutStreamRequest> = {},
 ): Promise<PutOutcome> {
-  return ring.clock.until(startPut(node, new TestSource(bytes, 20), overrides));
+  return cluster.clock.until(startPut(node, new TestSource(bytes, 20), overrides));
 }
 
-export async function getExisting(ring: ReplicaRing, node: RingNode): Promise<Extract<GetOutcome, { kind: 'found' }>> {
-  const outcome = await ring.clock.until(
+export async function getExisting(
+  cluster: ReplicaRing,
+  node: RingNode,
+): Promise<Extract<GetOutcome, { kind: 'found' }>> {
+  const outcome = await cluster.clock.until(
     node.coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
   );
   if (outcome.kind !== 'found') throw new Error(outcome.kind);
   return outcome;
 }
 
-export async function readAll(ring: ReplicaRing, reader: BodyReader): Promise<Buffer> {
+export async function readAll(cluster: ReplicaRing, reader: BodyReader): Promise<Buffer> {
   const chunks: Buffer[] = [];
   for (;;) {
-    const chunk = await ring.clock.until(reader.next());
+    const chunk = await cluster.clock.until(reader.next());
     if (chunk === null) return Buffer.concat(chunks);
     chunks.push(chunk);
   }
 }
 
 /** Fires timers until the condition holds. Throws after `maxSteps` timers. */
-export async function until(ring: ReplicaRing, condition: () => boolean, maxSteps = 1000): Promise<void> {
+export async function until(cluster: ReplicaRing, condition: () => boolean, maxSteps = 1000): Promise<void> {
   for (let i = 0; i < maxSteps; i++) {
     await new Promise((resolve) => {
       setImmediate(resolve);
     });
     if (condition()) return;
-    ring.clock.step();
+    cluster.clock.step();
   }
   throw new Error('The condition was never met.');
 }

@@ -77,7 +77,10 @@ export async function readSubresource(request: S3Request, root: XmlDocumentName)
   return parseXml(await request.readBody(MAX_SUBRESOURCE_BODY_BYTES), root);
 }
 
-/** Replaces a provisional authorization, now that the body's condition values are in the headers of `request`. */
+/**
+ * Authorizes the request again after its body has been parsed. Policy conditions can depend on values from the body,
+ * such as tags, so the caller must first copy those values into the headers of `request`.
+ */
 export function reauthorize(
   request: S3Request,
   { action, key }: Authorization,

@@ -36,7 +36,7 @@ interface BucketRequest extends JsonRequest<unknown> {
   readonly caller: Caller;
 }
 
-/** These routes bypass admission control and buffer the body before authorization, so they need their own limit. */
+/** These routes bypass admission control and buffer the body before authorization, so they need a separate limit. */
 const MAX_BODIES_IN_FLIGHT = 64;
 /** Includes queued listings. */
 const MAX_LISTINGS_IN_FLIGHT = 256;
@@ -52,29 +52,29 @@ const BUCKET_ACTIONS: readonly Action[] = [
 ];
 
 export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
-  const json = jsonMiddleware(deps.requestIds, deps.store);
-  const bodies = new FairShares(MAX_BODIES_IN_FLIGHT);
-  const listings = new FairShares(MAX_LISTINGS_IN_FLIGHT);
+  const jsonRoute = jsonMiddleware(deps.requestIds, deps.store);
+  const bodySlots = new FairShares(MAX_BODIES_IN_FLIGHT);
+  const listingSlots = new FairShares(MAX_LISTINGS_IN_FLIGHT);
   const responseMemory = new ResponseMemory();
-  const authenticated =
+  const withAuthentication =
     (handler: (request: BucketRequest) => Promise<unknown>): RequestHandler =>
     (req: Request, res: Response) =>
       withRechecks(req, async () => {
         const caller = await authenticate(deps, req);
-        const serve = json({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
+        const serve = jsonRoute({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
         if (!hasRequestBody(req)) return await serve(req, res);
-        await withSlot(bodies, caller, 'request bodies', () => serve(req, res));
+        await withSlot(bodySlots, caller, 'request bodies', () => serve(req, res));
       });
   router.get(
     '/v1/buckets',
-    authenticated((request) => listBuckets(request, listings, responseMemory)),
+    withAuthentication((request) => listBuckets(request, listingSlots, responseMemory)),
   );
-  router.get('/v1/buckets/:name/rights', authenticated(getPermissions));
+  router.get('/v1/buckets/:name/rights', withAuthentication(getPermissions));
   router
     .route('/v1/buckets/:name/quota')
-    .get(authenticated(getQuota))
-    .put(authenticated(putQuota))
-    .delete(authenticated(deleteQuota));
+    .get(withAuthentication(getQuota))
+    .put(withAuthentication(putQuota))
+    .delete(withAuthentication(deleteQuota));
 }
 
 /** @throws DhtError if the credentials are missing or invalid. */
@@ -112,7 +112,7 @@ async function withSlot<T>(slots: FairShares, caller: Caller, resource: string, 
 
 async function listBuckets(
   { store, caller, req, res }: BucketRequest,
-  listings: FairShares,
+  listingSlots: FairShares,
   responseMemory: ResponseMemory,
 ): Promise<BucketListJson | undefined> {
   const summarize = (bucket: Bucket): BucketSummaryJson => ({
@@ -122,10 +122,10 @@ async function listBuckets(
     may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
     folders: findListablePrefixes(store, caller, bucket),
   });
-  const buckets = await withSlot(listings, caller, 'bucket listings', () =>
+  const buckets = await withSlot(listingSlots, caller, 'bucket listings', () =>
     store.buckets.listFor(caller.principal, summarize, () => !res.closed),
   );
-  // The listing may have been queued for minutes.
+  // Recheck access, because the listing may have been queued for minutes.
   if (!(await recheckNow(req))) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
   if (res.closed) return undefined;
   const user = getPrincipalName(caller.principal) ?? '';
@@ -141,6 +141,7 @@ function findListablePrefixes(store: ObjectModel, caller: Caller, bucket: Bucket
   const root = `${bucket.name}/`;
   const mayListAll = store.authorizer.filterAllowed(caller, bucket, null, ['s3:ListBucket']).length > 0;
   const grants = principal.kind === 'user' && !mayListAll ? principal.grants : [];
+  // `rights` is the stored field name for a grant's permissions.
   const prefixes = grants
     .filter(({ rights }) => rights.includes('list') || rights.includes('backup'))
     .filter(({ resource }) => resource.startsWith(root) && resource.endsWith('/'))
@@ -151,7 +152,7 @@ function findListablePrefixes(store: ObjectModel, caller: Caller, bucket: Bucket
 async function getPermissions({ store, caller, name, req }: BucketRequest): Promise<PermissionsJson> {
   const { prefix } = validateQuery(permissionsQuery, req);
   const bucket = await store.buckets.find(name);
-  // No 404, which would reveal which buckets exist.
+  // A missing bucket yields an empty list, because a 404 would reveal which buckets exist.
   return { may: bucket === null ? [] : store.authorizer.filterAllowed(caller, bucket, prefix, OBJECT_ACTIONS) };
 }
 
@@ -164,7 +165,7 @@ async function putQuota(request: BucketRequest): Promise<QuotaJson> {
   const bucket = await authorize(request, 's3:PutBucketQuota');
   const limits = validate(putQuotaBody, body);
   await store.buckets.update(bucket, ({ quota }) => ({ quota: { used: null, ...quota, ...limits } }));
-  // Not awaited: counting a large bucket takes minutes.
+  // Not awaited, because computing the usage of a large bucket takes minutes.
   void store.usage.count(name);
   return toQuotaJson((await store.buckets.get(name)).quota);
 }

@@ -23,7 +23,7 @@ const INHERITED_SETTINGS: readonly string[] = [
 export class DevProcesses {
   readonly #context: CommandContext;
   readonly #environment: Readonly<Record<string, string | undefined>>;
-  readonly #running = new Map<DevNode, ChildProcess>();
+  readonly #children = new Map<DevNode, ChildProcess>();
   readonly #exits: Promise<void>[] = [];
   #isStopping = false;
   #hasUnexpectedExit = false;
@@ -55,7 +55,7 @@ export class DevProcesses {
   }
 
   getPid(node: DevNode): number | null {
-    return this.#running.get(node)?.pid ?? null;
+    return this.#children.get(node)?.pid ?? null;
   }
 
   start(nodes: readonly DevNode[]): void {
@@ -70,9 +70,9 @@ export class DevProcesses {
   stop(): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
-    for (const child of this.#running.values()) child.signal('SIGTERM');
+    for (const child of this.#children.values()) child.signal('SIGTERM');
     this.#killTimer = this.#context.deps.clock.after(STOP_TIMEOUT_MS, () => {
-      for (const child of this.#running.values()) child.signal('SIGKILL');
+      for (const child of this.#children.values()) child.signal('SIGKILL');
     });
   }
 
@@ -85,9 +85,9 @@ export class DevProcesses {
     const { deps } = this.#context;
     const [command = '', ...args] = node.command;
     const child = deps.processes.start({ command, args, environment: this.#environment, outputFile: node.logFile });
-    this.#running.set(node, child);
+    this.#children.set(node, child);
     const status = await child.exited;
-    this.#running.delete(node);
+    this.#children.delete(node);
     if (this.#isStopping) return;
     this.#hasUnexpectedExit = true;
     const error = await readFatalError(this.#context, node);
@@ -95,7 +95,7 @@ export class DevProcesses {
     this.#firstExit ??= `${summary}; see ${node.logFile}`;
     if (this.#isReportingExits)
       deps.terminal.note(
-        `\n${summary}; ${this.#running.size} of ${this.#exits.length} nodes are running. Restart it with:\n\n` +
+        `\n${summary}; ${this.#children.size} of ${this.#exits.length} nodes are running. Restart it with:\n\n` +
           `  ${formatShellCommand(node.command)}\n\n`,
       );
   }

@@ -51,7 +51,9 @@ async function resolveLocalPath({ deps }: CommandContext, name: string): Promise
   return await deps.files.resolveTarget(segments).catch(throwSaveError);
 }
 
-/** @param file - The path to report, or null for stdout, which suppresses the summary and the progress bar. */
+/**
+ * @param file - The path to show in the summary. Null means stdout, in which case no summary or progress bar is shown.
+ */
 async function downloadTo(
   context: CommandContext,
   name: string,

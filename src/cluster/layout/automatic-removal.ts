@@ -1,11 +1,11 @@
 /**
  * Automatic removal: selects the down members to remove so that their token ranges are re-replicated. This is the only
- * layout change that happens without a request, so all of these guards must pass:
+ * layout change that no operator or node requests, so all of these guards must pass:
  *
  * - The member has been continuously down for outAfterMs. Waiting for a restart is cheaper than re-replicating.
- * - At least as many other members are up as the replication factor.
+ * - The number of members that are up is at least the replication factor.
  * - At most max(1, members / 4) members are unavailable. More suggests a partition or an outage, not a lost disk.
- * - The member is not part of a zone (of two or more members) that is entirely down, for the same reason.
+ * - The member's zone is not entirely down, which also suggests an outage. Single-member zones are exempt.
  *
  * The decision uses one node's local view and may be wrong. It is only a proposal that needs a majority of the voters,
  * and a member removed by mistake rejoins. A mistake costs data transfer but never loses data.

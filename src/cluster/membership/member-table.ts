@@ -1,9 +1,9 @@
 /**
  * Per-member liveness state and highest reported epoch, for the members of the current layout.
  *
- * Rumors are merged by the rules in liveness/suspicion.ts. Downtime is gossiped as a duration, so a new layout leader
- * continues the count. The table is in memory only and may be wrong: it affects which nodes are contacted, never
- * correctness.
+ * A rumor is a member's gossiped SWIM state; liveness/suspicion.ts defines how rumors are merged. Downtime is gossiped
+ * as a duration, so it is not reset when the layout leader changes. The table is in memory only and may be wrong: it
+ * affects which nodes are contacted, never correctness.
  * Source: protocol#layouts, protocol#liveness.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -33,7 +33,10 @@ interface MemberEntry {
   observedForMs: number;
 }
 
-/** `updated`: the entry changed the local state, which must be gossiped. `correction`: the sender's state is stale. */
+/**
+ * `updated`: the gossip entry changed the local state, which must be gossiped in turn. `correction`: the sender's state
+ * is stale.
+ */
 export type RumorOutcome = 'updated' | 'correction' | 'unchanged';
 
 /** Caps the downtime added per tick. A paused process resumes with stale state and has observed nothing meanwhile. */
@@ -79,7 +82,7 @@ export class MemberTable {
     this.#others = [...this.#entries.keys()];
   }
 
-  /** Clears the table after the cluster is abandoned. */
+  /** Clears the table when this node abandons its single-node cluster to join another. */
   clear(): void {
     this.#entries.clear();
     this.#others = [];
@@ -136,7 +139,7 @@ export class MemberTable {
     return new Map([...this.#entries].filter(([, { rumor }]) => rumor.state === 'down'));
   }
 
-  /** Marks suspects as down once they have timed out with enough accusers, and returns them. */
+  /** Marks as down, and returns, the suspects whose timeout has expired and that enough nodes (accusers) suspect. */
   expireSuspicions(now: MonotonicMs): readonly NodeId[] {
     const expired: NodeId[] = [];
     const timeoutMs = getSuspicionTimeoutMs(this.#options.suspicionBaseMs, this.#entries.size + 1);
@@ -168,7 +171,7 @@ export class MemberTable {
     return this.#entries.get(nodeId)?.rumor.state ?? null;
   }
 
-  /** Returns the member's latest known boot counter, or 0. */
+  /** Returns how many times the member is known to have started, or 0. */
   boot(nodeId: NodeId): number {
     return getIncarnationBoot(this.#entries.get(nodeId)?.rumor.incarnation ?? 0);
   }

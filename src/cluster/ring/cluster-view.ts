@@ -1,6 +1,6 @@
 /**
- * An immutable snapshot of the layout and node reachability. It is passed to each data operation, so placement
- * decisions are pure functions of it.
+ * An immutable snapshot of the layout (the versioned cluster map) and of node reachability. Each data operation
+ * receives one snapshot, so its placement decisions are deterministic.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -29,10 +29,10 @@ export interface ViewSource {
   current(): ClusterView | null;
   /**
    * Returns null if replica requests may be served now. Otherwise, the caller must await the promise and call this
-   * again. Requests are blocked while a newer layout is being persisted (R14), and after a restart until peers confirm
-   * that no log entries were lost (R16).
+   * method again. Requests are blocked while a newer layout is being persisted (R14). They are also blocked after a
+   * restart, until peers confirm that no log entries were lost (R16).
    */
   layoutBarrier(): Promise<void> | null;
-  /** Adopts a layout received from a peer if it is newer. Resolves once it is durable and current, or was ignored. */
+  /** Adopts a peer's layout if it is newer than the local one. Resolves once the layout is persisted or ignored. */
   adopt(layout: Layout): Promise<void>;
 }

@@ -1,6 +1,6 @@
 /**
- * Finds the token ranges that a node replicates (to stream them) or does not replicate (to clean them up). Adjacent
- * ranges are merged, including across position 0.
+ * Finds the token ranges that a node replicates, for streaming, and those that it does not, for cleanup. Adjacent
+ * ranges are merged, even where the ring wraps around.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -9,31 +9,34 @@ import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 
 /** Returns the ranges that the node replicates before or after the current rebalance. */
 export function findRangesHeldBy(layout: Layout, nodeId: NodeId): TokenRange[] {
-  return filterRanges(layout, (sets) => sets.all.includes(nodeId));
+  return filterRanges(layout, (replicaSets) => replicaSets.all.includes(nodeId));
 }
 
-/** Returns the ranges that the node does not replicate. Any data it has there is left over from earlier layouts. */
+/** Returns the ranges that the node does not replicate. Any local data in them is left over from earlier layouts. */
 export function findRangesNotHeldBy(layout: Layout, nodeId: NodeId): TokenRange[] {
-  return filterRanges(layout, (sets) => !sets.all.includes(nodeId));
+  return filterRanges(layout, (replicaSets) => !replicaSets.all.includes(nodeId));
 }
 
 /** Returns the ranges that both nodes replicate, excluding any that are being rebalanced. */
 export function findSharedRanges(layout: Layout, a: NodeId, b: NodeId): TokenRange[] {
-  return filterRanges(layout, (sets) => !sets.isMoving && sets.all.includes(a) && sets.all.includes(b));
+  return filterRanges(
+    layout,
+    (replicaSets) => !replicaSets.isMoving && replicaSets.all.includes(a) && replicaSets.all.includes(b),
+  );
 }
 
 /** Returns the ranges that satisfy the condition, in clockwise order with adjacent ranges merged. */
 export function filterRanges(
   layout: Layout,
-  condition: (sets: ReplicaSets, rangeIndex: number) => boolean,
+  condition: (replicaSets: ReplicaSets, rangeIndex: number) => boolean,
 ): TokenRange[] {
   const ranges: TokenRange[] = [];
-  getAllReplicaSets(layout).forEach((sets, rangeIndex) => {
-    if (!condition(sets, rangeIndex)) return;
+  getAllReplicaSets(layout).forEach((replicaSets, rangeIndex) => {
+    if (!condition(replicaSets, rangeIndex)) return;
     const previous = ranges.at(-1);
-    if (previous !== undefined && previous.to === sets.from)
-      ranges[ranges.length - 1] = { from: previous.from, to: sets.end };
-    else ranges.push({ from: sets.from, to: sets.end });
+    if (previous !== undefined && previous.to === replicaSets.from)
+      ranges[ranges.length - 1] = { from: previous.from, to: replicaSets.end };
+    else ranges.push({ from: replicaSets.from, to: replicaSets.end });
   });
   const first = ranges[0];
   const last = ranges.at(-1);

@@ -1,9 +1,10 @@
 /**
- * A collection for short-lived entries, such as requests in flight, keyed by increasing IDs that it assigns. Add, get
+ * A collection for short-lived entries, such as requests in flight. It assigns each entry an increasing ID. Add, get
  * and delete take constant time and do not allocate.
  *
- * Prefer it to Map or Set under high churn. When V8 rehashes a Map, the old table points to the new one. Once one table
- * is promoted to the old generation, it keeps all later tables and their entries alive through minor GCs.
+ * Prefer this class to Map or Set under high churn. When V8 rehashes a Map, the old hash table keeps a pointer to the
+ * new one. A table that has been promoted to V8's old generation therefore keeps all later tables and their entries
+ * alive through minor GCs.
  */
 const MIN_SLOTS = 16;
 

@@ -1,10 +1,11 @@
 /**
- * Handles a Paxos ACCEPT whose large body is not yet stored locally. The replica downloads the body in the background
- * (or waits for an upload in progress) and reports progress to the proposer. Once the body is durable, the replica
- * evaluates the ACCEPT again, so a slow replica still gets the record. If the download fails, the object is queued for
- * repair.
+ * Handles a Paxos ACCEPT whose large body (the object data) is not yet stored locally. The replica downloads the body
+ * in the background, or waits for an upload in progress, and reports progress to the proposer. Once the body is
+ * durable, the replica evaluates the ACCEPT again, so even a slow replica stores the record. If the download fails, the
+ * object is queued for repair.
  *
- * There is one task per body, which keeps only the ACCEPT with the highest ballot. Source: protocol#large-bodies, R6.
+ * There is one task per body. Each task keeps only the ACCEPT with the highest ballot. Source: protocol#large-bodies,
+ * R6.
  */
 import { compareBallots } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -57,7 +58,7 @@ export class PendingDownloads {
     key: ObjectKey,
     request: AcceptRequest,
     body: RecordBody,
-    holders: readonly NodeId[],
+    sourceNodes: readonly NodeId[],
     remainingMs: number,
   ): Promise<number | null> {
     const { bodyId } = body;
@@ -65,7 +66,7 @@ export class PendingDownloads {
     let task = this.#tasks.get(bodyId);
     if (task === undefined) {
       if (this.#tasks.size >= this.#options.tasksMax) return null;
-      task = { request, completion: this.#download(key, request.name, body, holders) };
+      task = { request, completion: this.#download(key, request.name, body, sourceNodes) };
       this.#tasks.set(bodyId, task);
       void this.#finish(bodyId, task);
     } else if (compareBallots(request.ballot, task.request.ballot) > 0) {
@@ -75,12 +76,13 @@ export class PendingDownloads {
     return result === null ? (staging.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
   }
 
-  async #download(key: ObjectKey, name: string, body: RecordBody, holders: readonly NodeId[]): Promise<boolean> {
+  async #download(key: ObjectKey, name: string, body: RecordBody, sourceNodes: readonly NodeId[]): Promise<boolean> {
     const { store, staging, downloads } = this.#deps;
     for (let upload = staging.waitForClose(body.bodyId); upload !== null; upload = staging.waitForClose(body.bodyId))
       await upload;
     if (store.hasBody(key, body.bodyId)) return true;
-    return (await downloads.download({ key, name, body, holders, isBackground: false })) === 'held';
+    // 'held' means that the body is now stored locally.
+    return (await downloads.download({ key, name, body, holders: sourceNodes, isBackground: false })) === 'held';
   }
 
   async #finish(bodyId: BodyId, task: Task): Promise<void> {

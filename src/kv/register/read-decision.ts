@@ -1,7 +1,8 @@
 /**
- * Decides whether a read can complete in one round. It can if a quorum reports the same accepted ballot and no replica
- * reports a higher one, because that value is then chosen. Equal versions under different ballots are not enough: the
- * later ballot may be an incomplete write-back, and a write with a ballot between the two can still win.
+ * Decides whether a Paxos read can complete in one round. That is safe if a quorum reports the same accepted ballot and
+ * no replica reports a higher one, because the value is then chosen. Equal object versions under different ballots are
+ * not enough: the later ballot may belong to an incomplete write-back, so a competing write with a ballot between the
+ * two can still be chosen.
  *
  * Cost: O(n) per reply. Source: [CASPaxos] "Optimizations" (one-round reads); protocol R8.
  */
@@ -17,9 +18,10 @@ export interface AcceptedValue {
 }
 
 /**
- * `settled`: a quorum agrees. `split`: a quorum replied but disagrees, so the highest value must be written back first.
+ * `agreed`: a quorum reports the same ballot. `split`: a quorum replied but disagrees, so the highest value must be
+ * written back first. `impossible`: too many replicas failed to form a quorum.
  */
-export type ReadDecision = 'wait' | 'settled' | 'split' | 'impossible';
+export type ReadDecision = 'wait' | 'agreed' | 'split' | 'impossible';
 
 export class ReadTally {
   readonly #sets: ReplicaSets;
@@ -35,7 +37,7 @@ export class ReadTally {
     this.#highestValueQuorum = new JointQuorum(this.#sets);
   }
 
-  /** The value to return once the read is settled, or null if the key is absent. */
+  /** The value to return once a quorum agrees, or null if the key is absent. */
   get highest(): AcceptedValue | null {
     return this.#highest;
   }
@@ -67,8 +69,8 @@ export class ReadTally {
   }
 
   get decision(): ReadDecision {
-    if (this.#highestValueQuorum.isMet) return 'settled';
-    if (this.#responders.isMet) return this.#rules.readWriteBack ? 'split' : 'settled';
+    if (this.#highestValueQuorum.isMet) return 'agreed';
+    if (this.#responders.isMet) return this.#rules.readWriteBack ? 'split' : 'agreed';
     return this.#responders.isImpossible() ? 'impossible' : 'wait';
   }
 }

@@ -1,9 +1,9 @@
 /**
- * Merges the sorted key streams of several nodes into one sorted listing of the cluster, within one epoch. The nodes
- * must include a quorum of every token range; the merge does not wait for any others.
+ * Merges the sorted key streams of several nodes into one sorted listing of the cluster, within one layout epoch. The
+ * merge proceeds once a quorum of every token range has replied; it does not wait for the remaining nodes.
  *
- * For each key, the record with the highest ballot wins, so no acknowledged write is missed. If no quorum holds that
- * record, the key is marked as unresolved, because the write may still fail.
+ * For each key, the record with the highest Paxos ballot wins, so no acknowledged write is missed. If no quorum holds
+ * that record, the key is marked as unresolved, because the write may still fail.
  */
 import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -24,7 +24,7 @@ export interface MergedKey {
   readonly name: string;
   /** The highest accepted record, or null if only nodes outside the replica set reported the key. */
   readonly entry: ListedEntry | null;
-  /** Whether `entry` is known to be chosen. If not, the key needs a linearizable read. */
+  /** Whether a quorum is known to have accepted `entry`. If not, the key needs a linearizable read. */
   readonly isResolved: boolean;
 }
 
@@ -56,30 +56,34 @@ export class KeyMerger {
   /** Returns the next key, or null at the end. Must not be called while a refill is needed. */
   next(): MergedKey | null {
     let name: string | null = null;
-    for (const { head } of this.#streams) {
-      if (head !== null && (name === null || compareNames(head.name, name) < 0)) name = head.name;
+    for (const { head: nextEntry } of this.#streams) {
+      if (nextEntry !== null && (name === null || compareNames(nextEntry.name, name) < 0)) name = nextEntry.name;
     }
     if (name === null) return null;
     const { layout } = this.#view;
-    const sets = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
+    const replicaSets = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
     let highest: ListedEntry | null = null;
     let holders: NodeId[] = [];
     for (const stream of this.#streams) {
-      const { head, nodeId } = stream;
-      if (head?.name !== name) continue;
+      const { head: nextEntry, nodeId } = stream;
+      if (nextEntry?.name !== name) continue;
       stream.take();
-      if (!sets.all.includes(nodeId)) continue;
-      const order = highest === null ? 1 : compareBallots(head.accepted, highest.accepted);
+      if (!replicaSets.all.includes(nodeId)) continue;
+      const order = highest === null ? 1 : compareBallots(nextEntry.accepted, highest.accepted);
       if (order < 0) continue;
       holders = order > 0 ? [nodeId] : [...holders, nodeId];
-      highest = head;
+      highest = nextEntry;
     }
-    return { name, entry: highest, isResolved: highest === null || this.#isResolved(sets, highest.accepted, holders) };
+    return {
+      name,
+      entry: highest,
+      isResolved: highest === null || this.#isResolved(replicaSets, highest.accepted, holders),
+    };
   }
 
   /** Skips all keys with the given prefix. */
-  skip(group: string): void {
-    for (const stream of this.#streams) stream.skip(group);
+  skip(prefix: string): void {
+    for (const stream of this.#streams) stream.skip(prefix);
   }
 
   /**
@@ -87,11 +91,11 @@ export class KeyMerger {
    */
   fill(keyCount: number, callTimeoutMs: number): Promise<FillOutcome> {
     return new Promise((resolve) => {
-      const exhausted = this.#streams.filter((stream) => stream.needsRefill);
-      const ready = new Set<NodeId>(
+      const exhaustedStreams = this.#streams.filter((stream) => stream.needsRefill);
+      const readyNodes = new Set<NodeId>(
         this.#streams.filter((stream) => !stream.needsRefill).map((stream) => stream.nodeId),
       );
-      let outstanding = exhausted.length;
+      let pendingReplyCount = exhaustedStreams.length;
       let isDone = false;
       const finish = (outcome: FillOutcome): void => {
         isDone = true;
@@ -99,20 +103,20 @@ export class KeyMerger {
       };
       const checkQuorum = (): void => {
         if (isDone) return;
-        if (this.#quorum.isMet(ready)) {
-          this.#streams = this.#streams.filter((stream) => ready.has(stream.nodeId));
+        if (this.#quorum.isMet(readyNodes)) {
+          this.#streams = this.#streams.filter((stream) => readyNodes.has(stream.nodeId));
           finish({ kind: 'filled' });
-        } else if (outstanding === 0) {
-          finish({ kind: 'failed', detail: this.#describeMissingQuorum(ready) });
+        } else if (pendingReplyCount === 0) {
+          finish({ kind: 'failed', detail: this.#describeMissingQuorum(readyNodes) });
         }
       };
       checkQuorum();
       if (isDone) return;
-      for (const stream of exhausted) {
+      for (const stream of exhaustedStreams) {
         void this.#refill(stream, keyCount, callTimeoutMs, () => isDone).then((outcome) => {
-          outstanding -= 1;
+          pendingReplyCount -= 1;
           if (outcome === 'superseded' && !isDone) finish({ kind: 'superseded' });
-          if (outcome === 'filled') ready.add(stream.nodeId);
+          if (outcome === 'filled') readyNodes.add(stream.nodeId);
           checkQuorum();
         });
       }
@@ -120,13 +124,16 @@ export class KeyMerger {
   }
 
   /**
-   * Returns whether the record is chosen. A record written before the current rebalance needs only a majority of the
-   * old replica set, because the new replicas copy it before they take over (R10).
+   * Returns whether a quorum has accepted the record. A record written before the current rebalance needs only a
+   * majority of the old replica set, because the new replicas copy the record before they take over (R10).
    */
-  #isResolved(sets: ReplicaSets, accepted: Ballot, holders: readonly NodeId[]): boolean {
+  #isResolved(replicaSets: ReplicaSets, acceptedBallot: Ballot, holders: readonly NodeId[]): boolean {
     const { layout } = this.#view;
-    const { old, new: next, isMoving } = getVotingSets(sets, this.#context.rules);
-    return hasMajority(old, holders) && (!isMoving || accepted.epoch < layout.epoch || hasMajority(next, holders));
+    const { old: oldReplicas, new: newReplicas, isMoving } = getVotingSets(replicaSets, this.#context.rules);
+    return (
+      hasMajority(oldReplicas, holders) &&
+      (!isMoving || acceptedBallot.epoch < layout.epoch || hasMajority(newReplicas, holders))
+    );
   }
 
   async #refill(
@@ -154,11 +161,11 @@ export class KeyMerger {
     return stream.fill(outcome.reply) ? 'filled' : 'failed';
   }
 
-  #describeMissingQuorum(ready: ReadonlySet<NodeId>): string {
+  #describeMissingQuorum(readyNodes: ReadonlySet<NodeId>): string {
     const { layout } = this.#view;
-    const unresponsive = layout.members.filter((member) => !ready.has(member.nodeId)).map((member) => member.name);
+    const unresponsive = layout.members.filter((member) => !readyNodes.has(member.nodeId)).map((member) => member.name);
     return (
-      `${this.#quorum.countRangesWithoutQuorum(ready)} of ${getAllReplicaSets(layout).length} token ranges ` +
+      `${this.#quorum.countRangesWithoutQuorum(readyNodes)} of ${getAllReplicaSets(layout).length} token ranges ` +
       `have no quorum; no reply from ${unresponsive.slice(0, MAX_REPORTED_NODES).join(', ')}`
     );
   }
@@ -166,6 +173,6 @@ export class KeyMerger {
 
 const MAX_REPORTED_NODES = 5;
 
-function hasMajority(set: readonly NodeId[], holders: readonly NodeId[]): boolean {
-  return holders.filter((nodeId) => set.includes(nodeId)).length >= majoritySize(set.length);
+function hasMajority(replicas: readonly NodeId[], holders: readonly NodeId[]): boolean {
+  return holders.filter((nodeId) => replicas.includes(nodeId)).length >= majoritySize(replicas.length);
 }

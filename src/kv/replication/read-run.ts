@@ -1,7 +1,7 @@
 /**
  * Runs one linearizable read. It requests the record and inline body from one replica (this node if possible), and only
  * the accepted Paxos ballot from enough other replicas to form a quorum. If the ballots match (the decision is
- * 'settled'), the read completes in one round trip.
+ * 'agreed'), the read completes in one round trip.
  *
  * If the ballots differ ('split'), or a replica fails or exceeds `readHedgeDelayMs`, the remaining replicas are
  * queried. If they still disagree after another `readHedgeDelayMs`, a write-back re-proposes the highest value in a
@@ -227,7 +227,7 @@ export class ReadRun {
   #evaluate(round: Round): void {
     const { tally } = round;
     const { decision } = tally;
-    if (decision !== 'settled' && round.unqueried.length > 0 && (round.outstanding === 0 || decision === 'split')) {
+    if (decision !== 'agreed' && round.unqueried.length > 0 && (round.outstanding === 0 || decision === 'split')) {
       this.#queryRemaining(round);
       return;
     }
@@ -249,7 +249,7 @@ export class ReadRun {
         if (round.outstanding > 0 && !round.isHedgeDelayExpired) this.#startHedgeTimer(round);
         else this.#resolveByWriteBack(round);
         return;
-      case 'settled':
+      case 'agreed':
         if (this.#needsBody(tally.highest) && round.isBodyPending && !round.isHedgeDelayExpired)
           this.#startHedgeTimer(round);
         else {

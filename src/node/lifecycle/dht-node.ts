@@ -2,15 +2,13 @@
  * A storage node. Owns the lifecycle and exposes storage, membership, replication and repair as one `NodeService`. It
  * implements no protocol rules itself.
  *
- * ```
- *   start: open the store (fsync identity and incarnation) -> listen -> start timers
- *     empty store:   bootstrap, or join through the seeds -> member -> serving
- *     stored layout: a majority confirms the recovered log position (R16) -> serving, catch up on missed writes
- *   leave: layout without this node -> all data acknowledged by the new replicas (R15) -> notify peers -> `left`
- *   stop:  announce a planned restart to peers -> `stopped`
- *   disk failure -> `failed`
- *   the log has lost acknowledged state -> `identity-lost`
- * ```
+ * - Start: the node opens its store, listens for peers and starts its timers. With an empty store, it bootstraps a
+ *   cluster or joins one through the seeds. Otherwise, it serves once a majority confirms that its log is intact (R16).
+ * - Leave: the node is removed from the layout (the cluster map). It terminates as `left` once the new replicas have
+ *   acknowledged all of its data (R15).
+ * - Stop: the node announces a planned restart and terminates as `stopped`.
+ * - A disk failure terminates the node as `failed`.
+ * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
 import { must } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -64,8 +62,8 @@ export class DhtNode implements NodeService {
   readonly #commands: MembershipCommands;
   readonly #monitor: NodeMonitor;
   /** Null during startup. */
-  #assembledParts: NodeParts | null = null;
-  readonly #resolveEnded: (end: NodeTermination) => void;
+  #componentsOrNull: NodeParts | null = null;
+  readonly #resolveTermination: (termination: NodeTermination) => void;
   #termination: NodeTermination | null = null;
   #stopPromise: Promise<void> | null = null;
   #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
@@ -75,39 +73,39 @@ export class DhtNode implements NodeService {
     this.#options = options;
     const { promise, resolve } = Promise.withResolvers<NodeTermination>();
     this.ended = promise;
-    this.#resolveEnded = resolve;
-    const context: NodeContext = { deps, options, parts: () => this.#parts, termination: () => this.#termination };
+    this.#resolveTermination = resolve;
+    const context: NodeContext = { deps, options, parts: () => this.#components, termination: () => this.#termination };
     this.#status = new StatusReporter(context, () => this.#commands.isLeaving);
     this.#commands = new MembershipCommands(context, this.#status, () => {
-      this.#finish({ kind: 'left' });
+      this.#terminate({ kind: 'left' });
     });
     this.objects = createClientOperations(context, this.#status);
     const { meter, clock } = deps;
-    const whenAssembled = <T>(read: (parts: NodeParts) => T): (() => T | null) => {
-      return () => (this.#assembledParts === null ? null : read(this.#assembledParts));
+    const readIfStarted = <T>(read: (parts: NodeParts) => T): (() => T | null) => {
+      return () => (this.#componentsOrNull === null ? null : read(this.#componentsOrNull));
     };
     registerRepairGauges(
       meter,
-      whenAssembled(() => this.repair()),
+      readIfStarted(() => this.repair()),
     );
     registerMaintenanceMetrics(
       meter,
-      whenAssembled(({ store }) => store.maintenanceStats()),
+      readIfStarted(({ store }) => store.maintenanceStats()),
     );
     registerClusterHealthMetrics(
       meter,
-      whenAssembled(({ store }) => ({ nodeId: store.nodeId, ring: this.ring() })),
+      readIfStarted(({ store }) => ({ nodeId: store.nodeId, ring: this.ring() })),
     );
     this.#layoutMetrics = new JoinAndLayoutMetrics(
       meter,
       clock,
-      () => this.#assembledParts?.member.driver.current() ?? null,
+      () => this.#componentsOrNull?.member.driver.current() ?? null,
     );
     this.#counters = registerNodeCounters(meter);
     const startedAtMs = clock.wallNow();
     registerNodeGauges(
       meter,
-      whenAssembled(({ store }) => ({
+      readIfStarted(({ store }) => ({
         node: this.view(),
         ring: this.ring(),
         space: this.#status.storage(),
@@ -134,12 +132,12 @@ export class DhtNode implements NodeService {
   ): Promise<DhtNode> {
     assertLimits();
     const node = new DhtNode(deps, options);
-    const failure = node.ended.then((end) => {
-      const code = end.kind === 'failed' ? end.code : 'DHT_ERR_DISK_FAILED';
-      throw new DhtError(code, 'detail' in end ? end.detail : end.kind);
+    const failure = node.ended.then((termination) => {
+      const code = termination.kind === 'failed' ? termination.code : 'DHT_ERR_DISK_FAILED';
+      throw new DhtError(code, 'detail' in termination ? termination.detail : termination.kind);
     });
     const events = node.#createEventHandlers(onBlocked);
-    node.#assembledParts = await Promise.race([failure, assembleNode(deps, options, node.#counters, events)]);
+    node.#componentsOrNull = await Promise.race([failure, assembleNode(deps, options, node.#counters, events)]);
     node.#startComponents();
     return node;
   }
@@ -147,8 +145,8 @@ export class DhtNode implements NodeService {
   #createEventHandlers(onBlocked: (detail: string | null) => void): NodeEvents {
     return {
       onStartupBlocked: onBlocked,
-      onEnd: (end) => {
-        this.#finish(end);
+      onEnd: (termination) => {
+        this.#terminate(termination);
       },
       onLayout: (layout) => {
         this.#onLayout(layout);
@@ -169,10 +167,10 @@ export class DhtNode implements NodeService {
         this.#commands.onRemovedFromLayout();
       },
       onIdentityLost: (detail) => {
-        this.#finish({ kind: 'identity-lost', detail });
+        this.#terminate({ kind: 'identity-lost', detail });
       },
       onDiskFailed: (error) => {
-        this.#finish({ kind: 'failed', code: 'DHT_ERR_DISK_FAILED', detail: String(error) });
+        this.#terminate({ kind: 'failed', code: 'DHT_ERR_DISK_FAILED', detail: String(error) });
       },
       onRecovered: ({ epoch }) => {
         this.#commands.settleRecover({ kind: 'recovered', epoch });
@@ -186,12 +184,12 @@ export class DhtNode implements NodeService {
     };
   }
 
-  get #parts(): NodeParts {
-    return must(this.#assembledParts, 'node components');
+  get #components(): NodeParts {
+    return must(this.#componentsOrNull, 'node components');
   }
 
   #startComponents(): void {
-    const { member, scrub, store, repair } = this.#parts;
+    const { member, scrub, store, repair } = this.#components;
     member.start();
     scrub.start();
     const layout = store.layout();
@@ -202,17 +200,17 @@ export class DhtNode implements NodeService {
 
   /** The local store, exposed for the simulator's invariant checkers. */
   get store(): RegisterStore & NodeStateStore {
-    return this.#parts.store;
+    return this.#components.store;
   }
 
   /** Cluster events observed since this process started. */
   get events(): RingEventSource {
-    return this.#parts.eventLog;
+    return this.#components.eventLog;
   }
 
   /** Returns the subset of `view()` that is cheap to compute. */
   summary(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'> {
-    const { store, member } = this.#parts;
+    const { store, member } = this.#components;
     return {
       nodeId: store.nodeId,
       state: this.#status.state().state,
@@ -227,8 +225,8 @@ export class DhtNode implements NodeService {
 
   /** Whether this node is the only member of its cluster. */
   get isAlone(): boolean {
-    const layout = this.#parts.member.driver.current()?.layout;
-    return layout !== undefined && isSoleMember(layout, this.#parts.store.nodeId);
+    const layout = this.#components.member.driver.current()?.layout;
+    return layout !== undefined && isSoleMember(layout, this.#components.store.nodeId);
   }
 
   view(): NodeView {
@@ -302,19 +300,19 @@ export class DhtNode implements NodeService {
 
   async #stop(): Promise<void> {
     if (this.#termination === null) {
-      this.#parts.member.driver.dispatch({ kind: 'stopping' });
+      this.#components.member.driver.dispatch({ kind: 'stopping' });
       await new Promise<void>((resolve) => {
         this.#deps.clock.after(this.#options.tuning.restartAnnounceMs, resolve);
       });
     }
-    this.#finish({ kind: 'stopped' });
-    const layout = this.#parts.store.layout();
-    await this.#parts.close();
+    this.#terminate({ kind: 'stopped' });
+    const layout = this.#components.store.layout();
+    await this.#components.close();
     if (this.#termination?.kind !== 'identity-lost') return;
     const peerAddresses =
-      layout?.members.filter((m) => m.nodeId !== this.#parts.store.nodeId).map((m) => m.advertise) ?? [];
+      layout?.members.filter((m) => m.nodeId !== this.#components.store.nodeId).map((m) => m.advertise) ?? [];
     const { disk, random, log } = this.#deps;
-    const directory = getNodeDirectory(this.#options.dataDirectory, this.#parts.address);
+    const directory = getNodeDirectory(this.#options.dataDirectory, this.#components.address);
     await renewIdentity({ disk, random: random.fork('renewal') }, directory, peerAddresses).catch((error: unknown) => {
       log.error('Failed to renew the node identity; will retry on the next start', {
         directory,
@@ -325,7 +323,7 @@ export class DhtNode implements NodeService {
 
   /** Lists all members with their downtime (null if not down), for comparison with the orchestrator's state. */
   listMemberDowntimes(): readonly { readonly host: string; readonly name: string; readonly downMs: number | null }[] {
-    const { driver, membership } = this.#parts.member;
+    const { driver, membership } = this.#components.member;
     const down = membership.downMembers;
     return (driver.current()?.layout.members ?? []).map(({ nodeId, name }) => ({
       host: parseAddress(name)?.host ?? name,
@@ -336,7 +334,7 @@ export class DhtNode implements NodeService {
 
   /** Reports orphans: members that are down and that the orchestrator will not restart. */
   reportOrphans(names: readonly string[]): void {
-    this.#parts.member.driver.dispatch({ kind: 'orphans', names });
+    this.#components.member.driver.dispatch({ kind: 'orphans', names });
   }
 
   /** Sets the source of the orchestrator's desired member count (null if unknown). It is read on each scrape. */
@@ -353,16 +351,16 @@ export class DhtNode implements NodeService {
       members: layout.members.length,
       voters: layout.voters.length,
     });
-    this.#parts.repair.onLayout(layout);
+    this.#components.repair.onLayout(layout);
   }
 
-  #finish(end: NodeTermination): void {
+  #terminate(termination: NodeTermination): void {
     if (this.#termination !== null) return;
-    this.#termination = end;
+    this.#termination = termination;
     this.#monitor.stop();
     this.#commands.settleJoin({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
     this.#commands.settleRecover({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
-    this.#assembledParts?.halt();
-    this.#resolveEnded(end);
+    this.#componentsOrNull?.halt();
+    this.#resolveTermination(termination);
   }
 }

@@ -79,6 +79,7 @@ function startDiskMonitor(
           return;
         }
         const exitAfterMs = tuning.diskMonitor.stallTimeoutMs;
+        // Public log fields: `waitsFor` is the blocked path, and the node exits after `endsAfterMs`.
         log.warn('Data directory I/O is stalled; check its volume', {
           directory,
           waitsFor: stall.path,

@@ -1,7 +1,7 @@
 /**
- * Opens the node's store at startup. If the log is corrupt, the state of the cluster determines what happens
- * (corrupt-log-startup.ts): the node either restarts empty under a new identity, or fails to start with its disk
- * unchanged.
+ * Opens the node's store at startup. If the log is corrupt and the cluster has a quorum without this node, the node
+ * restarts empty under a new identity. Otherwise, it fails to start and leaves its disk unchanged. See
+ * corrupt-log-startup.ts.
  */
 import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -85,9 +85,10 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
 }
 
 /**
- * After a crash, the store rejects ballots up to a persisted upper bound on its Paxos promises, and that bound may be
- * slightly ahead of the clock (R1). This function waits until the clock passes the bound, so that proposers need not
- * use future timestamps. The wait is capped in case the clock was set back.
+ * After a crash, the store rejects all ballots up to the promise ceiling, a persisted upper bound on its Paxos promises
+ * (R1). Ballots are timestamps, and the ceiling may be slightly ahead of the clock. This function waits until the clock
+ * passes the ceiling, so that proposers need not use future timestamps. The wait is capped in case the clock was set
+ * back.
  */
 async function waitForPromiseCeiling(store: LocalStore, clock: Clock): Promise<LocalStore> {
   const aheadMs = Math.min(getBallotWallMs(store.recoveredPromiseCeiling) + 1 - clock.wallNow(), CEILING_LEAD_MS);
@@ -169,6 +170,7 @@ async function queryCluster(
   if (corruptStore.nodeId === null) return { kind: 'blocked', detail: 'the node identity is unreadable' };
   const name = formatAddress(address);
   const advertise = options.advertise ?? name;
+  // The fork labels only name independent random streams.
   const identity: PeerIdentity = { nodeId: random.fork('question').hex(16) as NodeId, name, advertise, incarnation: 1 };
   const local: LocalNode = {
     versions: options.versions,

@@ -1,10 +1,10 @@
 /**
  * Shares a port's connection slots fairly among its clients. When a client has used its share or no slot is free, the
- * longest-idle connection is closed to admit the new one, preferring a connection of the same client. A connection is
- * idle before its first request and between requests.
+ * connection that has been idle longest is closed to admit the new one. The same client's connections are closed first.
+ * A connection is idle before its first request and between requests.
  *
  * A client is identified by its IP address until the connection authenticates. There are never more than `maxSlots`
- * connections. Each request costs a few set operations.
+ * connections.
  */
 import type { Socket } from 'node:net';
 import { getClientKey, FairShares } from '../../common/pacing/fair-shares.ts';
@@ -110,7 +110,7 @@ export class ConnectionSlot {
   }
 }
 
-/** Identifies a connection across its TCP socket and the TLS socket that wraps it. */
+/** Returns a key that is the same for a TCP socket and for the TLS socket that wraps it. */
 export function getConnectionKey({ remoteAddress = '', remotePort = 0, localAddress = '' }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }

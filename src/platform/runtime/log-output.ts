@@ -20,10 +20,12 @@ const MAX_BUFFER_BYTES = 1024 * 1024;
 const RETRY_MS = 100;
 
 /** @param fd - Standard error, standard output or an open file. */
-export function createLogSink(onLost: (count: number) => void, fd = STDERR): (line: string) => void {
-  if (fstatSync(fd).isFile()) return createLineWriter({ write: (bytes) => writeSync(fd, bytes), onLost });
+export function createLogSink(onLinesDropped: (count: number) => void, fd = STDERR): (line: string) => void {
+  if (fstatSync(fd).isFile())
+    return createLineWriter({ write: (bytes) => writeSync(fd, bytes), onLost: onLinesDropped });
   const output = openWithoutBlocking(fd);
-  if (output !== null) return createBufferedLineWriter({ write: (bytes) => writeSync(output, bytes), onLost });
+  if (output !== null)
+    return createBufferedLineWriter({ write: (bytes) => writeSync(output, bytes), onLost: onLinesDropped });
   const stream = fd === STDERR ? process.stderr : process.stdout;
   return createLineWriter({
     write: (bytes) => {
@@ -31,7 +33,7 @@ export function createLogSink(onLost: (count: number) => void, fd = STDERR): (li
       stream.write(bytes);
       return bytes.length;
     },
-    onLost,
+    onLost: onLinesDropped,
   });
 }
 
@@ -47,10 +49,10 @@ export function openWithoutBlocking(fd: number): number | null {
 }
 
 /** Returns a line writer that buffers on EAGAIN and never throws. Lines must include their newline. */
-export function createBufferedLineWriter({ write, onLost }: LineWriterDeps): (line: string) => void {
+export function createBufferedLineWriter({ write, onLost: onLinesDropped }: LineWriterDeps): (line: string) => void {
   let pending: Buffer[] = [];
   let pendingBytes = 0;
-  let lostCount = 0;
+  let droppedCount = 0;
   const flush = (): void => {
     while (pending[0] !== undefined) {
       const bytes = pending[0];
@@ -61,19 +63,19 @@ export function createBufferedLineWriter({ write, onLost }: LineWriterDeps): (li
         else pending.shift();
       } catch (error) {
         if (getErrnoCode(error) === 'EAGAIN') return void setTimeout(flush, RETRY_MS).unref();
-        lostCount += pending.length;
+        droppedCount += pending.length;
         pending = [];
         pendingBytes = 0;
       }
     }
-    const count = lostCount;
-    lostCount = 0;
-    if (count > 0) onLost(count);
+    const count = droppedCount;
+    droppedCount = 0;
+    if (count > 0) onLinesDropped(count);
   };
   return (line) => {
     const bytes = Buffer.from(line);
     if (pendingBytes + bytes.length > MAX_BUFFER_BYTES) {
-      lostCount++;
+      droppedCount++;
       return;
     }
     pending.push(bytes);
@@ -83,8 +85,8 @@ export function createBufferedLineWriter({ write, onLost }: LineWriterDeps): (li
 }
 
 /** Returns a line writer that drops lines on failure and never throws. Lines must include their newline. */
-export function createLineWriter({ write, onLost }: LineWriterDeps): (line: string) => void {
-  let lostCount = 0;
+export function createLineWriter({ write, onLost: onLinesDropped }: LineWriterDeps): (line: string) => void {
+  let droppedCount = 0;
   const tryWrite = (bytes: Buffer): boolean => {
     try {
       return write(bytes) === bytes.length;
@@ -93,12 +95,12 @@ export function createLineWriter({ write, onLost }: LineWriterDeps): (line: stri
     }
   };
   return (line) => {
-    if (!tryWrite(Buffer.from(lostCount === 0 ? line : `\n${line}`))) {
-      lostCount++;
+    if (!tryWrite(Buffer.from(droppedCount === 0 ? line : `\n${line}`))) {
+      droppedCount++;
       return;
     }
-    const count = lostCount;
-    lostCount = 0;
-    if (count > 0) onLost(count);
+    const count = droppedCount;
+    droppedCount = 0;
+    if (count > 0) onLinesDropped(count);
   };
 }

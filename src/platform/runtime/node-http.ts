@@ -1,2 +1,4 @@
-/** Avoids `import`, which evaluates every export and thereby loads Node's WebSocket client (7 MiB of memory). */
+/**
+ * The `node:http` module. An `import` would evaluate every export and load Node's WebSocket client, which uses 7 MiB.
+ */
 export const nodeHttp = process.getBuiltinModule('node:http');

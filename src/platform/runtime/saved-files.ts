@@ -5,7 +5,7 @@
 import * as fs from 'node:fs/promises';
 
 export class SavedFiles {
-  /** Display paths by device and inode. */
+  /** Maps "device:inode" to the path that is shown to the user. */
   readonly #paths = new Map<string, string>();
   #queueTail: Promise<unknown> = Promise.resolve();
 

@@ -20,7 +20,7 @@ export type CallOutcome<K extends RequestKind> =
   { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyOf<K> } | CallFailure;
 
 export interface PeerCaller {
-  /** Never rejects. `timeoutMs` covers dialing, sending and waiting; the remaining time is sent with the request. */
+  /** Never rejects. `timeoutMs` covers connecting, sending and waiting. The peer is sent the time that remains. */
   call<K extends RequestKind>(
     target: PeerTarget,
     request: RequestOf<K> & { readonly kind: K },

@@ -1,6 +1,7 @@
 /**
- * Reconciles `staging/` and `bodies/` with the log at startup, to find missing and unreferenced files. Only file names
- * are read; contents are verified on first read. Costs one listing per body directory.
+ * Reconciles the object body files with the log at startup, to find missing and unreferenced files. `staging/` holds
+ * uploads in progress and `bodies/` holds complete files. Only file names are read; contents are verified on first
+ * read.
  */
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -8,7 +9,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import { bodiesDirectory, parseBodyFileName, bodyPath, stagingDirectory } from './body-format.ts';
 
 export interface BodyInventory {
-  /** Referenced bodies with no file, mapped to the referencing key (null for a staged body). */
+  /** Bodies that the log references but that have no file, mapped to their object key (null if not yet committed). */
   readonly missing: ReadonlyMap<BodyId, ObjectKey | null>;
   /** Unreferenced bodies that have a complete or staged file. */
   readonly unreferenced: readonly BodyId[];
@@ -18,7 +19,7 @@ export interface BodyInventory {
 
 const LIST_CONCURRENCY = 16;
 
-/** Compares the files on disk with `referenced`, the bodies that should have one. Creates `staging/` if missing. */
+/** Compares the files on disk with `referenced`, the bodies that the log expects. Creates `staging/` if missing. */
 export async function scanBodyFiles(
   disk: Disk,
   directory: string,
@@ -27,21 +28,21 @@ export async function scanBodyFiles(
   await disk.makeDirectory(stagingDirectory(directory));
   const missing = new Map(referenced);
   const unreferenced = new Set<BodyId>();
-  const staged = new Set(
+  const stagedIds = new Set(
     (await disk.list(stagingDirectory(directory))).map(parseBodyFileName).filter((bodyId) => bodyId !== null),
   );
-  const bodies = bodiesDirectory(directory);
-  const outer = (await listAll(disk, [bodies])).filter(isFanOutDirectory);
-  const inner = (await listAll(disk, outer)).filter(isFanOutDirectory);
-  for (const path of await listAll(disk, inner)) {
+  const bodiesRoot = bodiesDirectory(directory);
+  const firstLevelDirectories = (await listAll(disk, [bodiesRoot])).filter(isFanOutDirectory);
+  const secondLevelDirectories = (await listAll(disk, firstLevelDirectories)).filter(isFanOutDirectory);
+  for (const path of await listAll(disk, secondLevelDirectories)) {
     const bodyId = parseBodyFileName(basename(path));
     if (bodyId === null || bodyPath(directory, bodyId) !== path) continue;
     if (!missing.delete(bodyId)) unreferenced.add(bodyId);
   }
   // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.
-  const committed = [...staged].filter((bodyId) => referenced.has(bodyId) && !missing.has(bodyId));
-  for (const bodyId of staged) if (!committed.includes(bodyId)) unreferenced.add(bodyId);
-  return { missing, unreferenced: [...unreferenced].sort(), redundantStaged: committed.sort() };
+  const redundantStaged = [...stagedIds].filter((bodyId) => referenced.has(bodyId) && !missing.has(bodyId));
+  for (const bodyId of stagedIds) if (!redundantStaged.includes(bodyId)) unreferenced.add(bodyId);
+  return { missing, unreferenced: [...unreferenced].sort(), redundantStaged: redundantStaged.sort() };
 }
 
 function basename(path: string): string {
@@ -56,9 +57,9 @@ function isFanOutDirectory(path: string): boolean {
 /** Lists the directories concurrently and returns full paths in input order. */
 async function listAll(disk: Disk, directories: readonly string[]): Promise<readonly string[]> {
   const listings: string[][] = directories.map(() => []);
-  let next = 0;
+  let nextIndex = 0;
   const worker = async (): Promise<void> => {
-    for (let i = next++; i < directories.length; i = next++) {
+    for (let i = nextIndex++; i < directories.length; i = nextIndex++) {
       const directory = directories[i] ?? '';
       listings[i] = (await disk.list(directory)).map((name) => `${directory}/${name}`);
     }

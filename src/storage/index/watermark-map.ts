@@ -1,7 +1,7 @@
 /**
- * Run-length encoded map from index hash bucket to watermark. A watermark is a Paxos ballot that counts as promised for
- * every key in the bucket, even keys that have no index entry. Watermarks are usually raised for entire token ranges,
- * so there are few runs. The worst case is one run per bucket.
+ * Run-length encoded map from the key index's hash buckets to their watermarks. A watermark is the minimum Paxos
+ * promise of every key in a bucket, including keys that have no index entry. Watermarks are usually raised for entire
+ * token ranges, so there are few runs. The worst case is one run per bucket.
  *
  * Run i covers buckets starts[i] to starts[i + 1] - 1, and the last run extends to the last bucket. Adjacent runs have
  * different watermarks.

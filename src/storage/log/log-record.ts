@@ -23,7 +23,7 @@ import type { LayoutSlot } from '../register-store.ts';
 const MAX_LIST_LENGTH = 1_000_000;
 
 export type LogRecord =
-  /** A Paxos promise. `staged` identifies the inline body that follows this record, if any. */
+  /** A Paxos promise. `staged` identifies the uncommitted object body that follows this record in the log, if any. */
   | {
       readonly kind: 'promise';
       readonly key: ObjectKey;
@@ -31,7 +31,7 @@ export type LogRecord =
       readonly ballot: Ballot;
       readonly staged: BodyId | null;
     }
-  /** A Paxos accept. `bodyAt` is the body's log position, BODY_IN_FILE if it has its own file, or 0 if it is absent. */
+  /** A Paxos accept. `bodyAt` is the body's log offset, BODY_IN_FILE if the body is a separate file, or 0 if absent. */
   | {
       readonly kind: 'accept';
       readonly key: ObjectKey;
@@ -40,14 +40,23 @@ export type LogRecord =
       readonly bodyAt: number;
       readonly record: ObjectRecord;
     }
+  /** An uncommitted (staged) object body follows this record. */
   | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId }
+  /** Raises the minimum Paxos promise of every key in the range. */
   | { readonly kind: 'watermark'; readonly range: TokenRange; readonly watermark: Ballot }
+  /** Drops keys that this node no longer replicates. */
   | { readonly kind: 'release'; readonly keys: readonly ObjectKey[] }
+  /** Installs a new layout (cluster map) and drops the data in the given token ranges. */
   | { readonly kind: 'adopt-layout'; readonly layout: Layout; readonly discards: readonly TokenRange[] }
+  /** The Paxos acceptor state for choosing the next layout. */
   | { readonly kind: 'slot'; readonly slot: LayoutSlot }
+  /** The token ranges, identified by end token, that have been fully streamed to this node. */
   | { readonly kind: 'caught-up'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
+  /** A promise to join the cluster that this bootstrap node creates. */
   | { readonly kind: 'promised-bootstrap'; readonly bootstrapNode: NodeId }
+  /** The boot count and log offset that a peer last reported, kept to detect a disk rollback. */
   | { readonly kind: 'peer-position'; readonly peer: NodeId; readonly boot: number; readonly position: number }
+  /** This node dissolved its empty single-node cluster in order to join another. */
   | { readonly kind: 'abandon-layout'; readonly clusterId: ClusterId }
   /** Promises up to this ballot may have been acknowledged before being logged (see promise-ceiling.ts). */
   | { readonly kind: 'ceiling'; readonly ballot: Ballot }
@@ -60,7 +69,7 @@ export type LogRecord =
       readonly from: number;
       readonly record: ObjectRecord;
     }
-  /** Compaction: relocates the body from log position `from` to follow this record. `key` is null for a staged body. */
+  /** Compaction: moves the body at log offset `from` to just after this record. `key` is null for a staged body. */
   | { readonly kind: 'move-body'; readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly from: number }
   /** Deletes these tombstones, and atomically raises the watermark (minimum ballot) of their index buckets (R13). */
   | { readonly kind: 'purge'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }

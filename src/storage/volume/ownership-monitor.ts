@@ -1,8 +1,8 @@
 /**
  * Detects another process taking over the data directory. The directory lock works only within one machine, so it does
- * not protect a network volume. Every startup increments the boot number in `node.json`, and this process exits if that
- * number changes. The check runs every few seconds and before creating a segment or checkpoint. Writes made before
- * detection may be lost, which the cluster handles like any other log data loss.
+ * not protect a network volume. Every startup increments the boot counter in `node.json`, and this process exits if
+ * that counter changes. The check runs every few seconds and before creating a log segment or checkpoint. Writes made
+ * before detection may be lost; the cluster then recovers as it does after any loss of log data.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
@@ -34,7 +34,7 @@ export class OwnershipMonitor {
   }
 
   /**
-   * Checks ownership.
+   * Verifies that this process still owns the data directory.
    *
    * @throws DHT_ERR_DATA_DIR_IN_USE if another process has opened the directory.
    */

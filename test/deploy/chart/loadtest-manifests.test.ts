@@ -6,10 +6,10 @@ import { parse } from 'yaml';
 import { BASE, parseManifests, readText, ROOT, type Manifest } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
 
-const LOADTEST = path.join(ROOT, 'loadtest');
+const LOADTEST_DIRECTORY = path.join(ROOT, 'loadtest');
 const MAX_CONFIG_MAP_BYTES = 2 ** 20;
 
-/** Fields of `TestRunSpec` and `Pod` in the operator's api/v1alpha1. Unknown fields are silently dropped. */
+/** Fields of `TestRunSpec` and `Pod` in the k6-operator's api/v1alpha1. Kubernetes silently drops unknown fields. */
 const SPEC_FIELDS = [
   'script',
   'parallelism',
@@ -60,22 +60,22 @@ interface Kustomization {
   readonly configMapGenerator: readonly { readonly name: string; readonly files: readonly string[] }[];
 }
 
-const kustomization = parse(readText(path.join(LOADTEST, 'kustomization.yaml'))) as Kustomization;
-const [testRun] = kustomization.resources.flatMap((file) => parseManifests(readText(path.join(LOADTEST, file)))) as [
-  TestRun,
-];
+const kustomization = parse(readText(path.join(LOADTEST_DIRECTORY, 'kustomization.yaml'))) as Kustomization;
+const [testRun] = kustomization.resources.flatMap((file) =>
+  parseManifests(readText(path.join(LOADTEST_DIRECTORY, file))),
+) as [TestRun];
 
 /** Builds the Pod that the operator would create. */
 function toPodManifest(pod: OperatorPod): Manifest {
   const { automountServiceAccountToken, containerSecurityContext, ...fields } = pod;
-  const others = Object.entries(fields).filter(([field]) => !OPERATOR_POD_FIELDS.includes(field));
-  const container = Object.fromEntries(others.filter(([field]) => CONTAINER_FIELDS.includes(field)));
+  const podFields = Object.entries(fields).filter(([field]) => !OPERATOR_POD_FIELDS.includes(field));
+  const container = Object.fromEntries(podFields.filter(([field]) => CONTAINER_FIELDS.includes(field)));
   return {
     apiVersion: 'v1',
     kind: 'Pod',
     metadata: { name: 'x' },
     spec: {
-      ...Object.fromEntries(others.filter(([field]) => !CONTAINER_FIELDS.includes(field))),
+      ...Object.fromEntries(podFields.filter(([field]) => !CONTAINER_FIELDS.includes(field))),
       automountServiceAccountToken: automountServiceAccountToken === 'true',
       containers: [{ name: 'k6', securityContext: containerSecurityContext, ...container }],
     },
@@ -87,12 +87,12 @@ test('the ConfigMaps contain exactly the scripts and profiles and fit the size l
     const directory = path.dirname(files[0] ?? '');
     expect(name).toBe(`dht-loadtest-${directory}`);
     expect(files).toEqual(
-      readdirSync(path.join(LOADTEST, directory))
+      readdirSync(path.join(LOADTEST_DIRECTORY, directory))
         .filter((file) => !file.endsWith('.d.ts'))
         .sort()
         .map((file) => `${directory}/${file}`),
     );
-    expect(files.reduce((sum, file) => sum + readText(path.join(LOADTEST, file)).length, 0)).toBeLessThan(
+    expect(files.reduce((sum, file) => sum + readText(path.join(LOADTEST_DIRECTORY, file)).length, 0)).toBeLessThan(
       MAX_CONFIG_MAP_BYTES,
     );
   }
@@ -119,14 +119,16 @@ test('mounts preserve the directory layout so that relative imports resolve', ()
   expect([...mountPaths]).toEqual(
     kustomization.configMapGenerator.map(({ name }) => [name, `/loadtest/${name.replace('dht-loadtest-', '')}`]),
   );
-  expect(readdirSync(path.join(LOADTEST, 'scenarios')).map((file) => `/loadtest/scenarios/${file}`)).toContain(
-    script.localFile,
-  );
+  expect(
+    readdirSync(path.join(LOADTEST_DIRECTORY, 'scenarios')).map((file) => `/loadtest/scenarios/${file}`),
+  ).toContain(script.localFile);
 });
 
 test('sets only variables that the scripts read, and targets the k8s/base Services', () => {
   const scriptVariables = new Set(
-    [...readText(path.join(LOADTEST, 'k6/config.ts')).matchAll(/\b[A-Z]+(?:_[A-Z]+)*\b/g)].map(([name]) => name),
+    [...readText(path.join(LOADTEST_DIRECTORY, 'k6/config.ts')).matchAll(/\b[A-Z]+(?:_[A-Z]+)*\b/g)].map(
+      ([name]) => name,
+    ),
   );
   const env = new Map((testRun.spec.runner.env ?? []).map(({ name, value }) => [name, value]));
   expect([...env.keys()].filter((name) => !scriptVariables.has(name))).toEqual([]);

@@ -21,7 +21,7 @@ import { RingMonitor } from './ring-monitor.ts';
 import { LOOSE_LIMITS, type AvailabilityLimits, type Scenario, type ScenarioContext } from './scenario.ts';
 
 export interface OracleOptions {
-  /** The API of the recorded clients and of the probe. Defaults to s3; a scenario's own `api` takes precedence. */
+  /** The API that the workload and the availability probe use. Defaults to s3; `Scenario.api` takes precedence. */
   readonly api?: Api;
   /** NAME:TOKEN or KEY:SECRET, if authentication is enabled. */
   readonly token?: string;
@@ -34,13 +34,13 @@ export interface OracleOptions {
   readonly healthyTimeoutMs: number;
   /** Time allowed for every replica to store the committed value. Defaults to one minute. */
   readonly auditTimeoutMs?: number;
-  /** If false, timing and availability limits are reported but not enforced. For loaded machines. */
+  /** If false, timing and availability limits are reported but not enforced. Use false on a busy machine. */
   readonly enforcesTiming?: boolean;
   /** Prefix for all keys. Must be unused if the cluster is shared between runs. */
   readonly keyPrefix?: string;
   /** Defaults to a file in `directory` named after the scenario and seed. */
   readonly historyFile?: string;
-  /** Run the clients at full rate. By default they are throttled so that they do not disturb the probe. */
+  /** Run the clients at full rate. By default they are throttled so that they do not skew the availability probe. */
   readonly isUnthrottled?: boolean;
   /** How long a client waits on an idle connection. Defaults to 12 seconds. */
   readonly idleTimeoutMs?: number;
@@ -66,23 +66,28 @@ export interface OracleResult {
   readonly operationCount: number;
 }
 
-const PROGRESS_MS = 10_000;
+const PROGRESS_INTERVAL_MS = 10_000;
 const PROBES_PER_SECOND = 20;
 const MAX_THINK_TIME_MS = 120;
-const SET_WRITE_INTERVAL_MS = 400;
+/** Delay between the writes of the client that only creates new keys. */
+const INSERT_INTERVAL_MS = 400;
 const WARM_UP_OPERATIONS_PER_CLIENT = 20;
 /** Longer than the server's deadline for a small operation. */
 const IDLE_TIMEOUT_MS = 12_000;
-/** How long the probe runs before and after the observed action. */
+/** How long the availability probe runs before and after the action that it measures. */
 const PROBE_MARGIN_MS = 500;
 /** Allows for normal variation in connections and log segments. */
 const OPEN_FILES_SLACK = 64;
 
-export async function runScenario(ring: ChaosRing, scenario: Scenario, options: OracleOptions): Promise<OracleResult> {
+export async function runScenario(
+  cluster: ChaosRing,
+  scenario: Scenario,
+  options: OracleOptions,
+): Promise<OracleResult> {
   await mkdir(options.directory, { recursive: true });
   const historyFile = options.historyFile ?? path.join(options.directory, `${scenario.name}-${options.seed}.jsonl`);
   const random = new SimRandom(`chaos ${scenario.name} ${options.seed}`);
-  const target = await prepareTarget(scenario.api ?? options.api ?? 's3', ring.serviceUrl, options.token);
+  const target = await prepareTarget(scenario.api ?? options.api ?? 's3', cluster.serviceUrl, options.token);
   const history = new HistoryRecorder(historyFile, options.seed, target.api);
   const violations: string[] = [];
   const summary: string[] = [];
@@ -90,30 +95,32 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
   const outcomes = new OutcomeStats();
   const keys = new Set<string>();
   const startedAt = performance.now();
-  const seconds = (): number => (performance.now() - startedAt) / 1000;
+  const getElapsedSeconds = (): number => (performance.now() - startedAt) / 1000;
   const logEvent = (kind: TimelineEntry['kind'], text: string): void => {
-    timeline.push({ seconds: seconds(), kind, text });
-    options.print(`  ${seconds().toFixed(1).padStart(6)} s  ${kind === 'violation' ? 'VIOLATION: ' : ''}${text}`);
+    timeline.push({ seconds: getElapsedSeconds(), kind, text });
+    options.print(
+      `  ${getElapsedSeconds().toFixed(1).padStart(6)} s  ${kind === 'violation' ? 'VIOLATION: ' : ''}${text}`,
+    );
   };
-  const fail = (text: string): void => {
+  const reportViolation = (text: string): void => {
     violations.push(text);
     logEvent('violation', text);
   };
-  let endpoints = ring.nodes;
+  let endpoints = cluster.nodes;
   // After scaling to zero, clients keep using the last known endpoints.
-  const getEndpoints = (): ChaosRing['nodes'] => (endpoints = ring.nodes.length > 0 ? ring.nodes : endpoints);
+  const getEndpoints = (): ChaosRing['nodes'] => (endpoints = cluster.nodes.length > 0 ? cluster.nodes : endpoints);
   const deps: ClientDeps = {
     target,
     history,
     endpoints: getEndpoints,
-    onViolation: fail,
+    onViolation: reportViolation,
     onOutcome: (outcome, key) => {
       outcomes.record(outcome, key);
     },
     idleTimeoutMs: options.idleTimeoutMs ?? IDLE_TIMEOUT_MS,
   };
   const context = createContext(
-    ring,
+    cluster,
     target,
     random.fork('scenario'),
     (text) => {
@@ -124,20 +131,20 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
       summary.push(text);
       logEvent('measurement', text);
     },
-    fail,
+    reportViolation,
     options.enforcesTiming ?? true,
   );
-  const monitor = new RingMonitor(ring);
-  const filesBefore = await ring.countOpenFiles();
+  const monitor = new RingMonitor(cluster);
+  const filesBefore = await cluster.countOpenFiles();
   let isStopped = false;
   let operationCount: number;
-  const progress = setInterval(() => {
+  const progressTimer = setInterval(() => {
     const { ok, fail: failed, unknown } = outcomes.counts;
     options.print(
-      `  ${seconds().toFixed(1).padStart(6)} s  ${ok} ok, ${failed} failed, ${unknown} unknown; ` +
-        `${ring.nodes.filter(({ isReady }) => isReady).length} of ${ring.replicas} ready`,
+      `  ${getElapsedSeconds().toFixed(1).padStart(6)} s  ${ok} ok, ${failed} failed, ${unknown} unknown; ` +
+        `${cluster.nodes.filter(({ isReady }) => isReady).length} of ${cluster.replicas} ready`,
     );
-  }, PROGRESS_MS);
+  }, PROGRESS_INTERVAL_MS);
   try {
     const workloadDone = runWorkload(
       options.clients,
@@ -146,20 +153,20 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
       keys,
       () => isStopped,
       options.isUnthrottled === true ? undefined : MAX_THINK_TIME_MS,
-      options.isUnthrottled === true ? undefined : SET_WRITE_INTERVAL_MS,
+      options.isUnthrottled === true ? undefined : INSERT_INTERVAL_MS,
       options.keyPrefix,
     ).then(() => null, formatChaosError);
     await outcomes.waitForSuccesses(options.clients * WARM_UP_OPERATIONS_PER_CLIENT);
-    const scenarioDone = scenario.steps(ring, context).then(() => null, formatChaosError);
+    const scenarioDone = scenario.steps(cluster, context).then(() => null, formatChaosError);
     // Report a workload failure immediately, because the scenario may run much longer.
     void workloadDone.then((error) => {
-      if (error !== null) fail(`the workload failed: ${error}`);
+      if (error !== null) reportViolation(`the workload failed: ${error}`);
     });
     const scenarioError = await scenarioDone;
     isStopped = true;
     await workloadDone;
-    if (scenarioError !== null) fail(scenarioError);
-    await ring.heal();
+    if (scenarioError !== null) reportViolation(scenarioError);
+    await cluster.heal();
     logEvent('action', 'all faults cleared');
     const { ok, fail: failed, unknown } = outcomes.counts;
     operationCount = ok + failed + unknown;
@@ -169,11 +176,11 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
       `API ${target.api}, ${describeOperations(history.lines)}`,
     );
     try {
-      const recoveryMs = await ring.waitUntilHealthy(options.healthyTimeoutMs);
+      const recoveryMs = await cluster.waitUntilHealthy(options.healthyTimeoutMs);
       logEvent('measurement', `healthy ${(recoveryMs / 1000).toFixed(1)} s after the last fault`);
-      const { nodes } = ring;
+      const { nodes } = cluster;
       await auditReads(nodes, deps, [...keys], random);
-      for (const text of await auditListings(nodes, deps, options.keyPrefix)) fail(text);
+      for (const text of await auditListings(nodes, deps, options.keyPrefix)) reportViolation(text);
       const { underReplicated, lost, waitedMs } = await auditReplicas(
         nodes,
         deps,
@@ -181,9 +188,9 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
         random,
         options.auditTimeoutMs,
       );
-      for (const text of lost) fail(text);
+      for (const text of lost) reportViolation(text);
       if (underReplicated > 0)
-        fail(
+        reportViolation(
           `${underReplicated} keys are under-replicated ${(waitedMs / 1000).toFixed(0)} s after the cluster became ` +
             'healthy (a quorum stores them)',
         );
@@ -192,20 +199,21 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
         `${keys.size} keys read through each of ${nodes.length} nodes; ${keys.size - underReplicated} fully ` +
           `replicated after ${(waitedMs / 1000).toFixed(1)} s`,
       );
-      await checkOpenFiles(ring, filesBefore, fail);
+      await checkOpenFiles(cluster, filesBefore, reportViolation);
     } catch (error) {
-      fail(`final audit: ${formatChaosError(error)}`);
+      reportViolation(`final audit: ${formatChaosError(error)}`);
     }
     const historyCheck = checkHistory(history.lines);
-    for (const text of historyCheck.violations) fail(text);
+    for (const text of historyCheck.violations) reportViolation(text);
     summary.push(`${historyCheck.operations} operations on ${historyCheck.keys} keys checked for linearizability`);
   } finally {
     isStopped = true;
-    clearInterval(progress);
+    clearInterval(progressTimer);
     await monitor.end();
     await history.close();
   }
-  for (const text of [...monitor.violations, ...ring.unexpectedExits, ...(await ring.findFatalLogLines())]) fail(text);
+  for (const text of [...monitor.violations, ...cluster.unexpectedExits, ...(await cluster.findFatalLogLines())])
+    reportViolation(text);
   summary.push(
     `monitor: ${monitor.clusterIds.size} cluster ID, at least ${monitor.minReady} nodes ready, a token range ` +
       `without quorum in ${monitor.unavailableSamples} of ${monitor.samples} samples, at most ` +
@@ -215,7 +223,7 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
     scenario: scenario.name,
     description: scenario.description,
     seed: options.seed,
-    seconds: seconds(),
+    seconds: getElapsedSeconds(),
     violations,
     timeline,
     summary,
@@ -225,30 +233,30 @@ export async function runScenario(ring: ChaosRing, scenario: Scenario, options: 
 }
 
 function createContext(
-  ring: ChaosRing,
+  cluster: ChaosRing,
   target: Target,
   random: SimRandom,
-  note: (text: string) => void,
+  logAction: (text: string) => void,
   report: (text: string) => void,
-  fail: (text: string) => void,
+  reportViolation: (text: string) => void,
   enforcesTiming: boolean,
 ): ScenarioContext {
   const reportLimitExceeded = enforcesTiming
-    ? fail
+    ? reportViolation
     : (text: string): void => {
         report(`limit exceeded (not enforced): ${text}`);
       };
   return {
     target,
     random,
-    note,
+    note: logAction,
     report,
-    fail,
+    fail: reportViolation,
     reportLimitExceeded,
     enforcesTiming,
     sleep,
     observe: async (text, action, limits = LOOSE_LIMITS) => {
-      const probe = await Probe.begin(ring.serviceUrl, target, PROBES_PER_SECOND);
+      const probe = await Probe.begin(cluster.serviceUrl, target, PROBES_PER_SECOND);
       await sleep(PROBE_MARGIN_MS);
       let stats: Availability;
       try {
@@ -278,14 +286,14 @@ function checkAvailability(
 
 /** Detects file descriptor leaks in the processes that ran throughout the scenario. */
 async function checkOpenFiles(
-  ring: ChaosRing,
+  cluster: ChaosRing,
   before: ReadonlyMap<string, number>,
-  fail: (text: string) => void,
+  reportViolation: (text: string) => void,
 ): Promise<void> {
-  for (const [id, count] of await ring.countOpenFiles()) {
-    const earlier = before.get(id);
-    if (earlier !== undefined && count > 1.1 * earlier + OPEN_FILES_SLACK)
-      fail(`${id} has ${count} open files, up from ${earlier}`);
+  for (const [id, count] of await cluster.countOpenFiles()) {
+    const countBefore = before.get(id);
+    if (countBefore !== undefined && count > 1.1 * countBefore + OPEN_FILES_SLACK)
+      reportViolation(`${id} has ${count} open files, up from ${countBefore}`);
   }
 }
 

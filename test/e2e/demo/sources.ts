@@ -21,7 +21,7 @@ export interface Source {
   readonly open: () => Readable;
 }
 
-/** Selects up to `count` files totaling at most `maxBytes`. At most a fifth of them are above the inline limit. */
+/** Selects up to `count` files totaling at most `maxBytes`. At most a fifth of `count` exceed MAX_INLINE_BYTES. */
 export async function selectLocalFiles(
   directories: readonly string[],
   count: number,
@@ -33,18 +33,18 @@ export async function selectLocalFiles(
     .filter(({ size }) => size > MAX_INLINE_BYTES && size <= MAX_LARGE_BYTES)
     .sort((a, b) => a.size - b.size);
   const largeCount = Math.min(large.length, MAX_LARGE_FILES, Math.floor(count / 5));
-  const picked: Source[] = [];
+  const selectedFiles: Source[] = [];
   let bytes = 0;
-  const take = (source: Source | undefined, limit: number): void => {
+  const addIfWithinLimit = (source: Source | undefined, limit: number): void => {
     if (source === undefined || bytes + source.size > limit) return;
-    picked.push(source);
+    selectedFiles.push(source);
     bytes += source.size;
   };
   // Sample evenly across the sizes, largest first, so that the largest files still fit the budget.
   for (let i = 0; i < largeCount; i++)
-    take(large[large.length - 1 - Math.floor((i * large.length) / largeCount)], 0.9 * maxBytes);
-  for (let i = 0; i < small.length && picked.length < count; i++) take(small[i], maxBytes);
-  return picked.sort((a, b) => (hashText(a.name) < hashText(b.name) ? -1 : 1));
+    addIfWithinLimit(large[large.length - 1 - Math.floor((i * large.length) / largeCount)], 0.9 * maxBytes);
+  for (let i = 0; i < small.length && selectedFiles.length < count; i++) addIfWithinLimit(small[i], maxBytes);
+  return selectedFiles.sort((a, b) => (hashText(a.name) < hashText(b.name) ? -1 : 1));
 }
 
 async function walk(root: string): Promise<Source[]> {
@@ -69,12 +69,12 @@ async function walk(root: string): Promise<Source[]> {
 
 /** Returns a generated body of `mib` MiB in which every block is unique. */
 export function generateHugeBody(mib: number, seed: number): Source {
-  const base = Buffer.alloc(BLOCK_BYTES);
+  const baseBlock = Buffer.alloc(BLOCK_BYTES);
   for (let offset = 0; offset < BLOCK_BYTES; offset += 32)
-    createHash('sha256').update(`${seed} ${offset}`).digest().copy(base, offset);
-  const blocks = function* (): Generator<Buffer> {
+    createHash('sha256').update(`${seed} ${offset}`).digest().copy(baseBlock, offset);
+  const generateBlocks = function* (): Generator<Buffer> {
     for (let i = 0; i < mib; i++) {
-      const block = Buffer.from(base);
+      const block = Buffer.from(baseBlock);
       for (let offset = 0; offset < BLOCK_BYTES; offset += 4096) block.writeDoubleLE(i * BLOCK_BYTES + offset, offset);
       yield block;
     }
@@ -82,7 +82,7 @@ export function generateHugeBody(mib: number, seed: number): Source {
   return {
     name: `huge/${mib} MiB`,
     size: mib * BLOCK_BYTES,
-    open: () => Readable.from(blocks(), { objectMode: true, highWaterMark: 2 }),
+    open: () => Readable.from(generateBlocks(), { objectMode: true, highWaterMark: 2 }),
   };
 }
 

@@ -1,6 +1,6 @@
 /**
- * Tests of minio-go 7.3 that assert MinIO behavior where AWS differs. A failure is expected only if its output
- * matches, so a listed test that fails at an earlier step is still reported.
+ * Tests of minio-go 7.3 that assert MinIO behavior where AWS differs. A failure is expected only if the test's output
+ * matches the `output` pattern, so a listed test that fails for another reason is still reported.
  */
 export const EXPECTED_FAILURES: Readonly<Record<string, { readonly output: RegExp; readonly reason: string }>> = {
   testGetObjectACLContext: {
@@ -13,7 +13,9 @@ export const EXPECTED_FAILURES: Readonly<Record<string, { readonly output: RegEx
   },
   testListMultipartUpload: {
     output: /^ListMultipartUploads-(?:prefix|marker) failed "want/,
-    reason: 'MinIO omits Owner, Initiator and StorageClass and ignores key-marker; AWS does neither.',
+    reason:
+      'MinIO omits Owner, Initiator and StorageClass and ignores key-marker; AWS returns those fields and honors ' +
+      'key-marker.',
   },
   testListUnsorted: {
     output: /did not return the user metadata/,

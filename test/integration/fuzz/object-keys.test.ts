@@ -20,10 +20,10 @@ beforeAll(async () => {
 
 afterAll(() => cluster.stop(), 60_000);
 
-const encode = (name: string): string =>
+const percentEncode = (name: string): string =>
   [...Buffer.from(name)].map((byte) => `%${byte.toString(16).padStart(2, '0')}`).join('');
-const objectUrl = (name: string): string => `${node.url}/v1/objects/${encode(name)}`;
-const isAllowed = (name: string): boolean =>
+const objectUrl = (name: string): string => `${node.url}/v1/objects/${percentEncode(name)}`;
+const isValidKey = (name: string): boolean =>
   name !== '' &&
   Buffer.byteLength(name) <= MAX_OBJECT_NAME_BYTES &&
   !name.includes('\0') &&
@@ -66,7 +66,7 @@ function generateKeys(): string[] {
     '\x7f',
     '\x01',
   ];
-  return [...new Set([...edgeCases, ...randomKeys, ...blns.map((text) => text.toWellFormed())])].filter(isAllowed);
+  return [...new Set([...edgeCases, ...randomKeys, ...blns.map((text) => text.toWellFormed())])].filter(isValidKey);
 }
 
 async function forEachConcurrently(list: readonly string[], work: (name: string) => Promise<void>): Promise<void> {

@@ -34,24 +34,24 @@ async function putAll(scenario: Scenario, coordinator: SimNode, count: number, b
   }
 }
 
-/** Writes the objects while `c` is partitioned, too briefly for the failure detector to notice. */
-async function putWithout(
+/** Writes the objects while `replica` is partitioned, too briefly for the failure detector to notice. */
+async function putDuringPartition(
   scenario: Scenario,
   coordinator: SimNode,
-  c: SimNode,
+  replica: SimNode,
   names: readonly string[],
 ): Promise<void> {
-  scenario.network.block(coordinator.name, c.name);
+  scenario.network.block(coordinator.name, replica.name);
   for (const name of names) await scenario.put(coordinator, name, `new ${name}`);
-  scenario.network.resetConnections(c.name);
-  scenario.network.heal(coordinator.name, c.name);
+  scenario.network.resetConnections(replica.name);
+  scenario.network.heal(coordinator.name, replica.name);
 }
 
 describe('a replica that missed individual writes', () => {
   test('is repaired within seconds by hinted handoff', async () => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 20, 'before');
-      await putWithout(scenario, a, c, ['file 3', 'file 7', 'another']);
+      await putDuringPartition(scenario, a, c, ['file 3', 'file 7', 'another']);
       expect(countDivergentKeys(scenario, a, c)).toBe(3);
       await scenario.until(
         () => haveSameDigests(scenario, a, b, c),
@@ -94,13 +94,13 @@ describe('a replica that was unavailable', () => {
       expect(countDivergentKeys(scenario, a, b)).toBe(0);
       c.start();
       await scenario.waitUntilQuiescent();
-      const missed = countDivergentKeys(scenario, a, c);
+      const missedCount = countDivergentKeys(scenario, a, c);
       const startMs = scenario.sim.clock.nowMs();
       await scenario.until(
         () => haveSameDigests(scenario, a, b, c),
         () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
       );
-      expect(missed).toBeGreaterThan(0);
+      expect(missedCount).toBeGreaterThan(0);
       expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(3_000);
       await scenario.checkBodies(c);
     });

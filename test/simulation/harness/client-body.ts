@@ -1,28 +1,31 @@
 /**
- * Generates and uploads client bodies. Content is derived from the operation ID and the offset, so bytes from another
- * version or offset are detected anywhere in the body.
+ * Generates and uploads object bodies for simulated clients. The content depends on the operation ID and the offset, so
+ * a reader can detect bytes that belong to another version or another offset.
  */
 import type { BodySource } from '../../../src/common/domain/object-operation.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimClock } from './sim-clock.ts';
 import { chance } from './sim-random.ts';
 
-/** Interval at which a body embeds its own offset. */
+/** Distance in bytes between the markers that record their own offset in the body. */
 const OFFSET_MARKER_INTERVAL = 64;
 
-export function generateBody(tag: string, size: number): Buffer {
-  const body = Buffer.alloc(size, tag);
-  for (let at = 0; at + 4 <= size; at += OFFSET_MARKER_INTERVAL) body.writeUInt32LE(at, at);
+export function generateBody(operationId: string, size: number): Buffer {
+  const body = Buffer.alloc(size, operationId);
+  for (let offset = 0; offset + 4 <= size; offset += OFFSET_MARKER_INTERVAL) body.writeUInt32LE(offset, offset);
   return body;
 }
 
-/** How an upload ends. Only `whole` may be stored. */
+/** How an upload ends. The server may store only a `whole` (complete and valid) upload. */
 export type UploadKind = 'whole' | 'aborted' | 'rejected' | 'truncated';
 
 export interface UploadDeps {
   readonly clock: SimClock;
   readonly random: Random;
-  /** Runs a callback in the node's process. Deferred while the process is paused, dropped if it is dead. */
+  /**
+   * Runs a callback in the simulated node. The callback is deferred while the node is paused, and dropped if it
+   * crashed.
+   */
   readonly deliver: (run: () => void) => void;
 }
 
@@ -31,7 +34,7 @@ export class Upload implements BodySource {
   readonly #deps: UploadDeps;
   readonly #body: Buffer;
   readonly #endOffset: number;
-  readonly #aborts: boolean;
+  readonly #shouldAbort: boolean;
   readonly #maxDelayMs: number;
   readonly #maxChunkBytes: number;
   #sentBytes = 0;
@@ -43,7 +46,7 @@ export class Upload implements BodySource {
     this.#endOffset = kind === 'aborted' || kind === 'truncated' ? random.below(body.length) : body.length;
     this.#maxDelayMs = chance(random, 0.4) ? 400 : 0;
     this.#maxChunkBytes = 1 + Math.ceil(body.length / (1 + random.below(8)));
-    this.#aborts = kind === 'aborted';
+    this.#shouldAbort = kind === 'aborted';
   }
 
   async next(): Promise<Buffer | null> {
@@ -51,7 +54,7 @@ export class Upload implements BodySource {
     await clock.sleep(random.float() * this.#maxDelayMs);
     await new Promise<void>(deliver);
     if (this.#sentBytes === this.#endOffset) {
-      if (this.#aborts) throw new Error('client disconnected');
+      if (this.#shouldAbort) throw new Error('client disconnected');
       return null;
     }
     const end = Math.min(this.#endOffset, this.#sentBytes + 1 + random.below(this.#maxChunkBytes));

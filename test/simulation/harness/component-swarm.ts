@@ -1,6 +1,9 @@
 /**
- * Runs many seeds of a single-component simulation in this process. Most components omit the wire protocol and the
- * filesystem, so they run much faster than a full-node simulation.
+ * Swarm testing: runs a single-component simulation with many random seeds in this process. Most components omit the
+ * wire protocol and the filesystem, so they run much faster than a full-node simulation.
+ *
+ * `registers` is per-key Paxos and `layouts` is cluster reconfiguration. `s3-ring` is the S3 layer on a simulated
+ * cluster.
  */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';
@@ -49,16 +52,16 @@ export function addComponentTotals(a: ComponentTotals, b: ComponentTotals): Comp
 
 export const NO_COMPONENT_TOTALS: ComponentTotals = { seeds: 0, failed: 0, counts: {} };
 
-/** Runs the seeds sequentially, stopping after `failedMax` failures. */
+/** Runs the seeds sequentially, stopping after `maxFailures` failures. */
 export async function runComponentSeeds(
   component: Component,
-  from: number,
+  firstSeed: number,
   seeds: number,
-  failedMax: number,
+  maxFailures: number,
   onFailed: (seed: number, violation: string) => void,
 ): Promise<ComponentTotals> {
   let totals = NO_COMPONENT_TOTALS;
-  for (let seed = from; seed < from + seeds && totals.failed < failedMax; seed++) {
+  for (let seed = firstSeed; seed < firstSeed + seeds && totals.failed < maxFailures; seed++) {
     const { violation, counts } = await runComponent(component, seed);
     totals = addComponentTotals(totals, { seeds: 1, failed: violation === null ? 0 : 1, counts });
     if (violation !== null) onFailed(seed, violation);

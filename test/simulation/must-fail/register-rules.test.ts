@@ -95,14 +95,14 @@ function readAtTwoBallots(rules: Rules): {
     ),
     historyEntry(30, 31, { kind: 'get' }, { kind: 'value', tag: 'x' }),
   ];
-  if (decision === 'settled') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
+  if (decision === 'agreed') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
   return { decision, history };
 }
 
 describe('a one-round read of one version accepted at two ballots', () => {
   test('returns a value that is later lost if only versions are compared', () => {
     const { decision, history } = readAtTwoBallots({ ...ALL_RULES, readEqualBallots: false });
-    expect(decision).toBe('settled');
+    expect(decision).toBe('agreed');
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
   });
   test('requires a write-back with the rule enabled', () => {
@@ -154,14 +154,14 @@ function readAfterRebalance(rules: Rules): {
     historyEntry(2, null, { kind: 'put', tag: 'v', condition: { kind: 'none' } }, null),
     historyEntry(30, 31, { kind: 'get' }, { kind: 'value', tag: 'w' }),
   ];
-  if (decision === 'settled') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
+  if (decision === 'agreed') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
   return { decision: kind === 'copy' ? decision : kind, history };
 }
 
 describe("a record accepted by one replica at a ballot below the other replicas' promise", () => {
   test('is read from the new replica set and later lost if catch-up ignores promises', () => {
     const { decision, history } = readAfterRebalance({ ...ALL_RULES, catchUpKeepsPromises: false });
-    expect(decision).toBe('settled');
+    expect(decision).toBe('agreed');
     expect(checkLinearizability(history, OBJECT_MODEL, 1000).kind).toBe('violation');
   });
   test('requires a write-back with the rule enabled', () => {

@@ -9,12 +9,12 @@ describe('SimRandom', () => {
     expect(drawWords(new SimRandom('seed 1'), 4)).not.toEqual(drawWords(new SimRandom('seed 2'), 4));
   });
 
-  test('a forked generator depends only on its label, not on earlier draws from its parent', () => {
-    const fresh = new SimRandom('seed 7');
-    const used = new SimRandom('seed 7');
-    drawWords(used, 1000);
-    expect(drawWords(used.fork('disk'), 10)).toEqual(drawWords(fresh.fork('disk'), 10));
-    expect(drawWords(fresh.fork('disk'), 10)).not.toEqual(drawWords(fresh.fork('network'), 10));
+  test('a forked generator does not depend on how many values were drawn from its parent', () => {
+    const unusedParent = new SimRandom('seed 7');
+    const usedParent = new SimRandom('seed 7');
+    drawWords(usedParent, 1000);
+    expect(drawWords(usedParent.fork('disk'), 10)).toEqual(drawWords(unusedParent.fork('disk'), 10));
+    expect(drawWords(unusedParent.fork('disk'), 10)).not.toEqual(drawWords(unusedParent.fork('network'), 10));
   });
 
   test('draws integers uniformly below a bound, including bounds above 32 bits', () => {
@@ -22,9 +22,9 @@ describe('SimRandom', () => {
     const counts = new Array<number>(8).fill(0);
     for (let i = 0; i < 80_000; i++) counts[random.below(8)]! += 1;
     for (const count of counts) expect(Math.abs(count - 10_000)).toBeLessThan(500);
-    const wide = Array.from({ length: 1000 }, () => random.below(2 ** 48));
-    expect(wide.every((value) => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48)).toBe(true);
-    expect(Math.max(...wide)).toBeGreaterThan(2 ** 47);
+    const largeValues = Array.from({ length: 1000 }, () => random.below(2 ** 48));
+    expect(largeValues.every((value) => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48)).toBe(true);
+    expect(Math.max(...largeValues)).toBeGreaterThan(2 ** 47);
   });
 
   test('returns the requested number of bytes as hex', () => {

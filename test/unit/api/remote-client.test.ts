@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { IP_RANGES } from '../../../src/app/config/value-types.ts';
 import { applyForwardedHeaders, getRemoteClient, type RemoteClient } from '../../../src/api/http/remote-client.ts';
 
-function resolve(remoteAddress: string, headers: IncomingHttpHeaders, socket: object = {}): RemoteClient {
+function resolveClient(remoteAddress: string, headers: IncomingHttpHeaders, socket: object = {}): RemoteClient {
   const req = { headers, socket: { remoteAddress, ...socket } } as IncomingMessage;
   applyForwardedHeaders(req, ['10.0.0.0/8', 'fd00::/8']);
   return getRemoteClient(req);
@@ -11,7 +11,7 @@ function resolve(remoteAddress: string, headers: IncomingHttpHeaders, socket: ob
 
 test('forwarding headers from an untrusted peer are ignored', () => {
   const headers = { 'x-forwarded-for': '10.0.0.9', 'x-forwarded-proto': 'https' };
-  expect(resolve('::ffff:203.0.113.7', headers)).toEqual({ address: '203.0.113.7', scheme: 'http' });
+  expect(resolveClient('::ffff:203.0.113.7', headers)).toEqual({ address: '203.0.113.7', scheme: 'http' });
 });
 
 test.each([
@@ -23,8 +23,8 @@ test.each([
   ['10.0.0.3, 10.0.0.2', '10.0.0.3'],
   ['10.0.0.9, unknown', null],
   ['', null],
-])('X-Forwarded-For %j from a trusted proxy gives the address %j', (header, address) => {
-  expect(resolve('::ffff:10.0.0.1', { 'x-forwarded-for': header }).address).toBe(address);
+])('X-Forwarded-For %j from a trusted proxy resolves to the client address %j', (header, address) => {
+  expect(resolveClient('::ffff:10.0.0.1', { 'x-forwarded-for': header }).address).toBe(address);
 });
 
 test.each([
@@ -32,8 +32,8 @@ test.each([
   ['https, http', {}, 'http'],
   ['http', { encrypted: true }, 'http'],
   [undefined, { encrypted: true }, 'https'],
-])('X-Forwarded-Proto %j on the socket %j gives %s', (header, socket, scheme) => {
-  expect(resolve('10.0.0.1', { 'x-forwarded-proto': header }, socket).scheme).toBe(scheme);
+])('X-Forwarded-Proto %j on the socket %j resolves to the scheme %s', (header, socket, scheme) => {
+  expect(resolveClient('10.0.0.1', { 'x-forwarded-proto': header }, socket).scheme).toBe(scheme);
 });
 
 test('--trusted-proxies accepts only addresses and CIDR ranges', () => {

@@ -6,7 +6,7 @@ import { ManualClock } from '../../support/replica-ring.ts';
 const MINUTE_MS = 60_000;
 const extractToken = (path: string): string => /^\/#\/sign-in\/([0-9a-f]{64})$/.exec(path)?.[1] ?? '';
 
-test('sign-in links are single-use, expire after 10 minutes, and are limited to 10', () => {
+test('sign-in links are single-use and expire after 10 minutes, and only the newest 10 are kept', () => {
   const clock = new ManualClock();
   const links = new SignInLinks({ clock, random: new SimRandom('links') });
   const firstToken = extractToken(links.create('root'));

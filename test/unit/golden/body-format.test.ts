@@ -1,6 +1,7 @@
 /**
- * Golden test for body file format version 1 and its log record. The fixture must stay readable, and the same body must
- * encode to the same bytes. A format change needs a new version and fixture; never edit this one.
+ * Golden test for version 1 of the object body file format and its log record. The fixture must stay readable, and the
+ * same body must encode to the same bytes. A format change needs a new version and a new fixture; never edit the
+ * existing fixture.
  */
 import { describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
@@ -13,28 +14,28 @@ import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore } from '../
 import { asVersion2 } from './directory-version.ts';
 import { testSimDisk } from '../storage/test-disk.ts';
 
-const GOLDEN = path.join(import.meta.dirname, 'body-v1.json');
+const GOLDEN_PATH = path.join(import.meta.dirname, 'body-v1.json');
 /** Maps relative file paths to hex contents. Trailing zeros of log files are omitted. */
 const loadGolden = (): Readonly<Record<string, string>> =>
-  JSON.parse(readFileSync(GOLDEN, 'utf8')) as Record<string, string>;
+  JSON.parse(readFileSync(GOLDEN_PATH, 'utf8')) as Record<string, string>;
 
-const CHUNK = 16;
+const CHUNK_BYTES = 16;
 const BODY = Buffer.from('a body of two chunks and a little');
 const OPTIONS = {
-  bodies: { ...BODY_LIMITS, inlineBytesMax: 8, chunkBytes: CHUNK },
+  bodies: { ...BODY_LIMITS, inlineBytesMax: 8, chunkBytes: CHUNK_BYTES },
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
 };
 const sha256 = createHash('sha256').update(BODY).digest('hex');
-const base = liveRecord(ballot(10), bodyId(0xabcd), BODY.length);
-const record: LiveRecord = { ...base, body: { ...base.body, where: 'file', sha256 } };
+const baseRecord = liveRecord(ballot(10), bodyId(0xabcd), BODY.length);
+const record: LiveRecord = { ...baseRecord, body: { ...baseRecord.body, where: 'file', sha256 } };
 
-async function stage(store: LocalStore, end: number): Promise<void> {
-  const writer = await store.openBody(keyAt(1), bodyId(end === BODY.length ? 0xabcd : 0xef), 'sha256');
+async function writeBodyFile(store: LocalStore, byteCount: number): Promise<void> {
+  const writer = await store.openBody(keyAt(1), bodyId(byteCount === BODY.length ? 0xabcd : 0xef), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
-  for (let offset = 0; offset < end; offset += CHUNK)
-    await writer.append(BODY.subarray(offset, Math.min(offset + CHUNK, end)));
-  if (end < BODY.length) await writer.abort('keep');
+  for (let offset = 0; offset < byteCount; offset += CHUNK_BYTES)
+    await writer.append(BODY.subarray(offset, Math.min(offset + CHUNK_BYTES, byteCount)));
+  if (byteCount < BODY.length) await writer.abort('keep');
   else await writer.finish({ size: BODY.length, sha256 });
 }
 
@@ -51,18 +52,18 @@ describe('body file format version 1', () => {
     const store = await mustOpenStore(disk, OPTIONS);
     expect(store.hasBody(keyAt(1), bodyId(0xabcd))).toBe(true);
     expect(await store.readBody(keyAt(1), bodyId(0xabcd), 0, 100)).toEqual({ bytes: BODY, size: BODY.length });
-    const head = store.head(keyAt(1));
-    expect(head === null ? null : await store.load(keyAt(1), head)).toEqual({ name: 'käse.bin', record });
+    const summary = store.head(keyAt(1));
+    expect(summary === null ? null : await store.load(keyAt(1), summary)).toEqual({ name: 'käse.bin', record });
     const writer = await store.openBody(keyAt(1), bodyId(0xef), 'sha256');
-    expect(writer).toMatchObject({ length: CHUNK });
+    expect(writer).toMatchObject({ length: CHUNK_BYTES });
   });
 
   test('writes bytes identical to the golden files', async () => {
     const disk = testSimDisk('golden');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
-    await stage(store, BODY.length);
+    await writeBodyFile(store, BODY.length);
     await store.accept(keyAt(1), 'käse.bin', ballot(10), record);
-    await stage(store, CHUNK);
+    await writeBodyFile(store, CHUNK_BYTES);
     await store.close();
     const written = Object.fromEntries(
       [...disk.snapshot()]
@@ -72,6 +73,7 @@ describe('body file format version 1', () => {
           file.includes('/log/') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
+    // `asVersion2` updates only the data directory's version number in `node.json`.
     expect(written).toEqual(asVersion2(loadGolden()));
   });
 });

@@ -36,7 +36,7 @@ const HEADER_FIELD = /^(?:x-amz-|content-|if-|cache-control$|expires$)/;
 
 type Fields = PostForm['fields'];
 
-/** @param inputs - The form fields that are honored as headers. */
+/** @param inputs - The headers that this operation supports. Form fields with the same names are treated as headers. */
 export async function postObject(request: S3Request, bucket: Bucket, inputs: InputSet): Promise<void> {
   const { exchange, req, identity } = request;
   if (identity.payload?.kind === 'chunked')
@@ -57,7 +57,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
   };
   try {
     const form = await readPostForm(req.headers, body, MAX_PUT_BYTES);
-    // The policy or ACL may have changed while the fields arrived.
+    // Reload the bucket, because its policy or ACL may have changed while the form fields were being received.
     await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
   } catch (error) {
     if (body.failure === 'aborted') return exchange.metrics.recordAbort('upload');
@@ -144,7 +144,7 @@ async function authenticate({ identity, service, req, exchange }: S3Request, fie
     throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: sign either the form or the request.');
   const { keyId } = signature;
   const key = await service.accessKey(keyId);
-  // With authentication disabled, every request already has a user and any key is accepted.
+  // If authentication is disabled, every request already has a user principal, and any access key is accepted.
   if (key === null && identity.principal.kind === 'user') return identity;
   exchange.audit?.set({ user: null, accessKeyId: key?.id ?? redactKeyId(keyId) });
   if (key === null) throw new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.');
@@ -173,17 +173,20 @@ function respond(request: S3Request, fields: Fields, key: string, etag: string, 
 }
 
 interface FileConstraints {
-  /** Bytes. */
+  /** Size limits in bytes. */
   readonly min: number;
   readonly max: number;
-  /** Base64. */
+  /** The expected MD5 digest, in base64. */
   readonly md5: string | null;
   readonly checksum: ExpectedChecksum | null;
   /** Reads the rest of the request and compares it with x-amz-content-sha256. */
   readonly matchesSignedHash: () => Promise<boolean>;
 }
 
-/** The file of a form. `error`, `etag` and the checksum are final once `next` has returned null. */
+/**
+ * Streams the uploaded file and verifies its size and digests. `error`, `etag` and the checksum are final once `next`
+ * has returned null.
+ */
 class VerifiedFile implements BodySource {
   readonly #file: FormPart;
   readonly #expected: FileConstraints;

@@ -1,9 +1,9 @@
 /**
  * A request body as a pull-based source with bounded read-ahead. "100 Continue" is sent on the first read, so a client
- * whose write is rejected earlier never uploads the body.
+ * whose write is rejected before that read never uploads the body.
  *
- * Invariants: at most READ_AHEAD_BYTES plus one socket chunk are buffered. The end is reported only if the HTTP parser
- * reached the declared end. Otherwise `next` rejects, as do all later calls.
+ * At most READ_AHEAD_BYTES plus one socket chunk are buffered. `next` returns null only after the complete body has
+ * arrived. If the body is truncated, that call and all later calls reject.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { assert } from '../../../common/domain/assert.ts';
@@ -96,7 +96,7 @@ export class RequestBody implements BodySource {
     this.#options.onBytes(bytes);
     this.#chunks.push(bytes);
     this.#bufferedBytes += bytes.length;
-    if (!this.#chunks.isEmpty) this.#settle((pendingRead) => pendingRead.resolve(this.#dequeue()));
+    if (!this.#chunks.isEmpty) this.#completePendingRead((pendingRead) => pendingRead.resolve(this.#dequeue()));
     if (this.#bufferedBytes >= READ_AHEAD_BYTES) this.#req.pause();
   };
 
@@ -105,7 +105,7 @@ export class RequestBody implements BodySource {
     if (this.#state !== 'flowing') return;
     this.#state = 'ended';
     this.#chunks.flush();
-    this.#settle((pendingRead) => pendingRead.resolve(this.#dequeue()));
+    this.#completePendingRead((pendingRead) => pendingRead.resolve(this.#dequeue()));
   };
 
   readonly #onAbort = (): void => this.#fail('aborted');
@@ -115,13 +115,13 @@ export class RequestBody implements BodySource {
     this.#state = 'failed';
     this.#failure = failure;
     this.#chunks.drain();
-    this.#settle((pendingRead) => pendingRead.reject(this.#createError()));
+    this.#completePendingRead((pendingRead) => pendingRead.reject(this.#createError()));
   }
 
-  #settle(settle: (pendingRead: PendingRead) => void): void {
+  #completePendingRead(complete: (pendingRead: PendingRead) => void): void {
     const pendingRead = this.#pendingRead;
     this.#pendingRead = null;
-    if (pendingRead !== null) settle(pendingRead);
+    if (pendingRead !== null) complete(pendingRead);
   }
 
   #createError(): DhtError {

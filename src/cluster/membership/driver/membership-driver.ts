@@ -2,8 +2,9 @@
  * Runs the membership state machine: feeds it ticks, messages and results one at a time, executes its effects in order,
  * and exposes the current cluster view.
  *
- * While a newer layout is being persisted, the layout barrier blocks replica requests. The store has already discarded
- * the data that the newer layout invalidates, so the node can serve neither epoch until the write is durable (R14).
+ * While a newer layout (the versioned cluster map) is being persisted, the layout barrier blocks replica requests. The
+ * store has already discarded the data that the newer layout invalidates, so the node can serve neither the old nor the
+ * new layout until the write is durable (R14).
  */
 import { assertNever, must } from '../../../common/domain/assert.ts';
 import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
@@ -47,7 +48,10 @@ export interface MembershipDriverDeps {
   readonly state: NodeStateStore;
   readonly membership: Membership;
   readonly rules: Rules;
-  /** The fsynced log position to report to peers. Stays at the recovered position until the boot is confirmed (R16). */
+  /**
+   * The fsynced log offset to report to peers. After a restart, it stays at the recovered offset until peers confirm
+   * that no log entries were lost (R16).
+   */
   readonly position: () => number;
   /**
    * Whether the local store has never held a record. Only then may the node abandon its single-node cluster to join
@@ -71,32 +75,30 @@ const MAX_EVENTS_PER_DISPATCH = 10_000;
 export class MembershipDriver implements ViewSource {
   readonly #deps: MembershipDriverDeps;
   readonly #options: MembershipDriverOptions;
-  readonly #replies = new Map<number, (reply: PeerReply) => void>();
+  readonly #replyCallbacks = new Map<number, (reply: PeerReply) => void>();
   readonly #queue: MembershipEvent[] = [];
-  #isStepping = false;
+  #isDispatching = false;
   #isAuthorizing = false;
   #nextRequestId = 1;
   #timer: Timer | null = null;
-  #tickAt: MonotonicMs | null = null;
+  #nextTickAt: MonotonicMs | null = null;
   #wasIdle = false;
   #isStopped = false;
   #layout: Layout | null;
   #view: ClusterView | null = null;
-  /** Layout adoptions that are not yet durable. */
+  /** The number of newer layouts that are still being persisted. */
   #pendingAdoptions = 0;
   /** Replica requests are blocked until peers confirm that this node lost no log entries in its restart (R16). */
-  #isConfirmed: boolean;
+  #isLogPositionConfirmed: boolean;
   #barrier: { readonly promise: Promise<void>; readonly open: () => void } | null = null;
 
   constructor(deps: MembershipDriverDeps, options: MembershipDriverOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#layout = deps.state.layout();
-    this.#isConfirmed = this.#layout === null;
+    this.#isLogPositionConfirmed = this.#layout === null;
     this.#updateBarrier();
   }
-
-  // ------------------------------------------------------------------------------------------------- ViewSource
 
   current(): ClusterView | null {
     return this.#deps.membership.clusterView();
@@ -108,10 +110,9 @@ export class MembershipDriver implements ViewSource {
 
   async adopt(layout: Layout): Promise<void> {
     this.dispatch({ kind: 'layout-seen', layout });
-    while (this.#pendingAdoptions > 0 && this.#barrier !== null && this.#isConfirmed) await this.#barrier.promise;
+    while (this.#pendingAdoptions > 0 && this.#barrier !== null && this.#isLogPositionConfirmed)
+      await this.#barrier.promise;
   }
-
-  // ----------------------------------------------------------------------------------------------------- running
 
   start(): void {
     this.#tick();
@@ -119,7 +120,7 @@ export class MembershipDriver implements ViewSource {
 
   /** Call once a majority has confirmed the recovered log position, or if there is nothing to confirm. */
   confirm(): void {
-    this.#isConfirmed = true;
+    this.#isLogPositionConfirmed = true;
     this.#updateBarrier();
   }
 
@@ -127,20 +128,20 @@ export class MembershipDriver implements ViewSource {
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
-    for (const reply of this.#replies.values()) reply(buildNotReadyFault('the node is stopping'));
-    this.#replies.clear();
+    for (const reply of this.#replyCallbacks.values()) reply(buildNotReadyFault('the node is stopping'));
+    this.#replyCallbacks.clear();
     this.#pendingAdoptions = 0;
-    this.#isConfirmed = true;
+    this.#isLogPositionConfirmed = true;
     this.#updateBarrier();
   }
 
   /** Handles a membership request. Resolves with the state machine's reply. */
   handle(from: PeerIdentity, request: MembershipRequest, epoch: Epoch): Promise<PeerReply> {
-    if (this.#isStopped || this.#replies.size >= this.#options.requestsMax)
+    if (this.#isStopped || this.#replyCallbacks.size >= this.#options.requestsMax)
       return Promise.resolve(buildNotReadyFault('the node is not accepting membership requests'));
     const id = this.#nextRequestId++;
     return new Promise((resolve) => {
-      this.#replies.set(id, resolve);
+      this.#replyCallbacks.set(id, resolve);
       this.dispatch({ kind: 'request', id, from, epoch, request });
     });
   }
@@ -161,24 +162,24 @@ export class MembershipDriver implements ViewSource {
   dispatch(event: MembershipEvent): void {
     if (this.#isStopped) return;
     this.#queue.push(event);
-    if (this.#isStepping) return;
-    this.#isStepping = true;
+    if (this.#isDispatching) return;
+    this.#isDispatching = true;
     try {
-      for (let handled = 0; handled < MAX_EVENTS_PER_DISPATCH; handled++) {
+      for (let eventCount = 0; eventCount < MAX_EVENTS_PER_DISPATCH; eventCount++) {
         const next = this.#queue.shift();
         if (next === undefined) break;
         for (const effect of this.#deps.membership.step(next, this.#deps.clock.monotonicNow()))
           this.#applyEffect(effect);
       }
     } finally {
-      this.#isStepping = false;
+      this.#isDispatching = false;
     }
     this.#wakeUp();
     this.#publishView();
   }
 
   #tick(): void {
-    const lateMs = this.#tickAt === null ? 0 : elapsedMs(this.#tickAt, this.#deps.clock.monotonicNow());
+    const lateMs = this.#nextTickAt === null ? 0 : elapsedMs(this.#nextTickAt, this.#deps.clock.monotonicNow());
     this.#wasIdle = false;
     this.dispatch({ kind: 'tick', position: this.#deps.position(), lateMs });
     this.#scheduleTick();
@@ -186,12 +187,12 @@ export class MembershipDriver implements ViewSource {
 
   /**
    * Moves the next tick earlier when the state machine stops being idle. An overdue tick is not rescheduled, so that
-   * its delay is still measured.
+   * `lateMs` still measures its delay.
    */
   #wakeUp(): void {
     const { clock, membership } = this.#deps;
-    if (!this.#wasIdle || membership.isIdle || this.#tickAt === null) return;
-    if (!isAtOrAfter(clock.monotonicNow(), this.#tickAt)) this.#scheduleTick();
+    if (!this.#wasIdle || membership.isIdle || this.#nextTickAt === null) return;
+    if (!isAtOrAfter(clock.monotonicNow(), this.#nextTickAt)) this.#scheduleTick();
   }
 
   #scheduleTick(): void {
@@ -200,7 +201,7 @@ export class MembershipDriver implements ViewSource {
     const now = clock.monotonicNow();
     const delayMs = membership.nextTickMs(now);
     this.#wasIdle = membership.isIdle;
-    this.#tickAt = plusMs(now, delayMs);
+    this.#nextTickAt = plusMs(now, delayMs);
     this.#timer?.cancel();
     this.#timer = clock.after(delayMs, () => {
       this.#tick();
@@ -226,8 +227,8 @@ export class MembershipDriver implements ViewSource {
         void this.#send(effect);
         return;
       case 'reply':
-        this.#replies.get(effect.id)?.(effect.reply);
-        this.#replies.delete(effect.id);
+        this.#replyCallbacks.get(effect.id)?.(effect.reply);
+        this.#replyCallbacks.delete(effect.id);
         return;
       case 'adopt':
         this.#adopt(effect);
@@ -274,22 +275,28 @@ export class MembershipDriver implements ViewSource {
     }
   }
 
-  #adopt({ tag, layout, discards }: Extract<MembershipEffect, { kind: 'adopt' }>): void {
+  #adopt({ tag: effectId, layout, discards }: Extract<MembershipEffect, { kind: 'adopt' }>): void {
     const { clock, rules, state } = this.#deps;
     const shouldDiscard = rules.discardsStaleRanges && rules.discardWithLayout;
     this.#pendingAdoptions += 1;
     this.#updateBarrier();
-    this.#persist(tag, state.adoptLayout(layout, shouldDiscard ? discards : []), true);
+    this.#persist(effectId, state.adoptLayout(layout, shouldDiscard ? discards : []), true);
     if (!rules.discardWithLayout)
       clock.after(this.#options.tickMs, () => {
         if (state.layout() === layout) void state.adoptLayout(layout, discards);
       });
   }
 
-  async #send({ tag, target, request, timeoutMs }: Extract<MembershipEffect, { kind: 'send' }>): Promise<void> {
+  async #send({
+    tag: effectId,
+    target,
+    request,
+    timeoutMs,
+  }: Extract<MembershipEffect, { kind: 'send' }>): Promise<void> {
     const outcome = await this.#deps.caller.call<RequestKind>(target, request, timeoutMs);
-    if (outcome.kind === 'reply') this.dispatch({ kind: 'reply', tag, from: outcome.from, reply: outcome.reply });
-    else this.dispatch({ kind: 'no-reply', tag, failure: outcome.kind, detail: outcome.detail });
+    if (outcome.kind === 'reply')
+      this.dispatch({ kind: 'reply', tag: effectId, from: outcome.from, reply: outcome.reply });
+    else this.dispatch({ kind: 'no-reply', tag: effectId, failure: outcome.kind, detail: outcome.detail });
   }
 
   async #requestBootstrapAuthorization(): Promise<void> {
@@ -305,11 +312,11 @@ export class MembershipDriver implements ViewSource {
     );
   }
 
-  #persist(tag: number, write: Promise<void>, isAdoption: boolean): void {
+  #persist(effectId: number, write: Promise<void>, isAdoption: boolean): void {
     write.then(
       () => {
         if (isAdoption) this.#pendingAdoptions -= 1;
-        this.dispatch({ kind: 'persisted', tag });
+        this.dispatch({ kind: 'persisted', tag: effectId });
         this.#updateBarrier();
       },
       (error: unknown) => {
@@ -319,7 +326,7 @@ export class MembershipDriver implements ViewSource {
   }
 
   #updateBarrier(): void {
-    const isClosed = !this.#isConfirmed || this.#pendingAdoptions > 0;
+    const isClosed = !this.#isLogPositionConfirmed || this.#pendingAdoptions > 0;
     if (isClosed && this.#barrier === null) {
       let open: (() => void) | null = null;
       const promise = new Promise<void>((resolve) => {

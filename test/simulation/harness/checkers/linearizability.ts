@@ -3,9 +3,9 @@
  * sequential model. Uses Wing and Gong's search with Lowe's memoization of (linearized set, state) pairs. Keys are
  * checked independently, because operations on different keys commute.
  *
- * An operation with an unknown outcome may take effect at any time after its invocation, or never. It is tried only
- * when no completed operation fits. The caller omits operations that definitely had no effect and observed nothing.
- * After `stepsMax` steps the result is `undecided`.
+ * An operation with an unknown outcome is pending: it may take effect at any time after its invocation, or never. The
+ * search tries pending operations only after the completed ones. The caller omits operations that definitely had no
+ * effect and observed nothing. After `stepsMax` steps the result is `undecided`.
  *
  * Cost: exponential in the number of concurrent operations, linear in the history length in practice. Source:
  * [Porcupine] "Linearizability checking"; [Lowe] "Testing for linearizability".
@@ -54,85 +54,90 @@ export function checkLinearizability<State, Op, Result>(
 
 interface Frame<State> {
   readonly index: number;
-  /** Position among the candidates: completed operations first, then pending ones. */
+  /** Position in the search order, which has two passes over the entries: completed operations, then pending ones. */
   readonly at: number;
   readonly state: State;
 }
 
 function checkKey<State, Op, Result>(
   key: string,
-  unsorted: readonly HistoryEntry<Op, Result>[],
+  unsortedEntries: readonly HistoryEntry<Op, Result>[],
   model: SequentialModel<State, Op, Result>,
   stepsMax: number,
 ): LinearizabilityResult<Op, Result> {
-  const entries = unsorted.toSorted((a, b) => a.invokeAt - b.invokeAt);
-  const done = new Uint8Array(entries.length);
+  const entries = unsortedEntries.toSorted((a, b) => a.invokeAt - b.invokeAt);
+  const linearizedFlags = new Uint8Array(entries.length);
   let remainingCompleted = entries.filter((entry) => entry.returnAt !== null).length;
   const visited = new Set<string>();
   const stack: Frame<State>[] = [];
-  let best: { prefix: HistoryEntry<Op, Result>[]; stuck: HistoryEntry<Op, Result>[] } | null = null;
+  let longestAttempt: { prefix: HistoryEntry<Op, Result>[]; stuck: HistoryEntry<Op, Result>[] } | null = null;
   let state = model.initial;
-  let first = 0;
-  let from = 0;
+  let firstUnlinearized = 0;
+  let resumeCursor = 0;
   let steps = 0;
 
-  /** Memoization key for the linearized set. All entries before `first` are linearized. */
-  const toMemoKey = (next: State): string => {
-    let text = `${first}:`;
-    for (let i = first; i < entries.length; i++) if (done[i] === 1) text += `${i},`;
-    return text + model.serialize(next);
+  /** Builds the memoization key for the linearized set and the state. */
+  const toMemoKey = (nextState: State): string => {
+    let text = `${firstUnlinearized}:`;
+    for (let i = firstUnlinearized; i < entries.length; i++) if (linearizedFlags[i] === 1) text += `${i},`;
+    return text + model.serialize(nextState);
   };
 
   while (remainingCompleted > 0) {
     if (++steps > stepsMax) return { kind: 'undecided', key };
     // An entry is a candidate if it was invoked before any remaining entry returned.
     let earliestReturn = Infinity;
-    for (let i = first; i < entries.length; i++) {
+    for (let i = firstUnlinearized; i < entries.length; i++) {
       const entry = entries[i];
       if (entry === undefined || entry.invokeAt > earliestReturn) break;
-      if (done[i] === 0 && entry.returnAt !== null && entry.returnAt < earliestReturn) earliestReturn = entry.returnAt;
+      if (linearizedFlags[i] === 0 && entry.returnAt !== null && entry.returnAt < earliestReturn)
+        earliestReturn = entry.returnAt;
     }
     let isLinearized = false;
-    for (let at = from; at < 2 * entries.length; at++) {
-      const isPendingPass = at >= entries.length;
-      const i = isPendingPass ? at - entries.length : at;
+    for (let cursor = resumeCursor; cursor < 2 * entries.length; cursor++) {
+      const isPendingPass = cursor >= entries.length;
+      const i = isPendingPass ? cursor - entries.length : cursor;
       const entry = entries[i];
       if (entry === undefined || entry.invokeAt > earliestReturn) {
         if (isPendingPass) break;
-        at = entries.length - 1;
+        cursor = entries.length - 1;
         continue;
       }
-      if (done[i] === 1 || (entry.returnAt === null) !== isPendingPass) continue;
-      const next = model.step(state, entry.op, entry.result);
-      if (next === null || (entry.returnAt === null && model.serialize(next) === model.serialize(state))) continue;
-      done[i] = 1;
-      const memo = toMemoKey(next);
-      if (visited.has(memo)) {
-        done[i] = 0;
+      if (linearizedFlags[i] === 1 || (entry.returnAt === null) !== isPendingPass) continue;
+      const nextState = model.step(state, entry.op, entry.result);
+      if (nextState === null || (entry.returnAt === null && model.serialize(nextState) === model.serialize(state)))
+        continue;
+      linearizedFlags[i] = 1;
+      const memoKey = toMemoKey(nextState);
+      if (visited.has(memoKey)) {
+        linearizedFlags[i] = 0;
         continue;
       }
-      visited.add(memo);
-      stack.push({ index: i, at, state });
+      visited.add(memoKey);
+      stack.push({ index: i, at: cursor, state });
       if (entry.returnAt !== null) remainingCompleted--;
-      state = next;
-      while (done[first] === 1) first++;
-      from = 0;
+      state = nextState;
+      while (linearizedFlags[firstUnlinearized] === 1) firstUnlinearized++;
+      resumeCursor = 0;
       isLinearized = true;
       break;
     }
     if (isLinearized) continue;
-    if (best === null || stack.length > best.prefix.length) {
+    if (longestAttempt === null || stack.length > longestAttempt.prefix.length) {
       const isCandidate = (entry: HistoryEntry<Op, Result>, i: number): boolean =>
-        done[i] === 0 && entry.invokeAt <= earliestReturn;
-      best = { prefix: stack.flatMap((frame) => entries[frame.index] ?? []), stuck: entries.filter(isCandidate) };
+        linearizedFlags[i] === 0 && entry.invokeAt <= earliestReturn;
+      longestAttempt = {
+        prefix: stack.flatMap((frame) => entries[frame.index] ?? []),
+        stuck: entries.filter(isCandidate),
+      };
     }
     const frame = stack.pop();
-    if (frame === undefined) return { kind: 'violation', key, ...best };
-    done[frame.index] = 0;
+    if (frame === undefined) return { kind: 'violation', key, ...longestAttempt };
+    linearizedFlags[frame.index] = 0;
     if (entries[frame.index]?.returnAt !== null) remainingCompleted++;
     state = frame.state;
-    first = Math.min(first, frame.index);
-    from = frame.at + 1;
+    firstUnlinearized = Math.min(firstUnlinearized, frame.index);
+    resumeCursor = frame.at + 1;
   }
   return { kind: 'linearizable' };
 }

@@ -170,7 +170,7 @@ export class ActorCells {
     for (const input of updated.inputs)
       if (input.kind === 'read') tally.add(replicaId(input.replica), input.observed.accepted);
     switch (tally.decision) {
-      case 'settled':
+      case 'agreed':
         return { cell: this.#toDone(updated), result: { kind: 'value', tag: getVisibleTag(tally.highest) } };
       case 'split':
         return { cell: { ...updated, isSplit: true }, result: null };

@@ -2,8 +2,11 @@
  * Simulates a cluster of Membership state machines without connections, stores or clients. Messages may be delayed,
  * lost, duplicated or partitioned, and crashes lose pending writes. Data streaming is simulated as a random delay.
  *
- * Whenever a node adopts a layout, the simulation checks that the epoch has only one layout (I1), that only one cluster
- * exists (I2), and that the node's epoch increases. The caller checks the rest once the cluster is quiescent.
+ * Whenever a node adopts a layout (a cluster map, versioned by epoch), the simulation checks that the epoch has only
+ * one layout (I1), that only one cluster exists (I2), and that the node's epoch increases. The caller checks the
+ * remaining invariants once the cluster is quiescent.
+ *
+ * A node's `generation` identifies its current process, so that callbacks from before a crash are ignored.
  */
 import { assert, assertNever, must } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -46,7 +49,7 @@ type SendEffect = Extract<MembershipEffect, { kind: 'send' }>;
 export class MembershipRing {
   readonly nodes = new Map<string, MembershipNode>();
   readonly faults: RingFaults = { lossRate: 0, duplicateRate: 0, slowRate: 0 };
-  /** Blocked directions, `from>to`. */
+  /** One-way blocked links, each written as `from>to`. */
   readonly blockedLinks = new Set<string>();
   readonly random: SimRandom;
   readonly #options: MembershipRingOptions;
@@ -68,8 +71,6 @@ export class MembershipRing {
   get nowMs(): number {
     return this.#nowMs;
   }
-
-  // ------------------------------------------------------------------------------------------------------ control
 
   node(name: string): MembershipNode {
     const existing = this.nodes.get(name);
@@ -135,13 +136,13 @@ export class MembershipRing {
     this.#queue.push(this.#nowMs + delayMs, run);
   }
 
-  // ------------------------------------------------------------------------------------------------------ checking
-
   machine(name: string): Membership {
     return must(this.node(name).machine, `${name}'s process`);
   }
 
-  /** Compares each named member's view with a ring of exactly those members, and returns the differences. */
+  /**
+   * Returns the violations: each named node must list all of `names` as members and choose its neighbors among them.
+   */
   checkNeighbors(names: readonly string[]): readonly string[] {
     const violations: string[] = [];
     const epochs = new Set<number>();
@@ -183,8 +184,6 @@ export class MembershipRing {
     assert(existing === undefined || existing === text, `I1: two layouts of epoch ${key}`);
     this.#layouts.set(key, text);
   }
-
-  // ------------------------------------------------------------------------------------------------------- running
 
   #now(): MonotonicMs {
     return this.#nowMs as MonotonicMs;
@@ -277,29 +276,27 @@ export class MembershipRing {
   /** Reports, after a random delay, that the node has finished streaming its new token ranges. */
   #catchUp(node: MembershipNode, layout: Layout): void {
     const { generation } = node;
-    const ends = layout.ranges
+    const rangeEnds = layout.ranges
       .filter((range) => isMovingRange(range) && range.new.includes(node.disk.nodeId))
       .map((range) => range.end);
-    if (ends.length === 0) return;
+    if (rangeEnds.length === 0) return;
     this.at(between(this.random, ...this.#options.catchUpMs), () => {
       if (node.generation !== generation || node.disk.layout !== layout) return;
-      node.disk.caughtUpRanges = new Set(ends);
-      this.#step(node, { kind: 'caught', epoch: layout.epoch, rangeEnds: ends });
+      node.disk.caughtUpRanges = new Set(rangeEnds);
+      this.#step(node, { kind: 'caught', epoch: layout.epoch, rangeEnds });
     });
   }
 
-  // ------------------------------------------------------------------------------------------------------ messages
-
-  #send(sender: MembershipNode, { tag, target, request, timeoutMs }: SendEffect): void {
+  #send(sender: MembershipNode, { tag: effectId, target, request, timeoutMs }: SendEffect): void {
     const { generation } = sender;
-    let isSettled = false;
-    const settle = (event: MembershipEvent): void => {
-      if (isSettled || sender.generation !== generation) return;
-      isSettled = true;
+    let isComplete = false;
+    const complete = (event: MembershipEvent): void => {
+      if (isComplete || sender.generation !== generation) return;
+      isComplete = true;
       this.#step(sender, event);
     };
     this.at(timeoutMs, () => {
-      settle({ kind: 'no-reply', tag, failure: 'no-reply', detail: 'timed out' });
+      complete({ kind: 'no-reply', tag: effectId, failure: 'no-reply', detail: 'timed out' });
     });
     const receiver = this.nodes.get(target.advertise);
     const from = {
@@ -307,12 +304,12 @@ export class MembershipRing {
       clusterId: sender.disk.layout?.clusterId ?? null,
       epoch: sender.disk.layout?.epoch ?? 0,
     };
-    const times = chance(this.random, this.faults.duplicateRate) ? 2 : 1;
-    for (let i = 0; i < times; i++) {
+    const copyCount = chance(this.random, this.faults.duplicateRate) ? 2 : 1;
+    for (let i = 0; i < copyCount; i++) {
       this.#transmit(sender.name, target.advertise, () => {
         if (receiver === undefined || receiver.machine === null) {
           this.#transmit(target.advertise, sender.name, () => {
-            settle({ kind: 'no-reply', tag, failure: 'not-sent', detail: 'connection refused' });
+            complete({ kind: 'no-reply', tag: effectId, failure: 'not-sent', detail: 'connection refused' });
           });
           return;
         }
@@ -320,7 +317,12 @@ export class MembershipRing {
         const isForeign = cluster !== null && from.clusterId !== null && cluster !== from.clusterId;
         if (isForeign || (target.nodeId !== null && target.nodeId !== receiver.disk.nodeId)) {
           this.#transmit(target.advertise, sender.name, () => {
-            settle({ kind: 'no-reply', tag, failure: 'wrong-node', detail: 'a different node is at this address' });
+            complete({
+              kind: 'no-reply',
+              tag: effectId,
+              failure: 'wrong-node',
+              detail: 'a different node is at this address',
+            });
           });
           return;
         }
@@ -335,7 +337,7 @@ export class MembershipRing {
           };
           this.#transmit(receiver.name, sender.name, () => {
             if (sender.generation === generation) this.#step(sender, peerSeenEvent);
-            settle({ kind: 'reply', tag, from: peerSeenEvent.peer.nodeId, reply });
+            complete({ kind: 'reply', tag: effectId, from: peerSeenEvent.peer.nodeId, reply });
           });
         });
         this.#step(receiver, { kind: 'request', id, from: from.identity, epoch: from.epoch, request });
@@ -343,12 +345,12 @@ export class MembershipRing {
     }
   }
 
-  #transmit(from: string, to: string, arrive: () => void): void {
+  #transmit(from: string, to: string, onArrival: () => void): void {
     this.messages += 1;
     if (from !== to && (this.blockedLinks.has(`${from}>${to}`) || chance(this.random, this.faults.lossRate))) return;
     const delayMs = chance(this.random, this.faults.slowRate)
       ? between(this.random, 0, 1000)
       : between(this.random, ...this.#options.latencyMs);
-    this.at(from === to ? 0 : delayMs, arrive);
+    this.at(from === to ? 0 : delayMs, onArrival);
   }
 }

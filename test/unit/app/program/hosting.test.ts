@@ -10,7 +10,7 @@ function createFromArgs(args: readonly string[], environment: Readonly<Record<st
   return createHosting(outcome.settings, ['dht'], () => 7400);
 }
 
-test('a local node gets the next port and the path of the secret file', () => {
+test('the command for a local node uses the next free port and the same secret file', () => {
   const { describeNextNode, describeRemoval } = createFromArgs([
     '--data-dir',
     '/my data',
@@ -53,6 +53,7 @@ test('pods are added and removed by scaling, highest ordinal first', () => {
     isElsewhere: false,
   });
   expect(describeRemoval('dht-2:7400', members)).toEqual({ command: `${scaleCommand}2` });
+  // `refusal` (the rejection reason) and `isElsewhere` (on another machine) are admin API field names.
   expect(describeRemoval('dht-0:7400', members)).toMatchObject({
     refusal: expect.stringContaining('highest ordinal, dht-2,'),
   });

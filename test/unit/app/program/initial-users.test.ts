@@ -8,9 +8,10 @@ import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
-const KEY = { accessKey: 'anna-key', secretKey: 'secret-of-anna' };
-const FILE = JSON.stringify([
-  { name: 'anna', grants: [{ resource: 'photos/', rights: ['read', 'list'] }], keys: [KEY] },
+const ANNA_KEY = { accessKey: 'anna-key', secretKey: 'secret-of-anna' };
+// `rights` is the file's field name for permissions.
+const USERS_JSON = JSON.stringify([
+  { name: 'anna', grants: [{ resource: 'photos/', rights: ['read', 'list'] }], keys: [ANNA_KEY] },
   { name: 'bert', mayCreateBuckets: true },
 ]);
 
@@ -24,20 +25,20 @@ beforeEach(() => {
 
 describe('--users-file', () => {
   test('creates users and keys when several nodes start concurrently', async () => {
-    const users = parseInitialUsers(FILE);
+    const users = parseInitialUsers(USERS_JSON);
     await Promise.all([createInitialUsers(identities, users), createInitialUsers(identities, users)]);
     expect((await identities.listUsers()).map(({ name }) => name).toSorted()).toEqual(['anna', 'bert']);
-    expect(await identities.findKey(KEY.accessKey)).toMatchObject({
-      secret: KEY.secretKey,
+    expect(await identities.findKey(ANNA_KEY.accessKey)).toMatchObject({
+      secret: ANNA_KEY.secretKey,
       user: { name: 'anna', grants: [{ resource: 'photos/', rights: ['list', 'read'] }] },
     });
   });
 
   test('leaves existing users unchanged', async () => {
     await identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
-    await createInitialUsers(identities, parseInitialUsers(FILE));
+    await createInitialUsers(identities, parseInitialUsers(USERS_JSON));
     expect(await identities.findUser('anna')).toMatchObject({ grants: [] });
-    expect((await identities.listKeys('anna')).map(({ id }) => id)).toEqual([KEY.accessKey]);
+    expect((await identities.listKeys('anna')).map(({ id }) => id)).toEqual([ANNA_KEY.accessKey]);
   });
 
   test.each([

@@ -5,8 +5,9 @@ import { PingDetector } from '../../../../src/cluster/liveness/ping-detector.ts'
 
 const a = 'a'.repeat(32) as NodeId;
 const b = 'b'.repeat(32) as NodeId;
-const at = (ms: number): MonotonicMs => ms as MonotonicMs;
+const toMonotonicMs = (ms: number): MonotonicMs => ms as MonotonicMs;
 
+// A node is `unconfirmed` when it has missed too many pings but no indirect probe has a result yet.
 describe('ping detector', () => {
   let detector: PingDetector;
   beforeEach(() => {
@@ -14,65 +15,68 @@ describe('ping detector', () => {
     detector.watch([a, b]);
   });
 
-  /** Simulates `count` missed pings to `a`, one per period from `fromMs`. Returns the indirect probe rounds started. */
-  function miss(count: number, fromMs = 0): (number | null)[] {
+  /**
+   * Simulates `count` missed pings to `a`, one per period from `fromMs`. For each miss, returns the number of the
+   * indirect probe round that it started, or null.
+   */
+  function missPings(count: number, fromMs = 0): (number | null)[] {
     return Array.from({ length: count }, (_, i) => {
-      const sentAt = at(fromMs + 500 * i);
+      const sentAt = toMonotonicMs(fromMs + 500 * i);
       expect(detector.takeDue(sentAt)).toContain(a);
       return detector.recordMiss(a, sentAt);
     });
   }
 
   test('pings each monitored node once per period, with at most one ping in flight', () => {
-    expect(detector.takeDue(at(0))).toEqual([a, b]);
+    expect(detector.takeDue(toMonotonicMs(0))).toEqual([a, b]);
     detector.recordAck(a);
-    expect(detector.takeDue(at(400))).toEqual([]);
-    expect(detector.takeDue(at(500))).toEqual([a]);
+    expect(detector.takeDue(toMonotonicMs(400))).toEqual([]);
+    expect(detector.takeDue(toMonotonicMs(500))).toEqual([a]);
   });
 
-  test('when a ping is due, also sends those at least halfway through their period', () => {
+  test('when one ping is due, also sends every ping whose period is at least half over', () => {
     detector.watch([a]);
-    expect(detector.takeDue(at(0))).toEqual([a]);
+    expect(detector.takeDue(toMonotonicMs(0))).toEqual([a]);
     detector.watch([a, b]);
-    expect(detector.nextDueMs(at(200))).toBe(0);
-    expect(detector.takeDue(at(200))).toEqual([b]);
+    expect(detector.nextDueMs(toMonotonicMs(200))).toBe(0);
+    expect(detector.takeDue(toMonotonicMs(200))).toEqual([b]);
     detector.recordAck(a);
     detector.recordAck(b);
-    expect(detector.nextDueMs(at(200))).toBe(300);
-    expect(detector.takeDue(at(499))).toEqual([a, b]);
+    expect(detector.nextDueMs(toMonotonicMs(200))).toBe(300);
+    expect(detector.takeDue(toMonotonicMs(499))).toEqual([a, b]);
     detector.recordAck(a);
     detector.recordAck(b);
-    expect(detector.nextDueMs(at(499))).toBe(500);
-    expect(detector.takeDue(at(990))).toEqual([]);
+    expect(detector.nextDueMs(toMonotonicMs(499))).toBe(500);
+    expect(detector.takeDue(toMonotonicMs(990))).toEqual([]);
   });
 
   test('discards misses and in-flight pings from before a node restarted', () => {
-    miss(4);
+    missPings(4);
     expect(detector.getStatus(a)).toBe('unconfirmed');
-    expect(detector.takeDue(at(2000))).toContain(a);
+    expect(detector.takeDue(toMonotonicMs(2000))).toContain(a);
     detector.recordRestart(a);
     expect(detector.getStatus(a)).toBe('up');
-    expect(detector.recordMiss(a, at(2000))).toBeNull();
-    miss(2, 2100);
+    expect(detector.recordMiss(a, toMonotonicMs(2000))).toBeNull();
+    missPings(2, 2100);
     expect(detector.getStatus(a)).toBe('up');
   });
 
-  test('after refuting a suspicion, a node stays unconfirmed until it replies or a new indirect probe fails', () => {
-    const [, before] = miss(3);
-    detector.recordProbeResult(a, before ?? 0, false);
+  test('a node that refutes a suspicion stays unconfirmed until it replies or a new indirect probe fails', () => {
+    const [, oldProbeRound] = missPings(3);
+    detector.recordProbeResult(a, oldProbeRound ?? 0, false);
     expect(detector.getStatus(a)).toBe('unresponsive');
     detector.recordRefutation(a);
     expect(detector.getStatus(a)).toBe('unconfirmed');
     // Indirect probes that started before the refutation are ignored.
-    detector.recordProbeResult(a, before ?? 0, false);
+    detector.recordProbeResult(a, oldProbeRound ?? 0, false);
     expect(detector.getStatus(a)).toBe('unconfirmed');
-    const [, after] = miss(2, 1_500);
-    detector.recordProbeResult(a, after ?? 0, false);
+    const [, newProbeRound] = missPings(2, 1_500);
+    detector.recordProbeResult(a, newProbeRound ?? 0, false);
     expect(detector.getStatus(a)).toBe('unresponsive');
   });
 
   test('a refutation does not change the status of a node that is up or indirectly reachable', () => {
-    const [, round] = miss(3);
+    const [, round] = missPings(3);
     detector.recordProbeResult(a, round ?? 0, true);
     detector.recordRefutation(a);
     expect(detector.getStatus(a)).toBe('indirectly-reachable');
@@ -81,61 +85,61 @@ describe('ping detector', () => {
     expect(detector.getStatus(a)).toBe('up');
   });
 
-  test('a node stays up after two misses and becomes unconfirmed on the third', () => {
-    miss(2);
+  test('a node stays up after two missed pings and becomes unconfirmed on the third', () => {
+    missPings(2);
     expect(detector.getStatus(a)).toBe('up');
-    miss(1, 1000);
+    missPings(1, 1000);
     expect(detector.getStatus(a)).toBe('unconfirmed');
     expect(detector.getStatus(b)).toBe('up');
   });
 
   test('a reply resets the miss count', () => {
-    miss(2);
-    detector.takeDue(at(1000));
+    missPings(2);
+    detector.takeDue(toMonotonicMs(1000));
     detector.recordAck(a);
-    miss(2, 1500);
+    missPings(2, 1500);
     expect(detector.getStatus(a)).toBe('up');
   });
 
   test('indirect probes start after the second miss and repeat every three misses', () => {
-    expect(miss(5)).toEqual([null, 1, null, null, 2]);
+    expect(missPings(5)).toEqual([null, 1, null, null, 2]);
   });
 
   test('a node is indirectly reachable if an indirect probe succeeds and unresponsive if it fails', () => {
-    miss(3);
+    missPings(3);
     detector.recordProbeResult(a, 1, true);
     expect(detector.getStatus(a)).toBe('indirectly-reachable');
-    miss(2, 1500);
+    missPings(2, 1500);
     expect(detector.getStatus(a)).toBe('indirectly-reachable');
     detector.recordProbeResult(a, 2, false);
     expect(detector.getStatus(a)).toBe('unresponsive');
   });
 
   test('ignores the result of an earlier probe round', () => {
-    miss(5);
+    missPings(5);
     detector.recordProbeResult(a, 1, true);
     expect(detector.getStatus(a)).toBe('unconfirmed');
   });
 
   test('a reply marks an unresponsive node up', () => {
-    miss(3);
+    missPings(3);
     detector.recordProbeResult(a, 1, false);
     detector.recordAck(a);
     expect(detector.getStatus(a)).toBe('up');
   });
 
-  test('ignores pings missed during a local stall', () => {
-    miss(2);
-    detector.takeDue(at(1000));
-    detector.recordStall(at(3000));
-    expect(detector.recordMiss(a, at(1000))).toBeNull();
+  test('ignores pings missed while the local process was stalled', () => {
+    missPings(2);
+    detector.takeDue(toMonotonicMs(1000));
+    detector.recordStall(toMonotonicMs(3000));
+    expect(detector.recordMiss(a, toMonotonicMs(1000))).toBeNull();
     expect(detector.getStatus(a)).toBe('up');
-    miss(1, 3000);
+    missPings(1, 3000);
     expect(detector.getStatus(a)).toBe('unconfirmed');
   });
 
   test("keeps a node's state for as long as it is monitored", () => {
-    miss(3);
+    missPings(3);
     detector.watch([a]);
     expect(detector.getStatus(a)).not.toBe('up');
     detector.watch([b]);

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { computeNeighbors, findSuccessor } from '../../../../src/cluster/ring/neighbors.ts';
 import { buildStableLayout, buildMember, NO_NODE_IDS, toSortableNodeId, position } from './ring-fixture.ts';
 
-const labels = (members: readonly { readonly name: string }[]): string =>
+const joinHostNames = (members: readonly { readonly name: string }[]): string =>
   members.map((m) => m.name.replace(':7000', '')).join(' ');
 
 describe('ring neighbors', () => {
@@ -19,10 +19,10 @@ describe('ring neighbors', () => {
     const result = computeNeighbors(ring, toSortableNodeId('c'), NO_NODE_IDS);
     expect(result?.predecessor.name).toBe('b:7000');
     expect(result?.successor.name).toBe('d:7000');
-    expect(labels(result?.successors ?? [])).toBe('d f e a');
+    expect(joinHostNames(result?.successors ?? [])).toBe('d f e a');
   });
 
-  test('wrap around 0', () => {
+  test('wrap around the end of the ring', () => {
     const result = computeNeighbors(ring, toSortableNodeId('e'), NO_NODE_IDS);
     expect(result?.predecessor.name).toBe('f:7000');
     expect(result?.successor.name).toBe('a:7000');
@@ -35,39 +35,45 @@ describe('ring neighbors', () => {
       new Set([toSortableNodeId('b'), toSortableNodeId('d')]),
     );
     expect(result?.predecessor.name).toBe('a:7000');
-    expect(labels(result?.successors ?? [])).toBe('f e a');
+    expect(joinHostNames(result?.successors ?? [])).toBe('f e a');
   });
 
   test('a node that is alone is its own successor and predecessor', () => {
-    const alone = computeNeighbors(buildStableLayout([buildMember('a', [7])]), toSortableNodeId('a'), NO_NODE_IDS);
-    const last = computeNeighbors(
+    const singleNodeResult = computeNeighbors(
+      buildStableLayout([buildMember('a', [7])]),
+      toSortableNodeId('a'),
+      NO_NODE_IDS,
+    );
+    const soleSurvivorResult = computeNeighbors(
       ring,
       toSortableNodeId('a'),
       new Set(ring.members.map((m) => m.nodeId).filter((id) => id !== toSortableNodeId('a'))),
     );
-    for (const result of [alone, last]) {
+    for (const result of [singleNodeResult, soleSurvivorResult]) {
       expect(result?.predecessor.name).toBe('a:7000');
-      expect(labels(result?.successors ?? [])).toBe('a');
+      expect(joinHostNames(result?.successors ?? [])).toBe('a');
     }
   });
 
-  test('reflect a decided join or leave before the data has moved', () => {
-    const moving = buildStableLayout([
+  test('include a joining node and exclude a leaving node before rebalancing finishes', () => {
+    const rebalancingLayout = buildStableLayout([
       buildMember('a', [50]),
       { ...buildMember('b', [100]), state: 'joining' },
       { ...buildMember('c', [150]), state: 'leaving' },
       buildMember('d', [200]),
     ]);
-    expect(labels(computeNeighbors(moving, toSortableNodeId('a'), NO_NODE_IDS)?.successors ?? [])).toBe('b d');
-    expect(computeNeighbors(moving, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('d:7000');
-    expect(computeNeighbors(moving, toSortableNodeId('c'), NO_NODE_IDS)?.predecessor.name).toBe('b:7000');
+    expect(
+      joinHostNames(computeNeighbors(rebalancingLayout, toSortableNodeId('a'), NO_NODE_IDS)?.successors ?? []),
+    ).toBe('b d');
+    expect(computeNeighbors(rebalancingLayout, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('d:7000');
+    expect(computeNeighbors(rebalancingLayout, toSortableNodeId('c'), NO_NODE_IDS)?.predecessor.name).toBe('b:7000');
   });
 
-  test('order nodes at the same position by node ID', () => {
-    const colliding = buildStableLayout([buildMember('a', [50]), buildMember('b', [50]), buildMember('c', [50])]);
-    expect(computeNeighbors(colliding, toSortableNodeId('a'), NO_NODE_IDS)?.successor.name).toBe('b:7000');
-    expect(computeNeighbors(colliding, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('a:7000');
-    expect(computeNeighbors(colliding, toSortableNodeId('b'), NO_NODE_IDS)?.predecessor.name).toBe('a:7000');
+  test('are ordered by node ID if their tokens are equal', () => {
+    const collidingLayout = buildStableLayout([buildMember('a', [50]), buildMember('b', [50]), buildMember('c', [50])]);
+    expect(computeNeighbors(collidingLayout, toSortableNodeId('a'), NO_NODE_IDS)?.successor.name).toBe('b:7000');
+    expect(computeNeighbors(collidingLayout, toSortableNodeId('c'), NO_NODE_IDS)?.successor.name).toBe('a:7000');
+    expect(computeNeighbors(collidingLayout, toSortableNodeId('b'), NO_NODE_IDS)?.predecessor.name).toBe('a:7000');
   });
 
   test('are null for a non-member', () => {

@@ -4,7 +4,7 @@ import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 
 test.each([0, 2])(
-  'a stalled reader buffers at most one chunk more than its read-ahead budget of %i chunks',
+  'if the consumer stalls, the reader fetches at most one chunk beyond its read-ahead budget of %i chunks',
   async (budgetChunks) => {
     const [chunkBytes, size] = [4, 40];
     const reply = { kind: 'body-fetch-reply', isHeld: true, size, body: Buffer.alloc(chunkBytes) };

@@ -219,14 +219,14 @@ describe('read', () => {
   test('is settled by a quorum with the same accepted ballot', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     expect(tally.add(nodeId('a'), at(5))).toBe('wait');
-    expect(tally.add(nodeId('b'), at(5))).toBe('settled');
+    expect(tally.add(nodeId('b'), at(5))).toBe('agreed');
     expect(tally.holders).toEqual([nodeId('a'), nodeId('b')]);
   });
   test('is undecided if two replicas hold the same version at different ballots, until a third matches', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     tally.add(nodeId('a'), at(5, 5));
     expect(tally.add(nodeId('b'), at(8, 5))).toBe('split');
-    expect(tally.add(nodeId('c'), at(8, 5))).toBe('settled');
+    expect(tally.add(nodeId('c'), at(8, 5))).toBe('agreed');
     expect(tally.highest?.ballot).toEqual(ballot(8));
   });
   test('is not settled by a majority if another replica has a higher ballot', () => {
@@ -238,7 +238,7 @@ describe('read', () => {
   test('returns absent if no quorum member has the key', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     tally.add(nodeId('a'), null);
-    expect(tally.add(nodeId('b'), null)).toBe('settled');
+    expect(tally.add(nodeId('b'), null)).toBe('agreed');
     expect(tally.highest).toBeNull();
   });
   test('is impossible without a majority', () => {

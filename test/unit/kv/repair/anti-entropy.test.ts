@@ -21,7 +21,7 @@ interface Fixture {
   passes: number;
 }
 
-/** Runs anti-entropy on node c, calling the other two nodes' handlers directly. */
+/** Runs anti-entropy on the last of three nodes. Its requests call the other two nodes' handlers directly. */
 function createFixture(): Fixture {
   const cluster = new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
   const node = cluster.node(2);
@@ -55,7 +55,7 @@ function createFixture(): Fixture {
       rules: ALL_RULES,
       downloads: node.downloads,
       clock: cluster.clock,
-      writeBack: (name, above) => node.coordinator.writeBack(name, above),
+      writeBack: (name, minBallot) => node.coordinator.writeBack(name, minBallot),
       onBytes: () => undefined,
       onRecordsStreamed: () => undefined,
       throttle: () => Promise.resolve(),
@@ -140,15 +140,15 @@ describe('anti-entropy after an outage', () => {
     const { store } = fixture.cluster.node(2);
     fixture.cluster.interfere = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
     await put(fixture.cluster, 'one');
-    const stage = jest
+    const stageSpy = jest
       .spyOn(store, 'stage')
       .mockImplementation(() => Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'out of space')));
     fixture.antiEntropy.startAfterOutage();
     await flushMicrotasks();
-    expect(stage).toHaveBeenCalled();
+    expect(stageSpy).toHaveBeenCalled();
     const { entries } = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10);
     expect(entries.filter(({ kind }) => kind === 'object')).toEqual([]);
-    stage.mockRestore();
+    stageSpy.mockRestore();
     await runToCompletion(fixture);
     expect(store.digests([], null)).toEqual(fixture.cluster.node(0).store.digests([], null));
     const repairedEntries = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10).entries;
@@ -156,24 +156,24 @@ describe('anti-entropy after an outage', () => {
     fixture.antiEntropy.stop();
   });
 
-  test('updates existing keys while the index is too full for new ones', async () => {
+  test('still updates existing keys when the index has no space for new keys', async () => {
     const fixture = createFixture();
-    const [{ store: sourceStore }, c] = [fixture.cluster.node(0), fixture.cluster.node(2)];
+    const [{ store: sourceStore }, laggingNode] = [fixture.cluster.node(0), fixture.cluster.node(2)];
     await put(fixture.cluster, 'old');
-    fixture.cluster.interfere = (_from, to) => (to === c.id ? 'lose-request' : undefined);
+    fixture.cluster.interfere = (_from, to) => (to === laggingNode.id ? 'lose-request' : undefined);
     for (let n = 0; n < 30; n++) await put(fixture.cluster, `new ${n}`);
     await put(fixture.cluster, 'old');
-    c.store.isIndexFull = true;
+    laggingNode.store.isIndexFull = true;
     fixture.antiEntropy.startAfterOutage();
     await flushMicrotasks();
-    const wholeRing = { from: 0 as Position, to: 0 as Position };
-    const [localEntry] = c.store.scan(wholeRing, null, 100).entries;
-    expect(c.store.scan(wholeRing, null, 100).entries).toHaveLength(1);
+    const fullRing = { from: 0 as Position, to: 0 as Position };
+    const [localEntry] = laggingNode.store.scan(fullRing, null, 100).entries;
+    expect(laggingNode.store.scan(fullRing, null, 100).entries).toHaveLength(1);
     expect(localEntry?.accepted).toEqual(sourceStore.head(localEntry?.key ?? ('' as never))?.accepted);
     expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
-    c.store.isIndexFull = false;
+    laggingNode.store.isIndexFull = false;
     await runToCompletion(fixture);
-    expect(c.store.digests([], null)).toEqual(sourceStore.digests([], null));
+    expect(laggingNode.store.digests([], null)).toEqual(sourceStore.digests([], null));
     fixture.antiEntropy.stop();
   });
 

@@ -5,20 +5,25 @@ import { MemoryObjects } from '../../../support/memory-objects.ts';
 test('concurrent updates are all applied', async () => {
   const documents = new Documents(new MemoryObjects());
   await documents.write('a', 0, { kind: 'absent' });
-  const add = ({ value }: { readonly value: unknown }): number => Number(value) + 1;
-  await Promise.all(Array.from({ length: 10 }, () => documents.update('a', add)));
+  const increment = ({ value }: { readonly value: unknown }): number => Number(value) + 1;
+  await Promise.all(Array.from({ length: 10 }, () => documents.update('a', increment)));
   expect((await documents.read('a'))?.value).toBe(10);
-  expect(await documents.update('none', add)).toBeNull();
+  expect(await documents.update('none', increment)).toBeNull();
 });
 
-test('a failed condition leaves the document unchanged', async () => {
+test('a write or delete whose precondition fails leaves the document unchanged', async () => {
   const documents = new Documents(new MemoryObjects());
   expect(await documents.write('a', 1, { kind: 'absent' })).toBe(true);
-  const first = await documents.read('a');
+  const originalDocument = await documents.read('a');
   expect(await documents.write('a', 2, { kind: 'absent' })).toBe(false);
   expect((await documents.read('a'))?.value).toBe(1);
   await documents.write('a', 3, { kind: 'none' });
-  expect(await documents.remove('a', { kind: 'version', versions: first === null ? [] : [first.version] })).toBe(false);
+  expect(
+    await documents.remove('a', {
+      kind: 'version',
+      versions: originalDocument === null ? [] : [originalDocument.version],
+    }),
+  ).toBe(false);
   expect(await documents.remove('a', { kind: 'none' })).toBe(true);
   expect(await documents.read('a')).toBeNull();
 });

@@ -25,8 +25,8 @@ test('downsamples older samples and drops those older than a year', () => {
   for (let atMs = START_MS; atMs <= end; atMs += atMs < end - DAY_MS ? HOUR_MS : 5 * MINUTE_MS)
     samples = downsample([...samples, { atMs, usedBytes: 0, bodyBytes: 0 }], atMs);
   const agesMs = samples.map(({ atMs }) => end - atMs);
-  const countBelow = (ageMs: number): number => agesMs.filter((age) => age < ageMs).length;
-  expect([countBelow(3 * HOUR_MS), countBelow(4 * DAY_MS)]).toEqual([36, 36 + 93]);
+  const countYoungerThan = (ageMs: number): number => agesMs.filter((age) => age < ageMs).length;
+  expect([countYoungerThan(3 * HOUR_MS), countYoungerThan(4 * DAY_MS)]).toEqual([36, 36 + 93]);
   expect(samples.length).toBeLessThan(500);
   expect(Math.max(...agesMs) / DAY_MS).toBeCloseTo(365, -1);
 });
@@ -39,7 +39,7 @@ describe('CapacityHistory', () => {
   const createHistory = (): CapacityHistory =>
     new CapacityHistory({ clock, disk, directory: '/data', measure: () => ({ usedBytes: ++usedBytes, bodyBytes: 7 }) });
   /** Advances the clock and polls the history once per minute. */
-  const run = async (history: CapacityHistory, durationMs: number): Promise<void> => {
+  const advanceAndSample = async (history: CapacityHistory, durationMs: number): Promise<void> => {
     for (const end = clock.wallMs + durationMs; clock.wallMs < end; clock.wallMs += MINUTE_MS) history.sampleIfDue();
     await history.close();
   };
@@ -52,30 +52,30 @@ describe('CapacityHistory', () => {
 
   test('samples immediately and then every five minutes', async () => {
     const history = createHistory();
-    await run(history, 21 * MINUTE_MS);
+    await advanceAndSample(history, 21 * MINUTE_MS);
     expect((await history.samples()).map(({ atMs }) => (atMs - START_MS) / MINUTE_MS)).toEqual([0, 5, 10, 15, 20]);
   });
 
   test('resumes sampling after the clock is set back', async () => {
     clock.wallMs += 100 * DAY_MS;
-    await run(createHistory(), 2 * HOUR_MS);
+    await advanceAndSample(createHistory(), 2 * HOUR_MS);
     clock.wallMs = START_MS;
     const history = createHistory();
     await history.samples();
-    await run(history, 11 * MINUTE_MS);
+    await advanceAndSample(history, 11 * MINUTE_MS);
     expect((await history.samples()).map(({ atMs }) => (atMs - START_MS) / MINUTE_MS)).toEqual([0, 5, 10]);
   });
 
   test('saves hourly, so a restart loses at most one hour', async () => {
-    const first = createHistory();
-    await run(first, 59 * MINUTE_MS);
+    const beforeRestart = createHistory();
+    await advanceAndSample(beforeRestart, 59 * MINUTE_MS);
     expect(await disk.list('/data')).toEqual([]);
-    await run(first, 2 * MINUTE_MS);
+    await advanceAndSample(beforeRestart, 2 * MINUTE_MS);
     expect(await disk.list('/data')).toEqual(['capacity.json']);
-    await run(first, 29 * MINUTE_MS);
-    const second = createHistory();
-    await run(second, MINUTE_MS);
-    const samples = await second.samples();
+    await advanceAndSample(beforeRestart, 29 * MINUTE_MS);
+    const afterRestart = createHistory();
+    await advanceAndSample(afterRestart, MINUTE_MS);
+    const samples = await afterRestart.samples();
     expect(samples[0]).toEqual({ atMs: START_MS, usedBytes: expect.any(Number), bodyBytes: 7 });
     expect((samples.at(-1)?.atMs ?? 0) - START_MS).toBe(90 * MINUTE_MS);
     expect(samples).toHaveLength(14);
@@ -85,7 +85,7 @@ describe('CapacityHistory', () => {
     const file = await disk.open('/data/capacity.json', 'create');
     await file.write(0, [Buffer.from(text)]);
     const history = createHistory();
-    await run(history, MINUTE_MS);
+    await advanceAndSample(history, MINUTE_MS);
     expect(await history.samples()).toHaveLength(1);
   });
 });

@@ -6,7 +6,7 @@ import { RecordingLog } from '../../../support/recording-log.ts';
 
 const THREE_REPLICAS: DesiredNodes = { kind: 'known', uid: 'u', replicas: 3, firstOrdinal: 0, isDeleting: false };
 
-test('the desired member count follows the latest read, and is null if that read failed', async () => {
+test('the desired member count follows the latest StatefulSet read, and is null if that read failed', async () => {
   const sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 10_000, linesMax: 10 });
   let desired: DesiredNodes = THREE_REPLICAS;
   const info: ClusterInfo = {

@@ -42,18 +42,18 @@ describe('desired replica count', () => {
   });
 
   test('updates the last-sync metric only on success', async () => {
-    const lastSync = async (): Promise<number> =>
+    const readLastSyncTime = async (): Promise<number> =>
       Number(
         /^dht_kubernetes_last_sync_timestamp_seconds\{resource="statefulsets"\} (\S+)$/m.exec(await meter.text())?.[1],
       );
-    expect(await lastSync()).toBe(0);
+    expect(await readLastSyncTime()).toBe(0);
     const startTime = Date.now() / 1000;
     await info.desired();
-    const syncTime = await lastSync();
+    const syncTime = await readLastSyncTime();
     expect(syncTime).toBeGreaterThanOrEqual(startTime - 0.001);
     api.fault = 500;
     await info.desired();
-    expect(await lastSync()).toBe(syncTime);
+    expect(await readLastSyncTime()).toBe(syncTime);
   });
 
   test('is "gone" only for a 404', async () => {
@@ -85,53 +85,53 @@ describe('desired replica count', () => {
 });
 
 describe('coordination through the Secret', () => {
-  const agreement = (): ClusterAgreement =>
+  const createAgreement = (): ClusterAgreement =>
     new ClusterAgreement({ info, clock: new NodeClock(), random: new NodeRandom(), log: silentLog });
 
   test('concurrent nodes agree on one generated secret', async () => {
     const [a, b, c] = await Promise.all([
-      agreement().ensureSecret(),
-      agreement().ensureSecret(),
-      agreement().ensureSecret(),
+      createAgreement().ensureSecret(),
+      createAgreement().ensureSecret(),
+      createAgreement().ensureSecret(),
     ]);
     expect(a).toMatch(/^[0-9a-f]{64}$/);
     expect(b).toBe(a);
     expect(c).toBe(a);
   });
 
-  test("the loser of a race adopts the winner's value and preserves other entries", async () => {
+  test("a node that loses an update race adopts the winner's value and preserves the other entries", async () => {
     api.write({ secret: 'an operator-provided cluster secret' });
     api.beforeUpdate = () => {
       api.write({ clusterId: 'first' });
     };
-    expect(await agreement().recordMember('second', 'u1')).toBe('first');
-    expect(await agreement().ensureSecret()).toBe('an operator-provided cluster secret');
+    expect(await createAgreement().recordMember('second', 'u1')).toBe('first');
+    expect(await createAgreement().ensureSecret()).toBe('an operator-provided cluster secret');
   });
 
-  test('concurrent nodes of a new installation agree on one initial token', async () => {
-    const [a, b] = await Promise.all([agreement().ensureTokens(true), agreement().ensureTokens(true)]);
+  test('concurrent nodes of a new installation agree on one initial API token', async () => {
+    const [a, b] = await Promise.all([createAgreement().ensureTokens(true), createAgreement().ensureTokens(true)]);
     expect(a).toMatch(/^first:[0-9a-f]{48}$/);
     expect(b).toBe(a);
-    await agreement().recordMember('bootstrapped', 'u1');
-    expect(await agreement().ensureTokens(true)).toBe(a);
+    await createAgreement().recordMember('bootstrapped', 'u1');
+    expect(await createAgreement().ensureTokens(true)).toBe(a);
   });
 
-  test('a cluster that predates tokens keeps anonymous access, unless the caller disallows it', async () => {
+  test('a cluster that predates API tokens keeps anonymous access unless the caller disallows it', async () => {
     api.write({ secret: 'an operator-provided cluster secret', clusterId: 'old' });
-    expect(await agreement().ensureTokens(true)).toBe('anonymous');
-    expect(await agreement().ensureTokens(false)).toBe('anonymous');
+    expect(await createAgreement().ensureTokens(true)).toBe('anonymous');
+    expect(await createAgreement().ensureTokens(false)).toBe('anonymous');
     api.write({ tokens: '' });
-    expect(await agreement().ensureTokens(false)).toMatch(/^first:/);
+    expect(await createAgreement().ensureTokens(false)).toMatch(/^first:/);
   });
 
   test('keeps tokens set by an operator', async () => {
     api.write({ tokens: 'web:a-token-of-the-operator\n' });
-    expect(await agreement().ensureTokens(true)).toBe('web:a-token-of-the-operator');
+    expect(await createAgreement().ensureTokens(true)).toBe('web:a-token-of-the-operator');
   });
 
   test('retries until the API recovers', async () => {
     api.fault = 503;
-    const pendingSecret = agreement().ensureSecret();
+    const pendingSecret = createAgreement().ensureSecret();
     await new Promise((resolve) => {
       setTimeout(resolve, 400);
     });
@@ -143,9 +143,9 @@ describe('coordination through the Secret', () => {
 });
 
 describe('bootstrapping when the Secret records another cluster', () => {
-  const agreement = (): ClusterAgreement =>
+  const createAgreement = (): ClusterAgreement =>
     new ClusterAgreement({ info, clock: new NodeClock(), random: new NodeRandom(), log: silentLog });
-  const entry = (name: string): string => Buffer.from(api.secret.data?.[name] ?? '', 'base64').toString();
+  const readSecretEntry = (name: string): string => Buffer.from(api.secret.data?.[name] ?? '', 'base64').toString();
   const INSTALLED_AT = '2026-02-01T00:00:00Z';
   const newClaim = (name: string): object => ({ metadata: { name, creationTimestamp: INSTALLED_AT } });
   const oldClaim = (name: string): object => ({ metadata: { name, creationTimestamp: '2026-01-31T23:59:59Z' } });
@@ -157,10 +157,10 @@ describe('bootstrapping when the Secret records another cluster', () => {
   });
 
   test('is permitted once after a reinstall on new volumes, and keeps the secret and tokens', async () => {
-    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
-    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
-    expect((await agreement().claimBootstrap('third', 'u2')).kind).toBe('denied');
-    expect(['clusterId', 'secret', 'tokens'].map(entry)).toEqual(['new', 'kept', 'first:kept']);
+    expect(await createAgreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
+    expect(await createAgreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
+    expect((await createAgreement().claimBootstrap('third', 'u2')).kind).toBe('denied');
+    expect(['clusterId', 'secret', 'tokens'].map(readSecretEntry)).toEqual(['new', 'kept', 'first:kept']);
   });
 
   test.each<[string, string, () => unknown]>([
@@ -171,10 +171,18 @@ describe('bootstrapping when the Secret records another cluster', () => {
     ],
     ['claims cannot be listed', '403', () => (api.claims = null)],
     ['the StatefulSet cannot be read', '404', () => (api.statefulSet = null)],
-    ['a member started in this StatefulSet', 'this StatefulSet', () => agreement().recordMember('old', 'u2')],
-    ['a member started in an unknown StatefulSet', 'this StatefulSet', () => agreement().recordMember('old', null)],
     [
-      'a member starts during the check',
+      'a member of the recorded cluster has run in this StatefulSet',
+      'this StatefulSet',
+      () => createAgreement().recordMember('old', 'u2'),
+    ],
+    [
+      'a member of the recorded cluster has run in an unknown StatefulSet',
+      'this StatefulSet',
+      () => createAgreement().recordMember('old', null),
+    ],
+    [
+      'a member of the recorded cluster starts during the check',
       'this StatefulSet',
       () =>
         (api.beforeUpdate = (): void => {
@@ -183,15 +191,15 @@ describe('bootstrapping when the Secret records another cluster', () => {
     ],
   ])('is rejected if %s', async (_when, detail, arrange) => {
     await arrange();
-    expect(await agreement().claimBootstrap('new', 'u2')).toEqual({
+    expect(await createAgreement().claimBootstrap('new', 'u2')).toEqual({
       kind: 'denied',
       detail: expect.stringContaining(detail),
     });
-    expect(entry('clusterId')).toBe('old');
+    expect(readSecretEntry('clusterId')).toBe('old');
   });
 
-  test('a member of another cluster leaves the record unchanged', async () => {
-    expect(await agreement().recordMember('foreign', 'u2')).toBe('old');
-    expect(['clusterId', 'statefulSetUid'].map(entry)).toEqual(['old', 'u1']);
+  test('a member of an unrelated cluster leaves the Secret unchanged', async () => {
+    expect(await createAgreement().recordMember('foreign', 'u2')).toBe('old');
+    expect(['clusterId', 'statefulSetUid'].map(readSecretEntry)).toEqual(['old', 'u1']);
   });
 });

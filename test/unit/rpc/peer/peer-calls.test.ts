@@ -15,12 +15,12 @@ const A = 'a:1';
 const B = 'b:1';
 const C = 'c:1';
 const FIND_SUCCESSOR: FindSuccessorRequest = { kind: 'find-successor', position: 5 as Position, hops: 3 };
-const target = (advertise: string, idDigit: string | null = null): PeerTarget => ({
+const toTarget = (advertise: string, idDigit: string | null = null): PeerTarget => ({
   advertise,
   nodeId: idDigit === null ? null : (idDigit.repeat(32) as NodeId),
 });
 const READ = { kind: 'read', epoch: 1, name: 'x', wantBody: true } as const;
-const readReply = (body: Buffer | null): PeerReply => ({
+const buildReadReply = (body: Buffer | null): PeerReply => ({
   kind: 'read-reply',
   epoch: 1,
   promised: ZERO_BALLOT,
@@ -30,7 +30,7 @@ const readReply = (body: Buffer | null): PeerReply => ({
 });
 const neverReply = (): Promise<PeerReply> => new Promise(() => {});
 
-function prepare(bytes: number): PrepareRequest {
+function buildPrepareRequest(bytes: number): PrepareRequest {
   return {
     kind: 'prepare',
     epoch: 1,
@@ -42,7 +42,7 @@ function prepare(bytes: number): PrepareRequest {
 }
 
 describe('mixed protocol versions', () => {
-  const NEWER_REQUEST = { kind: 'capacity' } as const;
+  const NEWER_VERSION_REQUEST = { kind: 'capacity' } as const;
 
   test('sends only messages that the negotiated version supports, in both directions', async () => {
     await runPeerSimulation(31, {}, async ({ node }) => {
@@ -52,18 +52,18 @@ describe('mixed protocol versions', () => {
         [a, B],
         [b, A],
       ] as const) {
-        expect(await from.client.call(target(to), NEWER_REQUEST, 1000)).toMatchObject({
+        expect(await from.client.call(toTarget(to), NEWER_VERSION_REQUEST, 1000)).toMatchObject({
           kind: 'not-sent',
           detail: expect.stringContaining('version 3'),
         });
-        expect(await from.client.call(target(to), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
+        expect(await from.client.call(toTarget(to), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
       }
       await a.stop();
       await b.stop();
     });
   });
 
-  test('replies to an unsupported request with a fault and keeps the connection open', async () => {
+  test('replies to an unsupported request with an error and keeps the connection open', async () => {
     await runPeerSimulation(32, {}, async ({ node, network, sleep }) => {
       const b = await node(B, '2');
       const stream = await network.endpoint('old:1').dial({ host: 'b', port: 1 }, 1000);
@@ -84,7 +84,7 @@ describe('mixed protocol versions', () => {
         },
       });
       stream.write([encodeFakeHello()]);
-      for (const [i, request] of ([NEWER_REQUEST, FIND_SUCCESSOR] as const).entries()) {
+      for (const [i, request] of ([NEWER_VERSION_REQUEST, FIND_SUCCESSOR] as const).entries()) {
         const encoded = encodeMessage(request, { reqId: i + 1, epoch: 1, deadlineMs: 1000 });
         if (encoded.kind === 'encoded') stream.write(encoded.chunks);
       }
@@ -101,7 +101,7 @@ describe('a successful call', () => {
   test('returns the reply and the responder ID', async () => {
     await runPeerSimulation(1, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      const outcome = await a.client.call(target(B, '2'), FIND_SUCCESSOR, 1000);
+      const outcome = await a.client.call(toTarget(B, '2'), FIND_SUCCESSOR, 1000);
       expect(outcome).toMatchObject({
         kind: 'reply',
         from: b.self.identity.nodeId,
@@ -119,12 +119,12 @@ describe('a successful call', () => {
       b.handle = (_from, request) => {
         if (request.kind === 'prepare') storedBody = request.body;
         return Promise.resolve(
-          request.kind === 'prepare' ? { kind: 'stale-epoch', epoch: 2, layout: null } : readReply(storedBody),
+          request.kind === 'prepare' ? { kind: 'stale-epoch', epoch: 2, layout: null } : buildReadReply(storedBody),
         );
       };
       for (const bytes of [0, 1, 4096, 128 * 1024]) {
-        expect((await a.client.call(target(B), prepare(bytes), 1000)).kind).toBe('reply');
-        expect(await a.client.call(target(B), READ, 1000)).toMatchObject({
+        expect((await a.client.call(toTarget(B), buildPrepareRequest(bytes), 1000)).kind).toBe('reply');
+        expect(await a.client.call(toTarget(B), READ, 1000)).toMatchObject({
           kind: 'reply',
           reply: { body: Buffer.alloc(bytes, 3) },
         });
@@ -134,7 +134,7 @@ describe('a successful call', () => {
     });
   });
 
-  test('shares one connection per channel and matches out-of-order replies', async () => {
+  test('shares one connection per channel (control or data) and matches out-of-order replies', async () => {
     await runPeerSimulation(3, { splitProbability: 0.2 }, async ({ node, network, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = async (_from, request) => {
@@ -144,11 +144,11 @@ describe('a successful call', () => {
           : { kind: 'layout-reply', layout: null };
       };
       const outcomes = await Promise.all(
-        Array.from({ length: 60 }, (_, epoch) => a.client.call(target(B), { ...READ, epoch }, 1000)),
+        Array.from({ length: 60 }, (_, epoch) => a.client.call(toTarget(B), { ...READ, epoch }, 1000)),
       );
       outcomes.forEach((outcome, epoch) => expect(outcome).toMatchObject({ kind: 'reply', reply: { epoch } }));
       expect(network.connectionCount(A)).toBe(1);
-      await a.client.call(target(B), { kind: 'layout-fetch' }, 1000);
+      await a.client.call(toTarget(B), { kind: 'layout-fetch' }, 1000);
       expect(network.connectionCount(A)).toBe(2);
       await a.stop();
       await b.stop();
@@ -160,7 +160,7 @@ describe('a successful call', () => {
       const [a, b] = [await node(A, '1', { spreadCallsMin: 4, dataConnectionsMax: 3 }), await node(B, '2')];
       b.handle = neverReply;
       for (let i = 0; i < 40; i++) {
-        void a.client.call(target(B), READ, 60_000);
+        void a.client.call(toTarget(B), READ, 60_000);
         await sleep(5);
       }
       expect(network.connectionCount(A)).toBe(3);
@@ -178,13 +178,13 @@ describe('a successful call', () => {
         started = true;
         return defaultHandler(...request);
       };
-      const call = a.client.call(target(A, '1'), FIND_SUCCESSOR, 1000);
+      const call = a.client.call(toTarget(A, '1'), FIND_SUCCESSOR, 1000);
       expect(started).toBe(false);
       expect(await call).toMatchObject({ kind: 'reply', reply: { hops: 4 } });
-      expect(await a.client.call(target(A), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
-      expect(await a.client.call(target(A, '9'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'wrong-node' });
+      expect(await a.client.call(toTarget(A), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(toTarget(A, '9'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'wrong-node' });
       a.handle = neverReply;
-      expect(await a.client.call(target(A), FIND_SUCCESSOR, 100)).toMatchObject({ kind: 'no-reply' });
+      expect(await a.client.call(toTarget(A), FIND_SUCCESSOR, 100)).toMatchObject({ kind: 'no-reply' });
       expect(network.connectionCount(A)).toBe(0);
       await a.stop();
     });
@@ -198,7 +198,7 @@ describe('a successful call', () => {
         deadlines.push(remainingMs);
         return Promise.resolve({ kind: 'layout-reply', layout: null });
       };
-      await a.client.call(target(B), { kind: 'layout-fetch' }, 1000);
+      await a.client.call(toTarget(B), { kind: 'layout-fetch' }, 1000);
       // Dialing and HELLO took two round trips before the request was sent.
       expect(deadlines).toEqual([800]);
       await a.stop();
@@ -211,9 +211,9 @@ describe('a failed call', () => {
   test('reports "not-sent" if the connection is refused, and fails immediately during backoff', async () => {
     await runPeerSimulation(7, {}, async ({ node, sim }) => {
       const a = await node(A, '1');
-      expect(await a.client.call(target(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
+      expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       const before = sim.clock.nowMs();
-      expect(await a.client.call(target(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
+      expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       expect(sim.clock.nowMs()).toBe(before);
       expect(a.meter.value('dht_peer_connection_failures_total', { reason: 'refused' })).toBe(1);
       await a.stop();
@@ -223,7 +223,7 @@ describe('a failed call', () => {
   test('reports "not-sent" if the address is invalid', async () => {
     await runPeerSimulation(8, {}, async ({ node }) => {
       const a = await node(A, '1');
-      expect(await a.client.call(target('nonsense'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
+      expect(await a.client.call(toTarget('nonsense'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       await a.stop();
     });
   });
@@ -233,7 +233,7 @@ describe('a failed call', () => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       network.block(A, B);
       const before = sim.clock.nowMs();
-      expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'not-sent' });
+      expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'not-sent' });
       expect(sim.clock.nowMs() - before).toBe(500);
       await a.stop();
       await b.stop();
@@ -244,11 +244,11 @@ describe('a failed call', () => {
     await runPeerSimulation(10, {}, async ({ node, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = neverReply;
-      await a.client.call(target(B), { kind: 'layout-fetch' }, 10);
+      await a.client.call(toTarget(B), { kind: 'layout-fetch' }, 10);
       const before = sim.clock.nowMs();
       const [slow, quick] = [
-        a.client.call(target(B), FIND_SUCCESSOR, 400),
-        a.client.call(target(B), FIND_SUCCESSOR, 300),
+        a.client.call(toTarget(B), FIND_SUCCESSOR, 400),
+        a.client.call(toTarget(B), FIND_SUCCESSOR, 300),
       ];
       expect(await quick).toMatchObject({ kind: 'no-reply' });
       expect(sim.clock.nowMs() - before).toBe(300);
@@ -263,7 +263,7 @@ describe('a failed call', () => {
     await runPeerSimulation(11, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = neverReply;
-      const call = a.client.call(target(B), FIND_SUCCESSOR, 60_000);
+      const call = a.client.call(toTarget(B), FIND_SUCCESSOR, 60_000);
       await sleep(100);
       network.crash(B);
       expect(await call).toMatchObject({ kind: 'no-reply' });
@@ -279,9 +279,9 @@ describe('a failed call', () => {
         { resetProbability: 0.05, splitProbability: 0.3, lossProbability: 0.05 },
         async ({ node, sleep, sim }) => {
           const [a, b] = [await node(A, '1'), await node(B, '2')];
-          const arrived = new Set<number>();
+          const deliveredOffsets = new Set<number>();
           b.handle = async (_from, request) => {
-            if (request.kind === 'body-fetch') arrived.add(request.offset);
+            if (request.kind === 'body-fetch') deliveredOffsets.add(request.offset);
             await sim.clock.sleep(sim.random.float() * 40);
             return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
           };
@@ -289,7 +289,7 @@ describe('a failed call', () => {
           for (let offset = 0; offset < 60; offset++) {
             void a.client
               .call(
-                target(B),
+                toTarget(B),
                 { kind: 'body-fetch', bodyId: '1'.repeat(32) as BodyId, name: 'x', offset, length: 1 },
                 300,
               )
@@ -301,8 +301,8 @@ describe('a failed call', () => {
           await sleep(1000);
           expect(Object.keys(outcomes).length).toBe(60);
           outcomes.forEach((outcome, offset) => {
-            if (outcome.kind === 'not-sent') expect(arrived.has(offset)).toBe(false);
-            if (outcome.kind === 'reply') expect(arrived.has(offset)).toBe(true);
+            if (outcome.kind === 'not-sent') expect(deliveredOffsets.has(offset)).toBe(false);
+            if (outcome.kind === 'reply') expect(deliveredOffsets.has(offset)).toBe(true);
           });
           for (const { kind } of outcomes) counts[kind]++;
           await a.stop();
@@ -320,15 +320,15 @@ describe('a peer', () => {
     await runPeerSimulation(12, {}, async ({ node, network, sleep, sim }) => {
       const a = await node(A, '1');
       await node(B, '2');
-      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
+      expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       network.crash(B);
       for (let i = 0; i < 20; i++) {
         await sleep(500);
-        expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).not.toBe('reply');
+        expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).not.toBe('reply');
       }
       await node(B, '2');
       const startedAt = sim.clock.nowMs();
-      while ((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind !== 'reply') await sleep(50);
+      while ((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind !== 'reply') await sleep(50);
       expect(sim.clock.nowMs() - startedAt).toBeLessThan(1000);
       await a.stop();
     });
@@ -337,10 +337,10 @@ describe('a peer', () => {
   test('is reachable soon after a partition heals', async () => {
     await runPeerSimulation(13, {}, async ({ node, network, sleep, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      await a.client.call(target(B), FIND_SUCCESSOR, 500);
+      await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
       network.block(B, A);
       for (let i = 0; i < 16; i++) {
-        void a.client.call(target(B), FIND_SUCCESSOR, 500).then((outcome) => {
+        void a.client.call(toTarget(B), FIND_SUCCESSOR, 500).then((outcome) => {
           expect(outcome.kind).not.toBe('reply');
         });
         await sleep(500);
@@ -348,7 +348,7 @@ describe('a peer', () => {
       await sleep(500);
       network.healAll();
       const startedAt = sim.clock.nowMs();
-      while ((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind !== 'reply') await sleep(50);
+      while ((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind !== 'reply') await sleep(50);
       expect(sim.clock.nowMs() - startedAt).toBeLessThan(1500);
       await a.stop();
       await b.stop();
@@ -363,7 +363,7 @@ describe('a peer', () => {
         calls++;
         return neverReply();
       };
-      expect(await a.client.call(target(B, '3'), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
+      expect(await a.client.call(toTarget(B, '3'), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
       expect(calls).toBe(0);
       expect(a.seen).toMatchObject([
         { peer: { nodeId: '2'.repeat(32), advertise: B }, epoch: 1, boot: { boot: 1, position: 100 } },
@@ -377,7 +377,7 @@ describe('a peer', () => {
     await runPeerSimulation(15, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.self.clusterId = 'd'.repeat(32) as ClusterId;
-      expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({
+      expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).toMatchObject({
         kind: 'wrong-node',
         detail: expect.stringContaining('cluster'),
       });
@@ -389,18 +389,21 @@ describe('a peer', () => {
     });
   });
 
-  test('without a cluster may send control requests but not data requests', async () => {
+  test('that has not joined a cluster may send control requests but not data requests', async () => {
     await runPeerSimulation(16, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.clusterId = null;
-      expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'reply' });
-      expect(await a.client.call(target(B), READ, 500)).toMatchObject({
+      expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'reply' });
+      expect(await a.client.call(toTarget(B), READ, 500)).toMatchObject({
         kind: 'reply',
         reply: { kind: 'fault', code: 'DHT_ERR_CLUSTER_FOREIGN' },
       });
       a.self.clusterId = CLUSTER;
-      b.handle = () => Promise.resolve(readReply(null));
-      expect(await a.client.call(target(B), READ, 500)).toMatchObject({ kind: 'reply', reply: { kind: 'read-reply' } });
+      b.handle = () => Promise.resolve(buildReadReply(null));
+      expect(await a.client.call(toTarget(B), READ, 500)).toMatchObject({
+        kind: 'reply',
+        reply: { kind: 'read-reply' },
+      });
       await a.stop();
       await b.stop();
     });
@@ -410,10 +413,10 @@ describe('a peer', () => {
     await runPeerSimulation(17, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.clusterId = null;
-      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
+      expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       a.self.clusterId = 'd'.repeat(32) as ClusterId;
-      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('no-reply');
-      expect(await a.client.call(target(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
+      expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('no-reply');
+      expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
       await a.stop();
       await b.stop();
     });
@@ -422,10 +425,10 @@ describe('a peer', () => {
   test('reports its epoch in every frame', async () => {
     await runPeerSimulation(18, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      await a.client.call(target(B), FIND_SUCCESSOR, 500);
+      await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
       b.self.epoch = 7;
-      await a.client.call(target(B), FIND_SUCCESSOR, 500);
-      await a.client.call(target(B), FIND_SUCCESSOR, 500);
+      await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
+      await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
       expect(a.seen.map(({ epoch }) => epoch)).toEqual([1, 7]);
       await a.stop();
       await b.stop();
@@ -443,9 +446,9 @@ describe('a server', () => {
         maxInFlight = Math.max(maxInFlight, ++inFlight);
         await sim.clock.sleep(1);
         inFlight--;
-        return readReply(null);
+        return buildReadReply(null);
       };
-      const outcomes = await Promise.all(Array.from({ length: 200 }, () => a.client.call(target(B), READ, 10_000)));
+      const outcomes = await Promise.all(Array.from({ length: 200 }, () => a.client.call(toTarget(B), READ, 10_000)));
       expect(outcomes.every((outcome) => outcome.kind === 'reply')).toBe(true);
       expect(maxInFlight).toBe(8);
       await a.stop();
@@ -460,9 +463,9 @@ describe('a server', () => {
       b.handle = async () => {
         startedCount++;
         await sim.clock.sleep(80);
-        return readReply(null);
+        return buildReadReply(null);
       };
-      await Promise.all(Array.from({ length: 20 }, () => a.client.call(target(B), READ, 200)));
+      await Promise.all(Array.from({ length: 20 }, () => a.client.call(toTarget(B), READ, 200)));
       await sim.clock.sleep(1000);
       expect(startedCount).toBeLessThan(5);
       expect(b.meter.value('dht_peer_dropped_frames_total', { reason: 'expired' })).toBe(20 - startedCount);
@@ -471,11 +474,11 @@ describe('a server', () => {
     });
   });
 
-  test('replaces an oversized reply with a fault', async () => {
+  test('replaces an oversized reply with an error', async () => {
     await runPeerSimulation(21, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      b.handle = () => Promise.resolve(readReply(Buffer.alloc(200_000)));
-      expect(await a.client.call(target(B), READ, 500)).toMatchObject({
+      b.handle = () => Promise.resolve(buildReadReply(Buffer.alloc(200_000)));
+      expect(await a.client.call(toTarget(B), READ, 500)).toMatchObject({
         kind: 'reply',
         reply: { kind: 'fault', code: 'DHT_ERR_INTERNAL' },
       });
@@ -490,7 +493,7 @@ describe('a server', () => {
       let startedCount = 0;
       b.handle = () => {
         startedCount++;
-        return Promise.resolve(readReply(Buffer.alloc(128 * 1024)));
+        return Promise.resolve(buildReadReply(Buffer.alloc(128 * 1024)));
       };
       const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
       let isClosed = false;
@@ -518,7 +521,7 @@ describe('a server', () => {
     });
   });
 
-  test('closes connections above its limit', async () => {
+  test('closes connections that exceed the connection limit', async () => {
     await runPeerSimulation(23, {}, async ({ node, network, sleep }) => {
       const b = await node(B, '2', { acceptedConnectionsMax: 3 });
       for (let i = 0; i < 10; i++) {
@@ -539,17 +542,17 @@ describe('a server', () => {
 describe('a server at its connection limit', () => {
   const noopListeners = { onBytes: () => {}, onDrain: () => {}, onClose: () => {} };
 
-  test('evicts connections without a handshake to admit members', async () => {
+  test('evicts connections that have not completed the handshake in order to admit members', async () => {
     await runPeerSimulation(25, {}, async ({ node, network, sleep }) => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
       const b = await node(B, '2', { acceptedConnectionsMax: 3 });
-      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
+      expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       for (let i = 0; i < 100; i++)
         (await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000)).start(noopListeners);
-      expect((await c.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
+      expect((await c.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       await sleep(10);
       expect(network.connectionCount(B)).toBe(3);
-      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
+      expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       expect(a.meter.value('dht_peer_connection_failures_total', { reason: 'reset' })).toBe(0);
       await Promise.all([a.stop(), b.stop(), c.stop()]);
     });
@@ -560,10 +563,10 @@ describe('a server at its connection limit', () => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
       const b = await node(B, '2', { acceptedConnectionsMax: 1 });
       b.self.isMember = false;
-      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
-      expect((await c.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
+      expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
+      expect((await c.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       b.self.isMember = true;
-      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('not-sent');
+      expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('not-sent');
       await Promise.all([a.stop(), b.stop(), c.stop()]);
     });
   });
@@ -597,7 +600,7 @@ describe('invalid input', () => {
       expect(calls).toBe(0);
       check(b);
       // Other connections are unaffected.
-      expect((await a.client.call(target(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
+      expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       await a.stop();
       await b.stop();
     });
@@ -648,8 +651,8 @@ test('runs are deterministic for a given seed', async () => {
       async ({ node, sleep }) => {
         const [a, b] = [await node(A, '1'), await node(B, '2')];
         for (let i = 0; i < 50; i++) {
-          void a.client.call(target(B), FIND_SUCCESSOR, 200);
-          void b.client.call(target(A), READ, 200);
+          void a.client.call(toTarget(B), FIND_SUCCESSOR, 200);
+          void b.client.call(toTarget(A), READ, 200);
           await sleep(7);
         }
         await a.stop();
