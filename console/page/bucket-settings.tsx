@@ -29,10 +29,10 @@ export function BucketSettings({
   readonly onChange: () => void;
 }): JSX.Element {
   const versioning = useRequest(() => getVersioning(bucket), [bucket]);
-  // "" if there is none, because null means that it has not loaded.
+  // A bucket without a policy yields "", because null means that the request is still loading.
   const policy = useRequest(async () => (await getSetting(bucket, 'policy')) ?? '', [bucket]);
   const isPublic = policy.value?.includes('"PublicRead"') ?? false;
-  // The checkbox replaces the whole policy, so it must not touch one that the console did not write.
+  // The public-access checkbox replaces the whole policy, so it is disabled if the console did not write that policy.
   const hasCustomPolicy = Boolean(policy.value) && policy.value !== buildPublicPolicy(bucket);
   const [failure, setFailure] = useState('');
   const [hasOnlyDeletedObjects, setHasOnlyDeletedObjects] = useState(false);
@@ -45,7 +45,7 @@ export function BucketSettings({
     try {
       await apiFetch(toBucketUrl(bucket), { method: 'DELETE' });
     } catch (error) {
-      if (!(error instanceof ApiError) || error.status !== 409 || !(await isEmpty(bucket))) throw error;
+      if (!(error instanceof ApiError) || error.status !== 409 || !(await hasNoCurrentObjects(bucket))) throw error;
       setHasOnlyDeletedObjects(true);
       throw new Error('The bucket still contains versions of deleted objects. Delete them permanently first.');
     }
@@ -106,8 +106,7 @@ export function BucketSettings({
   );
 }
 
-/** Returns whether the bucket has no current objects. */
-async function isEmpty(bucket: string): Promise<boolean> {
+async function hasNoCurrentObjects(bucket: string): Promise<boolean> {
   const { value } = await listEntries(bucket, '', new AbortController().signal, true).next();
   return value === undefined || value.length === 0;
 }

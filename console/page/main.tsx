@@ -88,6 +88,7 @@ function Logo(): JSX.Element {
   );
 }
 
+/** The signed-in page. `isOpen` (authentication disabled) and `mayRun` (operator role) are session API fields. */
 function Console({
   isOpen,
   mayRun: isOperator,
@@ -98,7 +99,7 @@ function Console({
   const uploads = useMemo(() => new UploadQueue(), []);
   const hasRole = (role: string): boolean =>
     isOpen || (user?.roles.some((userRole) => userRole === role || userRole === 'own') ?? false);
-  // The keys are URL routes. The API names of the admin and viewer roles are "own" and "see".
+  // Maps URL routes to navigation labels. The API names of the admin and viewer roles are "own" and "see".
   const views = {
     files: 'Buckets',
     ...(hasRole('own') && { people: 'Users' }),

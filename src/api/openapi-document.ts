@@ -1,9 +1,9 @@
 /**
- * The OpenAPI documents of the gateway and admin ports. Schemas are generated from zod. Tests check the paths against
- * the routers, and the status codes against every response that they receive. Source: [OpenAPI 3.1].
+ * The OpenAPI documents of the gateway and admin ports. Schemas are generated from zod. Tests check that the paths
+ * match the routers and that every observed status code is documented. Source: [OpenAPI 3.1].
  *
- * Nonstandard public names: `rights` (permissions), `Receipt` (write result), `arcsLeft` (token ranges left to stream)
- * and the "own" role (admin).
+ * Nonstandard public names: `rights` (permissions), `Receipt` (write result), `Ring` (cluster status), `firstFull` (the
+ * node projected to run out of space first) and the "own" role (admin).
  */
 import type { RequestListener } from 'node:http';
 import { z } from 'zod';
@@ -57,7 +57,10 @@ const SCHEMAS = {
     kind: z.enum(RING_EVENT_KINDS),
     member: z.string().nullable(),
     epoch: z.int(),
-    count: z.int().nullable().describe('Token ranges for "moved", objects for "repaired".'),
+    count: z
+      .int()
+      .nullable()
+      .describe('The number of token ranges in a "moved" event, or of objects in a "repaired" event.'),
     message: z.string(),
   }) satisfies z.ZodType<status.RingEvent>,
   Capacity: z.object({
@@ -112,10 +115,15 @@ const response = (description: string, content?: unknown): unknown =>
   content === undefined ? { description } : { description, content };
 const jsonResponse = (description: string, name: keyof typeof SCHEMAS): unknown =>
   response(description, json(ref(name)));
-const problem = (description: string): unknown =>
+const problemResponse = (description: string): unknown =>
   response(description, { 'application/problem+json': { schema: ref('Problem') } });
 const jsonBody = (schema: z.ZodType, required = true): unknown => ({ required, content: json(toJsonSchema(schema)) });
-const query = (name: string, description: string | undefined, schema: unknown = STRING, required = false): unknown => ({
+const queryParameter = (
+  name: string,
+  description: string | undefined,
+  schema: unknown = STRING,
+  required = false,
+): unknown => ({
   name,
   in: 'query',
   required,
@@ -123,9 +131,16 @@ const query = (name: string, description: string | undefined, schema: unknown = 
   description,
 });
 const queryParameters = ({ shape }: z.ZodObject<Record<string, z.ZodType>>): unknown[] =>
-  Object.entries(shape).map(([name, schema]) => query(name, schema.description, toJsonSchema(schema, 'output')));
-const header = (name: string, description: string): unknown => ({ name, in: 'header', schema: STRING, description });
-const pathName = (description: string): unknown => ({
+  Object.entries(shape).map(([name, schema]) =>
+    queryParameter(name, schema.description, toJsonSchema(schema, 'output')),
+  );
+const headerParameter = (name: string, description: string): unknown => ({
+  name,
+  in: 'header',
+  schema: STRING,
+  description,
+});
+const pathParameter = (description: string): unknown => ({
   name: 'name',
   in: 'path',
   required: true,
@@ -133,53 +148,56 @@ const pathName = (description: string): unknown => ({
   description,
 });
 
-const OBJECT_NAME = pathName(
+const OBJECT_NAME = pathParameter(
   `The object key: 1 to ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL, percent-encoded once ("?" is %3F). ` +
     'Slashes need no encoding. "." and ".." segments are rejected.',
 );
-const USER_NAME = pathName('The user name.');
-const BUCKET_NAME = pathName('The bucket name.');
-const IF_MATCH = header('If-Match', 'Proceed only if the object has one of these ETags, or for "*", if it exists.');
-const IDEMPOTENCY_KEY = header(
+const USER_NAME = pathParameter('The user name.');
+const BUCKET_NAME = pathParameter('The bucket name.');
+const IF_MATCH = headerParameter(
+  'If-Match',
+  'Proceed only if the object has one of these ETags, or for "*", if it exists.',
+);
+const IDEMPOTENCY_KEY = headerParameter(
   'Idempotency-Key',
   'Unique per write and reused for its retries. A write with a UUIDv7 is never applied twice. Other values are ' +
     'deduplicated only against the most recent writes to the object.',
 );
 const READ_PARAMETERS = [
   OBJECT_NAME,
-  query(
+  queryParameter(
     'consistency',
     '"one" reads the nearest replica, which may be stale. The response then has x-dht-consistency: one.',
     { enum: ['linearizable', 'one'] },
   ),
   IF_MATCH,
-  header('If-None-Match', 'Return 304 if the object has one of these ETags.'),
-  header('If-Modified-Since', 'Return 304 if the object is not newer. Ignored if If-None-Match is present.'),
-  header('If-Unmodified-Since', 'Return 412 if the object is newer. Ignored if If-Match is present.'),
+  headerParameter('If-None-Match', 'Return 304 if the object has one of these ETags.'),
+  headerParameter('If-Modified-Since', 'Return 304 if the object is not newer. Ignored if If-None-Match is present.'),
+  headerParameter('If-Unmodified-Since', 'Return 412 if the object is newer. Ignored if If-Match is present.'),
 ];
 
-const UNAVAILABLE = { 503: problem('No quorum, or the node is starting or overloaded.') };
-const NOT_READY = { 503: problem('The node is starting.') };
-const PRECONDITION_FAILED = { 412: problem('Precondition failed.') };
-const NO_USER = { 404: problem('The user does not exist.') };
-const NO_BUCKET = { 404: problem('The bucket does not exist.') };
+const UNAVAILABLE = { 503: problemResponse('No quorum, or the node is starting or overloaded.') };
+const NOT_READY = { 503: problemResponse('The node is starting.') };
+const PRECONDITION_FAILED = { 412: problemResponse('Precondition failed.') };
+const USER_NOT_FOUND = { 404: problemResponse('The user does not exist.') };
+const BUCKET_NOT_FOUND = { 404: problemResponse('The bucket does not exist.') };
 const FORBIDDEN_OR_THROTTLED = {
-  403: problem('Access denied, or a cross-site request without credentials.'),
-  429: problem('Too many failed sign-ins from this address.'),
+  403: problemResponse('Access denied, or a cross-site request without credentials.'),
+  429: problemResponse('Too many failed sign-ins from this address.'),
 };
 const READ_RESPONSES = {
   304: response('Not modified.'),
-  400: problem('Invalid object key or parameter.'),
-  404: problem('The object does not exist.'),
+  400: problemResponse('Invalid object key or parameter.'),
+  404: problemResponse('The object does not exist.'),
   ...PRECONDITION_FAILED,
   ...UNAVAILABLE,
 };
 const WRITE_RESPONSES = {
-  400: problem('Invalid object key or header, or an unexpected query parameter.'),
-  409: problem('This attempt was not applied, but an earlier attempt of the same write may have been.'),
+  400: problemResponse('Invalid object key or header, or an unexpected query parameter.'),
+  409: problemResponse('This attempt was not applied, but an earlier attempt of the same write may have been.'),
   ...PRECONDITION_FAILED,
-  503: problem('The write failed (outcome "not-applied") or may have been applied (outcome "unknown").'),
-  507: problem('Out of disk space.'),
+  503: problemResponse('The write failed (outcome "not-applied") or may have been applied (outcome "unknown").'),
+  507: problemResponse('Out of disk space.'),
 };
 const PART_RESULTS = json({ type: 'array', items: { anyOf: [ref('Receipt'), ref('Problem')] } });
 
@@ -193,39 +211,45 @@ const OBJECT_PATHS: Paths = {
     get: {
       summary: 'List objects across the cluster, in byte order of their keys',
       parameters: [
-        query('prefix', 'Return only keys that start with this prefix.'),
-        query('delimiter', 'Group keys that contain the delimiter after the prefix into common prefixes.'),
-        query('limit', 'Maximum number of objects and common prefixes per page.', {
+        queryParameter('prefix', 'Return only keys that start with this prefix.'),
+        queryParameter('delimiter', 'Group keys that contain the delimiter after the prefix into common prefixes.'),
+        queryParameter('limit', 'Maximum number of objects and common prefixes per page.', {
           type: 'integer',
           minimum: 1,
           maximum: MAX_LIST_PAGE_SIZE,
         }),
-        query('cursor', 'The cursor of the previous page.'),
+        queryParameter('cursor', 'The cursor of the previous page.'),
       ],
       responses: {
         200: jsonResponse('One page of results.', 'Listing'),
-        400: problem('Invalid or unknown parameter.'),
+        400: problemResponse('Invalid or unknown parameter.'),
         ...UNAVAILABLE,
       },
     },
     post: {
       summary: 'Upload the files of a form, using their file names as object keys',
-      parameters: [query('prefix', 'Prepended to each file name.')],
+      parameters: [queryParameter('prefix', 'Prepended to each file name.')],
       requestBody: {
         required: true,
         content: { 'multipart/form-data': { schema: { type: 'object', additionalProperties: BINARY } } },
       },
       responses: {
         200: response('All parts were stored. One result per file, in order.', PART_RESULTS),
-        207: response('All files were stored. Each non-empty field that is not a file has a problem.', PART_RESULTS),
-        400: problem(
+        207: response(
+          'All files were stored. Each non-empty form field that is not a file was ignored and is reported as an ' +
+            'error.',
+          PART_RESULTS,
+        ),
+        400: problemResponse(
           'Malformed or truncated form. If a file could not be stored, the status and code are those of the first ' +
             'such file, as for a PUT. "parts" has the result of each part that was processed.',
         ),
-        411: problem('The request has no body.'),
-        413: problem('Too many parts or too much non-file data. "parts" has the results of the preceding parts.'),
-        503: problem('The node is starting or overloaded, or a file could not be stored.'),
-        507: problem('Out of disk space.'),
+        411: problemResponse('The request has no body.'),
+        413: problemResponse(
+          'Too many parts or too much non-file data. "parts" has the results of the preceding parts.',
+        ),
+        503: problemResponse('The node is starting or overloaded, or a file could not be stored.'),
+        507: problemResponse('Out of disk space.'),
       },
     },
   },
@@ -234,8 +258,8 @@ const OBJECT_PATHS: Paths = {
       summary: 'Get an object or a byte range of it',
       parameters: [
         ...READ_PARAMETERS,
-        header('Range', 'bytes=a-b, bytes=a- or bytes=-n. Multiple ranges return the whole object.'),
-        header('If-Range', 'Return the whole object unless it has this ETag. A date never matches.'),
+        headerParameter('Range', 'bytes=a-b, bytes=a- or bytes=-n. Multiple ranges return the whole object.'),
+        headerParameter('If-Range', 'Return the whole object unless it has this ETag. A date never matches.'),
       ],
       responses: {
         200: response(
@@ -244,7 +268,7 @@ const OBJECT_PATHS: Paths = {
           BYTES,
         ),
         206: response('The requested range, with Content-Range.', BYTES),
-        416: problem('Range not satisfiable. Content-Range has the object size.'),
+        416: problemResponse('Range not satisfiable. Content-Range has the object size.'),
         ...READ_RESPONSES,
       },
     },
@@ -258,11 +282,11 @@ const OBJECT_PATHS: Paths = {
       parameters: [
         OBJECT_NAME,
         IF_MATCH,
-        header('If-None-Match', '"*" writes only if the object does not exist.'),
+        headerParameter('If-None-Match', '"*" writes only if the object does not exist.'),
         IDEMPOTENCY_KEY,
-        header('Content-MD5', 'Verified before the write is committed.'),
-        header('Content-Digest', 'md5, sha-256 or sha-512. Verified before the write is committed.'),
-        header('Repr-Digest', 'Same as Content-Digest.'),
+        headerParameter('Content-MD5', 'Verified before the write is committed.'),
+        headerParameter('Content-Digest', 'md5, sha-256 or sha-512. Verified before the write is committed.'),
+        headerParameter('Repr-Digest', 'Same as Content-Digest.'),
       ],
       requestBody: {
         description:
@@ -274,8 +298,8 @@ const OBJECT_PATHS: Paths = {
       responses: {
         200: jsonResponse('Replaced.', 'Receipt'),
         201: jsonResponse('Created.', 'Receipt'),
-        411: problem('Content-Length or chunked encoding is required.'),
-        422: problem('The body does not match the declared digest.'),
+        411: problemResponse('Content-Length or chunked encoding is required.'),
+        422: problemResponse('The body does not match the declared digest.'),
         ...WRITE_RESPONSES,
       },
     },
@@ -284,7 +308,7 @@ const OBJECT_PATHS: Paths = {
       parameters: [OBJECT_NAME, IF_MATCH, IDEMPOTENCY_KEY],
       responses: {
         204: response('Deleted, or the object did not exist.'),
-        422: problem('The Idempotency-Key was already used for a different request.'),
+        422: problemResponse('The Idempotency-Key was already used for a different request.'),
         ...WRITE_RESPONSES,
       },
     },
@@ -298,12 +322,12 @@ const USER_AND_BUCKET_PATHS: Paths = {
       summary: 'Create a user or replace its permissions',
       parameters: [USER_NAME],
       requestBody: jsonBody(requests.putUserBody),
-      responses: { 200: jsonResponse('The stored user.', 'User'), 409: problem('The user already exists.') },
+      responses: { 200: jsonResponse('The stored user.', 'User'), 409: problemResponse('The user already exists.') },
     },
     delete: {
       summary: 'Delete a user and its access keys',
       parameters: [USER_NAME],
-      responses: { 204: response('Deleted.'), ...NO_USER },
+      responses: { 204: response('Deleted.'), ...USER_NOT_FOUND },
     },
   },
   '/v1/users/{name}/keys': {
@@ -313,9 +337,9 @@ const USER_AND_BUCKET_PATHS: Paths = {
       requestBody: jsonBody(requests.createKeyBody, false),
       responses: {
         200: jsonResponse('The new key. The secret key cannot be retrieved later.', 'NewKey'),
-        ...NO_USER,
-        409: problem('The access key already exists.'),
-        501: problem('No secret is configured for encrypting access keys.'),
+        ...USER_NOT_FOUND,
+        409: problemResponse('The access key already exists.'),
+        501: problemResponse('No secret is configured for encrypting access keys.'),
       },
     },
   },
@@ -323,8 +347,8 @@ const USER_AND_BUCKET_PATHS: Paths = {
   '/v1/keys/{name}': {
     delete: {
       summary: 'Delete an access key (effective on all nodes within seconds)',
-      parameters: [pathName('The access key ID.')],
-      responses: { 204: response('Deleted.'), 404: problem('The access key does not exist.') },
+      parameters: [pathParameter('The access key ID.')],
+      responses: { 204: response('Deleted.'), 404: problemResponse('The access key does not exist.') },
     },
   },
   '/v1/buckets': {
@@ -344,18 +368,18 @@ const USER_AND_BUCKET_PATHS: Paths = {
     get: {
       summary: 'Get the quota and usage of a bucket',
       parameters: [BUCKET_NAME],
-      responses: { 200: jsonResponse('The quota.', 'Quota'), ...NO_BUCKET },
+      responses: { 200: jsonResponse('The quota.', 'Quota'), ...BUCKET_NOT_FOUND },
     },
     put: {
       summary: 'Set the quota of a bucket and start counting its usage',
       parameters: [BUCKET_NAME],
       requestBody: jsonBody(requests.putQuotaBody),
-      responses: { 200: jsonResponse('The new quota.', 'Quota'), ...NO_BUCKET },
+      responses: { 200: jsonResponse('The new quota.', 'Quota'), ...BUCKET_NOT_FOUND },
     },
     delete: {
       summary: 'Remove the quota of a bucket',
       parameters: [BUCKET_NAME],
-      responses: { 204: response('Removed.'), ...NO_BUCKET },
+      responses: { 204: response('Removed.'), ...BUCKET_NOT_FOUND },
     },
   },
 };
@@ -383,19 +407,19 @@ const STATUS_PATHS: Paths = {
   '/v1/events': {
     get: {
       summary: 'Stream cluster events as server-sent events, starting with the retained history',
-      parameters: [header('Last-Event-ID', 'Resume after this event.')],
+      parameters: [headerParameter('Last-Event-ID', 'Resume after this event.')],
       responses: {
         200: response('`event` is the kind, `data` is the event as JSON, and `id` is for Last-Event-ID.', {
           'text/event-stream': { schema: ref('Event') },
         }),
-        503: problem('The node is starting, or too many event streams are open.'),
+        503: problemResponse('The node is starting, or too many event streams are open.'),
       },
     },
   },
   '/v1/ring/lookup': {
     get: {
-      summary: 'Explain the placement of an object (requires the "own" role)',
-      parameters: [query('name', 'The object key.', STRING, true)],
+      summary: 'Explain the placement of an object (requires the admin role, "own")',
+      parameters: [queryParameter('name', 'The object key.', STRING, true)],
       responses: { 200: jsonResponse('Hash, token range, preference list and replica states.', 'Explanation') },
     },
   },
@@ -408,7 +432,7 @@ const MANAGEMENT_PATHS: Paths = {
       parameters: queryParameters(requests.previewQuery),
       responses: {
         200: jsonResponse('The data to move, estimated duration and risks, or the reason for rejection.', 'Preview'),
-        400: problem('Exactly one of add and remove is required, or the member does not exist.'),
+        400: problemResponse('Exactly one of add and remove is required, or the member does not exist.'),
       },
     },
   },
@@ -418,8 +442,8 @@ const MANAGEMENT_PATHS: Paths = {
       requestBody: jsonBody(requests.removeMemberBody),
       responses: {
         202: jsonResponse('Started. Poll GET /v1/ring for progress.', 'Ring'),
-        400: problem('Invalid body, or the member does not exist.'),
-        409: problem('Rejected, for the reason shown by the preview.'),
+        400: problemResponse('Invalid body, or the member does not exist.'),
+        409: problemResponse('Rejected, for the reason shown by the preview.'),
       },
     },
   },
@@ -429,8 +453,8 @@ const MANAGEMENT_PATHS: Paths = {
       requestBody: jsonBody(requests.joinBody),
       responses: {
         200: jsonResponse('The node has joined and is serving.', 'Node'),
-        409: problem('The node belongs to another cluster.'),
-        503: problem('No seed responded in time.'),
+        409: problemResponse('The node belongs to another cluster.'),
+        503: problemResponse('No seed responded in time.'),
       },
     },
   },
@@ -439,8 +463,8 @@ const MANAGEMENT_PATHS: Paths = {
       summary: 'Create a single-use console sign-in link for the administrator, valid for 10 minutes',
       responses: {
         200: jsonResponse('The link.', 'SignInLink'),
-        409: problem('No administrator access key is configured on this node.'),
-        503: problem('The credentials cannot be verified because the cluster is unavailable.'),
+        409: problemResponse('No administrator access key is configured on this node.'),
+        503: problemResponse('The credentials cannot be verified because the cluster is unavailable.'),
       },
     },
   },
@@ -449,7 +473,7 @@ const MANAGEMENT_PATHS: Paths = {
       summary: 'Decommission this node',
       responses: {
         202: jsonResponse('Started. Poll GET /v1/node for progress.', 'Node'),
-        409: problem('The node cannot leave in its current state.'),
+        409: problemResponse('The node cannot leave in its current state.'),
       },
     },
   },
@@ -461,7 +485,10 @@ const MANAGEMENT_PATHS: Paths = {
       requestBody: jsonBody(requests.recoverBody),
       responses: {
         200: jsonResponse('The recovered cluster.', 'Ring'),
-        409: problem('Nothing to recover, data loss was not accepted (see "detail"), or a surviving node objected.'),
+        409: problemResponse(
+          'Nothing to recover, data loss was not accepted (see "detail"), or a surviving node rejected the ' +
+            'recovery.',
+        ),
       },
     },
   },
@@ -476,7 +503,7 @@ function withDefaults(
   const mapValues = <T>(record: Readonly<Record<string, T>>, map: (value: T) => T): Record<string, T> =>
     Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value)]));
   const authErrors = {
-    401: problem('Missing or invalid credentials, or insufficient role.'),
+    401: problemResponse('Missing or invalid credentials, or insufficient role.'),
     ...FORBIDDEN_OR_THROTTLED,
   };
   return mapValues(paths, (operations) =>
@@ -523,7 +550,10 @@ export function buildOpenApiDocument(port: ApiPort, version: string): OpenApiDoc
       version,
       description: 'An S3-compatible, strongly consistent object store. Any node can serve any object.',
     },
-    paths: withDefaults(PATHS[port], { 400: problem('Invalid request.'), 413: problem('Request body too large.') }),
+    paths: withDefaults(PATHS[port], {
+      400: problemResponse('Invalid request.'),
+      413: problemResponse('Request body too large.'),
+    }),
     components: {
       schemas: Object.fromEntries(Object.entries(SCHEMAS).map(([name, schema]) => [name, toJsonSchema(schema)])),
       securitySchemes: {
@@ -538,7 +568,7 @@ export function buildOpenApiDocument(port: ApiPort, version: string): OpenApiDoc
   };
 }
 
-/** Returns the handler of GET /v1/openapi.json. It serializes once, so that unread responses share one buffer. */
+/** Returns the handler of GET /v1/openapi.json. The document is serialized once, so all responses share one buffer. */
 export function serveOpenApi(port: ApiPort, version: string, requestIds: RequestIds): RequestListener {
   const body = Buffer.from(`${JSON.stringify(buildOpenApiDocument(port, version), null, 2)}\n`);
   return (_req, res) => sendText(res, 200, 'application/json', body, requestIds.next());

@@ -1,7 +1,8 @@
 /**
- * A node's storage engine: a write-ahead log, an in-memory index, and one file per large body. Each change is appended
- * to the open batch and applied to the in-memory state in one synchronous step, and resolves when that batch is
- * durable. A read costs at most one positioned disk read.
+ * A node's storage engine: a write-ahead log, an in-memory index, and one file per large object body. Each key has a
+ * Paxos register (promised ballot and accepted record). A change is appended to the open log batch and applied to the
+ * in-memory state in one synchronous step, and resolves when that batch is durable. A read costs at most one positioned
+ * disk read.
  *
  * Corrupt data is never returned. A corrupt body is marked as not stored, a corrupt record fails the read, and both are
  * reported to `onCorruption`.
@@ -73,7 +74,7 @@ export interface LocalStoreOptions {
   /** Cache sizes for records and for inline bodies. */
   readonly recordCacheBytes: number;
   readonly bodyCacheBytes: number;
-  /** Maximum number of staged bodies, at about 200 bytes of memory each. Bounds the writes in flight. */
+  /** Maximum number of staged (stored but not yet accepted) bodies. Each uses about 200 bytes of memory. */
   readonly stagedBodiesMax: number;
   /** Memory budget of the index. Bounds the number of objects. */
   readonly indexBytesMax: number;
@@ -93,7 +94,7 @@ export interface LocalStoreOptions {
 export type OpenOutcome =
   | { readonly kind: 'opened'; readonly store: LocalStore }
   | Exclude<OpenFailure, { kind: 'corrupt' }>
-  /** `addresses` lists the cluster members that could still be read from the corrupt directory. */
+  /** `addresses` lists the member addresses that could still be read from the corrupt directory. */
   | (Extract<OpenFailure, { kind: 'corrupt' }> & { readonly addresses: readonly string[] });
 
 /** Names scanned before yielding to the event loop. */
@@ -117,9 +118,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #maintenance: LogMaintenance;
   readonly #recordCache: LogCache;
   readonly #bodies: LocalBodies;
-  readonly #space: SpaceGuard;
-  readonly #budget: IndexBudget;
-  readonly #ceiling: PromiseCeiling;
+  readonly #spaceGuard: SpaceGuard;
+  readonly #indexBudget: IndexBudget;
+  readonly #promiseCeiling: PromiseCeiling;
   #identityUpdate: Promise<void> | null = null;
   /** Peers whose last known log position has changed since the previous batch. */
   readonly #dirtyPeers = new Set<NodeId>();
@@ -173,18 +174,18 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#lock = lock;
     this.#ownership = new OwnershipMonitor(deps, options.directory, identity);
     const confirmOwner = (): Promise<void> => this.#ownership.confirm();
-    this.#space = space;
-    this.#budget = new IndexBudget(state, options.indexBytesMax, deps.log);
+    this.#spaceGuard = space;
+    this.#indexBudget = new IndexBudget(state, options.indexBytesMax, deps.log);
     this.#recordCache = new LogCache(options.recordCacheBytes);
     this.recoveredPosition = end.position;
-    this.#ceiling = new PromiseCeiling(state.node, identity.nodeId);
+    this.#promiseCeiling = new PromiseCeiling(state.node, identity.nodeId);
     this.#log = new WriteAheadLog(
       {
         disk: deps.disk,
         onFailure: deps.onFailure,
         onSeal: () => {
-          this.#appendPeers();
-          this.#appendCeiling(this.#ceiling.next(deps.clock.wallNow()));
+          this.#appendPeerPositions();
+          this.#appendPromiseCeiling(this.#promiseCeiling.next(deps.clock.wallNow()));
         },
         onDurable: () => {
           this.#onDurable();
@@ -238,17 +239,17 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#bodies.reconcile(inventory);
     const { lostBodies } = recovered;
     if (lostBodies > 0) this.#reportCorruption(`corrupt or missing bodies in the log: ${lostBodies}`, null);
-    // The newest checkpoint is corrupt, so there is no fallback until another is written.
+    // The newest checkpoint is corrupt, so write another to restore a fallback for recovery.
     if (recovered.isNewestCheckpointCorrupt) this.#maintenance.requestCheckpoint();
   }
 
-  /** Addresses of the members to contact after this node has discarded its data and taken a new ID. Otherwise empty. */
+  /** The member addresses to contact if this node has discarded its data and taken a new ID. Otherwise empty. */
   get rejoin(): readonly string[] {
     return this.#identity.rejoin;
   }
 
   #onDurable(): void {
-    this.#ceiling.onDurable();
+    this.#promiseCeiling.onDurable();
     this.#maintenance.onBatchDurable();
     if (!this.#identity.hasLog) this.#identityUpdate ??= this.#persistHasLog();
   }
@@ -266,10 +267,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /**
-   * Stops waiting for disk space. Blocked changes, and later ones that hit a full volume, fail with an unknown outcome.
+   * Stops waiting for disk space. Changes that are blocked on a full volume, now or later, fail with an unknown
+   * outcome.
    */
   abortSpaceWaits(): Promise<void> {
-    return this.#space.close();
+    return this.#spaceGuard.close();
   }
 
   async close(): Promise<void> {
@@ -277,7 +279,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     await this.abortSpaceWaits();
     await this.#bodies.close();
     await this.#maintenance.close();
-    if (this.#log.failure === null) this.#appendCeiling(this.#ceiling.close());
+    if (this.#log.failure === null) this.#appendPromiseCeiling(this.#promiseCeiling.close());
     await this.#log.close();
     await this.#identityUpdate;
     await this.#ownership.stop();
@@ -296,20 +298,20 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.node.floor;
   }
 
-  async load(key: ObjectKey, head: RegisterSummary): Promise<LoadedRecord | null> {
-    if (head.kind === 'none') return null;
-    const { position, bytes } = this.#locateRecord(key, head);
+  async load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
+    if (summary.kind === 'none') return null;
+    const { position, bytes } = this.#locateRecord(key, summary);
     const cached = this.#recordCache.view(position);
     const cachedRecord = cached === null ? null : parseAccepted(cached, bytes);
     if (cachedRecord !== null) return cachedRecord;
     if (!this.#log.contains(position)) return null;
-    const stored = await this.#log.read(position, bytes).catch(throwReadError);
-    const loaded = parseAccepted(stored, bytes);
+    const storedValue = await this.#log.read(position, bytes).catch(throwReadError);
+    const loaded = parseAccepted(storedValue, bytes);
     if (loaded === null) {
       this.#reportCorruption(`checksum mismatch in the record at log position ${position}`, key);
       throw new DhtError('DHT_ERR_DATA_DAMAGED', `checksum mismatch in the record at log position ${position}`);
     }
-    this.#recordCache.put(position, stored);
+    this.#recordCache.put(position, storedValue);
     return loaded;
   }
 
@@ -332,10 +334,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       const current = this.#state.index.find(key);
       return current !== null && current.recordAt === recordAt && equalBallots(current.accepted, entry.accepted);
     };
-    const stored = this.#log.contains(recordAt)
+    const storedValue = this.#log.contains(recordAt)
       ? await readWithRetry(() => this.#log.read(recordAt, recordBytes), throttle)
       : null;
-    const loaded = stored === null ? null : parseAccepted(stored, recordBytes);
+    const loaded = storedValue === null ? null : parseAccepted(storedValue, recordBytes);
     if (loaded === null) {
       if (!isUnchanged()) return { bytes: recordBytes, isIntact: true };
       this.#recordCache.delete(recordAt);
@@ -349,9 +351,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   /** Returns the object name of an accepted register, even if its record is unreadable. */
   async findName(key: ObjectKey): Promise<string | null> {
-    const head = this.head(key);
-    if (head === null || head.kind === 'none') return null;
-    const loaded = await this.load(key, head).catch(() => null);
+    const summary = this.head(key);
+    if (summary === null || summary.kind === 'none') return null;
+    const loaded = await this.load(key, summary).catch(() => null);
     if (loaded !== null) return loaded.name;
     return this.#scanForName(key);
   }
@@ -402,15 +404,15 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   checkCapacity(key: ObjectKey, source: ObjectSource): DhtError | null {
-    return this.#budget.checkCapacity(key, source) ?? this.#space.checkCapacity(source);
+    return this.#indexBudget.checkCapacity(key, source) ?? this.#spaceGuard.checkCapacity(source);
   }
 
   indexMemory(): IndexMemory {
-    return this.#budget.view();
+    return this.#indexBudget.view();
   }
 
   spaceView(): SpaceView {
-    return this.#space.view();
+    return this.#spaceGuard.view();
   }
 
   scanTombstones(
@@ -427,7 +429,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       this.#log.bytes +
       this.#maintenance.report().checkpointBytes +
       this.#state.index.fileBytes +
-      this.#space.view().ballastBytes
+      this.#spaceGuard.view().ballastBytes
     );
   }
 
@@ -457,7 +459,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
   ): Promise<void> {
     const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
-    if (!this.#ceiling.covers(ballot)) return this.#commitChange(record, staged?.bytes ?? null, key);
+    if (!this.#promiseCeiling.covers(ballot)) return this.#commitChange(record, staged?.bytes ?? null, key);
     try {
       this.#apply(record, staged?.bytes ?? null, 'none');
     } catch (error) {
@@ -477,7 +479,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
-    const rejection = this.#space.checkCapacity('replica');
+    const rejection = this.#spaceGuard.checkCapacity('replica');
     return rejection === null ? this.#bodies.openWriter(key, bodyId, check) : Promise.reject(rejection);
   }
 
@@ -491,9 +493,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
-    const purged = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
-    if (purged.length > 0) await this.#commitChange({ kind: 'purge', entries: purged }, null, 'all');
-    return purged.length;
+    const purgeableEntries = entries.filter(({ key, ballot }) => this.#state.isTombstoneAt(key, ballot));
+    if (purgeableEntries.length > 0)
+      await this.#commitChange({ kind: 'purge', entries: purgeableEntries }, null, 'all');
+    return purgeableEntries.length;
   }
 
   get nodeId(): NodeId {
@@ -544,35 +547,35 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /** Appends, applies and commits a record. If it cannot be stored, rejects without side effects. */
-  #commitChange(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): Promise<void> {
+  #commitChange(record: LogRecord, body: Buffer | null, affectedKeys: ObjectKey | 'all' | 'none'): Promise<void> {
     try {
-      this.#apply(record, body, changes);
+      this.#apply(record, body, affectedKeys);
     } catch (error) {
       return Promise.reject(error as Error);
     }
-    const done = this.#log.commit();
-    this.#bodies.unlinkUnreferenced(this.#options.unlinkBeforeSync ? Promise.resolve() : done);
-    return this.#options.resolveBeforeSync ? Promise.resolve() : done;
+    const commitPromise = this.#log.commit();
+    this.#bodies.unlinkUnreferenced(this.#options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
+    return this.#options.resolveBeforeSync ? Promise.resolve() : commitPromise;
   }
 
   /** Appends a record to the open batch and applies it. Has no side effects if it throws. */
-  #apply(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): void {
+  #apply(record: LogRecord, body: Buffer | null, affectedKeys: ObjectKey | 'all' | 'none'): void {
     const rejection = this.#log.failure ?? this.#checkAdmission(record, body);
     if (rejection !== null) throw rejection;
     checkBounds(record);
-    const at = this.#log.append(record, body, changes);
-    this.#state.apply(record, at, body?.length ?? 0, this.#deps.clock.monotonicNow());
-    this.#budget.update();
-    if (record.kind === 'accept') this.#recordCache.put(at.recordAt, this.#log.viewLastRecord(at));
-    if (body !== null) this.#bodies.cacheBody(at.bodyAt, body);
+    const location = this.#log.append(record, body, affectedKeys);
+    this.#state.apply(record, location, body?.length ?? 0, this.#deps.clock.monotonicNow());
+    this.#indexBudget.update();
+    if (record.kind === 'accept') this.#recordCache.put(location.recordAt, this.#log.viewLastRecord(location));
+    if (body !== null) this.#bodies.cacheBody(location.bodyAt, body);
   }
 
   /**
-   * Returns where the record that `head` describes is now stored. If it has been overwritten, returns its old location.
+   * Returns the current log location of the summarized record, or its old location if a newer record has replaced it.
    */
-  #locateRecord(key: ObjectKey, head: RegisterSummary): RecordLocation {
+  #locateRecord(key: ObjectKey, summary: RegisterSummary): RecordLocation {
     const entry = this.#state.index.find(key);
-    if (entry === null || !equalBallots(entry.accepted, head.accepted)) return head.recordAt as RecordLocation;
+    if (entry === null || !equalBallots(entry.accepted, summary.accepted)) return summary.recordAt as RecordLocation;
     return { position: entry.recordAt, bytes: entry.recordBytes };
   }
 
@@ -582,9 +585,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
    */
   #checkAdmission(record: LogRecord, body: Buffer | null): DhtError | null {
     if (record.kind !== 'promise' && record.kind !== 'accept' && record.kind !== 'stage') return null;
-    if (this.#space.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
+    if (this.#spaceGuard.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
     return (
-      (body === null ? null : this.#space.checkCapacity('replica')) ?? this.#budget.checkCapacity(record.key, 'replica')
+      (body === null ? null : this.#spaceGuard.checkCapacity('replica')) ??
+      this.#indexBudget.checkCapacity(record.key, 'replica')
     );
   }
 
@@ -609,16 +613,20 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return isFound ? name : null;
   }
 
-  #appendPeers(): void {
+  #appendPeerPositions(): void {
     for (const peer of this.#dirtyPeers) {
-      const stored = this.#state.node.getPeerPosition(peer);
-      if (stored !== null)
-        this.#log.append({ kind: 'peer-position', peer, boot: stored.boot, position: stored.position }, null, 'none');
+      const storedValue = this.#state.node.getPeerPosition(peer);
+      if (storedValue !== null)
+        this.#log.append(
+          { kind: 'peer-position', peer, boot: storedValue.boot, position: storedValue.position },
+          null,
+          'none',
+        );
     }
     this.#dirtyPeers.clear();
   }
 
-  #appendCeiling(ballot: Ballot | null): void {
+  #appendPromiseCeiling(ballot: Ballot | null): void {
     if (ballot !== null) this.#apply({ kind: 'ceiling', ballot }, null, 'none');
   }
 

@@ -34,16 +34,16 @@ const LAST_CHUNK = '0\r\n\r\n';
 export async function runLoad(targets: readonly LoadTarget[], options: LoadOptions): Promise<LoadResult> {
   const latencies: number[] = [];
   let failures = 0;
-  let next = 0;
+  let nextRequestIndex = 0;
   const startMs = performance.now();
   const end = startMs + options.seconds * 1000;
   await Promise.all(
-    Array.from({ length: options.concurrency }, async (_, c) => {
-      const target = targets[c % targets.length] as LoadTarget;
+    Array.from({ length: options.concurrency }, async (_, connectionIndex) => {
+      const target = targets[connectionIndex % targets.length] as LoadTarget;
       const connection = await LoadConnection.open(target.port);
       while (performance.now() < end) {
         const sentAt = performance.now();
-        const status = await connection.exchange(options.request(next++));
+        const status = await connection.exchange(options.request(nextRequestIndex++));
         latencies.push(performance.now() - sentAt);
         if (!options.expectStatus.includes(status)) failures += 1;
         if (options.pauseMs !== undefined) await setTimeout(options.pauseMs);
@@ -115,14 +115,14 @@ class LoadConnection {
     this.#received.push(bytes);
     this.#receivedBytes += bytes.length;
     if (this.#expectedBytes < 0) {
-      const all = this.#received.length === 1 ? bytes : Buffer.concat(this.#received);
-      const headEnd = all.indexOf('\r\n\r\n');
-      if (headEnd < 0) return;
-      const head = all.toString('latin1', 0, headEnd);
-      this.#status = Number(head.slice(9, 12));
-      this.#expectedBytes = /\r\ntransfer-encoding: *chunked/i.test(head)
+      const response = this.#received.length === 1 ? bytes : Buffer.concat(this.#received);
+      const headersEnd = response.indexOf('\r\n\r\n');
+      if (headersEnd < 0) return;
+      const headers = response.toString('latin1', 0, headersEnd);
+      this.#status = Number(headers.slice(9, 12));
+      this.#expectedBytes = /\r\ntransfer-encoding: *chunked/i.test(headers)
         ? Infinity
-        : headEnd + 4 + Number(/\r\ncontent-length: *(\d+)/i.exec(head)?.[1] ?? 0);
+        : headersEnd + 4 + Number(/\r\ncontent-length: *(\d+)/i.exec(headers)?.[1] ?? 0);
     }
     if (this.#receivedBytes < this.#expectedBytes && !(this.#expectedBytes === Infinity && this.#endsWithLastChunk()))
       return;

@@ -10,30 +10,30 @@ import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-stor
 
 /**
  * The simulator's in-memory store with fault injection and resumable uploads, for unit tests. Syncs complete without
- * advancing the clock, except between `hold()` and `sync()`.
+ * advancing the clock, except between `pauseSyncs()` and `resumeSyncs()`.
  */
 export class FaultyStore extends MemoryStore {
   /** Chunks of unfinished large bodies. */
   readonly staging = new Map<BodyId, Buffer[]>();
-  /** Rejects new large bodies. */
+  /** When true, new large bodies are rejected. */
   isFull = false;
-  /** Rejects new keys. */
+  /** When true, new keys are rejected. */
   isIndexFull = false;
   /** Awaited before each append, to simulate a slow or failing disk. */
   beforeAppend: (bodyId: BodyId) => Promise<void> = () => Promise.resolve();
   readonly #writers = new Set<BodyId>();
-  readonly #corrupted = new Map<BodyId, Buffer | null>();
-  readonly #syncs: { held: (() => void)[] | null };
+  readonly #corruptedBodies = new Map<BodyId, Buffer | null>();
+  readonly #syncs: { pending: (() => void)[] | null };
   #recoveredPromiseCeiling = ZERO_BALLOT;
 
   constructor(nodeId: NodeId, clock: Clock) {
-    const syncs: { held: (() => void)[] | null } = { held: null };
+    const syncs: { pending: (() => void)[] | null } = { pending: null };
     const syncClock: Clock = {
       monotonicNow: () => clock.monotonicNow(),
       wallNow: () => clock.wallNow(),
       after: (_, completeSync) => {
-        if (syncs.held === null) completeSync();
-        else syncs.held.push(completeSync);
+        if (syncs.pending === null) completeSync();
+        else syncs.pending.push(completeSync);
         return { cancel: () => undefined };
       },
     };
@@ -42,18 +42,18 @@ export class FaultyStore extends MemoryStore {
   }
 
   hold(): void {
-    this.#syncs.held ??= [];
+    this.#syncs.pending ??= [];
   }
 
   sync(): void {
-    const held = this.#syncs.held ?? [];
-    this.#syncs.held = null;
-    for (const completeSync of held) completeSync();
+    const pendingSyncs = this.#syncs.pending ?? [];
+    this.#syncs.pending = null;
+    for (const completeSync of pendingSyncs) completeSync();
   }
 
   /** Replaces the content of a body until it is written again. Null simulates a lost body. */
   corruptBody(bodyId: BodyId, bytes: Buffer | null): void {
-    this.#corrupted.set(bodyId, bytes);
+    this.#corruptedBodies.set(bodyId, bytes);
   }
 
   get writerCount(): number {
@@ -73,11 +73,11 @@ export class FaultyStore extends MemoryStore {
   }
 
   override stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
-    this.#corrupted.delete(bodyId);
+    this.#corruptedBodies.delete(bodyId);
     return super.stage(key, bodyId, bytes);
   }
 
-  /** Drops the keys from this replica. An entry without an `accepted` ballot is dropped whatever its current ballot. */
+  /** Drops the keys from this replica. An entry without an `accepted` ballot is dropped unconditionally. */
   override release(entries: readonly { readonly key: ObjectKey; readonly accepted?: Ballot }[]): Promise<void> {
     return super.release(
       entries.map(({ key, accepted }) => ({ key, accepted: accepted ?? this.head(key)?.accepted ?? ZERO_BALLOT })),
@@ -85,7 +85,7 @@ export class FaultyStore extends MemoryStore {
   }
 
   override hasBody(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#corrupted.get(bodyId) !== null && super.hasBody(key, bodyId);
+    return this.#corruptedBodies.get(bodyId) !== null && super.hasBody(key, bodyId);
   }
 
   override async readBody(
@@ -95,7 +95,7 @@ export class FaultyStore extends MemoryStore {
     length: number,
   ): ReturnType<MemoryStore['readBody']> {
     const original = await super.readBody(key, bodyId, 0, Infinity);
-    const bytes = this.#corrupted.has(bodyId) ? this.#corrupted.get(bodyId) : original?.bytes;
+    const bytes = this.#corruptedBodies.has(bodyId) ? this.#corruptedBodies.get(bodyId) : original?.bytes;
     return bytes ? { bytes: Buffer.from(bytes.subarray(offset, offset + length)), size: bytes.length } : null;
   }
 
@@ -125,11 +125,11 @@ export class FaultyStore extends MemoryStore {
         const bytes = Buffer.concat(chunks);
         if (bytes.length !== size || (check === 'sha256' && hash('sha256', bytes, 'hex') !== sha256)) return 'mismatch';
         await this.stage(key, bodyId, bytes);
-        return 'held';
+        return 'held'; // Durably stored.
       },
-      abort: (keep) => {
+      abort: (disposition) => {
         close();
-        if (keep === 'drop') this.staging.delete(bodyId);
+        if (disposition === 'drop') this.staging.delete(bodyId);
         return Promise.resolve();
       },
     });

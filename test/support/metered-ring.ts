@@ -29,10 +29,10 @@ export class MeteredRing {
     return this.scenario.program(node).service.view().nodeId;
   }
 
-  async run(body: (nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>): Promise<void> {
+  async run(steps: (nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>): Promise<void> {
     const violations = await this.scenario.run(async () => {
       const [a, b, c] = await this.scenario.bootstrap(METERED_NAMES);
-      await body([must(a, 'a'), must(b, 'b'), must(c, 'c')]);
+      await steps([must(a, 'a'), must(b, 'b'), must(c, 'c')]);
     });
     expect(violations).toEqual([]);
   }

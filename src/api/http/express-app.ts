@@ -1,4 +1,6 @@
-/** Shared setup and response helpers for the express apps. Errors are always problem details, never HTML. */
+/**
+ * Shared setup and response helpers for the Express apps. Errors are sent as RFC 9457 problem details, never as HTML.
+ */
 import express from 'express';
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';

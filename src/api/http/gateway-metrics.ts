@@ -1,7 +1,6 @@
 import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
 
-/** Seconds. */
-const DURATION_BUCKETS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
+const DURATION_BUCKETS_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 /** 1 KiB to 16 GiB. */
 const SIZE_BUCKETS = Array.from({ length: 13 }, (_, i) => 1024 * 4 ** i);
 export const OBJECT_ROUTE = '/v1/objects/{name}';
@@ -55,11 +54,11 @@ export class GatewayMetrics {
   readonly #durations: Histogram;
   readonly #requestSizes: Histogram;
   readonly #responseSizes: Histogram;
-  readonly #rejected: Counter;
+  readonly #rejectedRequests: Counter;
   readonly #quorumFailures: Counter;
-  readonly #received: Counter;
-  readonly #sent: Counter;
-  readonly #aborted: Counter;
+  readonly #receivedBytes: Counter;
+  readonly #sentBytes: Counter;
+  readonly #abortedTransfers: Counter;
   readonly #inFlight: Gauge;
 
   constructor(meter: Meter, inFlight: () => number) {
@@ -78,7 +77,7 @@ export class GatewayMetrics {
       help: 'Time from receiving the request headers to the end of the response.',
       labelNames: ['method', 'route'],
       initial: ROUTES.flatMap((route) => Object.keys(STATUSES[route]).map((method) => ({ method, route }))),
-      buckets: DURATION_BUCKETS,
+      buckets: DURATION_BUCKETS_SECONDS,
     });
     this.#requestSizes = meter.histogram({
       name: 'dht_gateway_request_size_bytes',
@@ -94,7 +93,7 @@ export class GatewayMetrics {
       initial: [{ method: DOWNLOAD_METHOD }],
       buckets: SIZE_BUCKETS,
     });
-    this.#rejected = meter.counter({
+    this.#rejectedRequests = meter.counter({
       name: 'dht_gateway_rejected_requests_total',
       help: 'Requests rejected before processing, and slow requests evicted to free a slot (too_slow).',
       labelNames: ['reason'],
@@ -106,12 +105,12 @@ export class GatewayMetrics {
       labelNames: ['op'],
       initial: QUORUM_OPS.map((op) => ({ op })),
     });
-    this.#received = meter.counter({
+    this.#receivedBytes = meter.counter({
       name: 'dht_gateway_received_bytes_total',
       help: 'Request body bytes received from clients.',
     });
-    this.#sent = meter.counter({ name: 'dht_gateway_sent_bytes_total', help: 'Object bytes sent to clients.' });
-    this.#aborted = meter.counter({
+    this.#sentBytes = meter.counter({ name: 'dht_gateway_sent_bytes_total', help: 'Object bytes sent to clients.' });
+    this.#abortedTransfers = meter.counter({
       name: 'dht_gateway_aborted_transfers_total',
       help: 'Transfers aborted by a client disconnect, an eviction or a read error.',
       labelNames: ['transfer'],
@@ -137,7 +136,7 @@ export class GatewayMetrics {
   }
 
   recordRejection(reason: RejectReason): void {
-    this.#rejected.add(1, { reason });
+    this.#rejectedRequests.add(1, { reason });
   }
 
   recordQuorumFailure(route: Route, method: string): void {
@@ -153,15 +152,15 @@ export class GatewayMetrics {
   }
 
   recordReceived(byteCount: number): void {
-    this.#received.add(byteCount);
+    this.#receivedBytes.add(byteCount);
   }
 
   recordSent(byteCount: number): void {
-    this.#sent.add(byteCount);
+    this.#sentBytes.add(byteCount);
   }
 
   recordAbort(transfer: Transfer): void {
-    this.#aborted.add(1, { transfer });
+    this.#abortedTransfers.add(1, { transfer });
   }
 
   #recordTransferSize(

@@ -21,7 +21,7 @@ import { findOperation } from './s3-operations.ts';
 import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
 import { XML_TYPE, serializeXml } from './xml.ts';
 
-/** Truncates error texts, which may quote client input. The limit is longer than any valid object key. */
+/** Error texts may quote client input, so they are truncated to this length, which exceeds that of any object key. */
 const MAX_ERROR_TEXT_LENGTH = 1100;
 
 export interface S3RoutesDeps {
@@ -103,6 +103,7 @@ export class S3Routes {
     if (exchange.req.method !== 'OPTIONS') applyCorsHeaders(rawRequest, bucket);
     const request = rawRequest.restrictTo(operation, encodedQuery);
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
+    // These handlers authorize the request themselves, because the keys or credentials are in the body.
     if (handler.scope === 'body') return await handler.handle(request, bucket);
     const authz = await authorizeOperation(request, operation.name, handler.action, bucket);
     await handler.handle(request, authz, bucket);
@@ -150,11 +151,11 @@ function sendError(exchange: Exchange, error: unknown): void {
   const body = serializeXml(['Error', elements.map(([name, text]) => [name, truncate(text)] as const)]);
   const headers = ['x-amz-request-id', requestId, ...failure.headers];
   if (status === 503) headers.push('retry-after', '1');
-  const isUnread = !req.complete && hasRequestBody(req);
+  const hasUnreadBody = !req.complete && hasRequestBody(req);
   const isHead = req.method === 'HEAD';
   if (!isHead) headers.push('content-type', XML_TYPE, 'content-length', String(body.length));
   exchange.respond(status, headers, isHead ? null : body);
-  if (isUnread) discardBody(req);
+  if (hasUnreadBody) discardBody(req);
 }
 
 function truncate(text: string): string {

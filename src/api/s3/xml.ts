@@ -9,21 +9,21 @@ import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from '.
 
 const MAX_CDATA_SECTIONS = 10_000;
 const MAX_ELEMENT_ATTRIBUTES = 100;
-/** sax limits the length of names, comments and other markup to 64 KiB, but checks it only between writes. */
-const WRITE_LENGTH = 16 * 1024;
-/** Parser writes between yields to the event loop. They take about 10 ms on the slowest input. */
+/** The sax parser limits names, comments and other markup to 64 KiB, but checks that limit only between writes. */
+const PARSER_CHUNK_LENGTH = 16 * 1024;
+/** Parser writes between yields to the event loop. One such batch takes about 10 ms on the slowest input. */
 const WRITES_PER_TICK = 4;
 /** Characters of client input that an error message quotes. */
 const MAX_QUOTED_LENGTH = 100;
 export const XML_TYPE = 'application/xml';
 const NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
 const UTF8 = new TextDecoder('utf-8', { fatal: true });
-/** Without `strictEntities`, which its type declarations lack, sax also expands HTML entities. */
+/** `strictEntities` stops sax from expanding HTML entities. The option is missing from the sax type declarations. */
 const PARSER_OPTIONS = { xmlns: false, trim: false, position: false, strictEntities: true } as SAXOptions;
 
 /** Characters that XML 1.0 cannot represent. Clients fail to parse a response that contains one. */
 export const NOT_IN_XML = /[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]/;
-/** Keys may contain control characters, and listings write them as references, which XML 1.0 does not allow. */
+/** Character references for control characters. XML 1.0 forbids them, but object keys may contain such characters. */
 const CONTROL_REFERENCES = Object.fromEntries(
   Array.from({ length: 31 }, (_, i) => i + 1).flatMap((code) =>
     [`#${code}`, `#x${code.toString(16)}`, `#x0${code.toString(16)}`].map((name) => [name, String.fromCharCode(code)]),
@@ -108,8 +108,8 @@ export async function parseXmlInSlices(bytes: Buffer, document: XmlDocumentName,
   for (let count = 1; ; count++) {
     const step = steps.next();
     if (step.done === true) return step.value;
-    // Never yield within the first 64 KiB. Such small documents are exempt from the memory limit, so many of them must
-    // not be held half-parsed at once.
+    // Never yield within the first 64 KiB. Documents that small are exempt from the memory limit, so yielding could
+    // leave an unbounded number of them half-parsed in memory.
     if (count > WRITES_PER_TICK && count % WRITES_PER_TICK === 1)
       await new Promise<void>((resolve) => {
         clock.after(0, resolve);
@@ -122,12 +122,12 @@ function* parseSteps(bytes: Buffer, document: XmlDocumentName): Generator<void, 
     return yield* buildTree(decode(bytes), document);
   } catch (error) {
     if (error instanceof S3Error && error.code !== 'MalformedXML') throw error;
-    const failure = error instanceof S3Error ? error : malformedXml(firstLine(error));
+    const failure = error instanceof S3Error ? error : malformedXml(getFirstLine(error));
     throw document === 'AccessControlPolicy' ? new S3Error('MalformedACLError', failure.message) : failure;
   }
 }
 
-/** Lenient decoding would turn invalid bytes into U+FFFD, and so name a different key. */
+/** Decodes strictly: replacing invalid bytes with U+FFFD would silently change an object key. */
 function decode(bytes: Buffer): string {
   const text = UTF8.decode(bytes);
   const encoding = /^<\?xml[^>]{1,80}?encoding\s?=\s?["']([\w-]{1,40})/.exec(text)?.[1] ?? 'UTF-8';
@@ -138,7 +138,7 @@ function decode(bytes: Buffer): string {
 function* buildTree(text: string, document: XmlDocumentName): Generator<void, XmlElement> {
   const parser = sax.parser(true, PARSER_OPTIONS);
   Object.assign(parser.ENTITIES, CONTROL_REFERENCES);
-  const open: OpenElement[] = [];
+  const openElements: OpenElement[] = [];
   const roots: XmlElement[] = [];
   let cdataCount = 0;
   let attributeCount = 0;
@@ -149,21 +149,21 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
     attributeCount = 0;
     const element = new XmlElement(name.slice(name.lastIndexOf(':') + 1), attributes as Record<string, string>);
     rejectAttributes(element);
-    const parent = open.at(-1);
+    const parent = openElements.at(-1);
     if (
       parent === undefined &&
       (roots.push(element) > 1 || (ROOT_ALIASES.get(element.name) ?? element.name) !== document)
     )
       throw malformedXml(`expected a single ${document} element`);
     const content = parent === undefined ? XML_SCHEMAS[document] : appendChild(parent, element);
-    open.push({ element, content, counts: new Map() });
+    openElements.push({ element, content, counts: new Map() });
   };
   parser.onclosetag = () => {
-    const closed = open.pop();
+    const closed = openElements.pop();
     if (closed !== undefined) validateContent(closed);
   };
   const appendText = (fragment: string): void => {
-    const element = open.at(-1)?.element;
+    const element = openElements.at(-1)?.element;
     if (element === undefined) return;
     // `includes` also makes V8 flatten the string, which sax builds from many small concatenations.
     if (fragment.includes('\0')) throw malformedXml(`${element.name} contains an invalid character`);
@@ -180,8 +180,8 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
   parser.onerror = (error) => {
     throw error;
   };
-  for (let at = 0; at < text.length; at += WRITE_LENGTH) {
-    parser.write(text.slice(at, at + WRITE_LENGTH));
+  for (let offset = 0; offset < text.length; offset += PARSER_CHUNK_LENGTH) {
+    parser.write(text.slice(offset, offset + PARSER_CHUNK_LENGTH));
     parser.flush();
     yield;
   }
@@ -190,14 +190,17 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
   return roots[0];
 }
 
-/** Only Grantee has attributes of its own. Ignoring `<Filter Prefix="tmp/"/>` would expire the whole bucket. */
+/**
+ * Rejects attributes except on Grantee. If they were ignored, a lifecycle rule with `<Filter Prefix="tmp/"/>` would
+ * expire the whole bucket.
+ */
 function rejectAttributes({ name, attributes }: XmlElement): void {
   const unknown = Object.keys(attributes).find((attribute) => !/^xmlns$|^(?:xmlns|xml|xsi):/.test(attribute));
   if (unknown !== undefined && name !== 'Grantee')
     throw malformedXml(`unexpected attribute ${unknown.slice(0, MAX_QUOTED_LENGTH)}`);
 }
 
-/** Returns the content model of the child. */
+/** Validates and appends a child element. Returns the schema of the child's content. */
 function appendChild({ element, content, counts }: OpenElement, child: XmlElement): Content {
   const rule = typeof content === 'string' ? undefined : content.get(child.name);
   if (rule === undefined)
@@ -214,7 +217,7 @@ function validateContent({ element, content, counts }: OpenElement): void {
   const { name, text } = element;
   // A lone surrogate cannot be stored in a key or sent in a header.
   if (!text.isWellFormed()) throw malformedXml(`${name} contains an invalid character`);
-  // An object key may contain these, and tags are checked by `checkTags`.
+  // Object keys may contain control characters, and tags are validated separately by `checkTags`.
   if (name !== 'Key' && name !== 'Value' && NOT_IN_XML.test(text))
     throw malformedXml(`${name} contains an invalid character`);
   if (content === 'string') return;
@@ -230,7 +233,7 @@ function validateContent({ element, content, counts }: OpenElement): void {
     if ((counts.get(child) ?? 0) < min) throw malformedXml(`${name} requires ${child}`);
 }
 
-function firstLine(error: unknown): string {
+function getFirstLine(error: unknown): string {
   return (error instanceof Error ? error.message : '').split('\n', 1)[0]?.slice(0, MAX_QUOTED_LENGTH) ?? '';
 }
 

@@ -24,7 +24,7 @@ export async function runNode(settings: NodeSettings): Promise<void> {
     log.error('Internal error', { error: error instanceof Error ? error.stack : String(error) });
     exitProcess(EXIT.INTERNAL);
   };
-  // A full volume or a closed log reader must not terminate the node.
+  // A failed log write (full disk or closed pipe) must not terminate the node.
   process.stderr.on('error', () => undefined);
   process.on('uncaughtException', exitOnError);
   process.on('unhandledRejection', exitOnError);

@@ -1,4 +1,4 @@
-/** Opens the HTTP ports. They listen before the node starts, so that clients and probes get a "not ready" response. */
+/** Starts the HTTP servers before the node itself, so that clients and probes get a "not ready" response. */
 import type { NodeSettings } from '../config/settings.ts';
 import { getAdvertisedAddress, getBindInterfaces, isLoopback } from '../config/parse-settings.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
@@ -52,7 +52,7 @@ export interface ServerState {
 type App = Parameters<typeof HttpServer.start>[0];
 type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tls'>;
 
-/** Used if it is free and no console port is configured. */
+/** The console uses this port if no console port is configured and this one is free. */
 const PREFERRED_CONSOLE_PORT = 9080;
 
 /** Whether this node serves requests without credentials. */
@@ -250,7 +250,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       hostBucket,
       service: () => (state.node === null ? null : service),
       identities: () => (state.node === null ? null : services.identities),
-      // The console forwards requests to this app, so the socket may belong to either server.
+      // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
     },
     {

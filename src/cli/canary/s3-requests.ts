@@ -1,4 +1,4 @@
-/** The canary's S3 requests, with the same result types as its /v1 requests. */
+/** The S3 requests of the durability canary. They return the same result types as the canary's /v1 requests. */
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -62,7 +62,7 @@ export class S3Requests {
   }
 }
 
-/** Maps a failed request to its `result` label. */
+/** Maps a failed request to the value of the `result` metric label. */
 export function toFailureLabel({ kind }: S3Failure): 'error' | 'unavailable' | 'unknown' {
   return ({ rejected: 'error', unsent: 'unavailable', unknown: 'unknown' } as const)[kind];
 }
@@ -72,7 +72,10 @@ function toWriteResult(result: S3WriteResult): CanaryWriteResult {
   return { kind: toFailureLabel(result), reason: result.reason };
 }
 
-/** Both NAME:TOKEN and KEY:SECRET can sign requests. A cluster with authentication disabled accepts any key. */
+/**
+ * Parses NAME:TOKEN or KEY:SECRET as signing credentials, and any other text as a bearer token. Without a token,
+ * returns a placeholder key, which a cluster with authentication disabled accepts.
+ */
 function parseCredential(token: string | null): S3Credential {
   if (token === null) return { id: 'anonymous', secret: 'anonymous' };
   const colon = token.indexOf(':');

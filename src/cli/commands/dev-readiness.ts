@@ -43,8 +43,9 @@ export async function waitUntilReady(
 /** Returns the first non-empty member list that any node reports. */
 async function fetchMemberNames(context: DevContext, nodes: readonly DevNode[]): Promise<readonly string[]> {
   for (const node of nodes) {
-    const ring = await queryAdmin(context, node, memberListSchema, '/v1/ring');
-    if (ring !== null && ring.members.length > 0) return ring.members.map(({ name }) => name);
+    const clusterStatus = await queryAdmin(context, node, memberListSchema, '/v1/ring');
+    if (clusterStatus !== null && clusterStatus.members.length > 0)
+      return clusterStatus.members.map(({ name }) => name);
   }
   return [];
 }

@@ -1,13 +1,12 @@
 /**
- * Holds the newest locally persisted layout and the Paxos acceptor state (slot) for the next one, and manages the
- * adoption of newer layouts.
+ * Holds the newest locally persisted cluster layout, and the Paxos acceptor state (`slot`) for choosing the next
+ * layout.
  *
- * ```
- *   settled --newer layout offered--> changing --persisted--> settled (slot cleared, queued work runs)
- * ```
- * The slot must not be read during an adoption (L1), so dependent work waits in a bounded queue. Of the layouts offered
- * in the meantime, only the newest is kept. Invariant I1: the epoch never decreases, unless a single-node cluster is
- * abandoned.
+ * Adopting a newer layout persists it and then clears the acceptor state. That state must not be read during an
+ * adoption (rule L1), so dependent work waits in a bounded queue. If more layouts arrive in the meantime, only the
+ * newest is kept.
+ *
+ * Invariant I1: the epoch never decreases, unless the node abandons its single-node cluster to join another cluster.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -29,11 +28,11 @@ export interface LayoutStateDeps {
    * Whether a node without a layout may adopt this one (protocol#bootstrap). `from` is null if the sender is unknown.
    */
   readonly canAdoptFirst: (layout: Layout, from: NodeId | null) => boolean;
-  /** Whether to adopt a layout produced by a forced recovery. */
+  /** Whether to adopt a layout produced by a forced recovery from quorum loss. */
   readonly canAdoptRecovered: (incoming: Layout, current: Layout) => boolean;
-  /** Called when an offered layout has forked from the current one. */
+  /** Called when a received layout has diverged from the current layout (split brain). */
   readonly onForked: (incoming: Layout) => void;
-  /** Called once a newer layout is durable, or with null once this node has abandoned its single-node cluster. */
+  /** Called once a newer layout is durable. `layout` is null if this node has abandoned its single-node cluster. */
   readonly onChanged: (layout: Layout | null, now: MonotonicMs) => void;
 }
 
@@ -41,8 +40,8 @@ export class LayoutState {
   readonly #deps: LayoutStateDeps;
   #layout: Layout | null;
   #slot: LayoutSlot;
-  #changingTo: Layout | 'no-layout' | null = null;
-  #next: Layout | null = null;
+  #layoutBeingAdopted: Layout | 'no-layout' | null = null;
+  #queuedLayout: Layout | null = null;
   #queuedWork: ((now: MonotonicMs) => void)[] = [];
   #adoptedAt: MonotonicMs;
 
@@ -72,7 +71,7 @@ export class LayoutState {
   }
 
   get isChanging(): boolean {
-    return this.#changingTo !== null;
+    return this.#layoutBeingAdopted !== null;
   }
 
   get isMember(): boolean {
@@ -81,13 +80,17 @@ export class LayoutState {
 
   /** Adopts the layout if it is newer. Returns false if this node has no layout yet and may not adopt this one. */
   offer(layout: Layout, from: NodeId | null): boolean {
-    if (this.#layout === null && this.#changingTo === null && !this.#deps.canAdoptFirst(layout, from)) return false;
-    if (this.#changingTo === null) {
+    if (this.#layout === null && this.#layoutBeingAdopted === null && !this.#deps.canAdoptFirst(layout, from))
+      return false;
+    if (this.#layoutBeingAdopted === null) {
       if (this.#shouldAdopt(layout, this.#layout)) this.#adopt(layout);
       return true;
     }
-    if (this.#changingTo !== 'no-layout' && this.#shouldAdopt(layout, this.#next ?? this.#changingTo))
-      this.#next = layout;
+    if (
+      this.#layoutBeingAdopted !== 'no-layout' &&
+      this.#shouldAdopt(layout, this.#queuedLayout ?? this.#layoutBeingAdopted)
+    )
+      this.#queuedLayout = layout;
     return true;
   }
 
@@ -109,21 +112,21 @@ export class LayoutState {
     }
   }
 
-  /** Updates the slot in memory. The caller must persist it before replying. */
+  /** Updates the acceptor state in memory. The caller must persist the state before replying. */
   vote(slot: LayoutSlot): void {
     this.#slot = slot;
   }
 
   /** Abandons a single-node cluster. Calls `onRejected` if the store is not empty. */
   abandon(layout: Layout, onRejected: (now: MonotonicMs) => void): void {
-    this.#changingTo = 'no-layout';
+    this.#layoutBeingAdopted = 'no-layout';
     this.#deps.exchange.write(
       (tag) => ({ kind: 'abandon', tag, clusterId: layout.clusterId }),
       (now) => {
         this.#completeChange(null, now);
       },
       (now) => {
-        this.#changingTo = null;
+        this.#layoutBeingAdopted = null;
         this.#runQueuedWork(now);
         onRejected(now);
       },
@@ -132,7 +135,7 @@ export class LayoutState {
 
   /** Runs `work` as soon as no adoption is in progress. Returns false if the queue is full. */
   runAfterAdoption(work: (now: MonotonicMs) => void, now: MonotonicMs): boolean {
-    if (this.#changingTo === null) {
+    if (this.#layoutBeingAdopted === null) {
       work(now);
       return true;
     }
@@ -142,7 +145,7 @@ export class LayoutState {
   }
 
   #adopt(layout: Layout): void {
-    this.#changingTo = layout;
+    this.#layoutBeingAdopted = layout;
     const { discards } = planAdoption(this.#layout, layout, this.#deps.self);
     this.#deps.exchange.write(
       (tag) => ({ kind: 'adopt', tag, layout, discards }),
@@ -156,12 +159,12 @@ export class LayoutState {
     this.#layout = layout;
     this.#slot = EMPTY_SLOT;
     this.#adoptedAt = now;
-    this.#changingTo = null;
-    const next = this.#next;
-    this.#next = null;
+    this.#layoutBeingAdopted = null;
+    const next = this.#queuedLayout;
+    this.#queuedLayout = null;
     this.#deps.onChanged(layout, now);
-    if (next !== null && isNewerLayout(next, layout) && this.#changingTo === null) this.#adopt(next);
-    if (this.#changingTo === null) this.#runQueuedWork(now);
+    if (next !== null && isNewerLayout(next, layout) && this.#layoutBeingAdopted === null) this.#adopt(next);
+    if (this.#layoutBeingAdopted === null) this.#runQueuedWork(now);
   }
 
   #runQueuedWork(now: MonotonicMs): void {

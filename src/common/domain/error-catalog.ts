@@ -208,7 +208,7 @@ export const ERRORS = {
       'Add memory or nodes, or delete objects (their index entries are freed after a day). Reads, overwrites ' +
       'and deletes still work.',
   },
-  // The remaining errors fail a startup or a peer connection. They appear in logs, not in HTTP responses.
+  // The remaining errors abort a node startup or a peer connection. They appear in logs, not in HTTP responses.
   DHT_ERR_SETTING_INVALID: {
     status: 500,
     retryable: false,
@@ -238,9 +238,9 @@ export const ERRORS = {
     retryable: false,
     title: 'Stored data is corrupt',
     remedy:
-      'Start the other members, then restart this node. It rejoins automatically once the cluster no longer ' +
-      'needs its log. If the other members are permanently lost, keep the directory: it may hold the only ' +
-      'remaining data.',
+      'Start the other members, then restart this node. The node rejoins automatically once the cluster no ' +
+      'longer needs its data. If the other members are permanently lost, keep the data directory: it may hold ' +
+      'the only remaining data.',
   },
   DHT_ERR_DISK_FAILED: {
     status: 500,
@@ -270,7 +270,7 @@ export const ERRORS = {
     status: 500,
     retryable: false,
     title: 'The peer sent an invalid frame',
-    remedy: 'Check that the port is the ring port of a dht node.',
+    remedy: 'Check that the address points to the peer port (--port) of a dht node.',
   },
 } as const satisfies Record<string, ErrorCatalogEntry>;
 

@@ -1,8 +1,8 @@
 /**
- * Orders names by their UTF-8 bytes, which equals code point order. JavaScript compares UTF-16 code units instead,
- * which sorts characters above U+FFFF (surrogate pairs) before U+E000 to U+FFFF.
+ * Orders object keys (names) by their UTF-8 bytes, which equals code point order. JavaScript's own comparison uses
+ * UTF-16 code units, and so sorts characters above U+FFFF (surrogate pairs) before those from U+E000 to U+FFFF.
  *
- * Names must be well-formed Unicode. Comparison is linear and does not allocate.
+ * Names must be well-formed Unicode. Comparison takes linear time and does not allocate.
  */
 
 /** Returns a negative number if a < b, zero if they are equal, and a positive number if a > b. */

@@ -94,19 +94,20 @@ export class BinaryWriter {
     else buffer.write(value, offset, bytes, 'utf8');
   }
 
+  /** Writes a Paxos ballot: layout epoch, hybrid logical clock (HLC) timestamp and node ID. */
   ballot(value: Ballot): void {
     this.u64(value.epoch);
     this.u64(value.hlc);
     this.hex(value.nodeId, 16);
   }
 
-  /** A 32-bit count, then each item. */
+  /** Writes a 32-bit count, then each item. */
   list<T>(items: readonly T[], writeItem: (writer: BinaryWriter, item: T) => void): void {
     this.u32(items.length);
     for (const item of items) writeItem(this, item);
   }
 
-  /** A presence byte, then the value. */
+  /** Writes a presence byte, then the value unless it is null. */
   optional<T>(value: T | null, writeValue: (writer: BinaryWriter, value: T) => void): void {
     this.bool(value !== null);
     if (value !== null) writeValue(this, value);

@@ -37,7 +37,7 @@ export function setU64(bytes: Uint8Array, offset: number, value: number): void {
 /**
  * Writes a hex string as bytes.
  *
- * @throws RangeError unless it encodes exactly `byteCount` bytes.
+ * @throws RangeError unless `hex` is valid and encodes exactly `byteCount` bytes.
  */
 export function setHex(bytes: Uint8Array, offset: number, hex: string, byteCount: number): void {
   let validityBits = hex.length === 2 * byteCount ? 0 : -1;

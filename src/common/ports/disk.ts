@@ -40,7 +40,7 @@ export interface Disk {
   makeDirectory(path: string): Promise<void>;
   /** Returns the sorted entry names, or an empty list if the directory does not exist. */
   list(path: string): Promise<string[]>;
-  /** `create` requires that the file does not exist. `read` and `update` require that it does. */
+  /** With `create`, the file must not exist. With `read` or `update`, it must exist. */
   open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile>;
   /** Atomically replaces `to`. */
   rename(from: string, to: string): Promise<void>;

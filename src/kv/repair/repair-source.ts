@@ -1,6 +1,7 @@
 /**
- * Repair requests from other replicas. `receipts` requests acknowledgments before cleanup, and `erase` purges
- * tombstones. Both names are public metric label values.
+ * Repair requests from other replicas. `page` and `records` stream data, and `digests` serves anti-entropy. `receipts`
+ * checks that this node stores records before the sender drops its own replicas. `tombstones` and `erase` compare and
+ * purge tombstones. These names are public metric label values.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';

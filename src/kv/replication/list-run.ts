@@ -26,7 +26,10 @@ import { nextBackoffMs, getRemainingMs, type OperationContext } from './operatio
 import { loadListedRecords, type ReadName } from './listed-records.ts';
 import { KeyMerger, type MergedKey } from './key-merger.ts';
 
-/** `more`: the page is full and more keys may follow. `end`: the listing is complete. */
+/**
+ * `more`: the page is full and more keys may follow. `end`: the listing is complete. `superseded`: the cluster layout
+ * changed during the scan.
+ */
 type ScanResult =
   | { readonly kind: 'more' }
   | { readonly kind: 'end' }
@@ -38,7 +41,7 @@ const READ_CONCURRENCY = 32;
 
 /** Limit on records being loaded by all listings on a node. With user metadata, each takes up to 100 KiB of heap. */
 const MAX_LOADING_RECORDS = 2000;
-const loadingRecords = new WeakMap<OperationContext, FairSemaphore>();
+const recordLoadSemaphores = new WeakMap<OperationContext, FairSemaphore>();
 
 /** Returns one page. Never rejects. Failure codes: DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_READY, DHT_ERR_NO_QUORUM. */
 export async function listNames(
@@ -52,18 +55,18 @@ export async function listNames(
     return toFailure('DHT_ERR_REQUEST_INVALID', `the prefix must be valid UTF-8 of at most ${MAX_NAME_BYTES} bytes`);
   if (delimiter !== null && (delimiter === '' || !isValidKeyPart(delimiter)))
     return toFailure('DHT_ERR_REQUEST_INVALID', `the delimiter must be valid UTF-8 of 1 to ${MAX_NAME_BYTES} bytes`);
-  const point = cursor === null ? null : parseCursor(cursor);
-  if (cursor !== null && point === null) return toFailure('DHT_ERR_REQUEST_INVALID', 'the cursor is invalid');
-  return await new ListRun(context, read, request, point, deadline).run();
+  const startPoint = cursor === null ? null : parseCursor(cursor);
+  if (cursor !== null && startPoint === null) return toFailure('DHT_ERR_REQUEST_INVALID', 'the cursor is invalid');
+  return await new PageLister(context, read, request, startPoint, deadline).run();
 }
 
-class ListRun {
+class PageLister {
   readonly #context: OperationContext;
   readonly #readName: ReadName;
   readonly #request: ListRequest;
   readonly #deadline: MonotonicMs;
   readonly #start: ListPoint | null;
-  /** The last resolved key or prefix, whether or not it is on the page. */
+  /** The last resolved key or common prefix, even if it was not added to the page. */
   #position: ListPoint | null;
   readonly #objects: ListedEntry[] = [];
   readonly #commonPrefixes: string[] = [];
@@ -119,10 +122,10 @@ class ListRun {
         }
         if (isLast) return { kind: 'end' };
       }
-      if (this.#count === limit) return { kind: 'more' };
+      if (this.#entryCount === limit) return { kind: 'more' };
       if (this.#remainingMs === 0) return { kind: 'failed', detail: 'too few nodes replied before the deadline' };
       const fillOutcome = await merger.fill(
-        limit - this.#count + 1,
+        limit - this.#entryCount + 1,
         Math.min(this.#context.options.callTimeoutMs, this.#remainingMs),
       );
       if (fillOutcome.kind !== 'filled') return fillOutcome;
@@ -136,13 +139,13 @@ class ListRun {
   #takeBatch(merger: KeyMerger): { readonly batch: MergedKey[]; readonly isLast: boolean } {
     const { prefix, delimiter, limit } = this.#request;
     const batch: MergedKey[] = [];
-    let projectedCount = this.#count;
-    let reads = 0;
-    while (!merger.needsRefill && projectedCount <= limit && reads < READ_CONCURRENCY) {
+    let projectedCount = this.#entryCount;
+    let readCount = 0;
+    while (!merger.needsRefill && projectedCount <= limit && readCount < READ_CONCURRENCY) {
       const next = merger.next();
       if (next === null) return { batch, isLast: true };
       batch.push(next);
-      if (!next.isResolved) reads += 1;
+      if (!next.isResolved) readCount += 1;
       if (!next.isResolved || next.entry?.recordKind === 'object') projectedCount += 1;
       if (findCommonPrefix(next.name, prefix, delimiter) !== null) break;
     }
@@ -169,26 +172,26 @@ class ListRun {
   }
 
   /** Adds the key or its common prefix to the page, or skips the key if it is not a live object. */
-  #addToPage(merger: KeyMerger, { name, entry }: MergedKey): 'decided' | 'page-full' {
+  #addToPage(merger: KeyMerger, { name, entry }: MergedKey): 'processed' | 'page-full' {
     const { prefix, delimiter, limit } = this.#request;
     if (entry?.recordKind !== 'object') {
       this.#position = { kind: 'name', text: name };
-      return 'decided';
+      return 'processed';
     }
-    if (this.#count === limit) return 'page-full';
-    const group = findCommonPrefix(name, prefix, delimiter);
-    if (group === null) {
+    if (this.#entryCount === limit) return 'page-full';
+    const commonPrefix = findCommonPrefix(name, prefix, delimiter);
+    if (commonPrefix === null) {
       this.#objects.push(entry);
       this.#position = { kind: 'name', text: name };
     } else {
-      this.#commonPrefixes.push(group);
-      this.#position = { kind: 'prefix', text: group };
-      merger.skip(group);
+      this.#commonPrefixes.push(commonPrefix);
+      this.#position = { kind: 'prefix', text: commonPrefix };
+      merger.skip(commonPrefix);
     }
-    return 'decided';
+    return 'processed';
   }
 
-  get #count(): number {
+  get #entryCount(): number {
     return this.#objects.length + this.#commonPrefixes.length;
   }
 
@@ -212,8 +215,9 @@ class ListRun {
   }
 
   #loadRecords(entries: readonly ListedEntry[]): ReturnType<typeof loadListedRecords> {
-    const semaphore = loadingRecords.get(this.#context) ?? new FairSemaphore(this.#context.clock, MAX_LOADING_RECORDS);
-    loadingRecords.set(this.#context, semaphore);
+    const semaphore =
+      recordLoadSemaphores.get(this.#context) ?? new FairSemaphore(this.#context.clock, MAX_LOADING_RECORDS);
+    recordLoadSemaphores.set(this.#context, semaphore);
     // Queue fairly by prefix, so that many listings of one prefix cannot starve the listings of others.
     return semaphore.run(this.#request.prefix, entries.length, () =>
       loadListedRecords(this.#context, this.#readName, entries, this.#deadline),

@@ -1,14 +1,14 @@
 /**
- * Replica-side handlers for PREPARE, ACCEPT, READ, body fetches and `inspect`.
+ * Replica-side handlers for PREPARE, ACCEPT, READ, body (object data) fetches and `inspect`.
  *
  * Each Paxos handler first awaits `views.layoutBarrier()`, which is pending while a new cluster layout is being
- * persisted. It then checks the epoch, decides and applies the change in one synchronous step, and replies once the
- * reported state is durable. After any other await, such as fetching a missing body, it starts over from the epoch
- * check. While a large body is downloading, the replica replies `body-pulling`.
+ * persisted. The handler then checks the epoch, decides and applies the change in one synchronous step, and replies
+ * once the reported state is durable. After any other await, such as fetching a missing body, the handler starts over
+ * from the epoch check. While a large body is downloading, the replica replies `body-pulling`.
  *
- * As the volume fills up, the replica first rejects bodies from clients and then also bodies from other replicas. It
- * never rejects a request without a body for lack of space. Source: protocol#overload, R1, R3, R5, R6, R14; [CASPaxos]
- * "Acceptor".
+ * As the volume fills up, the replica first rejects bodies from clients and then also bodies from other replicas.
+ * Requests without a body are never rejected for lack of space. Source: protocol#overload, R1, R3, R5, R6, R14;
+ * [CASPaxos] "Acceptor".
  */
 import { createHash } from 'node:crypto';
 import { assertNever } from '../../common/domain/assert.ts';
@@ -85,7 +85,7 @@ const NO_DEADLINE = 0;
 
 const ADMITTED = { kind: 'admitted' } as const;
 
-/** The register that a request addresses, resolved in the request's epoch. */
+/** The local state of the requested key's Paxos register, after the request has passed the epoch check. */
 interface LocalRegister {
   readonly kind: 'admitted';
   readonly layout: Layout;
@@ -117,24 +117,24 @@ export class Replica {
    */
   async prepare(request: PrepareRequest, remainingMs: number): Promise<PrepareReply | StaleEpochReply | FaultReply> {
     const { store, views, rules } = this.#deps;
-    const staged =
+    const stagedBody =
       request.staged === null ? null : { bodyId: request.staged.bodyId, bytes: request.body ?? Buffer.alloc(0) };
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
-    // Only client writes carry a body in PREPARE. If the other replicas choose the record, this one can still fetch the
-    // body on ACCEPT.
-    const rejection = staged === null ? null : store.checkCapacity(register.key, 'client');
+    // Only client writes carry a body in PREPARE. If this replica is full but the others accept the write, this replica
+    // can still fetch the body on ACCEPT.
+    const rejection = stagedBody === null ? null : store.checkCapacity(register.key, 'client');
     if (rejection !== null) return toFaultReply(rejection);
-    const { key, head, state } = register;
+    const { key, head: summary, state } = register;
     const isPromised = decidePrepare(state, request.ballot, rules) === 'promise';
     // Stage the body even if the PREPARE is rejected, because the retry will need it (R5).
-    const durable = isPromised
-      ? store.promise(key, request.name, request.ballot, staged)
-      : staged === null
+    const logWrite = isPromised
+      ? store.promise(key, request.name, request.ballot, stagedBody)
+      : stagedBody === null
         ? store.whenDurable(key)
-        : store.stage(key, staged.bodyId, staged.bytes);
-    const accepted = await this.#load(key, request.name, head, durable);
+        : store.stage(key, stagedBody.bodyId, stagedBody.bytes);
+    const accepted = await this.#loadAccepted(key, request.name, summary, logWrite);
     if (accepted === 'unreadable') return buildUnreadableFault();
     return {
       kind: 'prepare-reply',
@@ -143,7 +143,7 @@ export class Replica {
       promised: isPromised ? request.ballot : state.promised,
       accepted,
       watermark: state.watermark,
-      isStaged: staged !== null,
+      isStaged: stagedBody !== null,
     };
   }
 
@@ -157,20 +157,21 @@ export class Replica {
       const register = this.#resolveRegister(request.epoch, request.name);
       if (register.kind !== 'admitted') return register;
       const { key, layout, state } = register;
-      const isHeld = body === null || !rules.acceptNeedsBody || store.hasBody(key, body.bodyId);
-      const decision = decideAccept(state, request.ballot, isHeld, rules);
+      const hasBody = body === null || !rules.acceptNeedsBody || store.hasBody(key, body.bodyId);
+      const decision = decideAccept(state, request.ballot, hasBody, rules);
       switch (decision) {
         case 'reject':
           await this.#waitDurable(store.whenDurable(key));
           return buildAcceptReply(request.epoch, 'rejected', getBallotToExceed(state));
         case 'repeat':
-          // A body that was fetched again is unreferenced and would expire, so rewrite the record to reference it.
+          // This is a duplicate ACCEPT. If the body had to be fetched again, rewrite the record to reference the new
+          // copy, which would otherwise be garbage-collected.
           await this.#waitDurable(
             wasFetched ? store.accept(key, request.name, request.ballot, request.record) : store.whenDurable(key),
           );
           return buildAcceptReply(request.epoch, 'accepted', state.promised);
         case 'accept':
-          await this.#store(key, request);
+          await this.#storeAccepted(key, request);
           return buildAcceptReply(request.epoch, 'accepted', request.ballot);
         case 'fetch-body': {
           const rejection = store.checkCapacity(key, 'replica');
@@ -208,13 +209,18 @@ export class Replica {
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
-    const { key, head, state } = register;
+    const { key, head: summary, state } = register;
     const startedAt = operations.begin();
     const wantsBody =
-      request.wantBody && head?.kind === 'object' && head.bodyId !== null && head.size <= this.#options.inlineBytesMax;
+      request.wantBody &&
+      summary?.kind === 'object' &&
+      summary.bodyId !== null &&
+      summary.size <= this.#options.inlineBytesMax;
     const body =
-      wantsBody && head.bodyId !== null ? store.readBody(key, head.bodyId, 0, head.size).catch(() => null) : null;
-    const accepted = await this.#load(key, request.name, head, store.whenDurable(key));
+      wantsBody && summary.bodyId !== null
+        ? store.readBody(key, summary.bodyId, 0, summary.size).catch(() => null)
+        : null;
+    const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
     if (accepted === 'unreadable') {
       operations.end('read', startedAt, false);
       return buildUnreadableFault();
@@ -241,15 +247,15 @@ export class Replica {
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const accepted: (Ballot | null)[] = [];
     for (const key of keys) {
-      const fence = this.#checkFence(epoch, key);
-      if (fence.kind === 'stale-epoch') return fence;
-      const isKnown = fence.kind === 'admitted' && (!rules.replyAfterFsync || store.isKeyDurable(key));
-      accepted.push(isKnown ? (store.head(key)?.accepted ?? ZERO_BALLOT) : null);
+      const admission = this.#checkEpochAndOwnership(epoch, key);
+      if (admission.kind === 'stale-epoch') return admission;
+      const isReportable = admission.kind === 'admitted' && (!rules.replyAfterFsync || store.isKeyDurable(key));
+      accepted.push(isReportable ? (store.head(key)?.accepted ?? ZERO_BALLOT) : null);
     }
     return { kind: 'ballots-reply', epoch, accepted };
   }
 
-  /** Returns the extended operation history of a hot key. */
+  /** Returns the recent write operations on a hot key, which are used to deduplicate retries. */
   history(request: HistoryRequest): HistoryReply {
     return { kind: 'history-reply', ops: this.#hotKeyHistory.getHistory(request.name) };
   }
@@ -276,14 +282,14 @@ export class Replica {
     const layout = views.current()?.layout;
     if (layout === undefined) return buildFault('DHT_ERR_NOT_READY', 'this node has no layout yet');
     const key = objectKey(request.name, layout.keyBits);
-    const head = store.head(key);
-    const accepted = await this.#load(key, request.name, head, store.whenDurable(key));
+    const summary = store.head(key);
+    const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
     if (accepted === 'unreadable') return buildUnreadableFault();
     const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
     return {
       kind: 'inspect-reply',
       epoch: layout.epoch,
-      promised: head?.promised ?? ZERO_BALLOT,
+      promised: summary?.promised ?? ZERO_BALLOT,
       accepted,
       sha256: body === null ? null : await this.#computeDigest(key, body, remainingMs),
       isDurable: accepted !== null,
@@ -308,8 +314,8 @@ export class Replica {
   }
 
   /**
-   * Waits until no new layout is being persisted. The caller must check again, because another layout may arrive before
-   * it resumes. Resolves to false if the deadline has passed.
+   * Waits until no new layout is being persisted. Resolves to false if the deadline has passed. The caller must recheck
+   * the barrier, because another layout may arrive before the caller resumes.
    */
   async #waitForBarrier(remainingMs: number): Promise<boolean> {
     const {
@@ -322,7 +328,7 @@ export class Replica {
   }
 
   /** Epoch fence (R3): admits a request only if the epochs match and this node replicates the key. */
-  #checkFence(epoch: Epoch, key: ObjectKey): { readonly kind: 'admitted' } | StaleEpochReply | FaultReply {
+  #checkEpochAndOwnership(epoch: Epoch, key: ObjectKey): { readonly kind: 'admitted' } | StaleEpochReply | FaultReply {
     const view = this.#deps.views.current();
     if (view === null) return { kind: 'stale-epoch', epoch: 0, layout: null };
     const { layout, self } = view;
@@ -340,40 +346,40 @@ export class Replica {
     const layout = views.current()?.layout;
     if (layout === undefined) return { kind: 'stale-epoch', epoch: 0, layout: null };
     const key = objectKey(name, layout.keyBits);
-    const fence = this.#checkFence(epoch, key);
-    if (fence.kind !== 'admitted') return fence;
-    const head = store.head(key);
+    const admission = this.#checkEpochAndOwnership(epoch, key);
+    if (admission.kind !== 'admitted') return admission;
+    const summary = store.head(key);
     const state = {
       promised: maxBallot(
-        head?.promised ?? ZERO_BALLOT,
+        summary?.promised ?? ZERO_BALLOT,
         rules.enforcesPromiseCeiling ? store.recoveredPromiseCeiling : ZERO_BALLOT,
       ),
-      accepted: head?.accepted ?? ZERO_BALLOT,
+      accepted: summary?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(key),
     };
-    return { kind: 'admitted', layout, key, head, state };
+    return { kind: 'admitted', layout, key, head: summary, state };
   }
 
-  /** Loads the accepted record and waits for `durable`. */
-  async #load(
+  /** Loads the accepted record and waits for the given log write to become durable. */
+  async #loadAccepted(
     key: ObjectKey,
     name: string,
-    head: RegisterSummary | null,
-    durable: Promise<void>,
+    summary: RegisterSummary | null,
+    logWrite: Promise<void>,
   ): Promise<AcceptedValue | null | 'unreadable'> {
-    if (head === null || head.kind === 'none') {
-      await this.#waitDurable(durable);
+    if (summary === null || summary.kind === 'none') {
+      await this.#waitDurable(logWrite);
       return null;
     }
-    const loading = this.#deps.store.load(key, head).catch(() => null);
-    await this.#waitDurable(durable);
-    const loaded = await loading;
+    const loadPromise = this.#deps.store.load(key, summary).catch(() => null);
+    await this.#waitDurable(logWrite);
+    const loaded = await loadPromise;
     // Treat a collision of the 160-bit key hash as unreadable instead of returning another object's record.
     if (loaded === null || loaded.name !== name) return 'unreadable';
-    return { ballot: head.accepted, record: loaded.record };
+    return { ballot: summary.accepted, record: loaded.record };
   }
 
-  async #store(key: ObjectKey, { name, ballot, record }: AcceptRequest): Promise<void> {
+  async #storeAccepted(key: ObjectKey, { name, ballot, record }: AcceptRequest): Promise<void> {
     const { store, operations } = this.#deps;
     const startedAt = operations.begin();
     let isOk = false;
@@ -415,7 +421,7 @@ export class Replica {
     );
   }
 
-  /** Lists the holders, then the remaining replicas, excluding this node. */
+  /** Lists the nodes known to hold the body, then the remaining replicas, excluding this node. */
   #listPeers(holders: readonly NodeId[], replicas: readonly NodeId[]): readonly NodeId[] {
     const self = this.#deps.views.current()?.self;
     return [...holders, ...replicas.filter((id) => !holders.includes(id))].filter((id) => id !== self);

@@ -1,6 +1,7 @@
 /**
- * Routes each peer request to the component that handles it. The request kinds are the wire protocol's names: for
- * example, `caught` reports catch-up progress, `receipts` requests acknowledgments, and `erase` purges tombstones.
+ * Routes each peer request to the component that handles it. The request kinds are wire protocol names: `who-are-you`
+ * is seed discovery, `caught` reports catch-up progress, `position-check` detects a rolled-back log, `page` streams
+ * records, `missed` delivers hints, `receipts` requests acknowledgments, and `erase` purges tombstones.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';

@@ -12,22 +12,22 @@ import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 /** `write` returns false above this many queued bytes. */
 const HIGH_WATER_BYTES = 512 * 1024;
 /** Maximum size of one write: a chunk plus its frame header. */
-const WRITE_BYTES = CHUNK_BYTES + 4096;
+const MAX_WRITE_BYTES = CHUNK_BYTES + 4096;
 /** Writes up to this size use Node's own buffer pool. */
 const SMALL_WRITE_BYTES = 4096;
 const MAX_POOLED_BUFFERS = 16;
 const KEEP_ALIVE_MS = 10_000;
 
-/** Buffers of WRITE_BYTES each, shared by all streams. */
+/** Buffers of MAX_WRITE_BYTES each, shared by all streams. */
 const bufferPool: Buffer[] = [];
 
 export class NodeStream implements ByteStream {
   readonly remote: string;
   readonly #socket: Socket;
   #handlers: ByteStreamHandlers | null = null;
-  #pending: Uint8Array[] = [];
+  #pendingChunks: Uint8Array[] = [];
   /** Bytes of the first pending chunk that have already been written. */
-  #headOffset = 0;
+  #firstChunkOffset = 0;
   #isWriting = false;
   #scheduledFlush: NodeJS.Immediate | null = null;
   /** Bytes that are pending, or passed to the socket but not yet accepted by the kernel. */
@@ -67,7 +67,7 @@ export class NodeStream implements ByteStream {
   write(chunks: readonly Uint8Array[]): boolean {
     if (this.#isEnding || this.#isDestroyed || this.#isClosed) return true;
     for (const chunk of chunks) {
-      this.#pending.push(chunk);
+      this.#pendingChunks.push(chunk);
       this.#queuedBytes += chunk.length;
     }
     if (!this.#isWriting) this.#scheduledFlush ??= setImmediate(this.#flushNow);
@@ -97,19 +97,20 @@ export class NodeStream implements ByteStream {
   destroy(): void {
     this.#isDestroyed = true;
     if (this.#scheduledFlush !== null) clearImmediate(this.#scheduledFlush);
-    this.#pending = [];
+    this.#pendingChunks = [];
     this.#socket.destroy();
   }
 
   readonly #flushNow = (): void => {
     this.#scheduledFlush = null;
     if (!this.#socket.writable) return;
-    if (this.#pending.length === 0) {
+    if (this.#pendingChunks.length === 0) {
       if (this.#isEnding) this.#socket.end();
       return;
     }
-    const length = Math.min(this.#queuedBytes, WRITE_BYTES);
-    const pooledBuffer = length > SMALL_WRITE_BYTES ? (bufferPool.pop() ?? Buffer.allocUnsafeSlow(WRITE_BYTES)) : null;
+    const length = Math.min(this.#queuedBytes, MAX_WRITE_BYTES);
+    const pooledBuffer =
+      length > SMALL_WRITE_BYTES ? (bufferPool.pop() ?? Buffer.allocUnsafeSlow(MAX_WRITE_BYTES)) : null;
     const bytes = pooledBuffer?.subarray(0, length) ?? Buffer.allocUnsafe(length);
     this.#movePendingTo(bytes);
     this.#isWriting = true;
@@ -126,17 +127,17 @@ export class NodeStream implements ByteStream {
   #movePendingTo(target: Buffer): void {
     let offset = 0;
     let copiedChunks = 0;
-    for (const chunk of this.#pending) {
-      const from = this.#headOffset;
+    for (const chunk of this.#pendingChunks) {
+      const from = this.#firstChunkOffset;
       const length = Math.min(chunk.length - from, target.length - offset);
       target.set(length === chunk.length ? chunk : chunk.subarray(from, from + length), offset);
       offset += length;
-      this.#headOffset += length;
-      if (this.#headOffset < chunk.length) break;
-      this.#headOffset = 0;
+      this.#firstChunkOffset += length;
+      if (this.#firstChunkOffset < chunk.length) break;
+      this.#firstChunkOffset = 0;
       copiedChunks++;
     }
-    this.#pending = this.#pending.slice(copiedChunks);
+    this.#pendingChunks = this.#pendingChunks.slice(copiedChunks);
   }
 
   #onWritten(bytes: number): void {

@@ -1,4 +1,4 @@
-/** Metrics for membership traffic (pings, gossip, joins and layouts). Excludes HELLO and calls to the local node. */
+/** Metrics for membership traffic (pings, gossip, joins, layout changes). Excludes handshakes and local calls. */
 import type { Counter, Labels, Meter } from '../../common/ports/meter.ts';
 import { CONTROL_MESSAGE_KINDS, type MessageKind } from '../protocol/message.ts';
 

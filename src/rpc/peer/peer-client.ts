@@ -78,7 +78,7 @@ export class PeerClient implements PeerCaller {
   async #callSelf(call: PendingCall): Promise<void> {
     const self = this.#deps.local.identity();
     await Promise.resolve();
-    if (call.state === 'settled') return;
+    if (call.state === 'completed') return;
     call.state = 'sent';
     const reply: ReplyOf<RequestKind> = await this.#handler.handle<RequestKind>(
       self,

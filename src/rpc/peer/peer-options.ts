@@ -2,7 +2,9 @@
 export interface PeerOptions {
   /** Timeout for the TCP, TLS and HELLO handshakes together. */
   readonly dialTimeoutMs: number;
-  /** Initial backoff after a failed dial. It doubles up to the maximum, and calls fail immediately during backoff. */
+  /**
+   * Initial backoff after a failed dial. The backoff doubles up to the maximum. Calls fail immediately during backoff.
+   */
   readonly dialBackoffMinMs: number;
   /** Bounds how long a restarted peer stays unreachable. Keep it below one second. */
   readonly dialBackoffMaxMs: number;
@@ -14,15 +16,15 @@ export interface PeerOptions {
    */
   readonly bodyConnectionsMax: number;
   /**
-   * Another data connection is opened once every open one has this many calls in flight. Higher values improve
+   * Another data connection is opened once every open connection has this many calls in flight. Higher values improve
    * batching; lower values reduce head-of-line blocking.
    */
   readonly spreadCallsMin: number;
   /** Maximum calls in flight on one connection, or queued in one pool. Further calls fail as `not-sent`. */
   readonly callsPerConnectionMax: number;
   /**
-   * Maximum bytes in the send queue of a data or control connection. Above it, a client fails new calls as `not-sent`,
-   * and a server stops reading requests.
+   * Maximum bytes in the send queue of a data or control connection. Above this limit, a client fails new calls as
+   * `not-sent`, and a server stops reading requests.
    */
   readonly queuedBytesMax: number;
   /** If a call times out and the peer has sent no reply for this long, the connection is closed. */
@@ -35,7 +37,7 @@ export interface PeerOptions {
   readonly acceptedConnectionsMax: number;
   /** Maximum requests in flight per inbound connection. Reading pauses at the limit. */
   readonly requestsInFlightMax: number;
-  /** Replaces `requestsInFlightMax` on body connections. It is lower because each request or reply can hold 1 MiB. */
+  /** Replaces `requestsInFlightMax` on body connections, where each request or reply can hold 1 MiB. */
   readonly bodyRequestsInFlightMax: number;
   /** Maximum total size of the requests in flight per inbound connection. Reading pauses at the limit. */
   readonly requestBytesInFlightMax: number;

@@ -1,11 +1,11 @@
 /**
- * Pending calls and the single timer that enforces their deadlines.
+ * Pending peer RPC calls and the single timer that enforces their deadlines.
  *
- * The state of a call determines what a failure means. While it is `waiting`, the request has not left this node
- * (`not-sent`). Once it is `sent`, the outcome is unknown (`no-reply`).
+ * The state of a call determines what a failure means. While the call is `waiting`, the request has not left this node
+ * (`not-sent`). Once the call is `sent`, the outcome is unknown (`no-reply`).
  *
- * The timer is set for the earliest deadline and is not rescheduled when calls settle. Timeouts are far longer than
- * typical latencies, so it fires about once per timeout period instead of once per call.
+ * The timer is set for the earliest deadline and is not rescheduled when calls complete. Timeouts are far longer than
+ * typical latencies, so the timer fires about once per timeout period instead of once per call.
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -23,7 +23,7 @@ export interface PendingCall {
   readonly nodeId: NodeId | null;
   readonly startedAt: MonotonicMs;
   readonly deadlineAt: MonotonicMs;
-  state: 'waiting' | 'sent' | 'settled';
+  state: 'waiting' | 'sent' | 'completed';
   /** Removes the call from the queue or connection that currently holds it. */
   release: (isExpired: boolean) => void;
   readonly resolve: (outcome: CallOutcome<RequestKind>) => void;
@@ -38,9 +38,9 @@ const NOOP = (): void => {};
 
 export class CallDeadlines {
   readonly #deps: CallDeadlinesDeps;
-  readonly #open = new SlotMap<PendingCall>();
+  readonly #pendingCalls = new SlotMap<PendingCall>();
   #timer: Timer | null = null;
-  #timerAt: number = Infinity;
+  #timerDeadline: number = Infinity;
 
   constructor(deps: CallDeadlinesDeps) {
     this.#deps = deps;
@@ -63,18 +63,18 @@ export class CallDeadlines {
       release: NOOP,
       resolve,
     };
-    call.number = this.#open.add(call);
+    call.number = this.#pendingCalls.add(call);
     this.#deps.meters.callsInFlight++;
-    if (call.deadlineAt < this.#timerAt) this.#arm(call.deadlineAt);
+    if (call.deadlineAt < this.#timerDeadline) this.#scheduleTimer(call.deadlineAt);
     return call;
   }
 
-  /** Settles the call. Has no effect if it is already settled. */
+  /** Completes the call with the given outcome. Has no effect if the call is already complete. */
   settle(call: PendingCall, outcome: CallOutcome<RequestKind>): void {
-    if (call.state === 'settled') return;
-    call.state = 'settled';
+    if (call.state === 'completed') return;
+    call.state = 'completed';
     const { clock, meters } = this.#deps;
-    this.#open.delete(call.number);
+    this.#pendingCalls.delete(call.number);
     meters.callsInFlight--;
     meters.recordCall(call.request.kind, outcome, elapsedMs(call.startedAt, clock.monotonicNow()));
     call.resolve(outcome);
@@ -85,40 +85,40 @@ export class CallDeadlines {
     this.settle(call, { kind: call.state === 'waiting' ? 'not-sent' : 'no-reply', detail });
   }
 
-  /** Returns the remaining time to send with the request, in whole milliseconds and at least 1. */
+  /** Returns the remaining timeout, which is sent along with the request. In whole milliseconds, and at least 1. */
   remainingMs(call: PendingCall): number {
     return Math.max(1, Math.floor(elapsedMs(this.#deps.clock.monotonicNow(), call.deadlineAt)));
   }
 
   stop(): void {
     this.#timer?.cancel();
-    for (const call of this.#open.values()) this.#expire(call, 'the node is stopping');
+    for (const call of this.#pendingCalls.values()) this.#expire(call, 'the node is stopping');
   }
 
-  #arm(at: number): void {
+  #scheduleTimer(deadline: number): void {
     this.#timer?.cancel();
-    this.#timerAt = at;
-    this.#timer = this.#deps.clock.after(Math.max(0, at - this.#deps.clock.monotonicNow()), () => {
-      this.#sweep();
+    this.#timerDeadline = deadline;
+    this.#timer = this.#deps.clock.after(Math.max(0, deadline - this.#deps.clock.monotonicNow()), () => {
+      this.#expireOverdueCalls();
     });
   }
 
-  #sweep(): void {
+  #expireOverdueCalls(): void {
     this.#timer = null;
-    this.#timerAt = Infinity;
+    this.#timerDeadline = Infinity;
     const now = this.#deps.clock.monotonicNow();
     const expired: PendingCall[] = [];
     let earliest = Infinity;
-    for (const call of this.#open.values()) {
+    for (const call of this.#pendingCalls.values()) {
       if (call.deadlineAt <= now) expired.push(call);
       else if (call.deadlineAt < earliest) earliest = call.deadlineAt;
     }
-    if (earliest < Infinity) this.#arm(earliest);
+    if (earliest < Infinity) this.#scheduleTimer(earliest);
     for (const call of expired) this.#expire(call, 'timed out');
   }
 
   #expire(call: PendingCall, detail: string): void {
-    if (call.state === 'settled') return;
+    if (call.state === 'completed') return;
     call.release(true);
     this.fail(call, detail);
   }

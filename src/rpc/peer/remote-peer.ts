@@ -1,10 +1,10 @@
 /**
- * The connections to one peer address. Control, data and body traffic use separate connections to avoid head-of-line
- * blocking. Connections are opened on demand and closed when idle.
+ * The connections to one peer address. Control, data and body traffic use separate connections (channels) to avoid
+ * head-of-line blocking. Connections are opened on demand and closed when idle.
  *
- * A call uses the least loaded connection, and another is opened if that one is busy. Calls are queued until the first
- * connection of their channel is ready. If dialing fails, they fail as `not-sent`, and new calls fail immediately
- * during the backoff. The backoff is short, so that a restarted peer is reachable again within a second.
+ * A call uses the least loaded connection. If that connection is busy, another is opened. Calls are queued until the
+ * first connection of their channel is ready. If dialing fails, the queued calls fail as `not-sent`, and new calls fail
+ * immediately during the backoff. The backoff is short, so that a restarted peer is reachable again within a second.
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
@@ -32,8 +32,8 @@ export class RemotePeer {
   readonly #pools: PoolsByChannel;
   readonly #allPools: readonly ConnectionPool[];
   /** Closed connections whose stream has not been released yet. */
-  readonly #closing = new Set<ClientConnection>();
-  #failures = 0;
+  readonly #closingConnections = new Set<ClientConnection>();
+  #dialFailureCount = 0;
   #dialNotBefore: MonotonicMs | null = null;
   #lastFailure = '';
   readonly #onEmpty: () => void;
@@ -49,16 +49,16 @@ export class RemotePeer {
 
   /** Whether there are no open or closing connections, and therefore no queued calls. */
   get isEmpty(): boolean {
-    return this.#closing.size === 0 && this.#allPools.every(({ connections }) => connections.size === 0);
+    return this.#closingConnections.size === 0 && this.#allPools.every(({ connections }) => connections.size === 0);
   }
 
   /** Sends the call, queues it until a connection is ready, or fails it. */
   submit(call: PendingCall): void {
     const pool = selectPool(call.request, this.#pools, this.#mayDial());
-    const best = findLeastLoaded(pool);
-    // This cannot overtake queued calls, because calls are queued only while no connection can accept them.
-    if (best !== null && canAcceptCall(pool, best)) {
-      this.#sendOn(best, pool, call);
+    const leastLoaded = findLeastLoaded(pool);
+    // This call cannot overtake queued calls, because calls are queued only while no connection can accept them.
+    if (leastLoaded !== null && canAcceptCall(pool, leastLoaded)) {
+      this.#sendOn(leastLoaded, pool, call);
       return;
     }
     if (pool.connections.size === 0 && !this.#dial(pool)) {
@@ -87,10 +87,10 @@ export class RemotePeer {
   /** Sends queued calls in order while a connection can accept them. */
   #sendWaiting(pool: ConnectionPool): void {
     for (const call of pool.waiting) {
-      const best = findLeastLoaded(pool);
-      if (best === null || !canAcceptCall(pool, best)) return;
+      const leastLoaded = findLeastLoaded(pool);
+      if (leastLoaded === null || !canAcceptCall(pool, leastLoaded)) return;
       pool.waiting.delete(call);
-      this.#sendOn(best, pool, call);
+      this.#sendOn(leastLoaded, pool, call);
     }
   }
 
@@ -135,7 +135,7 @@ export class RemotePeer {
     if (!this.#mayDial()) return false;
     const connection = new ClientConnection(this.#deps, this.#options, pool.channel, {
       onReady: () => {
-        this.#failures = 0;
+        this.#dialFailureCount = 0;
         this.#dialNotBefore = null;
         this.#sendWaiting(pool);
       },
@@ -144,12 +144,12 @@ export class RemotePeer {
       },
       onClosed: (_closed, reason, wasReady) => {
         pool.connections.delete(connection);
-        this.#closing.add(connection);
+        this.#closingConnections.add(connection);
         if (!wasReady) this.#backOff(reason);
         if (pool.connections.size === 0) this.#failWaiting(pool, reason);
       },
       onReleased: () => {
-        this.#closing.delete(connection);
+        this.#closingConnections.delete(connection);
         if (this.isEmpty) this.#onEmpty();
       },
     });
@@ -162,7 +162,8 @@ export class RemotePeer {
     const { dialBackoffMinMs, dialBackoffMaxMs } = this.#options;
     const { clock, random } = this.#deps;
     const backoffMs =
-      Math.min(dialBackoffMaxMs, dialBackoffMinMs * 2 ** Math.min(this.#failures++, 20)) * (0.5 + random.float() / 2);
+      Math.min(dialBackoffMaxMs, dialBackoffMinMs * 2 ** Math.min(this.#dialFailureCount++, 20)) *
+      (0.5 + random.float() / 2);
     this.#dialNotBefore = plusMs(clock.monotonicNow(), backoffMs);
     this.#lastFailure = formatCloseReason(reason);
   }
@@ -180,8 +181,8 @@ export class RemotePeer {
 }
 
 /**
- * Calls on a body connection wait while it applies backpressure. Other channels buffer their small messages in the send
- * queue.
+ * A connection on the body channel accepts no calls during backpressure. The other channels carry small messages, which
+ * are buffered in the send queue instead.
  */
 function canAcceptCall({ channel }: ConnectionPool, connection: ClientConnection): boolean {
   return channel !== 'body' || !connection.isBlocked;

@@ -7,31 +7,31 @@
  */
 import { copyToPooledBuffer } from '../../common/encoding/bytes.ts';
 
-const SET_SLOTS = 8;
-/** Slot fields. START is a logical offset that keeps increasing as the buffer wraps. */
+const SLOTS_PER_SET = 8;
+/** Field indexes within a slot. START is a logical buffer offset, which keeps increasing when the buffer wraps. */
 const POSITION = 0;
 const START = 1;
 const LENGTH = 2;
 const SLOT_STRIDE = 3;
-const SET_STRIDE = SET_SLOTS * SLOT_STRIDE;
+const SET_STRIDE = SLOTS_PER_SET * SLOT_STRIDE;
 /** Buffer bytes per slot, about the size of a small record. */
 const BYTES_PER_SLOT = 256;
 const MIN_SETS = 16;
 
 export class LogCache {
   readonly #maxBytes: number;
-  readonly #sets: number;
-  /** Both are allocated on the first `put`. The OS commits their pages only when written. */
+  readonly #setCount: number;
+  /** The buffer and the slot table are allocated on the first `put`. The OS commits their pages only when written. */
   #buffer = Buffer.alloc(0);
   #slots = new Float64Array(0);
   /** Logical offset of the next write. */
-  #next: number;
+  #writeOffset: number;
 
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes;
-    this.#sets = Math.max(MIN_SETS, Math.ceil(maxBytes / BYTES_PER_SLOT / SET_SLOTS));
+    this.#setCount = Math.max(MIN_SETS, Math.ceil(maxBytes / BYTES_PER_SLOT / SLOTS_PER_SET));
     // Start high enough that a slot with START 0 counts as overwritten.
-    this.#next = 2 * maxBytes;
+    this.#writeOffset = 2 * maxBytes;
   }
 
   /** Returns the cached bytes, valid until the next `put`, or null on a miss. */
@@ -60,16 +60,16 @@ export class LogCache {
     if (length === 0 || length > this.#maxBytes / 4 || this.#find(position) >= 0) return;
     if (this.#slots.length === 0) {
       this.#buffer = Buffer.allocUnsafeSlow(this.#maxBytes);
-      this.#slots = new Float64Array(this.#sets * SET_STRIDE);
+      this.#slots = new Float64Array(this.#setCount * SET_STRIDE);
     }
-    const bytesLeft = this.#maxBytes - (this.#next % this.#maxBytes);
-    if (length > bytesLeft) this.#next += bytesLeft;
-    this.#buffer.set(bytes, this.#next % this.#maxBytes);
+    const bytesLeft = this.#maxBytes - (this.#writeOffset % this.#maxBytes);
+    if (length > bytesLeft) this.#writeOffset += bytesLeft;
+    this.#buffer.set(bytes, this.#writeOffset % this.#maxBytes);
     const slot = this.#findOldestSlot(this.#hashToSet(position));
     this.#slots[slot + POSITION] = position;
-    this.#slots[slot + START] = this.#next;
+    this.#slots[slot + START] = this.#writeOffset;
     this.#slots[slot + LENGTH] = length;
-    this.#next += length;
+    this.#writeOffset += length;
   }
 
   /** Returns the slot, or -1 on a miss. */
@@ -77,7 +77,8 @@ export class LogCache {
     if (this.#slots.length === 0) return -1;
     const set = this.#hashToSet(position);
     for (let slot = set; slot < set + SET_STRIDE; slot += SLOT_STRIDE)
-      if (this.#slots[slot + POSITION] === position && this.#next - this.#getStart(slot) <= this.#maxBytes) return slot;
+      if (this.#slots[slot + POSITION] === position && this.#writeOffset - this.#getStart(slot) <= this.#maxBytes)
+        return slot;
     return -1;
   }
 
@@ -92,7 +93,7 @@ export class LogCache {
   #hashToSet(position: number): number {
     const mixed = Math.imul(position, 0x9e3779b1);
     const fraction = (Math.imul(mixed ^ (mixed >>> 15), 0x85ebca6b) >>> 0) / 2 ** 32;
-    return Math.floor(fraction * this.#sets) * SET_STRIDE;
+    return Math.floor(fraction * this.#setCount) * SET_STRIDE;
   }
 
   #getStart(slot: number): number {

@@ -46,13 +46,18 @@ test('every value is documented and the README table is current', () => {
 });
 
 test('the schema covers every key in values.yaml', () => {
-  type Node = { readonly properties?: Readonly<Record<string, Node>>; readonly additionalProperties?: unknown };
-  const findMissingKeys = (value: unknown, node: Node, prefix: string): string[] =>
+  type SchemaNode = {
+    readonly properties?: Readonly<Record<string, SchemaNode>>;
+    readonly additionalProperties?: unknown;
+  };
+  const findMissingKeys = (value: unknown, node: SchemaNode, prefix: string): string[] =>
     node.properties === undefined || typeof value !== 'object' || value === null
       ? []
       : Object.entries(value).flatMap(([key, field]) => {
-          const next = node.properties?.[key];
-          return next === undefined ? [`${prefix}${key}`] : findMissingKeys(field, next, `${prefix}${key}.`);
+          const childSchema = node.properties?.[key];
+          return childSchema === undefined
+            ? [`${prefix}${key}`]
+            : findMissingKeys(field, childSchema, `${prefix}${key}.`);
         });
-  expect(findMissingKeys(defaults, schema as Node, '')).toEqual([]);
+  expect(findMissingKeys(defaults, schema as SchemaNode, '')).toEqual([]);
 });

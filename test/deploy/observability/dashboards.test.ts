@@ -20,7 +20,7 @@ import { listMetricNames } from './exported-metrics.ts';
 import { toMetricName, extractSeriesNames } from './series-names.ts';
 
 type Rule = 'target-job-rule' | 'target-instance-rule' | 'target-rate-interval-rule';
-interface Lint {
+interface LintConfig {
   readonly exclusions: Readonly<
     Record<
       Rule,
@@ -33,19 +33,20 @@ const UNITS = new Set<unknown>(Object.values(units));
 /** Functions that may be applied to a counter. `changes` and `resets` detect restarts. */
 const RANGE_FUNCTION = /(?:rate|increase|changes|resets)\($/;
 const NODE_METRIC = /^(dht|process|nodejs|up)(_|$)/;
-const files = readDashboards();
+const dashboards = readDashboards();
 const { exclusions } = parse(
   readFileSync(path.resolve(import.meta.dirname, '../../../charts/dashboards/.lint'), 'utf8'),
-) as Lint;
+) as LintConfig;
 const isExcluded = (rule: Rule, dashboard: DashboardFile, panel: Panel): boolean =>
   exclusions[rule].entries.some((entry) => entry.dashboard === dashboard.title && entry.panel === panel.title);
 
-const targets: readonly (readonly [location: string, DashboardFile, Panel, Target])[] = files.flatMap((dashboard) =>
-  listQueryPanels(dashboard).flatMap((panel) =>
-    panel.targets.map(
-      (target) => [`${dashboard.uid}, ${panel.title}, ${target.refId}`, dashboard, panel, target] as const,
+const targets: readonly (readonly [location: string, DashboardFile, Panel, Target])[] = dashboards.flatMap(
+  (dashboard) =>
+    listQueryPanels(dashboard).flatMap((panel) =>
+      panel.targets.map(
+        (target) => [`${dashboard.uid}, ${panel.title}, ${target.refId}`, dashboard, panel, target] as const,
+      ),
     ),
-  ),
 );
 /** Extracts each selector of an expression: series name, matchers, range window and preceding text. */
 const parseSelectors = (
@@ -74,11 +75,11 @@ test('committed dashboards match the output of npm run generate -- dashboards', 
   for (const [name, text] of generateFiles()) expect([name, readDashboardTexts().get(name)]).toEqual([name, text]);
 });
 
-test('each dashboard fits the kubectl apply annotation size limit', () => {
+test('each dashboard fits in the 256 KiB annotation that kubectl apply writes', () => {
   for (const text of readDashboardTexts().values()) expect(Buffer.byteLength(text)).toBeLessThan(256 * 1024);
 });
 
-describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s', (uid, dashboard) => {
+describe.each(dashboards.map((dashboard) => [dashboard.uid, dashboard] as const))('%s', (uid, dashboard) => {
   test('has a stable UID and links to the other dashboards', () => {
     expect([...readDashboardTexts().keys()]).toContain(`${uid}.json`);
     expect(dashboard.tags).toEqual(['dht']);
@@ -137,11 +138,11 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
   });
 
   test('per-node panels link to the node dashboard', () => {
-    const perNode = listQueryPanels(dashboard).filter(({ targets: panelTargets }) =>
+    const perNodePanels = listQueryPanels(dashboard).filter(({ targets: panelTargets }) =>
       panelTargets.every(({ legendFormat }) => legendFormat.includes('{{instance}}')),
     );
-    expect(perNode.length).toBeGreaterThan(0);
-    for (const { fieldConfig } of perNode)
+    expect(perNodePanels.length).toBeGreaterThan(0);
+    for (const { fieldConfig } of perNodePanels)
       expect(fieldConfig.defaults.links?.map(({ url }) => url)).toEqual([
         expect.stringMatching(/^\/d\/dht-node\?.*&var-instance=\$\{__field\.labels\.instance\}/),
       ]);
@@ -166,9 +167,9 @@ describe.each(files.map((dashboard) => [dashboard.uid, dashboard] as const))('%s
 });
 
 describe('queries', () => {
-  let known: ReadonlySet<string>;
+  let knownMetrics: ReadonlySet<string>;
   beforeAll(async () => {
-    known = await listMetricNames();
+    knownMetrics = await listMetricNames();
   });
 
   test.each(targets)(
@@ -183,7 +184,8 @@ describe('queries', () => {
         expect(matchers).toContain('namespace=~"$namespace"');
         if (!isExcluded('target-job-rule', dashboard, panel)) expect(matchers).toContain('job=~"$job"');
         if (!isExcluded('target-instance-rule', dashboard, panel)) expect(matchers).toContain('instance=~"$instance"');
-        if (NODE_METRIC.test(series) && series !== 'up') expect(known).toContain(toMetricName(series, known));
+        if (NODE_METRIC.test(series) && series !== 'up')
+          expect(knownMetrics).toContain(toMetricName(series, knownMetrics));
       }
     },
   );
@@ -196,8 +198,8 @@ describe('queries', () => {
         expect([series, isCounter]).toEqual([series, window !== null]);
         if (!isCounter) continue;
         expect([series, RANGE_FUNCTION.test(before)]).toEqual([series, true]);
-        const isOverRange = window === '$__range' && before.endsWith('increase(');
-        if (!isOverRange && !isExcluded('target-rate-interval-rule', dashboard, panel))
+        const spansDashboardRange = window === '$__range' && before.endsWith('increase(');
+        if (!spansDashboardRange && !isExcluded('target-rate-interval-rule', dashboard, panel))
           expect([series, window]).toEqual([series, '$__rate_interval']);
       }
     },

@@ -1,6 +1,6 @@
 /**
- * A release of the chart on a real cluster, and the faults that can be injected into its pods, volumes and network.
- * Faults of whole machines need the DHT_TEST_NODE_* hooks described in README.md; the rest needs only the API.
+ * A Helm release on a real Kubernetes cluster, with fault injection for its pods, volumes and network. Machine-level
+ * faults need the DHT_TEST_NODE_* hooks described in README.md. All other faults need only the Kubernetes API.
  *
  * Pods are polled several times a second, because a replaced pod has a new address.
  */
@@ -92,14 +92,14 @@ export class ClusterRing implements ChaosRing {
   #isWatching = false;
   #serviceUrl = '';
   #usesPortForward: boolean;
-  /** Local listeners, by pod name. */
-  readonly #forwarded = new Map<string, PodUrls>();
-  #watch: PodWatch | null = null;
+  /** Local port-forwarding URLs, by pod name. */
+  readonly #forwardedUrls = new Map<string, PodUrls>();
+  #podWatch: PodWatch | null = null;
   /**
    * The last killed process of each pod, by pod name. Kubernetes may still report such a pod as ready, so this class
    * treats it as not ready until a new process runs.
    */
-  readonly #killed = new Map<string, { readonly uid: string; readonly restarts: number }>();
+  readonly #killedProcesses = new Map<string, { readonly uid: string; readonly restarts: number }>();
   readonly #disconnectedNodes = new Set<string>();
   readonly #poweredOffNodes = new Set<string>();
   readonly #policies = new Set<string>();
@@ -142,8 +142,8 @@ export class ClusterRing implements ChaosRing {
   }
 
   /**
-   * All desired pods, even if missing, plus those that are leaving. Never empty, so that clients always have an
-   * endpoint.
+   * All desired pods, including missing ones, plus pods that are being scaled down. Never empty, so that clients always
+   * have an endpoint.
    */
   get nodes(): readonly PodNode[] {
     const count = Math.max(
@@ -153,9 +153,13 @@ export class ClusterRing implements ChaosRing {
     );
     return Array.from({ length: count }, (_, ordinal) => {
       const pod = this.#pods.find(({ name }) => name === this.podName(ordinal)) ?? null;
-      const killed = this.#killed.get(this.podName(ordinal));
-      const isSame = pod !== null && killed !== undefined && pod.uid === killed.uid && pod.restarts === killed.restarts;
-      const state = pod !== null && isSame ? { ...pod, isReady: false } : pod;
+      const killedProcess = this.#killedProcesses.get(this.podName(ordinal));
+      const isKilledProcess =
+        pod !== null &&
+        killedProcess !== undefined &&
+        pod.uid === killedProcess.uid &&
+        pod.restarts === killedProcess.restarts;
+      const state = pod !== null && isKilledProcess ? { ...pod, isReady: false } : pod;
       return new PodNode(ordinal, this.podName(ordinal), state, this.#getUrls(pod));
     });
   }
@@ -197,17 +201,17 @@ export class ClusterRing implements ChaosRing {
     })();
   }
 
-  /** Sets the source of unexpected exits and fatal log lines. */
+  /** Sets the pod watcher that reports unexpected exits and fatal log lines. */
   follow(watch: PodWatch): void {
-    this.#watch = watch;
+    this.#podWatch = watch;
   }
 
   get unexpectedExits(): readonly string[] {
-    return this.#watch?.unexpectedExits ?? [];
+    return this.#podWatch?.unexpectedExits ?? [];
   }
 
   findFatalLogLines(): Promise<readonly string[]> {
-    return Promise.resolve(this.#watch?.fatalLogLines ?? []);
+    return Promise.resolve(this.#podWatch?.fatalLogLines ?? []);
   }
 
   async countOpenFiles(): Promise<ReadonlyMap<string, number>> {
@@ -245,8 +249,8 @@ export class ClusterRing implements ChaosRing {
   }
 
   /**
-   * With a grace period of 0, SIGKILL closely follows SIGTERM and the replacement pod may start before the old process
-   * exits.
+   * Deletes the pod. With a grace period of 0, SIGKILL closely follows SIGTERM, and the replacement pod may start
+   * before the old process exits.
    */
   async deletePod(ordinal: number, gracePeriodSeconds?: number): Promise<void> {
     this.#markKilled(ordinal);
@@ -257,7 +261,7 @@ export class ClusterRing implements ChaosRing {
     );
   }
 
-  /** Kills the pod's process and waits until Kubernetes confirms its death. */
+  /** Kills the pod's process and waits until Kubernetes reports the exit. */
   async killContainer(ordinal: number): Promise<void> {
     await (await this.sendKill(ordinal)).confirm();
   }
@@ -266,7 +270,7 @@ export class ClusterRing implements ChaosRing {
   async sendKill(ordinal: number): Promise<Kill> {
     const { name, uid, restarts } = this.pod(ordinal);
     const kill = await killPod(this.client, name);
-    this.#killed.set(name, { uid, restarts });
+    this.#killedProcesses.set(name, { uid, restarts });
     this.killMethods.add(kill.method);
     return kill;
   }
@@ -501,9 +505,9 @@ export class ClusterRing implements ChaosRing {
   async #isRoutable(serviceUrl: string): Promise<boolean> {
     const pod = (await this.client.listPods(this.release)).find(({ isReady }) => isReady);
     const urls = [serviceUrl, `${adminUrl(pod?.ip ?? '')}/livez`];
-    const responds = (): Promise<boolean> => Promise.all(urls.map((url) => http('GET', url))).then(Boolean);
+    const allRespond = (): Promise<boolean> => Promise.all(urls.map((url) => http('GET', url))).then(Boolean);
     // Retried because the Service's routes lag behind pod readiness.
-    return await until(responds, ROUTABLE_TIMEOUT_MS, 'the pods respond').then(
+    return await until(allRespond, ROUTABLE_TIMEOUT_MS, 'the pods respond').then(
       () => true,
       () => false,
     );
@@ -513,10 +517,10 @@ export class ClusterRing implements ChaosRing {
   async #listPods(): Promise<readonly PodState[]> {
     const pods = await this.client.listPods(this.release);
     for (const { name } of this.#usesPortForward ? pods : []) {
-      if (this.#forwarded.has(name)) continue;
+      if (this.#forwardedUrls.has(name)) continue;
       const forward = (port: number): Promise<string> =>
         forwardPort(this.client.config, this.client.namespace, port, () => name);
-      this.#forwarded.set(name, { gateway: await forward(GATEWAY_PORT), admin: await forward(ADMIN_PORT) });
+      this.#forwardedUrls.set(name, { gateway: await forward(GATEWAY_PORT), admin: await forward(ADMIN_PORT) });
     }
     return pods;
   }
@@ -532,7 +536,9 @@ export class ClusterRing implements ChaosRing {
 
   #getUrls(pod: PodState | null): PodUrls {
     if (pod === null || pod.ip === '') return { gateway: UNREACHABLE_URL, admin: UNREACHABLE_URL };
-    return this.#forwarded.get(pod.name) ?? { gateway: `http://${pod.ip}:${GATEWAY_PORT}`, admin: adminUrl(pod.ip) };
+    return (
+      this.#forwardedUrls.get(pod.name) ?? { gateway: `http://${pod.ip}:${GATEWAY_PORT}`, admin: adminUrl(pod.ip) }
+    );
   }
 
   #rejectUnsupported(): Promise<never> {
@@ -541,7 +547,7 @@ export class ClusterRing implements ChaosRing {
 
   #markKilled(ordinal: number): void {
     const pod = this.#pods.find(({ name }) => name === this.podName(ordinal));
-    if (pod !== undefined) this.#killed.set(pod.name, { uid: pod.uid, restarts: pod.restarts });
+    if (pod !== undefined) this.#killedProcesses.set(pod.name, { uid: pod.uid, restarts: pod.restarts });
   }
 
   async #waitForRollout(): Promise<void> {

@@ -15,17 +15,17 @@ export interface DetectionWatch {
   end(): Promise<Detection>;
 }
 
-export function watchDetection(ring: ChaosRing, victim: number, timeoutMs: number): DetectionWatch {
+export function watchDetection(cluster: ChaosRing, victimOrdinal: number, timeoutMs: number): DetectionWatch {
   const suspectMs: number[] = [];
   const downMs: number[] = [];
-  const name = ring.nodes[victim]?.name ?? '';
+  const name = cluster.nodes[victimOrdinal]?.name ?? '';
   let isStopped = false;
   let pollers: readonly Promise<void>[] = [];
   return {
     begin: () => {
       const startedAt = performance.now();
-      pollers = ring.nodes
-        .filter(({ ordinal }) => ordinal !== victim)
+      pollers = cluster.nodes
+        .filter(({ ordinal }) => ordinal !== victimOrdinal)
         .map(async (node) => {
           let isSuspected = false;
           while (!isStopped && performance.now() - startedAt < timeoutMs) {
@@ -59,7 +59,7 @@ export function formatDetection({ suspectMs, downMs }: Detection): string {
     return sorted.length === 0
       ? 'never'
       : `after ${(quantile(sorted, 0.5) / 1000).toFixed(2)} s (median), ` +
-          `${(quantile(sorted, 0.99) / 1000).toFixed(2)} s (p99) of ${sorted.length}`;
+          `${(quantile(sorted, 0.99) / 1000).toFixed(2)} s (p99) across ${sorted.length} peers`;
   };
   return `marked suspect ${formatTimes(suspectMs)}; marked down ${formatTimes(downMs)}`;
 }

@@ -10,7 +10,8 @@ import type { CorruptionKind } from './chaos-ring.ts';
 const run = promisify(execFile);
 
 /**
- * Larger than a node's reserved space. The image is sparse and is filled with fallocate, so it uses little real disk.
+ * Larger than the disk space that a node reserves. The image is sparse and filled with fallocate, so it uses little
+ * real disk space.
  */
 const VOLUME_BYTES = 2 * 2 ** 30;
 /** Fraction of the free space to fill. A node becomes read-only below 3% free. */

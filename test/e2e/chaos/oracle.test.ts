@@ -14,7 +14,7 @@ const NO_FAULTS: Scenario = {
   description: 'no faults',
   replicas: 3,
   needs: [],
-  steps: async (_ring, context) => {
+  steps: async (_cluster, context) => {
     await context.observe('nothing', () => context.sleep(100), STRICT_LIMITS);
   },
 };
@@ -29,11 +29,11 @@ afterEach(() => {
 });
 
 async function runOracle(api: Api, bug: InjectedBug | null): Promise<OracleResult> {
-  const ring = await BuggyRing.start(bug);
+  const cluster = await BuggyRing.start(bug);
   try {
-    return await runScenario(ring, NO_FAULTS, {
+    return await runScenario(cluster, NO_FAULTS, {
       api,
-      token: ring.token,
+      token: cluster.token,
       seed: 3,
       clients: 12,
       directory,
@@ -42,12 +42,12 @@ async function runOracle(api: Api, bug: InjectedBug | null): Promise<OracleResul
       auditTimeoutMs: 500,
     });
   } finally {
-    await ring.stop();
+    await cluster.stop();
   }
 }
 
 test.each(APIS)(
-  'a correct cluster passes over %s, and the report lists the actions',
+  "with the %s API, a correct cluster passes and the report lists the scenario's actions",
   async (api) => {
     const outcome = await runOracle(api, null);
     expect(outcome.violations).toEqual([]);
@@ -77,7 +77,7 @@ test.each<[Api, InjectedBug, RegExp]>([
   ['v1', 'resurrected-delete', /is not linearizable|in the final audit/],
   ['v1', 'corrupt-byte', /was never written/],
 ])(
-  'over %s the oracle detects the injected bug %s',
+  'with the %s API, the oracle detects the injected bug %s',
   async (api, bug, pattern) => {
     const { violations } = await runOracle(api, bug);
     expect(violations.join('\n')).toMatch(pattern);

@@ -4,37 +4,37 @@ import { createRequire } from 'node:module';
 import { chromium, type Browser, type Page } from 'playwright-core';
 import { reservePorts, RealRing, type RealNode } from '../../support/real-ring.ts';
 
-const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+const AXE_CORE_SOURCE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 export const ROOT = { id: 'rootkey', secret: 'root-secret' };
 const ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT.id, DHT_ROOT_SECRET_KEY: ROOT.secret };
-const BROWSERS = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'];
+const BROWSER_PATHS = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'];
 const START_TIMEOUT_MS = 90_000;
 const UI_TIMEOUT_MS = 30_000;
 
 /** Path of the Chromium executable, or null if none is installed. */
 export const BROWSER: string | null =
-  [process.env['DHT_TEST_BROWSER'] ?? '', ...BROWSERS].find((path) => path !== '' && existsSync(path)) ?? null;
+  [process.env['DHT_TEST_BROWSER'] ?? '', ...BROWSER_PATHS].find((path) => path !== '' && existsSync(path)) ?? null;
 
 export class ConsoleFixture {
   readonly ring: RealRing;
   readonly browser: Browser;
   readonly #ports: readonly number[];
 
-  private constructor(ring: RealRing, browser: Browser, ports: readonly number[]) {
-    this.ring = ring;
+  private constructor(cluster: RealRing, browser: Browser, ports: readonly number[]) {
+    this.ring = cluster;
     this.browser = browser;
     this.#ports = ports;
   }
 
   static async start(nodeCount: number): Promise<ConsoleFixture> {
-    const ring = await RealRing.create();
+    const cluster = await RealRing.create();
     const browser = await chromium.launch({ executablePath: BROWSER ?? '', args: ['--no-sandbox'] });
-    const fixture = new ConsoleFixture(ring, browser, await reservePorts(nodeCount));
+    const fixture = new ConsoleFixture(cluster, browser, await reservePorts(nodeCount));
     try {
       for (let i = 0; i < nodeCount; i++) {
-        const node = await ring.add();
+        const node = await cluster.add();
         fixture.startNode(node);
-        await ring.waitUntilReady(node, START_TIMEOUT_MS);
+        await cluster.waitUntilReady(node, START_TIMEOUT_MS);
       }
       return fixture;
     } catch (error) {
@@ -109,7 +109,7 @@ export async function upload(page: Page, files: readonly TestFile[]): Promise<vo
 
 /** Returns the accessibility violations that axe-core reports for the page. */
 export async function findA11yViolations(page: Page): Promise<readonly string[]> {
-  await page.evaluate(AXE);
+  await page.evaluate(AXE_CORE_SOURCE);
   return await page.evaluate(async () => {
     interface AxeResults {
       readonly violations: readonly { readonly id: string; readonly nodes: readonly { readonly html: string }[] }[];

@@ -7,22 +7,22 @@ export function createSilentWav(): Buffer {
   header.write('RIFF\0\0\0\0WAVEfmt ', 'latin1');
   header.write('data', 36, 'latin1');
   // RIFF size, fmt chunk size, sample rate, byte rate, data size.
-  for (const [at, value] of [
+  for (const [offset, value] of [
     [4, 8036],
     [16, 16],
     [24, 8000],
     [28, 8000],
     [40, 8000],
   ] as const)
-    header.writeUInt32LE(value, at);
+    header.writeUInt32LE(value, offset);
   // PCM format, mono, block alignment, bits per sample.
-  for (const [at, value] of [
+  for (const [offset, value] of [
     [20, 1],
     [22, 1],
     [32, 1],
     [34, 8],
   ] as const)
-    header.writeUInt16LE(value, at);
+    header.writeUInt16LE(value, offset);
   return Buffer.concat([header, Buffer.alloc(8000, 128)]);
 }
 

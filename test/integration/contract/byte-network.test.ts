@@ -14,16 +14,16 @@ interface Harness {
   sleep(ms: number): Promise<void>;
 }
 
-type Run = (main: (harness: Harness) => Promise<void>) => Promise<void>;
+type HarnessRunner = (main: (harness: Harness) => Promise<void>) => Promise<void>;
 
 const secret = parseClusterSecret('a secret for tests, long enough for the limit');
 
-function onNodeNetwork(options: ConstructorParameters<typeof NodeNetwork>[0]): Run {
+function createNodeNetworkRunner(options: ConstructorParameters<typeof NodeNetwork>[0]): HarnessRunner {
   return (main) =>
     main({ network: new NodeNetwork(options), sleep: (ms) => new Promise((resolve) => setTimeout(resolve, ms)) });
 }
 
-const onSimNetwork: Run = async (main) => {
+const runOnSimNetwork: HarnessRunner = async (main) => {
   const sim = new Simulation({ seed: 5, durationMsMax: 600_000, eventsMax: 1_000_000, linesMax: 0 });
   const network = new SimNetwork(
     { clock: sim.clock, random: sim.random.fork('network') },
@@ -64,7 +64,7 @@ class Endpoint {
   }
 }
 
-async function until(harness: Harness, condition: () => boolean): Promise<void> {
+async function waitUntil(harness: Harness, condition: () => boolean): Promise<void> {
   for (let i = 0; i < 2000 && !condition(); i++) await harness.sleep(5);
   expect(condition()).toBe(true);
 }
@@ -73,13 +73,13 @@ async function until(harness: Harness, condition: () => boolean): Promise<void> 
 async function connectPair(
   harness: Harness,
 ): Promise<{ client: Endpoint; server: Endpoint; close: () => Promise<void> }> {
-  const accepted: Endpoint[] = [];
+  const acceptedEndpoints: Endpoint[] = [];
   const listener = await harness.network.listen(HOST, 0, (stream) => {
-    accepted.push(new Endpoint(stream));
+    acceptedEndpoints.push(new Endpoint(stream));
   });
   const client = new Endpoint(await harness.network.dial({ host: HOST, port: listener.port }, 2000));
-  await until(harness, () => accepted.length === 1);
-  return { client, server: accepted[0]!, close: () => listener.close() };
+  await waitUntil(harness, () => acceptedEndpoints.length === 1);
+  return { client, server: acceptedEndpoints[0]!, close: () => listener.close() };
 }
 
 const createPattern = (length: number): Buffer => {
@@ -89,10 +89,10 @@ const createPattern = (length: number): Buffer => {
 };
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
-describe.each<readonly [string, Run]>([
-  ['SimNetwork', onSimNetwork],
-  ['NodeNetwork, plain', onNodeNetwork({ secret: null })],
-  ['NodeNetwork, TLS', onNodeNetwork({ secret })],
+describe.each<readonly [string, HarnessRunner]>([
+  ['SimNetwork', runOnSimNetwork],
+  ['NodeNetwork, plain', createNodeNetworkRunner({ secret: null })],
+  ['NodeNetwork, TLS', createNodeNetworkRunner({ secret })],
 ])('%s', (_name, run) => {
   test('transfers bytes in both directions, in order', () =>
     run(async (harness) => {
@@ -100,10 +100,10 @@ describe.each<readonly [string, Run]>([
       client.stream.write([Buffer.from('hello '), Buffer.alloc(0), Buffer.from('there')]);
       server.stream.write([Buffer.from('good ')]);
       server.stream.write([Buffer.from('day')]);
-      await until(harness, () => server.bytes.length === 11 && client.bytes.length === 8);
+      await waitUntil(harness, () => server.bytes.length === 11 && client.bytes.length === 8);
       expect([server.bytes.toString(), client.bytes.toString()]).toEqual(['hello there', 'good day']);
       client.stream.destroy();
-      await until(harness, () => client.closes.length === 1 && server.closes.length === 1);
+      await waitUntil(harness, () => client.closes.length === 1 && server.closes.length === 1);
       await close();
     }));
 
@@ -114,7 +114,7 @@ describe.each<readonly [string, Run]>([
       let offset = 0;
       for (let size = 1; offset < bytes.length; size = (size * 7 + 3) % 200_000)
         client.stream.write([bytes.subarray(offset, (offset += size))]);
-      await until(harness, () => server.received.reduce((sum, chunk) => sum + chunk.length, 0) === bytes.length);
+      await waitUntil(harness, () => server.received.reduce((sum, chunk) => sum + chunk.length, 0) === bytes.length);
       expect(sha256(server.bytes)).toBe(sha256(bytes));
       expect(client.stream.queuedBytes()).toBe(0);
       client.stream.destroy();
@@ -137,8 +137,11 @@ describe.each<readonly [string, Run]>([
       expect(server.received.length).toBeLessThan(2);
       const drainsBefore = client.drains;
       server.stream.resume();
-      await until(harness, () => client.drains === drainsBefore + 1);
-      await until(harness, () => server.received.reduce((sum, chunk) => sum + chunk.length, 0) === writes * 64 * 1024);
+      await waitUntil(harness, () => client.drains === drainsBefore + 1);
+      await waitUntil(
+        harness,
+        () => server.received.reduce((sum, chunk) => sum + chunk.length, 0) === writes * 64 * 1024,
+      );
       client.stream.destroy();
       await close();
     }));
@@ -149,7 +152,7 @@ describe.each<readonly [string, Run]>([
       client.stream.write([createPattern(1_000_000)]);
       client.stream.end();
       client.stream.write([Buffer.from('too late')]);
-      await until(harness, () => client.closes.length === 1 && server.closes.length === 1);
+      await waitUntil(harness, () => client.closes.length === 1 && server.closes.length === 1);
       expect(sha256(server.bytes)).toBe(sha256(createPattern(1_000_000)));
       expect([client.closes, server.closes]).toEqual([[null], [null]]);
       await close();
@@ -167,7 +170,7 @@ describe.each<readonly [string, Run]>([
       };
       client.stream.write([createPattern(1_000_000)]);
       client.stream.end();
-      await until(harness, () => {
+      await waitUntil(harness, () => {
         isPaused = false;
         server.stream.resume();
         return server.closes.length === 1;
@@ -183,7 +186,7 @@ describe.each<readonly [string, Run]>([
       client.stream.destroy();
       client.stream.destroy();
       client.stream.end();
-      await until(harness, () => client.closes.length === 1 && server.closes.length === 1);
+      await waitUntil(harness, () => client.closes.length === 1 && server.closes.length === 1);
       await harness.sleep(50);
       expect(client.closes).toEqual([null]);
       expect(client.received).toEqual([]);
@@ -215,8 +218,8 @@ describe.each<readonly [string, Run]>([
       const { client, server, close } = await connectPair(harness);
       await close();
       client.stream.write([Buffer.from('still here')]);
-      await until(harness, () => server.bytes.toString() === 'still here');
+      await waitUntil(harness, () => server.bytes.toString() === 'still here');
       client.stream.destroy();
-      await until(harness, () => server.closes.length === 1);
+      await waitUntil(harness, () => server.closes.length === 1);
     }));
 });

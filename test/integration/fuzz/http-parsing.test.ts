@@ -19,8 +19,8 @@ afterEach(() => fixture.stop());
 
 const parseStatuses = (response: string): number[] =>
   [...response.matchAll(/HTTP\/1\.1 (\d{3}) /g)].map((match) => Number(match[1]));
-const PUT = 'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\n';
-const SMUGGLED = 'PUT /v1/objects/smuggled HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n!';
+const PUT_PREFIX = 'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\n';
+const SMUGGLED_PUT = 'PUT /v1/objects/smuggled HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n!';
 
 async function expectAlive(): Promise<void> {
   const response = await fixture.sendRaw(
@@ -33,45 +33,54 @@ describe('request smuggling', () => {
   test.each([
     [
       'Content-Length before Transfer-Encoding',
-      `${PUT}Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n${SMUGGLED}`,
+      `${PUT_PREFIX}Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n${SMUGGLED_PUT}`,
     ],
     [
       'Transfer-Encoding before Content-Length',
-      `${PUT}Transfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n${SMUGGLED}`,
+      `${PUT_PREFIX}Transfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n${SMUGGLED_PUT}`,
     ],
-    ['conflicting Content-Length headers', `${PUT}Content-Length: 0\r\nContent-Length: 90\r\n\r\n${SMUGGLED}`],
-    ['a list in Content-Length', `${PUT}Content-Length: 0, 90\r\n\r\n${SMUGGLED}`],
-    ['a signed Content-Length', `${PUT}Content-Length: +0\r\n\r\n${SMUGGLED}`],
-    ['a hexadecimal Content-Length', `${PUT}Content-Length: 0x0\r\n\r\n${SMUGGLED}`],
-    ['a Content-Length above 64 bits', `${PUT}Content-Length: 18446744073709551616\r\n\r\n${SMUGGLED}`],
-    ['a space before the colon', `${PUT}Transfer-Encoding : chunked\r\n\r\n0\r\n\r\n${SMUGGLED}`],
-    ['an unknown transfer coding', `${PUT}Transfer-Encoding: xchunked\r\n\r\n0\r\n\r\n${SMUGGLED}`],
-    ['a transfer coding after chunked', `${PUT}Transfer-Encoding: chunked, gzip\r\n\r\n0\r\n\r\n${SMUGGLED}`],
-    ['a repeated chunked coding', `${PUT}Transfer-Encoding: chunked, chunked\r\n\r\n0\r\n\r\n${SMUGGLED}`],
+    [
+      'conflicting Content-Length headers',
+      `${PUT_PREFIX}Content-Length: 0\r\nContent-Length: 90\r\n\r\n${SMUGGLED_PUT}`,
+    ],
+    ['a list in Content-Length', `${PUT_PREFIX}Content-Length: 0, 90\r\n\r\n${SMUGGLED_PUT}`],
+    ['a Content-Length with a plus sign', `${PUT_PREFIX}Content-Length: +0\r\n\r\n${SMUGGLED_PUT}`],
+    ['a hexadecimal Content-Length', `${PUT_PREFIX}Content-Length: 0x0\r\n\r\n${SMUGGLED_PUT}`],
+    ['a Content-Length above 64 bits', `${PUT_PREFIX}Content-Length: 18446744073709551616\r\n\r\n${SMUGGLED_PUT}`],
+    ['a space before the colon', `${PUT_PREFIX}Transfer-Encoding : chunked\r\n\r\n0\r\n\r\n${SMUGGLED_PUT}`],
+    ['an unknown transfer coding', `${PUT_PREFIX}Transfer-Encoding: xchunked\r\n\r\n0\r\n\r\n${SMUGGLED_PUT}`],
+    [
+      'a transfer coding after chunked',
+      `${PUT_PREFIX}Transfer-Encoding: chunked, gzip\r\n\r\n0\r\n\r\n${SMUGGLED_PUT}`,
+    ],
+    ['a repeated chunked coding', `${PUT_PREFIX}Transfer-Encoding: chunked, chunked\r\n\r\n0\r\n\r\n${SMUGGLED_PUT}`],
     [
       'two Transfer-Encoding headers',
-      `${PUT}Transfer-Encoding: chunked\r\nTransfer-Encoding: identity\r\n\r\n0\r\n\r\n${SMUGGLED}`,
+      `${PUT_PREFIX}Transfer-Encoding: chunked\r\nTransfer-Encoding: identity\r\n\r\n0\r\n\r\n${SMUGGLED_PUT}`,
     ],
-    ['a folded header', `${PUT}Transfer-Encoding:\r\n chunked\r\n\r\n0\r\n\r\n${SMUGGLED}`],
-    ['a bare LF after a header', `PUT /v1/objects/x HTTP/1.1\r\nHost: x\nContent-Length: 0\r\n\r\n${SMUGGLED}`],
-    ['a bare CR in a header', `${PUT}X-A: b\rContent-Length: 90\r\n\r\n${SMUGGLED}`],
-    ['a NUL in a header', `${PUT}X-A: b\0c\r\nContent-Length: 0\r\n\r\n${SMUGGLED}`],
-    ['a header without a name', `${PUT}: b\r\nContent-Length: 0\r\n\r\n${SMUGGLED}`],
-    ['a space in a header name', `${PUT}X A: b\r\nContent-Length: 0\r\n\r\n${SMUGGLED}`],
-    ['a negative chunk size', `${PUT}Transfer-Encoding: chunked\r\n\r\n-1\r\n\r\n${SMUGGLED}`],
-    ['a chunk size above 64 bits', `${PUT}Transfer-Encoding: chunked\r\n\r\n10000000000000000\r\n\r\n${SMUGGLED}`],
-    ['a chunk size with 0x', `${PUT}Transfer-Encoding: chunked\r\n\r\n0x1\r\na\r\n0\r\n\r\n${SMUGGLED}`],
+    ['a folded header', `${PUT_PREFIX}Transfer-Encoding:\r\n chunked\r\n\r\n0\r\n\r\n${SMUGGLED_PUT}`],
+    ['a bare LF after a header', `PUT /v1/objects/x HTTP/1.1\r\nHost: x\nContent-Length: 0\r\n\r\n${SMUGGLED_PUT}`],
+    ['a bare CR in a header', `${PUT_PREFIX}X-A: b\rContent-Length: 90\r\n\r\n${SMUGGLED_PUT}`],
+    ['a NUL in a header', `${PUT_PREFIX}X-A: b\0c\r\nContent-Length: 0\r\n\r\n${SMUGGLED_PUT}`],
+    ['a header without a name', `${PUT_PREFIX}: b\r\nContent-Length: 0\r\n\r\n${SMUGGLED_PUT}`],
+    ['a space in a header name', `${PUT_PREFIX}X A: b\r\nContent-Length: 0\r\n\r\n${SMUGGLED_PUT}`],
+    ['a negative chunk size', `${PUT_PREFIX}Transfer-Encoding: chunked\r\n\r\n-1\r\n\r\n${SMUGGLED_PUT}`],
+    [
+      'a chunk size above 64 bits',
+      `${PUT_PREFIX}Transfer-Encoding: chunked\r\n\r\n10000000000000000\r\n\r\n${SMUGGLED_PUT}`,
+    ],
+    ['a chunk size with 0x', `${PUT_PREFIX}Transfer-Encoding: chunked\r\n\r\n0x1\r\na\r\n0\r\n\r\n${SMUGGLED_PUT}`],
     [
       'a chunk longer than its declared size',
-      `${PUT}Transfer-Encoding: chunked\r\n\r\n1\r\nab\r\n0\r\n\r\n${SMUGGLED}`,
+      `${PUT_PREFIX}Transfer-Encoding: chunked\r\n\r\n1\r\nab\r\n0\r\n\r\n${SMUGGLED_PUT}`,
     ],
-    ['chunks that end with a bare LF', `${PUT}Transfer-Encoding: chunked\r\n\r\n1\na\n0\n\n${SMUGGLED}`],
+    ['chunks that end with a bare LF', `${PUT_PREFIX}Transfer-Encoding: chunked\r\n\r\n1\na\n0\n\n${SMUGGLED_PUT}`],
     [
       'an oversized chunk extension',
-      `${PUT}Transfer-Encoding: chunked\r\n\r\n1;${'e'.repeat(40_000)}\r\na\r\n0\r\n\r\n${SMUGGLED}`,
+      `${PUT_PREFIX}Transfer-Encoding: chunked\r\n\r\n1;${'e'.repeat(40_000)}\r\na\r\n0\r\n\r\n${SMUGGLED_PUT}`,
     ],
-    ['HTTP/2', `PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n${SMUGGLED}`],
-    ['HTTP/0.9', `GET /v1/objects/x\r\n\r\n${SMUGGLED}`],
+    ['HTTP/2', `PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n${SMUGGLED_PUT}`],
+    ['HTTP/0.9', `GET /v1/objects/x\r\n\r\n${SMUGGLED_PUT}`],
     ['no Host', `PUT /v1/objects/x HTTP/1.1\r\nContent-Length: 0\r\n\r\n`],
     ['an invalid request target', `PUT v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n`],
   ])('rejects a request with %s and does not execute the smuggled request', async (_label, bytes) => {
@@ -85,41 +94,45 @@ describe('request smuggling', () => {
   test.each([
     [
       'a GET with a body',
-      `GET /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED.length}\r\n\r\n${SMUGGLED}`,
+      `GET /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED_PUT.length}\r\n\r\n${SMUGGLED_PUT}`,
       404,
     ],
     [
       'a HEAD with a chunked body',
       'HEAD /v1/objects/x HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: ' +
-        `chunked\r\n\r\n${SMUGGLED.length.toString(16)}\r\n${SMUGGLED}\r\n0\r\n\r\n`,
+        `chunked\r\n\r\n${SMUGGLED_PUT.length.toString(16)}\r\n${SMUGGLED_PUT}\r\n0\r\n\r\n`,
       404,
     ],
     [
       'a DELETE with a body',
-      `DELETE /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED.length}\r\n\r\n${SMUGGLED}`,
+      `DELETE /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED_PUT.length}\r\n\r\n${SMUGGLED_PUT}`,
       204,
     ],
     [
       'a PUT with an invalid key',
-      `PUT /v1/objects/.. HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED.length}\r\n\r\n${SMUGGLED}`,
+      `PUT /v1/objects/.. HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED_PUT.length}\r\n\r\n${SMUGGLED_PUT}`,
       400,
     ],
     [
       'a POST to an object',
-      `POST /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED.length}\r\n\r\n${SMUGGLED}`,
+      `POST /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED_PUT.length}\r\n\r\n${SMUGGLED_PUT}`,
       405,
     ],
-    ['an unknown route', `PUT /v2 HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED.length}\r\n\r\n${SMUGGLED}`, 400],
+    [
+      'an unknown route',
+      `PUT /v2 HTTP/1.1\r\nHost: x\r\nContent-Length: ${SMUGGLED_PUT.length}\r\n\r\n${SMUGGLED_PUT}`,
+      400,
+    ],
   ])('does not parse the body as a request: %s', async (_label, bytes, status) => {
     expect(parseStatuses(await fixture.sendRaw(bytes, { end: true }))).toEqual([status]);
     expect([...fixture.node.stored.keys()]).toEqual([]);
   });
 
   test('does not drop a precondition that follows thousands of headers', async () => {
-    await fixture.sendRaw(`${PUT}Connection: close\r\nContent-Length: 3\r\n\r\nold`);
+    await fixture.sendRaw(`${PUT_PREFIX}Connection: close\r\nContent-Length: 3\r\n\r\nold`);
     const fillerHeaders = 'a:\r\n'.repeat(2_500);
     const response = await fixture.sendRaw(
-      `${PUT}${fillerHeaders}If-None-Match: *\r\nConnection: close\r\nContent-Length: 3\r\n\r\nnew`,
+      `${PUT_PREFIX}${fillerHeaders}If-None-Match: *\r\nConnection: close\r\nContent-Length: 3\r\n\r\nnew`,
       { end: true },
     );
     expect(parseStatuses(response)).not.toContain(200);
@@ -128,7 +141,7 @@ describe('request smuggling', () => {
 
   test('does not store a body with an unsupported transfer coding', async () => {
     const response = await fixture.sendRaw(
-      `${PUT}Transfer-Encoding: gzip, chunked\r\nConnection: close\r\n\r\n3\r\nabc\r\n0\r\n\r\n`,
+      `${PUT_PREFIX}Transfer-Encoding: gzip, chunked\r\nConnection: close\r\n\r\n3\r\nabc\r\n0\r\n\r\n`,
       { end: true },
     );
     expect(parseStatuses(response).every((status) => status >= 400)).toBe(true);
@@ -139,7 +152,7 @@ describe('request smuggling', () => {
 describe('connection', () => {
   test('returns all responses in order after the client half-closes', async () => {
     const response = await fixture.sendRaw(
-      `${PUT}Content-Length: 2\r\n\r\nhiGET /v1/objects/x HTTP/1.1\r\nHost: x\r\n\r\nGET /v1/objects/y ` +
+      `${PUT_PREFIX}Content-Length: 2\r\n\r\nhiGET /v1/objects/x HTTP/1.1\r\nHost: x\r\n\r\nGET /v1/objects/y ` +
         'HTTP/1.1\r\nHost: x\r\n\r\n',
       { end: true },
     );
@@ -166,7 +179,7 @@ describe('connection', () => {
     'GET /v1/objects/x HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n',
     'OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n',
     'TRACE /v1/objects/x HTTP/1.1\r\nHost: x\r\n\r\n',
-    `${PUT}Expect: miracles\r\nContent-Length: 1\r\n\r\na`,
+    `${PUT_PREFIX}Expect: miracles\r\nContent-Length: 1\r\n\r\na`,
   ])('rejects an unsupported method, upgrade or expectation: %j', async (bytes) => {
     for (const status of parseStatuses(await fixture.sendRaw(bytes, { end: true })))
       expect(status).toBeGreaterThanOrEqual(400);
@@ -266,7 +279,7 @@ describe('metadata', () => {
         async (bytes) => {
           const value = Buffer.from(bytes).toString('latin1');
           const putResponse = await fixture.sendRaw(
-            `${PUT}x-dht-meta-a: ${value}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`,
+            `${PUT_PREFIX}x-dht-meta-a: ${value}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`,
           );
           expect(putResponse).toMatch(/^HTTP\/1\.1 20[01] /);
           const response = await fixture.sendRaw('GET /v1/objects/x HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
@@ -280,9 +293,9 @@ describe('metadata', () => {
 
 describe('randomly mutated requests', () => {
   const CORPUS: readonly string[] = [
-    `${PUT}Content-Length: 5\r\nContent-Type: text/plain\r\nx-dht-meta-a: b\r\n\r\nhello`,
-    `${PUT}Transfer-Encoding: chunked\r\n\r\n5;a=b\r\nhello\r\n0\r\nTrailer: x\r\n\r\n`,
-    `${PUT}If-Match: "1-2-${'ab'.repeat(16)}"\r\nContent-MD5: XUFAKrxLKna5cZ2REBfFkg==\r\nContent-Length: ` +
+    `${PUT_PREFIX}Content-Length: 5\r\nContent-Type: text/plain\r\nx-dht-meta-a: b\r\n\r\nhello`,
+    `${PUT_PREFIX}Transfer-Encoding: chunked\r\n\r\n5;a=b\r\nhello\r\n0\r\nTrailer: x\r\n\r\n`,
+    `${PUT_PREFIX}If-Match: "1-2-${'ab'.repeat(16)}"\r\nContent-MD5: XUFAKrxLKna5cZ2REBfFkg==\r\nContent-Length: ` +
       '5\r\n\r\nhello',
     'GET /v1/objects/x?consistency=one HTTP/1.1\r\nHost: x\r\nRange: bytes=1-3, 5-\r\nIf-Range: ' +
       '"a"\r\nIf-None-Match: W/"a", "b"\r\n\r\n',
@@ -329,7 +342,7 @@ describe('randomly mutated requests', () => {
     readonly fragment: string;
     readonly length: number;
   }
-  const anyMutations = fc.array(
+  const mutationsArbitrary = fc.array(
     fc.record<Mutation>({
       position: fc.double({ min: 0, max: 1, noNaN: true, maxExcluded: true }),
       kind: fc.constantFrom('delete', 'insert', 'replace', 'repeat', 'truncate'),
@@ -368,7 +381,7 @@ describe('randomly mutated requests', () => {
       await fc.assert(
         fc.asyncProperty(
           fc.constantFrom(...corpus),
-          anyMutations,
+          mutationsArbitrary,
           fc.constantFrom(...corpus),
           async (first, mutations, second) => {
             const response = await fixture.sendRaw(Buffer.from(applyMutations(first + second, mutations), 'latin1'), {

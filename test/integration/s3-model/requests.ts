@@ -1,4 +1,7 @@
-/** A fixture, a valid request for each operation, and a sample value for each input member of the S3 model. */
+/**
+ * Test data for checking the server against the AWS S3 API model: a bucket fixture, a valid request for each operation,
+ * and a sample value for each input member.
+ */
 import { hash } from 'node:crypto';
 import type { Shape } from './api-model.ts';
 
@@ -27,10 +30,10 @@ const POLICY = {
 };
 const CORS = { CORSRules: [{ AllowedMethods: ['GET'], AllowedOrigins: ['*'] }] };
 const ENCRYPTION = { Rules: [{ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'aws:kms' } }] };
-const EXPIRE = { ID: 'rule', Status: 'Enabled', Expiration: { Days: 30 } };
-const ABORT = { AbortIncompleteMultipartUpload: { DaysAfterInitiation: 30 } };
+const EXPIRATION_RULE = { ID: 'rule', Status: 'Enabled', Expiration: { Days: 30 } };
+const ABORT_UPLOAD_RULE = { AbortIncompleteMultipartUpload: { DaysAfterInitiation: 30 } };
 
-/** Starts a multipart upload with two parts. Returns the input that completes it with the first part. */
+/** Starts a multipart upload with two parts. Returns a CompleteMultipartUpload input that lists only the first part. */
 async function startUpload(s3: Invoke, target: Shape, options: Shape = {}, key: Shape = {}): Promise<Shape> {
   const { UploadId } = await s3('CreateMultipartUpload', { ...target, ...options, ...key });
   const upload = { ...target, UploadId, ...key };
@@ -39,11 +42,14 @@ async function startUpload(s3: Invoke, target: Shape, options: Shape = {}, key: 
   return { ...upload, MultipartUpload: { Parts: [{ PartNumber: 1, ETag }] } };
 }
 
-/** Returns the ID of the noncurrent version of "key", which is under GOVERNANCE retention. */
+/**
+ * Creates the test buckets and objects. Returns the ID of the noncurrent version of "key", which is under GOVERNANCE
+ * retention.
+ */
 export async function createFixture(s3: Invoke): Promise<unknown> {
   await s3('CreateBucket', { Bucket, ObjectLockEnabledForBucket: true, ObjectOwnership: 'ObjectWriter' });
   await s3('CreateBucket', { Bucket: 'empty' });
-  const Rules = [{ ...EXPIRE, ...ABORT, Filter: {} }];
+  const Rules = [{ ...EXPIRATION_RULE, ...ABORT_UPLOAD_RULE, Filter: {} }];
   await s3('PutBucketLifecycleConfiguration', { Bucket, LifecycleConfiguration: { Rules } });
   await s3('PutBucketPolicy', { Bucket, Policy: JSON.stringify(POLICY) });
   await s3('PutBucketCors', { Bucket, CORSConfiguration: CORS });
@@ -71,63 +77,68 @@ const READ_TARGET: ReadBack = [
 ];
 const LIST_VERSIONS: ReadBack = [['ListObjectVersions', { Bucket }]];
 
-type Prepare = (s3: Invoke, VersionId: unknown) => Scenario | Promise<Scenario>;
+type ScenarioFactory = (s3: Invoke, VersionId: unknown) => Scenario | Promise<Scenario>;
 
-const request =
-  (input: Shape, readBack: ReadBack = []): Prepare =>
+const staticScenario =
+  (input: Shape, readBack: ReadBack = []): ScenarioFactory =>
   () => ({ input, readBack });
-const configure = (read: string, input: Shape, target: Shape = { Bucket }): Prepare =>
-  request({ ...target, ...input }, [[read, target]]);
-const lifecycle = (rule: Shape): Prepare =>
-  configure('GetBucketLifecycleConfiguration', { LifecycleConfiguration: { Rules: [{ ...EXPIRE, ...rule }] } });
-const acls = (read: string, target: Shape): Prepare[] => {
-  const policy = (Grantee: Shape): Prepare =>
-    configure(
-      read,
+const configScenario = (readOperation: string, input: Shape, target: Shape = { Bucket }): ScenarioFactory =>
+  staticScenario({ ...target, ...input }, [[readOperation, target]]);
+const lifecycleScenario = (rule: Shape): ScenarioFactory =>
+  configScenario('GetBucketLifecycleConfiguration', {
+    LifecycleConfiguration: { Rules: [{ ...EXPIRATION_RULE, ...rule }] },
+  });
+const aclScenarios = (readOperation: string, target: Shape): ScenarioFactory[] => {
+  const grantScenario = (Grantee: Shape): ScenarioFactory =>
+    configScenario(
+      readOperation,
       { AccessControlPolicy: { Owner: { ID: 'root' }, Grants: [{ Grantee, Permission: 'READ' }] } },
       target,
     );
-  return [policy({ Type: 'CanonicalUser', ID: 'root' }), policy({ Type: 'Group', URI: ALL_USERS })];
+  return [grantScenario({ Type: 'CanonicalUser', ID: 'root' }), grantScenario({ Type: 'Group', URI: ALL_USERS })];
 };
-const objectLock = (DefaultRetention: Shape): Prepare =>
-  configure('GetObjectLockConfiguration', {
+const objectLockScenario = (DefaultRetention: Shape): ScenarioFactory =>
+  configScenario('GetObjectLockConfiguration', {
     ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled', Rule: { DefaultRetention } },
   });
-/** One scenario for each kind of encryption, since each adds output members. */
-const onUploads = (extend: (complete: Shape) => Shape, readBack: (complete: Shape) => ReadBack): Prepare[] =>
+/** Builds one multipart upload scenario per kind of encryption, because each kind adds different output members. */
+const multipartScenarios = (
+  extend: (completeInput: Shape) => Shape,
+  readBack: (completeInput: Shape) => ReadBack,
+): ScenarioFactory[] =>
   [[CRC32], [KMS], [{}, CUSTOMER_KEY]].map(([options, key]) => async (s3) => {
-    const complete = await startUpload(s3, TARGET, options, key);
-    return { input: extend(complete), readBack: readBack(complete) };
+    const completeInput = await startUpload(s3, TARGET, options, key);
+    return { input: extend(completeInput), readBack: readBack(completeInput) };
   });
-const withParts = (input: Shape): Prepare[] =>
-  onUploads(
+const partScenarios = (input: Shape): ScenarioFactory[] =>
+  multipartScenarios(
     (upload) => ({ ...upload, ...input }),
     (upload) => [['ListParts', upload]],
   );
-const create = (input: Shape): Prepare[] =>
-  [{}, LOCK, KMS, CUSTOMER_KEY].map((options) => request({ ...TARGET, ...input, ...options }, READ_TARGET));
-const READS = [
-  request(OBJECT),
-  request({ Bucket, Key: 'multipart', PartNumber: 1 }),
-  request({ Bucket, Key: 'encrypted', ...CUSTOMER_KEY }),
+const objectWriteScenarios = (input: Shape): ScenarioFactory[] =>
+  [{}, LOCK, KMS, CUSTOMER_KEY].map((options) => staticScenario({ ...TARGET, ...input, ...options }, READ_TARGET));
+const READ_SCENARIOS = [
+  staticScenario(OBJECT),
+  staticScenario({ Bucket, Key: 'multipart', PartNumber: 1 }),
+  staticScenario({ Bucket, Key: 'encrypted', ...CUSTOMER_KEY }),
 ];
 const ATTRIBUTES = { ObjectAttributes: ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'] };
 
 /** Operations that are not listed here use a request with only the bucket and key. */
-const SCENARIOS: Readonly<Record<string, readonly Prepare[]>> = {
+const SCENARIOS: Readonly<Record<string, readonly ScenarioFactory[]>> = {
   CreateBucket: [
-    request({ Bucket: 'new', CreateBucketConfiguration: { Tags: [TAG] } }, [
+    staticScenario({ Bucket: 'new', CreateBucketConfiguration: { Tags: [TAG] } }, [
       ...['Acl', 'Location', 'Tagging', 'Versioning', 'OwnershipControls'].map(
         (name) => [`GetBucket${name}`, { Bucket: 'new' }] as const,
       ),
     ]),
   ],
-  DeleteBucket: [request({ Bucket: 'empty' })],
-  ListBuckets: [request({})],
-  ListMultipartUploads: [request({ Bucket }), request({ Bucket, KeyMarker: 'upload' })],
-  PutBucketAcl: acls('GetBucketAcl', { Bucket }),
-  PutBucketCors: [configure('GetBucketCors', { CORSConfiguration: CORS })],
-  PutBucketEncryption: [configure('GetBucketEncryption', { ServerSideEncryptionConfiguration: ENCRYPTION })],
+  DeleteBucket: [staticScenario({ Bucket: 'empty' })],
+  ListBuckets: [staticScenario({})],
+  ListMultipartUploads: [staticScenario({ Bucket }), staticScenario({ Bucket, KeyMarker: 'upload' })],
+  PutBucketAcl: aclScenarios('GetBucketAcl', { Bucket }),
+  PutBucketCors: [configScenario('GetBucketCors', { CORSConfiguration: CORS })],
+  PutBucketEncryption: [configScenario('GetBucketEncryption', { ServerSideEncryptionConfiguration: ENCRYPTION })],
   GetBucketEncryption: [
     async (s3) => {
       await s3('PutBucketEncryption', { Bucket, ServerSideEncryptionConfiguration: ENCRYPTION });
@@ -135,38 +146,44 @@ const SCENARIOS: Readonly<Record<string, readonly Prepare[]>> = {
     },
   ],
   PutBucketLifecycleConfiguration: [
-    lifecycle({ Filter: {}, ...ABORT, NoncurrentVersionExpiration: { NoncurrentDays: 30 } }),
-    lifecycle({ Filter: { Tag: TAG } }),
-    lifecycle({ Filter: { ObjectSizeGreaterThan: 1, ObjectSizeLessThan: 9 } }),
-    lifecycle({ Filter: { And: { Prefix: 'a', Tags: [TAG] } } }),
-    lifecycle({ Prefix: 'a', Expiration: { Date: new Date('2090-01-01') } }),
-    lifecycle({ Filter: {}, Expiration: { ExpiredObjectDeleteMarker: true } }),
+    lifecycleScenario({ Filter: {}, ...ABORT_UPLOAD_RULE, NoncurrentVersionExpiration: { NoncurrentDays: 30 } }),
+    lifecycleScenario({ Filter: { Tag: TAG } }),
+    lifecycleScenario({ Filter: { ObjectSizeGreaterThan: 1, ObjectSizeLessThan: 9 } }),
+    lifecycleScenario({ Filter: { And: { Prefix: 'a', Tags: [TAG] } } }),
+    lifecycleScenario({ Prefix: 'a', Expiration: { Date: new Date('2090-01-01') } }),
+    lifecycleScenario({ Filter: {}, Expiration: { ExpiredObjectDeleteMarker: true } }),
   ],
   PutBucketOwnershipControls: [
-    configure('GetBucketOwnershipControls', { OwnershipControls: { Rules: [{ ObjectOwnership: 'ObjectWriter' }] } }),
+    configScenario('GetBucketOwnershipControls', {
+      OwnershipControls: { Rules: [{ ObjectOwnership: 'ObjectWriter' }] },
+    }),
   ],
-  PutBucketPolicy: [configure('GetBucketPolicy', { Policy: JSON.stringify(POLICY) })],
-  PutBucketTagging: [configure('GetBucketTagging', { Tagging: { TagSet: [TAG] } })],
+  PutBucketPolicy: [configScenario('GetBucketPolicy', { Policy: JSON.stringify(POLICY) })],
+  PutBucketTagging: [configScenario('GetBucketTagging', { Tagging: { TagSet: [TAG] } })],
   PutBucketVersioning: [
-    configure('GetBucketVersioning', { VersioningConfiguration: { Status: 'Enabled' } }, { Bucket: 'empty' }),
+    configScenario('GetBucketVersioning', { VersioningConfiguration: { Status: 'Enabled' } }, { Bucket: 'empty' }),
   ],
   PutObjectLockConfiguration: [
-    objectLock({ Mode: 'GOVERNANCE', Days: 30 }),
-    objectLock({ Mode: 'GOVERNANCE', Years: 2 }),
+    objectLockScenario({ Mode: 'GOVERNANCE', Days: 30 }),
+    objectLockScenario({ Mode: 'GOVERNANCE', Years: 2 }),
   ],
   PutPublicAccessBlock: [
-    configure('GetPublicAccessBlock', { PublicAccessBlockConfiguration: { BlockPublicAcls: false } }),
+    configScenario('GetPublicAccessBlock', { PublicAccessBlockConfiguration: { BlockPublicAcls: false } }),
   ],
   GetBucketReplication: [],
   GetBucketWebsite: [],
 
-  GetObject: READS,
-  HeadObject: READS,
-  GetObjectAttributes: ['multipart', 'key'].map((Key) => request({ Bucket, Key, ...ATTRIBUTES })),
-  PutObject: create({ Body: 'body' }),
-  CopyObject: create({ CopySource: 'bucket/key', MetadataDirective: 'REPLACE', TaggingDirective: 'REPLACE' }),
+  GetObject: READ_SCENARIOS,
+  HeadObject: READ_SCENARIOS,
+  GetObjectAttributes: ['multipart', 'key'].map((Key) => staticScenario({ Bucket, Key, ...ATTRIBUTES })),
+  PutObject: objectWriteScenarios({ Body: 'body' }),
+  CopyObject: objectWriteScenarios({
+    CopySource: 'bucket/key',
+    MetadataDirective: 'REPLACE',
+    TaggingDirective: 'REPLACE',
+  }),
   DeleteObject: [
-    request(OBJECT, LIST_VERSIONS),
+    staticScenario(OBJECT, LIST_VERSIONS),
     (_s3, VersionId) => ({ input: { ...OBJECT, VersionId, BypassGovernanceRetention: true }, readBack: LIST_VERSIONS }),
   ],
   DeleteObjects: [
@@ -175,31 +192,35 @@ const SCENARIOS: Readonly<Record<string, readonly Prepare[]>> = {
       readBack: LIST_VERSIONS,
     }),
   ],
-  PutObjectAcl: acls('GetObjectAcl', OBJECT),
-  PutObjectLegalHold: [configure('GetObjectLegalHold', { LegalHold: { Status: 'OFF' } }, OBJECT)],
+  PutObjectAcl: aclScenarios('GetObjectAcl', OBJECT),
+  PutObjectLegalHold: [configScenario('GetObjectLegalHold', { LegalHold: { Status: 'OFF' } }, OBJECT)],
   PutObjectRetention: [
-    configure('GetObjectRetention', { Retention: { ...GOVERNANCE, RetainUntilDate: new Date('2091-01-01') } }, OBJECT),
-    configure('GetObjectRetention', { Retention: {}, BypassGovernanceRetention: true }, OBJECT),
+    configScenario(
+      'GetObjectRetention',
+      { Retention: { ...GOVERNANCE, RetainUntilDate: new Date('2091-01-01') } },
+      OBJECT,
+    ),
+    configScenario('GetObjectRetention', { Retention: {}, BypassGovernanceRetention: true }, OBJECT),
   ],
-  PutObjectTagging: [configure('GetObjectTagging', { Tagging: { TagSet: [{ Key: 'c', Value: 'd' }] } }, OBJECT)],
-  DeleteObjectTagging: [configure('GetObjectTagging', {}, OBJECT)],
+  PutObjectTagging: [configScenario('GetObjectTagging', { Tagging: { TagSet: [{ Key: 'c', Value: 'd' }] } }, OBJECT)],
+  DeleteObjectTagging: [configScenario('GetObjectTagging', {}, OBJECT)],
 
-  CreateMultipartUpload: create({}),
-  UploadPart: withParts({ PartNumber: 3, Body: 'body' }),
-  UploadPartCopy: withParts({ PartNumber: 3, CopySource: 'bucket/key' }),
-  AbortMultipartUpload: withParts({}),
-  ListParts: withParts({}),
-  CompleteMultipartUpload: onUploads(
-    (complete) => complete,
+  CreateMultipartUpload: objectWriteScenarios({}),
+  UploadPart: partScenarios({ PartNumber: 3, Body: 'body' }),
+  UploadPartCopy: partScenarios({ PartNumber: 3, CopySource: 'bucket/key' }),
+  AbortMultipartUpload: partScenarios({}),
+  ListParts: partScenarios({}),
+  CompleteMultipartUpload: multipartScenarios(
+    (completeInput) => completeInput,
     () => READ_TARGET,
   ),
 };
 
-export function getScenarios(operation: string): readonly Prepare[] {
-  return SCENARIOS[operation] ?? [request(OBJECT)];
+export function getScenarios(operation: string): readonly ScenarioFactory[] {
+  return SCENARIOS[operation] ?? [staticScenario(OBJECT)];
 }
 
-/** Completes an upload that the operation started, so that its effect can be read back. */
+/** After CreateMultipartUpload, completes the new upload so that the resulting object can be read back. */
 export async function completeStartedUpload(s3: Invoke, operation: string, input: Shape, output: Shape): Promise<void> {
   if (operation !== 'CreateMultipartUpload') return;
   const { SSECustomerAlgorithm, SSECustomerKey } = input;
@@ -219,7 +240,10 @@ const DIGEST_BYTES: Readonly<Record<string, number>> = {
   ...{ XXHASH64: 8, XXHASH3: 8, XXHASH128: 16 },
 };
 
-/** Valid values where possible, so that a probe reaches the code that applies them. The first match wins. */
+/**
+ * Sample values by input member path; the first match wins. The values are valid where possible, so that requests get
+ * past validation.
+ */
 const SAMPLES: readonly (readonly [path: RegExp, values: readonly unknown[]])[] = [
   [/(?:^|\.)(?:Days|Years|NoncurrentDays|DaysAfterInitiation|NewerNoncurrentVersions|MaxAgeSeconds)$/, [7]],
   [/Duration(?:Days|Years)$|ObjectSize\w*$|(?:^|\.|IfMatch)Size$|^WriteOffsetBytes$|^ContentLength$/, [2]],

@@ -6,13 +6,13 @@ import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
-const store = {
+const storeTuning = {
   ...NODE_TUNING.store,
   segmentBytes: 2 ** 20,
   indexBytesMax: 100_000,
   space: { ...NODE_TUNING.store.space, ballastBytes: 0 },
 };
-const tombstoneGc = {
+const tombstoneGcTuning = {
   ...NODE_TUNING.tombstoneGc,
   ageMs: 5_000,
   minSinceAcceptMs: 500,
@@ -23,11 +23,11 @@ const tombstoneGc = {
 const makeLongKey = (n: number): string => `${n}`.padEnd(1000, 'x');
 
 function runScenario(steps: ThreeNodeSteps): Promise<void> {
-  return runOnThreeNodes(steps, new Scenario(ALL_RULES, { store, tombstoneGc }));
+  return runOnThreeNodes(steps, new Scenario(ALL_RULES, { store: storeTuning, tombstoneGc: tombstoneGcTuning }));
 }
 
-/** Writes new keys until one is rejected, and returns its index. */
-async function fill(scenario: Scenario, coordinator: SimNode, from = 0): Promise<number> {
+/** Writes numbered keys until a write is rejected. Returns the number of the rejected key. */
+async function fillIndex(scenario: Scenario, coordinator: SimNode, from = 0): Promise<number> {
   let n = from;
   while ((await scenario.put(coordinator, makeLongKey(n), '')) === 'stored') n++;
   return n;
@@ -36,7 +36,7 @@ async function fill(scenario: Scenario, coordinator: SimNode, from = 0): Promise
 describe('a cluster near its index memory limit', () => {
   test('rejects new keys with DHT_ERR_INDEX_FULL until tombstone GC frees memory', async () => {
     await runScenario(async (scenario, [a, b, c]) => {
-      const count = await fill(scenario, a);
+      const count = await fillIndex(scenario, a);
       expect(count).toBeGreaterThan(30);
       const { objects } = scenario.program(b).service;
       const write = { name: 'new', contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
@@ -51,14 +51,14 @@ describe('a cluster near its index memory limit', () => {
       for (let n = 1; n < 15; n++) expect(await scenario.remove(a, makeLongKey(n))).toBe('deleted');
       await scenario.sleep(20_000);
       expect(await scenario.put(c, 'new', 'content')).toBe('stored');
-      expect(await fill(scenario, a, count)).toBeGreaterThan(count + 5);
+      expect(await fillIndex(scenario, a, count)).toBeGreaterThan(count + 5);
     });
   });
 
   test('repairs a previously partitioned node even though client writes to new keys are rejected', async () => {
     await runScenario(async (scenario, [a, b, c]) => {
       for (const other of [a, b]) scenario.partition(other, c);
-      await fill(scenario, a);
+      await fillIndex(scenario, a);
       for (const other of [a, b]) scenario.heal(other, c);
       await scenario.sleep(60_000);
       expect(scenario.program(c).service.ring().repair.underReplicatedObjects).toBe(0);

@@ -33,49 +33,49 @@ export class EventQueue {
   push(atMs: number, run: () => void): QueuedEvent {
     const event = new QueuedEvent(atMs, this.#nextSequence++, run);
     const heap = this.#heap;
-    let at = heap.length;
+    let index = heap.length;
     heap.push(event);
-    while (at > 0) {
-      const parentAt = (at - 1) >> 1;
-      const parent = heap[parentAt] as QueuedEvent;
+    while (index > 0) {
+      const parentIndex = (index - 1) >> 1;
+      const parent = heap[parentIndex] as QueuedEvent;
       if (!isBefore(event, parent)) break;
-      heap[at] = parent;
-      at = parentAt;
+      heap[index] = parent;
+      index = parentIndex;
     }
-    heap[at] = event;
+    heap[index] = event;
     return event;
   }
 
-  /** Removes and returns the next live event, or null if there is none. */
+  /** Removes and returns the next event that has not been canceled, or null if there is none. */
   pop(): QueuedEvent | null {
     for (;;) {
-      const next = this.#popAny();
+      const next = this.#popIncludingCanceled();
       if (next === null || next.run !== null) return next;
     }
   }
 
-  #popAny(): QueuedEvent | null {
+  #popIncludingCanceled(): QueuedEvent | null {
     const heap = this.#heap;
     const first = heap[0];
     if (first === undefined) return null;
     const last = heap.pop() as QueuedEvent;
     const length = heap.length;
     if (length === 0) return first;
-    let at = 0;
+    let index = 0;
     for (;;) {
-      let childAt = 2 * at + 1;
-      if (childAt >= length) break;
-      let child = heap[childAt] as QueuedEvent;
-      const right = heap[childAt + 1];
+      let childIndex = 2 * index + 1;
+      if (childIndex >= length) break;
+      let child = heap[childIndex] as QueuedEvent;
+      const right = heap[childIndex + 1];
       if (right !== undefined && isBefore(right, child)) {
         child = right;
-        childAt++;
+        childIndex++;
       }
       if (!isBefore(child, last)) break;
-      heap[at] = child;
-      at = childAt;
+      heap[index] = child;
+      index = childIndex;
     }
-    heap[at] = last;
+    heap[index] = last;
     return first;
   }
 }

@@ -5,12 +5,12 @@ import { createCaseRun } from './swarm-run.ts';
 import type { WholeNodeRun } from './whole-node-run.ts';
 
 /**
- * Returns null if the case does not fail.
+ * Returns the minimized test case, or null if the original case does not fail.
  *
  * @param onRun - Called before each run starts.
  */
 export async function shrinkRun(
-  start: RunCase,
+  originalCase: RunCase,
   options: ShrinkOptions,
   onRun: (run: WholeNodeRun) => void,
   onProgress: (text: string) => void,
@@ -30,5 +30,5 @@ export async function shrinkRun(
     },
     options,
   );
-  return await shrinker.shrink(start);
+  return await shrinker.shrink(originalCase);
 }

@@ -22,7 +22,10 @@ export interface Link {
   transitMs(): number;
   /** Whether the link currently drops all traffic. */
   isBlocked(from: string, to: string): boolean;
-  /** Draws how many bytes of a batch arrive now, and whether a reset follows. Otherwise the rest arrives later. */
+  /**
+   * Randomly chooses how many bytes of a batch arrive now and whether a reset follows. Without a reset, the rest
+   * arrives later.
+   */
   delivery(bytes: number): { readonly bytes: number; readonly isReset: boolean };
   /** Called on delivery. The receiver owns the buffer. */
   onDelivered(sender: SimStream, bytes: Buffer): void;
@@ -95,7 +98,7 @@ export class SimStream implements ByteStream {
       this.#outbox.push(Buffer.from(chunk));
       this.#outboxBytes += chunk.length;
     }
-    this.#pump();
+    this.#flushOutbox();
     if (this.#outboxBytes <= HIGH_WATER_BYTES) return true;
     this.#isBlocked = true;
     return false;
@@ -118,7 +121,7 @@ export class SimStream implements ByteStream {
   end(): void {
     if (this.#isClosed || this.#isEnding) return;
     this.#isEnding = true;
-    this.#pump();
+    this.#flushOutbox();
   }
 
   destroy(): void {
@@ -142,7 +145,7 @@ export class SimStream implements ByteStream {
     const peer = this.#peer;
     if (peer === null || peer.#isClosed) return;
     this.#link.clock.after(this.#link.transitMs(), () => {
-      // If the reset packet is dropped, the peer receives another one the next time it sends.
+      // If this reset is dropped, the peer's next packet triggers another reset.
       if (!this.#link.isBlocked(this.node, peer.node)) peer.#close(error);
     });
   }
@@ -177,19 +180,19 @@ export class SimStream implements ByteStream {
 
   // ----------------------------------------------------------------------------------------------------- sending
 
-  #pump(): void {
+  #flushOutbox(): void {
     if (this.#isFinSent) return;
     const now = this.#link.clock.monotonicNow();
     let batch = this.#batches.at(-1);
-    let taken = 0;
-    while (taken < this.#outbox.length && this.#inFlightBytes < WINDOW_BYTES) {
-      const chunk = this.#outbox[taken++] as Buffer;
+    let sentChunkCount = 0;
+    while (sentChunkCount < this.#outbox.length && this.#inFlightBytes < WINDOW_BYTES) {
+      const chunk = this.#outbox[sentChunkCount++] as Buffer;
       if (batch === undefined || batch.sentAtMs !== now || batch.arriveAtMs <= now) batch = this.#send(now, false);
       batch.bytes.push(chunk);
       this.#outboxBytes -= chunk.length;
       this.#inFlightBytes += chunk.length;
     }
-    if (taken > 0) this.#outbox = this.#outbox.slice(taken);
+    if (sentChunkCount > 0) this.#outbox = this.#outbox.slice(sentChunkCount);
     if (this.#isEnding && this.#outbox.length === 0) {
       this.#send(now, true);
       this.#isFinSent = true;
@@ -208,17 +211,17 @@ export class SimStream implements ByteStream {
     const arriveAtMs = Math.max(last?.arriveAtMs ?? 0, now + this.#link.transitMs());
     const batch: Batch = { sentAtMs: now, arriveAtMs, bytes: [], isFin, retries: 0 };
     this.#batches.push(batch);
-    if (this.#batches.length === 1) this.#arm(now);
+    if (this.#batches.length === 1) this.#scheduleArrival(now);
     return batch;
   }
 
-  #arm(now: number): void {
+  #scheduleArrival(now: number): void {
     this.#timer?.cancel();
     const first = this.#batches[0];
-    if (first !== undefined) this.#timer = this.#link.clock.after(first.arriveAtMs - now, () => this.#arrive());
+    if (first !== undefined) this.#timer = this.#link.clock.after(first.arriveAtMs - now, () => this.#onArrival());
   }
 
-  #arrive(): void {
+  #onArrival(): void {
     const peer = this.#peer;
     if (peer === null) return;
     const now = this.#link.clock.monotonicNow();
@@ -259,7 +262,7 @@ export class SimStream implements ByteStream {
       }
       if (batch.isFin) peer.#receiveFin();
     }
-    this.#arm(now);
+    this.#scheduleArrival(now);
   }
 
   /** Schedules a retransmission. Returns false if the connection timed out instead. */
@@ -301,7 +304,7 @@ export class SimStream implements ByteStream {
     const peer = this.#peer;
     if (peer === null || peer.#isClosed) return;
     peer.#inFlightBytes -= length;
-    if (peer.#outbox.length > 0 || peer.#isBlocked) peer.#pump();
+    if (peer.#outbox.length > 0 || peer.#isBlocked) peer.#flushOutbox();
   }
 
   #receiveFin(): void {

@@ -24,10 +24,10 @@ const SIM_BODIES: BodyLimits = {
   lingerMs: 1_000,
   stagingTtlMs: STAGING_TTL_MS,
 };
-/** Shorter than one Paxos round on the slowest simulated network. */
+/** Expiry time for uploaded but uncommitted bodies that is shorter than one Paxos round on the slowest network. */
 const SHORT_STAGING_TTL_MS = 400;
 
-/** Automatic removal delays. On half of the seeds, removal happens within the run. */
+/** Delays before a down node is removed automatically. On half of the seeds, removal happens within the run. */
 const SHORT_REMOVAL_DELAY_MS = 5_000;
 const REMOVAL_DELAYS_MS: readonly number[] = [500, SHORT_REMOVAL_DELAY_MS, 600_000, 600_000];
 /** Tombstone retention: minimal, moderate, or longer than the run. */
@@ -51,6 +51,7 @@ export interface SwarmRunOptions {
   readonly rules: Rules;
 }
 
+/** Builds the reproducible test case for a seed. `dropped` names the protocol rules to disable. */
 export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
   return {
     seed,
@@ -76,7 +77,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
     ...SIM_BODIES,
     stagingTtlMs: pick(random, [STAGING_TTL_MS, STAGING_TTL_MS, STAGING_TTL_MS, SHORT_STAGING_TTL_MS]),
   };
-  const outAfterMs = pick(random, REMOVAL_DELAYS_MS);
+  const removalDelayMs = pick(random, REMOVAL_DELAYS_MS);
   const keyBits = pick(random, [16, 48]);
   const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
   const versions = new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions'));
@@ -102,7 +103,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
       hints: { entriesMax: 8, ageMaxMs: 20_000, intervalMs: 500 },
       tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...FAST_TOMBSTONE_GC, ageMs: tombstoneAgeMs },
     },
-    outAfterMs,
+    outAfterMs: removalDelayMs,
     getVersions: (_name, processRandom) => versions.drawVersions(processRandom),
     rules,
   });
@@ -110,7 +111,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
     simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: 3_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {
-      removesLostNodes: outAfterMs <= SHORT_REMOVAL_DELAY_MS,
+      removesLostNodes: removalDelayMs <= SHORT_REMOVAL_DELAY_MS,
       initialNodesMin: 1,
       initialNodesMax: 5,
       durationMs: 20_000,

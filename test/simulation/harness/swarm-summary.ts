@@ -2,7 +2,7 @@
 import { FAULT_KINDS } from './fault.ts';
 import type { WholeNodeRunResult } from './whole-node-run.ts';
 
-/** Operation outcomes that must each occur at least once in a large set of runs. */
+/** Counter names ("operation outcome") that must each be nonzero after a large set of runs. */
 const EXPECTED_OUTCOMES: readonly string[] = [
   'get value',
   'put stored',
@@ -52,6 +52,7 @@ export function formatTotals(totals: SwarmTotals): string {
   const lines = Object.entries(totals.counts)
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([name, count]) => `  ${name.padEnd(28)} ${String(count).padStart(8)}`);
-  const head = `${totals.seeds} seeds, ${totals.events} events, ${Math.round(totals.virtualMs / 1000)} virtual seconds`;
-  return [head, ...lines].join('\n');
+  const seconds = Math.round(totals.virtualMs / 1000);
+  const header = `${totals.seeds} seeds, ${totals.events} events, ${seconds} virtual seconds`;
+  return [header, ...lines].join('\n');
 }

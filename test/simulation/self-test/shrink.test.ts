@@ -7,7 +7,7 @@ import { HEALTHY_NETWORK } from '../harness/sim-network.ts';
 
 const crashAt = (atMs: number): PlannedFault => ({ atMs, fault: { kind: 'crash', victim: atMs, downMs: 100 } });
 const OPERATIONS: readonly OperationId[] = Array.from({ length: 40 }, (_, i): OperationId => `${i % 4}/${i}`);
-const START: RunCase = {
+const ORIGINAL_CASE: RunCase = {
   seed: 1,
   salt: 0,
   operations: null,
@@ -32,7 +32,7 @@ function shrink(findViolation: (runCase: RunCase) => string | null, runsMax = 50
       onProgress: () => {},
     },
     { runsMax, timingVariations: 2 },
-  ).shrink(START);
+  ).shrink(ORIGINAL_CASE);
 }
 
 const hasFaults = (runCase: RunCase, ...required: number[]): boolean =>
@@ -55,10 +55,10 @@ describe('shrinking', () => {
     const minimized = await shrink((runCase) =>
       hasFaults(runCase, 3) ? 'node:1 lost "a"' : runCase.plan.faults.length < 5 ? 'node:2 exited unexpectedly' : null,
     );
-    expect(hasFaults(must(minimized), 3)).toBe(true);
+    expect(hasFaults(requireCase(minimized), 3)).toBe(true);
   });
 
-  test('tries other timing variations before it concludes that a smaller case passes', async () => {
+  test('retries a smaller case with different timing (salt) before discarding it', async () => {
     const minimized = await shrink((runCase) =>
       hasFaults(runCase, 3) && (runCase.plan.faults.length === 12 || runCase.salt % 2 === 1) ? 'lost' : null,
     );
@@ -86,8 +86,8 @@ describe('shrinking', () => {
   });
 
   test('round-trips a case through serialization', () => {
-    expect(parseCase(serializeCase({ ...START, operations: OPERATIONS, dropped: ['readWriteBack'] }))).toEqual({
-      ...START,
+    expect(parseCase(serializeCase({ ...ORIGINAL_CASE, operations: OPERATIONS, dropped: ['readWriteBack'] }))).toEqual({
+      ...ORIGINAL_CASE,
       operations: OPERATIONS,
       dropped: ['readWriteBack'],
     });
@@ -95,7 +95,7 @@ describe('shrinking', () => {
   });
 });
 
-function must<T>(value: T | null): T {
+function requireCase<T>(value: T | null): T {
   if (value === null) throw new Error('expected a failing case');
   return value;
 }

@@ -55,7 +55,7 @@ describe('RequestSlots', () => {
     expect(slots.acquire(new FakeRequest(), 'a')).toBeNull();
   });
 
-  test('evicts the slowest request first, and never one above the minimum rate', () => {
+  test('evicts the slowest request first, and never evicts a request above the minimum transfer rate', () => {
     const slots = new RequestSlots(clock, 4);
     const [slow, fast, slowest] = acquireMany(slots, 'a', 3) as [FakeRequest, FakeRequest, FakeRequest];
     advance(3, [

@@ -7,7 +7,10 @@ import { ResponseBody } from '../../../src/api/v1/objects/response-body.ts';
 
 const MIB = 1024 * 1024;
 
-/** Streams to a simulated client behind an 85 KiB kernel buffer. Returns the write sizes and the longest write time. */
+/**
+ * Streams a response to a simulated client behind an 85 KiB kernel buffer. Returns the size of each write and the
+ * duration of the slowest write.
+ */
 async function simulateDownload(
   bytesPerSecond: number,
   chunks: number,

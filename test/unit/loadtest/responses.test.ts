@@ -21,7 +21,7 @@ const createResponse = (
   ...overrides,
 });
 
-test('classifies a write as not applied only if the server reports so or the request was never sent', () => {
+test('classifies a write as not applied only if the server reports that outcome or the request was never sent', () => {
   expect(toWriteResult(createResponse(503, { body: '{"outcome":"not-applied"}' })).kind).toBe('not-applied');
   expect(toWriteResult(createResponse(503, { body: '{"outcome":"unknown"}' })).kind).toBe('unknown');
   expect(toWriteResult(createResponse(500)).kind).toBe('unknown');

@@ -1,11 +1,11 @@
-/** Waiting for a batch boundary must not depend on a later commit by another caller. */
+/** A caller that waits for the end of a log batch (`atBoundary`) must not depend on another caller to commit it. */
 import { expect, test } from '@jest/globals';
 import { WriteAheadLog } from '../../../src/storage/log/write-ahead-log.ts';
 import { LogSegments } from '../../../src/storage/log/log-segments.ts';
 import { DIRECTORY, ballot, keyAt, node } from './store-fixture.ts';
 import { testSimDisk } from './test-disk.ts';
 
-test('atBoundary commits deferred records to reach a boundary', async () => {
+test('atBoundary commits the open batch if it contains uncommitted records', async () => {
   const disk = testSimDisk('boundary').boot();
   await disk.makeDirectory(DIRECTORY);
   const log = new WriteAheadLog(

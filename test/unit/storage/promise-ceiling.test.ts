@@ -1,6 +1,7 @@
 /**
- * A node may acknowledge a Paxos promise before it is durable, if its ballot is below a "ceiling" that was logged in
- * advance. After a crash, the logged ceiling becomes the "floor", and every ballot up to it counts as promised (R1).
+ * A node may acknowledge a Paxos promise before the promise is durable, if its ballot is below an upper bound (the
+ * "ceiling") that was logged in advance. After a crash, the logged ceiling becomes the "floor": every ballot up to the
+ * floor counts as promised, so no acknowledged promise is lost (rule R1).
  */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
@@ -14,7 +15,7 @@ import { keyAt, node, mustOpenStore, tombstone } from './store-fixture.ts';
 import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
 
 const KEY = keyAt(1000);
-const OTHER = keyAt(2 ** 47);
+const OTHER_KEY = keyAt(2 ** 47);
 
 let clock: TestClock;
 let disk: SimDisk;
@@ -56,7 +57,7 @@ describe('a promise', () => {
     const store = await openReplica();
     expect(await waitsForLog(store, KEY, ballotAt())).toBe(false);
     expect(store.head(KEY)?.promised).toEqual(ballotAt());
-    await store.accept(OTHER, 'm', ballotAt(), tombstone(ballotAt()));
+    await store.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
     disk.crash();
     expect((await open()).head(KEY)?.promised).toEqual(ballotAt());
   });
@@ -69,10 +70,10 @@ describe('a promise', () => {
     expect(await waitsForLog(store, KEY, ballotAt(CEILING_LEAD_MS + 1))).toBe(true);
     expect(await waitsForLog(store, KEY, ballotAt(0, 2))).toBe(true);
     await store.adoptLayout(createSingleRangeLayout(2, [node(1)], [node(1)]), []);
-    expect(await waitsForLog(store, OTHER, ballotAt(0, 2))).toBe(true);
+    expect(await waitsForLog(store, OTHER_KEY, ballotAt(0, 2))).toBe(true);
   });
 
-  test("waits until the key's accepted record is durable, because the reply includes it", async () => {
+  test("waits until the key's accepted record is durable, because the reply includes that record", async () => {
     const store = await openReplica();
     void store.accept(KEY, 'n', ballotAt(), tombstone(ballotAt()));
     expect(await waitsForLog(store, KEY, ballotAt(1))).toBe(true);
@@ -82,9 +83,9 @@ describe('a promise', () => {
     const store = await openReplica();
     const before = ballotAt(1000);
     clock.advance(-3_600_000);
-    await store.accept(OTHER, 'm', ballotAt(), tombstone(ballotAt()));
+    await store.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
     expect(await waitsForLog(store, KEY, before)).toBe(true);
-    expect(await waitsForLog(store, OTHER, ballotAt(1))).toBe(false);
+    expect(await waitsForLog(store, OTHER_KEY, ballotAt(1))).toBe(false);
   });
 });
 
@@ -108,15 +109,15 @@ describe('after a crash', () => {
     disk.crash();
     clock.advance(-3_600_000);
     for (let start = 0; start < 2; start++) {
-      const next = await open({
+      const reopenedStore = await open({
         maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity },
       });
-      expect(isAbove(next.recoveredPromiseCeiling, promised)).toBe(true);
-      for (let n = 0; n < 5; n++) await next.accept(OTHER, 'm', ballotAt(n), tombstone(ballotAt(n)));
-      next.requestCheckpoint();
-      await next.flushed();
+      expect(isAbove(reopenedStore.recoveredPromiseCeiling, promised)).toBe(true);
+      for (let n = 0; n < 5; n++) await reopenedStore.accept(OTHER_KEY, 'm', ballotAt(n), tombstone(ballotAt(n)));
+      reopenedStore.requestCheckpoint();
+      await reopenedStore.flushed();
       if (start === 0) disk.crash();
-      else await next.close();
+      else await reopenedStore.close();
     }
     expect(isAbove((await open()).recoveredPromiseCeiling, promised)).toBe(true);
   });
@@ -124,9 +125,9 @@ describe('after a crash', () => {
   test('abandoning the cluster resets the floor', async () => {
     const store = await openReplica();
     disk.crash();
-    const next = await open();
-    await next.abandonLayout(singleNodeLayout(store).clusterId);
-    expect(next.recoveredPromiseCeiling).toEqual(ZERO_BALLOT);
+    const reopenedStore = await open();
+    await reopenedStore.abandonLayout(singleNodeLayout(store).clusterId);
+    expect(reopenedStore.recoveredPromiseCeiling).toEqual(ZERO_BALLOT);
   });
 });
 
@@ -134,6 +135,6 @@ test('a clean shutdown persists all promises and leaves no floor', async () => {
   const store = await openReplica();
   await store.promise(KEY, 'n', ballotAt(), null);
   await store.close();
-  const next = await open();
-  expect([next.head(KEY)?.promised, next.recoveredPromiseCeiling]).toEqual([ballotAt(), ZERO_BALLOT]);
+  const reopenedStore = await open();
+  expect([reopenedStore.head(KEY)?.promised, reopenedStore.recoveredPromiseCeiling]).toEqual([ballotAt(), ZERO_BALLOT]);
 });

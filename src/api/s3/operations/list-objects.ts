@@ -80,6 +80,7 @@ async function respondWithKeys(
   request.respondXml(['ListBucketResult', buildPageNodes(bucket, listing, page, extraNodes(page), contents)]);
 }
 
+/** Encodes a continuation token. The first character marks the last entry as a key (k) or a common prefix (g). */
 function encodeToken({ kind, text }: ListPosition): string {
   return Buffer.from(`${kind === 'key' ? 'k' : 'g'}${text}`).toString('base64url');
 }

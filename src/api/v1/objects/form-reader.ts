@@ -13,12 +13,12 @@ import type { BodySource } from '../../../common/domain/object-operation.ts';
 import { compactBuffer } from '../../http/chunk-queue.ts';
 import { PartHeaderExtractor, malformedFormError, type PartHeaders } from './part-headers.ts';
 
-/** Bounds the response, which may have an entry for each file and field. */
+/** Limits the size of the response, which may have an entry for each file and field. */
 export const MAX_FORM_PARTS = 10_000;
 /** Bounds everything but file data: part headers, fields, preamble and epilogue. */
 export const MAX_FORM_OVERHEAD_BYTES = 16 * 1024 * 1024;
 /** Input is batched up to this size, so that many tiny chunks cost no more than one large chunk. */
-const FILL_BYTES = 4096;
+const MIN_BATCH_BYTES = 4096;
 
 const CONTENT_TYPE = /^multipart\/form-data[ \t]*;(?:.*;)?[ \t]*boundary=(?:"([^"\\]{1,200})"|([^\s;"\\]{1,200}))/i;
 
@@ -108,9 +108,9 @@ export class FormReader {
       await this.#current.skip();
       this.#partStreams.shift();
     }
-    while (!this.#headerExtractor.hasNext && !this.#headerExtractor.isFinished) await this.#fill();
+    while (!this.#headerExtractor.hasNext && !this.#headerExtractor.isFinished) await this.#feedParserOrThrow();
     if (!this.#headerExtractor.hasNext) {
-      while (await this.#read());
+      while (await this.#feedParser());
       return null;
     }
     const partNumber = ++this.#partCount;
@@ -130,20 +130,20 @@ export class FormReader {
       const chunk = this.#partStreams[0]?.read() as Buffer | null | undefined;
       if (chunk) return compactBuffer(chunk);
       if (this.#headerExtractor.boundaryCount > partNumber) return null;
-      await this.#fill();
+      await this.#feedParserOrThrow();
     }
   }
 
-  async #fill(): Promise<void> {
-    if (!(await this.#read())) throw malformedFormError('missing closing boundary');
+  async #feedParserOrThrow(): Promise<void> {
+    if (!(await this.#feedParser())) throw malformedFormError('missing closing boundary');
   }
 
   /** Feeds more input to busboy. Returns false at the end of the body. */
-  async #read(): Promise<boolean> {
+  async #feedParser(): Promise<boolean> {
     const chunks: Buffer[] = [];
     let byteCount = 0;
     const { hasBacklog } = this.#headerExtractor;
-    while (!hasBacklog && byteCount < FILL_BYTES) {
+    while (!hasBacklog && byteCount < MIN_BATCH_BYTES) {
       const chunk = await this.#body.next();
       if (chunk === null) break;
       chunks.push(chunk);

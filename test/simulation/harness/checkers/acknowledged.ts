@@ -1,7 +1,7 @@
 /**
- * Checks that, when a write is acknowledged, a majority of the key's replicas hold that version (or a newer one) and
- * its body (I14). A node that is down counts as holding it, because its data is checked after it restarts. During a
- * rebalance, the check uses the replica set from before the rebalance (`old`).
+ * Checks invariant I14: when a write is acknowledged, a majority of the key's replicas store that version (or a newer
+ * one) and its body. A node that is down is assumed to store the version, because its data is checked after it
+ * restarts. During a rebalance, the check uses the replica set from before the rebalance (`old`).
  */
 import { compareBallots, parseBallot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -29,15 +29,15 @@ export function checkAcknowledged(
   const version = parseBallot(versionText);
   if (version === null) return `"${name}" was acknowledged with invalid version ${versionText}`;
   const key = objectKey(name, layout.keyBits);
-  const sets = findReplicaSets(layout, hasher(name, layout.keyBits));
-  const replicas = sets.isMoving ? sets.old : sets.new;
+  const replicaSets = findReplicaSets(layout, hasher(name, layout.keyBits));
+  const replicas = replicaSets.isMoving ? replicaSets.old : replicaSets.new;
   const missingReplicas = replicas.filter((id) => {
     const node = nodes.find(({ nodeId }) => nodeId === id);
     if (node === undefined) return false;
-    const head = node.store.head(key);
-    if (head === null || compareBallots(head.accepted, version) < 0)
+    const summary = node.store.head(key);
+    if (summary === null || compareBallots(summary.accepted, version) < 0)
       return compareBallots(node.store.watermark(key), version) < 0;
-    return head.bodyId !== null && !node.store.hasBody(key, head.bodyId);
+    return summary.bodyId !== null && !node.store.hasBody(key, summary.bodyId);
   });
   if (2 * (replicas.length - missingReplicas.length) > replicas.length) return null;
   return (

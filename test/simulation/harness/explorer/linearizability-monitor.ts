@@ -1,8 +1,9 @@
 /**
- * Tracks linearizability as part of the search state. Instead of a history, it stores every configuration consistent
- * with the history so far: a value, plus the results of the pending operations that have already taken effect. When an
- * operation returns, configurations that cannot produce its result are removed; an empty set is a violation. An
- * operation with an unknown outcome stays pending and may take effect at any time, or never.
+ * Tracks linearizability as part of the model checker's search state. Instead of a history, the monitor stores every
+ * configuration consistent with the history so far: an object value, plus the results of the pending operations that
+ * have already taken effect. When an operation returns, configurations that cannot produce its result are removed; an
+ * empty set is a violation. An operation with an unknown outcome stays pending and may take effect at any time, or
+ * never.
  *
  * Sets are interned and transitions are memoized. Source: [WGL] "Testing for Linearizability" (just-in-time
  * linearization). The sequential model is shared with the simulator's checker.
@@ -37,13 +38,15 @@ const RESULTS: readonly ModelResult[] = [
 export class LinearizabilityMonitor {
   readonly #ops: readonly ModelOp[];
   readonly #states: MonitorState[] = [{ pending: [], configurations: [] }];
-  readonly #ids = new Map<string, number>([['', VIOLATED]]);
-  readonly #invoked = new Memo<number>();
-  readonly #returned = new Map<string, number>();
-  readonly #readable = new Map<number, ReadonlySet<string | null>>();
+  readonly #stateIds = new Map<string, number>([['', VIOLATED]]);
+  readonly #invokeTransitions = new Memo<number>();
+  readonly #returnTransitions = new Map<string, number>();
+  readonly #readableTagsByState = new Map<number, ReadonlySet<string | null>>();
   readonly initial: number;
 
-  /** @param initial - Tag of the initial value. */
+  /**
+   * @param initial - The initial value, identified by the unique tag of its write. Null if the object does not exist.
+   */
   constructor(ops: readonly ModelOp[], initial: string | null) {
     this.#ops = ops;
     this.initial = this.#intern({
@@ -57,7 +60,7 @@ export class LinearizabilityMonitor {
   }
 
   invoke(state: number, op: number): number {
-    return this.#invoked.get(state, op, () => {
+    return this.#invokeTransitions.get(state, op, () => {
       const { pending, configurations } = this.#getState(state);
       return this.#intern({ pending: [...pending, op].sort((a, b) => a - b), configurations });
     });
@@ -66,26 +69,26 @@ export class LinearizabilityMonitor {
   return(state: number, op: number, result: ModelResult): number {
     const text = formatResult(result);
     const key = `${state} ${op} ${text}`;
-    const cached = this.#returned.get(key);
+    const cached = this.#returnTransitions.get(key);
     if (cached !== undefined) return cached;
     const { pending } = this.#getState(state);
-    const kept = this.#findReachable(state)
+    const matchingConfigurations = this.#findReachable(state)
       .filter(({ effects }) => effects[op] === text)
       .map(({ cell, effects }) => ({ cell, effects: effects.with(op, null) }));
     const next =
-      kept.length === 0
+      matchingConfigurations.length === 0
         ? VIOLATED
-        : this.#intern({ pending: pending.filter((other) => other !== op), configurations: kept });
-    this.#returned.set(key, next);
+        : this.#intern({ pending: pending.filter((other) => other !== op), configurations: matchingConfigurations });
+    this.#returnTransitions.set(key, next);
     return next;
   }
 
   /** Whether an instantaneous read in this state may return the value. */
   mayRead(state: number, tag: string | null): boolean {
-    let tags = this.#readable.get(state);
+    let tags = this.#readableTagsByState.get(state);
     if (tags === undefined) {
       tags = new Set(this.#findReachable(state).map(({ cell }) => cell.tag));
-      this.#readable.set(state, tags);
+      this.#readableTagsByState.set(state, tags);
     }
     return tags.has(tag);
   }
@@ -126,10 +129,10 @@ export class LinearizabilityMonitor {
       state.configurations.map((configuration) => [formatConfiguration(configuration), configuration]),
     );
     const text = `${state.pending.join(',')}:${[...unique.keys()].sort().join(';')}`;
-    const cached = this.#ids.get(text);
+    const cached = this.#stateIds.get(text);
     if (cached !== undefined) return cached;
     const id = this.#states.length;
-    this.#ids.set(text, id);
+    this.#stateIds.set(text, id);
     this.#states.push({ pending: state.pending, configurations: [...unique.values()] });
     return id;
   }

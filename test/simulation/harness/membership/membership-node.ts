@@ -1,6 +1,6 @@
 /**
- * One node of a MembershipRing: a persistent disk, plus a Membership state machine while running. Writes become durable
- * in order after a delay. As in a log, a crash keeps a random prefix of the pending writes.
+ * One node of the membership simulation: a persistent disk, plus a Membership state machine while the node is running.
+ * Writes become durable in order after a delay. As in a log, a crash keeps a random prefix of the pending writes.
  */
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
@@ -15,6 +15,7 @@ import type { MembershipTimes } from '../../../../src/cluster/membership/members
 import type { TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 import type { SimRandom } from '../sim-random.ts';
 
+/** Durable state. `slot` is the Paxos acceptor state for the next layout. */
 export interface MembershipDisk {
   readonly nodeId: NodeId;
   boot: number;
@@ -40,10 +41,10 @@ export interface MembershipOutcome {
 export class MembershipNode {
   readonly name: string;
   readonly #random: SimRandom;
-  readonly #ring: TokenAllocationOptions;
+  readonly #tokenOptions: TokenAllocationOptions;
   readonly #times: MembershipTimes;
   readonly #needsBootstrapAuthorization: boolean;
-  #wipes = 0;
+  #wipeCount = 0;
   disk: MembershipDisk;
   machine: Membership | null = null;
   /** Incremented on each crash, so that events for an earlier process are dropped. */
@@ -55,16 +56,16 @@ export class MembershipNode {
   constructor(
     name: string,
     random: SimRandom,
-    ring: TokenAllocationOptions,
+    tokenOptions: TokenAllocationOptions,
     times: MembershipTimes,
     needsBootstrapAuthorization: boolean,
   ) {
     this.name = name;
     this.#random = random;
-    this.#ring = ring;
+    this.#tokenOptions = tokenOptions;
     this.#times = times;
     this.#needsBootstrapAuthorization = needsBootstrapAuthorization;
-    this.disk = this.#newDisk();
+    this.disk = this.#createDisk();
   }
 
   get identity(): PeerIdentity {
@@ -77,7 +78,7 @@ export class MembershipNode {
     const { nodeId, boot, layout, slot, caughtUpRanges, promisedBootstrapNode } = this.disk;
     this.machine = new Membership(
       {
-        random: this.#random.fork(`boot-${this.#wipes}-${boot}`),
+        random: this.#random.fork(`boot-${this.#wipeCount}-${boot}`),
         now,
         durable: { layout, slot, caughtUp: caughtUpRanges, promisedBootstrapNode },
       },
@@ -86,7 +87,7 @@ export class MembershipNode {
         boot,
         zone: '',
         weight: 1,
-        ring: this.#ring,
+        ring: this.#tokenOptions,
         needsBootstrapAuthorization: this.#needsBootstrapAuthorization,
         times: this.#times,
         rules: ALL_RULES,
@@ -97,15 +98,15 @@ export class MembershipNode {
   crash(): void {
     this.machine = null;
     this.generation += 1;
-    const kept = this.#random.below(this.writes.length + 1);
-    for (const write of this.writes.slice(0, kept)) this.apply(write);
+    const survivingWriteCount = this.#random.below(this.writes.length + 1);
+    for (const write of this.writes.slice(0, survivingWriteCount)) this.apply(write);
     this.writes = [];
     this.writeDoneAtMs = 0;
   }
 
   wipe(): void {
-    this.#wipes += 1;
-    this.disk = this.#newDisk();
+    this.#wipeCount += 1;
+    this.disk = this.#createDisk();
   }
 
   apply(write: WriteEffect): void {
@@ -129,8 +130,8 @@ export class MembershipNode {
     }
   }
 
-  #newDisk(): MembershipDisk {
-    const nodeId = this.#random.fork(`disk-${this.#wipes}`).hex(16) as NodeId;
+  #createDisk(): MembershipDisk {
+    const nodeId = this.#random.fork(`disk-${this.#wipeCount}`).hex(16) as NodeId;
     return { nodeId, boot: 0, layout: null, slot: EMPTY_SLOT, caughtUpRanges: new Set(), promisedBootstrapNode: null };
   }
 }

@@ -3,9 +3,9 @@
  * partitioned for 30 seconds, with a random subset of fault kinds per seed. Then faults stop and the cluster must
  * converge: joins and leaves complete, ring neighbors are correct, and all nodes share one epoch.
  *
- * A wipe permanently loses a node identity. The cluster tolerates one such loss at a time, so the next wipe waits until
- * the replacement is a member of a stable layout. A wiped node's old disk may later be reattached, which counts as
- * another loss.
+ * Wiping a disk destroys the node's identity. The cluster tolerates one such loss at a time, so the next wipe waits
+ * until the replacement node is a member of a stable layout. A wiped node's old disk may later be reattached, which
+ * counts as another loss.
  */
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { between, chance, pick } from '../sim-random.ts';
@@ -38,20 +38,20 @@ export function runMembershipStress(seed: number): MembershipStressOutcome {
 }
 
 class MembershipStress {
-  readonly #ring: MembershipRing;
+  readonly #cluster: MembershipRing;
   /** Nodes that should be members at the end. */
   readonly #expectedMembers = new Set<string>();
-  readonly #leaving = new Set<string>();
+  readonly #leavingNodes = new Set<string>();
   readonly #initialNames: readonly string[];
-  #lastWiped: string | null = null;
+  #lastWipedNode: string | null = null;
   /** The disks that members had before being wiped. */
   readonly #detachedDisks = new Map<string, MembershipDisk>();
   /** Permanently lost nodes. Their names are not reused. */
-  readonly #lost = new Set<string>();
+  readonly #lostNodes = new Set<string>();
   readonly #counts = { crashes: 0, wipes: 0, reattachments: 0, losses: 0, joins: 0, leaves: 0, partitions: 0 };
 
   constructor(seed: number) {
-    this.#ring = new MembershipRing(seed, {
+    this.#cluster = new MembershipRing(seed, {
       ring: { keyBits: 16, replicas: 3, tokensPerNode: 1 + (seed % 3), candidatesPerToken: 2 },
       latencyMs: [0.2, 20],
       writeMs: [0.2, 30],
@@ -62,11 +62,11 @@ class MembershipStress {
   }
 
   run(): MembershipStressOutcome {
-    const { random } = this.#ring;
+    const { random } = this.#cluster;
     this.#bootstrap();
-    if (chance(random, 0.5)) this.#ring.faults.lossRate = between(random, 0, 0.2);
-    if (chance(random, 0.5)) this.#ring.faults.duplicateRate = 0.1;
-    if (chance(random, 0.3)) this.#ring.faults.slowRate = 0.05;
+    if (chance(random, 0.5)) this.#cluster.faults.lossRate = between(random, 0, 0.2);
+    if (chance(random, 0.5)) this.#cluster.faults.duplicateRate = 0.1;
+    if (chance(random, 0.3)) this.#cluster.faults.slowRate = 0.05;
     const faults = [
       () => {
         this.#crash();
@@ -78,7 +78,7 @@ class MembershipStress {
         this.#reattachDisk();
       },
       () => {
-        this.#lose();
+        this.#destroyNode();
       },
       () => {
         this.#join();
@@ -90,15 +90,15 @@ class MembershipStress {
         this.#partition();
       },
     ].filter(() => chance(random, 0.6));
-    while (this.#ring.nowMs < FAULT_PHASE_MS && faults.length > 0) {
-      this.#ring.run(this.#ring.nowMs + between(random, 50, 3000));
+    while (this.#cluster.nowMs < FAULT_PHASE_MS && faults.length > 0) {
+      this.#cluster.run(this.#cluster.nowMs + between(random, 50, 3000));
       pick(random, faults)();
     }
     this.#stopFaults();
-    this.#ring.run(this.#ring.nowMs + QUIESCE_TIMEOUT_MS, () => this.#findViolations().length === 0);
+    this.#cluster.run(this.#cluster.nowMs + QUIESCE_TIMEOUT_MS, () => this.#findViolations().length === 0);
     const epochs = Math.max(
       0,
-      ...this.#members().map((name) => this.#ring.machine(name).clusterView()?.layout.epoch ?? 0),
+      ...this.#listRunningMembers().map((name) => this.#cluster.machine(name).clusterView()?.layout.epoch ?? 0),
     );
     return { violations: this.#findViolations(), counts: { ...this.#counts, epochs } };
   }
@@ -106,10 +106,10 @@ class MembershipStress {
   // ------------------------------------------------------------------------------------------------------- faults
 
   #bootstrap(): void {
-    const { random } = this.#ring;
+    const { random } = this.#cluster;
     for (const name of this.#initialNames) {
       this.#expectedMembers.add(name);
-      this.#ring.at(between(random, 0, 3000), () => {
+      this.#cluster.at(between(random, 0, 3000), () => {
         this.#start(name);
       });
     }
@@ -117,23 +117,23 @@ class MembershipStress {
     // cannot tolerate any loss.
     if (this.#initialNames.length > 2 && chance(random, 0.3)) {
       const name = pick(random, this.#initialNames);
-      this.#ring.at(between(random, 0, 5000), () => {
-        if (this.#lastWiped !== null) return;
-        this.#ring.wipe(name);
-        this.#lastWiped = name;
+      this.#cluster.at(between(random, 0, 5000), () => {
+        if (this.#lastWipedNode !== null) return;
+        this.#cluster.wipe(name);
+        this.#lastWipedNode = name;
         this.#counts.wipes += 1;
-        this.#ring.at(between(random, 0, 1000), () => {
+        this.#cluster.at(between(random, 0, 1000), () => {
           this.#start(name);
         });
       });
     }
-    this.#ring.run(chance(random, 0.5) ? 6000 : 2000);
+    this.#cluster.run(chance(random, 0.5) ? 6000 : 2000);
   }
 
   /** Starts a node with the same configuration on every restart. */
   #start(name: string): void {
-    const { random } = this.#ring;
-    if (!this.#expectedMembers.has(name) || this.#ring.node(name).machine !== null) return;
+    const { random } = this.#cluster;
+    if (!this.#expectedMembers.has(name) || this.#cluster.node(name).machine !== null) return;
     const isInitial = this.#initialNames.includes(name);
     const bootstrap: MembershipEvent = { kind: 'bootstrap' };
     const seeds = isInitial ? this.#initialNames : [...new Set([...this.#initialNames, pick(random, NAMES)])];
@@ -144,35 +144,35 @@ class MembershipStress {
       whenMember: 'stay',
       timeoutMs: null,
     };
-    this.#ring.start(
+    this.#cluster.start(
       name,
-      this.#initialNames.length === 1 && isInitial && this.#ring.clusters.size === 0 ? bootstrap : join,
+      this.#initialNames.length === 1 && isInitial && this.#cluster.clusters.size === 0 ? bootstrap : join,
     );
-    if (this.#leaving.has(name)) this.#ring.dispatch(name, { kind: 'leave' });
+    if (this.#leavingNodes.has(name)) this.#cluster.dispatch(name, { kind: 'leave' });
   }
 
   #crash(): void {
-    const { random } = this.#ring;
-    const all = chance(random, 0.05);
+    const { random } = this.#cluster;
+    const crashesAllNodes = chance(random, 0.05);
     const name = pick(random, [...this.#expectedMembers]);
-    for (const victim of all ? [...this.#expectedMembers] : [name]) {
-      this.#ring.crash(victim);
+    for (const victim of crashesAllNodes ? [...this.#expectedMembers] : [name]) {
+      this.#cluster.crash(victim);
       this.#counts.crashes += 1;
-      this.#ring.at(between(random, 0, 8000), () => {
+      this.#cluster.at(between(random, 0, 8000), () => {
         this.#start(victim);
       });
     }
   }
 
   #wipe(): void {
-    const { random } = this.#ring;
+    const { random } = this.#cluster;
     const name = this.#pickDiskLossVictim(3);
     if (name === null) return;
-    this.#detachedDisks.set(name, this.#ring.node(name).disk);
-    this.#ring.wipe(name);
-    this.#lastWiped = name;
+    this.#detachedDisks.set(name, this.#cluster.node(name).disk);
+    this.#cluster.wipe(name);
+    this.#lastWipedNode = name;
     this.#counts.wipes += 1;
-    this.#ring.at(between(random, 0, 3000), () => {
+    this.#cluster.at(between(random, 0, 3000), () => {
       this.#start(name);
     });
   }
@@ -181,25 +181,26 @@ class MembershipStress {
     const name = this.#pickDiskLossVictim(3, (other) => this.#detachedDisks.has(other));
     const disk = name === null ? undefined : this.#detachedDisks.get(name);
     if (name === null || disk === undefined) return;
-    this.#ring.crash(name);
-    this.#ring.node(name).disk = disk;
+    this.#cluster.crash(name);
+    this.#cluster.node(name).disk = disk;
     this.#detachedDisks.delete(name);
-    this.#lastWiped = name;
+    this.#lastWipedNode = name;
     this.#counts.reattachments += 1;
-    this.#ring.at(between(this.#ring.random, 0, 3000), () => {
+    this.#cluster.at(between(this.#cluster.random, 0, 3000), () => {
       this.#start(name);
     });
   }
 
-  /** Permanently loses a node and its disk, which requires automatic removal. */
-  #lose(): void {
+  /** Permanently destroys a node and its disk. The cluster must then remove that node automatically. */
+  #destroyNode(): void {
     const name = this.#pickDiskLossVictim(4);
-    // A wiped node rejoins through the initial nodes, so at least one other must remain.
-    const hasEnoughSeeds = this.#initialNames.filter((other) => other !== name && !this.#lost.has(other)).length >= 2;
+    // A wiped node rejoins through another initial node, so at least two initial nodes must remain.
+    const hasEnoughSeeds =
+      this.#initialNames.filter((other) => other !== name && !this.#lostNodes.has(other)).length >= 2;
     if (name === null || (!hasEnoughSeeds && this.#initialNames.includes(name))) return;
-    this.#ring.wipe(name);
+    this.#cluster.wipe(name);
     this.#expectedMembers.delete(name);
-    this.#lost.add(name);
+    this.#lostNodes.add(name);
     this.#counts.losses += 1;
   }
 
@@ -207,23 +208,25 @@ class MembershipStress {
   #pickDiskLossVictim(membersMin: number, isEligible: (name: string) => boolean = () => true): string | null {
     // If there is only one initial node, wiping it would make it bootstrap a second cluster (protocol#bootstrap).
     const canWipeInitialNode = this.#initialNames.length > 1;
-    const members = this.#members();
+    const members = this.#listRunningMembers();
     const candidates = members.filter(
-      (name) => isEligible(name) && !this.#leaving.has(name) && (canWipeInitialNode || name !== this.#initialNames[0]),
+      (name) =>
+        isEligible(name) && !this.#leavingNodes.has(name) && (canWipeInitialNode || name !== this.#initialNames[0]),
     );
     if (
       members.length < membersMin ||
       candidates.length === 0 ||
       this.#findViolations().length > 0 ||
-      !this.#isIntact(this.#lastWiped)
+      !this.#hasRejoined(this.#lastWipedNode)
     )
       return null;
-    return pick(this.#ring.random, candidates);
+    return pick(this.#cluster.random, candidates);
   }
 
   #join(): void {
-    const name = pick(this.#ring.random, NAMES);
-    if (this.#expectedMembers.has(name) || this.#lost.has(name) || this.#ring.node(name).machine !== null) return;
+    const name = pick(this.#cluster.random, NAMES);
+    if (this.#expectedMembers.has(name) || this.#lostNodes.has(name) || this.#cluster.node(name).machine !== null)
+      return;
     this.#expectedMembers.add(name);
     this.#counts.joins += 1;
     this.#start(name);
@@ -231,44 +234,44 @@ class MembershipStress {
 
   #leave(): void {
     // Keep enough members to replace a lost one.
-    if (this.#lost.size > 0 && this.#expectedMembers.size - this.#leaving.size <= 3) return;
+    if (this.#lostNodes.size > 0 && this.#expectedMembers.size - this.#leavingNodes.size <= 3) return;
     const candidates = [...this.#expectedMembers].filter(
-      (name) => this.#ring.node(name).outcome.joined && !this.#initialNames.includes(name),
+      (name) => this.#cluster.node(name).outcome.joined && !this.#initialNames.includes(name),
     );
     if (candidates.length === 0) return;
-    const name = pick(this.#ring.random, candidates);
-    this.#leaving.add(name);
+    const name = pick(this.#cluster.random, candidates);
+    this.#leavingNodes.add(name);
     this.#counts.leaves += 1;
-    this.#ring.dispatch(name, { kind: 'leave' });
+    this.#cluster.dispatch(name, { kind: 'leave' });
     this.#stopAfterLeave(name);
   }
 
   #stopAfterLeave(name: string): void {
-    this.#ring.at(50, () => {
-      if (!this.#ring.node(name).outcome.left) {
+    this.#cluster.at(50, () => {
+      if (!this.#cluster.node(name).outcome.left) {
         this.#stopAfterLeave(name);
         return;
       }
-      this.#leaving.delete(name);
+      this.#leavingNodes.delete(name);
       this.#expectedMembers.delete(name);
       this.#detachedDisks.delete(name);
-      this.#ring.crash(name);
+      this.#cluster.crash(name);
     });
   }
 
   #partition(): void {
-    const { random } = this.#ring;
+    const { random } = this.#cluster;
     const [a, b] = [pick(random, NAMES), pick(random, NAMES)];
     this.#counts.partitions += 1;
-    if (chance(random, 0.5)) this.#ring.blockedLinks.add(`${a}>${b}`);
-    else for (const other of NAMES) if (other !== a && chance(random, 0.7)) this.#ring.disconnect(a, other);
-    this.#ring.at(between(random, 500, 12_000), () => {
-      this.#ring.blockedLinks.clear();
+    if (chance(random, 0.5)) this.#cluster.blockedLinks.add(`${a}>${b}`);
+    else for (const other of NAMES) if (other !== a && chance(random, 0.7)) this.#cluster.disconnect(a, other);
+    this.#cluster.at(between(random, 500, 12_000), () => {
+      this.#cluster.blockedLinks.clear();
     });
   }
 
   #stopFaults(): void {
-    const { faults, blockedLinks } = this.#ring;
+    const { faults, blockedLinks } = this.#cluster;
     faults.lossRate = faults.duplicateRate = faults.slowRate = 0;
     blockedLinks.clear();
     for (const name of this.#expectedMembers) this.#start(name);
@@ -276,36 +279,36 @@ class MembershipStress {
 
   // -------------------------------------------------------------------------------------------------------- checks
 
-  #members(): readonly string[] {
-    return [...this.#expectedMembers].filter((name) => this.#ring.node(name).machine !== null);
+  #listRunningMembers(): readonly string[] {
+    return [...this.#expectedMembers].filter((name) => this.#cluster.node(name).machine !== null);
   }
 
-  #isIntact(name: string | null): boolean {
-    return name === null || this.#ring.node(name).outcome.joined;
+  #hasRejoined(name: string | null): boolean {
+    return name === null || this.#cluster.node(name).outcome.joined;
   }
 
   #findViolations(): readonly string[] {
-    const violations = [...this.#leaving].map(
-      (name) => `${name} has not left: ${this.#ring.node(name).machine?.state.detail ?? 'down'}`,
+    const violations = [...this.#leavingNodes].map(
+      (name) => `${name} has not left: ${this.#cluster.node(name).machine?.state.detail ?? 'down'}`,
     );
-    const staying = [...this.#expectedMembers].filter((name) => !this.#leaving.has(name));
-    for (const name of staying) {
-      const { machine } = this.#ring.node(name);
+    const remainingMembers = [...this.#expectedMembers].filter((name) => !this.#leavingNodes.has(name));
+    for (const name of remainingMembers) {
+      const { machine } = this.#cluster.node(name);
       if (machine?.state.kind !== 'member')
         violations.push(`${name} is ${machine?.state.kind ?? 'down'}: ${machine?.state.detail ?? ''}`);
       else if (machine.clusterView()?.layout.phase !== 'stable') violations.push(`${name} has a transitional layout`);
     }
-    for (const name of this.#lost) {
-      const staleMember = staying.find((other) =>
-        this.#ring
+    for (const name of this.#lostNodes) {
+      const staleMember = remainingMembers.find((other) =>
+        this.#cluster
           .node(other)
           .machine?.clusterView()
           ?.layout.members.some((member) => member.name === name),
       );
       if (staleMember !== undefined) violations.push(`${staleMember} still lists lost node ${name} as a member`);
     }
-    if (violations.length === 0) violations.push(...this.#ring.checkNeighbors(staying));
-    if (this.#ring.clusters.size > 1) violations.push(`I2: ${this.#ring.clusters.size} clusters`);
+    if (violations.length === 0) violations.push(...this.#cluster.checkNeighbors(remainingMembers));
+    if (this.#cluster.clusters.size > 1) violations.push(`I2: ${this.#cluster.clusters.size} clusters`);
     return violations;
   }
 }

@@ -21,7 +21,7 @@ const TOOLS = [
 ];
 
 test.each(TOOLS)(
-  'npm run %s',
+  'npm run %s prints its usage and rejects unknown options',
   (tool) => {
     const run = (...args: string[]): ReturnType<typeof spawnSync> =>
       spawnSync(process.execPath, [...(scripts[tool] ?? '').split(' ').slice(1), ...args], {

@@ -27,21 +27,26 @@ const layout = buildStableLayout(
 );
 const valueX: Layout = { ...layout, epoch: 5, replicas: 2 };
 const valueY: Layout = { ...layout, epoch: 5, replicas: 1 };
-const low = createLayoutBallot(layout, 10, a);
-const high = createLayoutBallot(layout, 20, b);
+const lowBallot = createLayoutBallot(layout, 10, a);
+const highBallot = createLayoutBallot(layout, 20, b);
 
-const voter = (change: Partial<AcceptorState> = {}): AcceptorState => ({
+const createAcceptor = (change: Partial<AcceptorState> = {}): AcceptorState => ({
   self: a,
   layout,
   slot: EMPTY_SLOT,
   ...change,
 });
-const prepare = (ballot = low, requestLayout = layout): LayoutPaxosRequest => ({
+const createPrepare = (ballot = lowBallot, requestLayout = layout): LayoutPaxosRequest => ({
   kind: 'prepare',
   layout: requestLayout,
   ballot,
 });
-const accept = (ballot = low, value = valueX): LayoutPaxosRequest => ({ kind: 'accept', layout, ballot, value });
+const createAccept = (ballot = lowBallot, value = valueX): LayoutPaxosRequest => ({
+  kind: 'accept',
+  layout,
+  ballot,
+  value,
+});
 
 describe('layout acceptor', () => {
   test('adopts a newer layout from the request before using its stored promise', () => {
@@ -50,67 +55,76 @@ describe('layout acceptor', () => {
       promised: createLayoutBallot(stale, 99, c),
       accepted: { ballot: createLayoutBallot(stale, 99, c), value: layout },
     };
-    expect(stepLayoutAcceptor(voter({ layout: stale, slot: staleSlot }), prepare())).toEqual({ kind: 'adopt', layout });
-    expect(stepLayoutAcceptor(voter({ layout: null }), accept())).toEqual({ kind: 'adopt', layout });
+    expect(stepLayoutAcceptor(createAcceptor({ layout: stale, slot: staleSlot }), createPrepare())).toEqual({
+      kind: 'adopt',
+      layout,
+    });
+    expect(stepLayoutAcceptor(createAcceptor({ layout: null }), createAccept())).toEqual({ kind: 'adopt', layout });
   });
 
   test('replies with its own layout if the request has an older one', () => {
-    const own = { ...layout, epoch: 5 };
-    expect(stepLayoutAcceptor(voter({ layout: own }), prepare())).toEqual({
+    const ownLayout = { ...layout, epoch: 5 };
+    expect(stepLayoutAcceptor(createAcceptor({ layout: ownLayout }), createPrepare())).toEqual({
       kind: 'reply',
-      reply: { kind: 'layout', layout: own },
+      reply: { kind: 'layout', layout: ownLayout },
     });
   });
 
-  test('does not vote unless it is a voter', () => {
-    expect(stepLayoutAcceptor(voter({ self: toSortableNodeId('d') }), prepare())).toEqual({
+  test("does not vote if it is not in the layout's voter set", () => {
+    expect(stepLayoutAcceptor(createAcceptor({ self: toSortableNodeId('d') }), createPrepare())).toEqual({
       kind: 'reply',
       reply: { kind: 'layout', layout },
     });
   });
 
   test('promises only strictly higher ballots and returns its accepted value', () => {
-    const accepted = { ballot: low, value: valueX };
-    const state = voter({ slot: { promised: low, accepted } });
-    expect(stepLayoutAcceptor(state, prepare(low))).toEqual({
+    const accepted = { ballot: lowBallot, value: valueX };
+    const state = createAcceptor({ slot: { promised: lowBallot, accepted } });
+    expect(stepLayoutAcceptor(state, createPrepare(lowBallot))).toEqual({
       kind: 'reply',
-      reply: { kind: 'rejected', promised: low },
+      reply: { kind: 'rejected', promised: lowBallot },
     });
-    expect(stepLayoutAcceptor(state, prepare(high))).toEqual({
+    expect(stepLayoutAcceptor(state, createPrepare(highBallot))).toEqual({
       kind: 'vote',
-      slot: { promised: high, accepted },
-      reply: { kind: 'promised', ballot: high, accepted },
+      slot: { promised: highBallot, accepted },
+      reply: { kind: 'promised', ballot: highBallot, accepted },
     });
   });
 
   test('accepts a ballot at or above its promise, idempotently', () => {
-    const slot = { promised: low, accepted: { ballot: low, value: valueX } };
-    expect(stepLayoutAcceptor(voter({ slot: { promised: low, accepted: null } }), accept(low))).toEqual({
+    const slot = { promised: lowBallot, accepted: { ballot: lowBallot, value: valueX } };
+    expect(
+      stepLayoutAcceptor(createAcceptor({ slot: { promised: lowBallot, accepted: null } }), createAccept(lowBallot)),
+    ).toEqual({
       kind: 'vote',
       slot,
-      reply: { kind: 'accepted', ballot: low },
+      reply: { kind: 'accepted', ballot: lowBallot },
     });
-    expect(stepLayoutAcceptor(voter({ slot }), accept(low))).toEqual({
+    expect(stepLayoutAcceptor(createAcceptor({ slot }), createAccept(lowBallot))).toEqual({
       kind: 'vote',
       slot,
-      reply: { kind: 'accepted', ballot: low },
+      reply: { kind: 'accepted', ballot: lowBallot },
     });
-    expect(stepLayoutAcceptor(voter({ slot: { promised: high, accepted: null } }), accept(low))).toEqual({
+    expect(
+      stepLayoutAcceptor(createAcceptor({ slot: { promised: highBallot, accepted: null } }), createAccept(lowBallot)),
+    ).toEqual({
       kind: 'reply',
-      reply: { kind: 'rejected', promised: high },
+      reply: { kind: 'rejected', promised: highBallot },
     });
   });
 
   test('asserts that a value is for the next epoch', () => {
-    expect(() => stepLayoutAcceptor(voter(), accept(low, { ...valueX, epoch: 6 }))).toThrow('next epoch');
+    expect(() => stepLayoutAcceptor(createAcceptor(), createAccept(lowBallot, { ...valueX, epoch: 6 }))).toThrow(
+      'next epoch',
+    );
   });
 });
 
 /** Feeds replies to a proposer and returns the effects that follow the initial PREPARE. */
-function run(
+function runProposer(
   proposal: Layout | null,
   replies: readonly (readonly [NodeId, LayoutPaxosReply])[],
-  ballot = high,
+  ballot = highBallot,
 ): { effects: ProposerEffect[]; state: ProposerState } {
   let { state } = startProposal(layout, ballot, proposal);
   const effects: ProposerEffect[] = [];
@@ -122,30 +136,30 @@ function run(
   return { effects, state };
 }
 
-const promised = (accepted: { ballot: typeof low; value: Layout } | null = null): LayoutPaxosReply => ({
+const createPromiseReply = (accepted: { ballot: typeof lowBallot; value: Layout } | null = null): LayoutPaxosReply => ({
   kind: 'promised',
-  ballot: high,
+  ballot: highBallot,
   accepted,
 });
-const acceptedReply: LayoutPaxosReply = { kind: 'accepted', ballot: high };
+const acceptedReply: LayoutPaxosReply = { kind: 'accepted', ballot: highBallot };
 
 describe('layout proposer', () => {
   test('sends PREPARE to the voters of the current layout', () => {
-    expect(startProposal(layout, high, valueX).effects).toEqual([
-      { kind: 'send', to: layout.voters, request: prepare(high) },
+    expect(startProposal(layout, highBallot, valueX).effects).toEqual([
+      { kind: 'send', to: layout.voters, request: createPrepare(highBallot) },
     ]);
   });
 
   test('decides when a majority promised and a majority accepted', () => {
-    const { effects, state } = run(valueX, [
-      [a, promised()],
-      [b, promised()],
+    const { effects, state } = runProposer(valueX, [
+      [a, createPromiseReply()],
+      [b, createPromiseReply()],
       [a, acceptedReply],
       [a, acceptedReply],
       [c, acceptedReply],
     ]);
     expect(effects).toEqual([
-      { kind: 'send', to: layout.voters, request: accept(high) },
+      { kind: 'send', to: layout.voters, request: createAccept(highBallot) },
       { kind: 'decided', layout: valueX },
     ]);
     expect(state.phase).toBe('ended');
@@ -153,65 +167,65 @@ describe('layout proposer', () => {
 
   test('proposes the accepted value with the highest ballot without treating it as decided', () => {
     const older = { ballot: createLayoutBallot(layout, 1, c), value: valueX };
-    const newer = { ballot: low, value: valueY };
+    const newer = { ballot: lowBallot, value: valueY };
     for (const [first, second] of [
       [older, newer],
       [newer, older],
     ] as const) {
-      const { effects } = run({ ...layout, epoch: 5 }, [
-        [a, promised(first)],
-        [b, promised(second)],
+      const { effects } = runProposer({ ...layout, epoch: 5 }, [
+        [a, createPromiseReply(first)],
+        [b, createPromiseReply(second)],
       ]);
-      expect(effects).toEqual([{ kind: 'send', to: layout.voters, request: accept(high, valueY) }]);
+      expect(effects).toEqual([{ kind: 'send', to: layout.voters, request: createAccept(highBallot, valueY) }]);
     }
   });
 
   test('keeps its value when a late promise reports a different one', () => {
-    const late = promised({ ballot: low, value: valueY });
-    const { effects } = run(valueX, [
-      [a, promised()],
-      [b, promised()],
+    const late = createPromiseReply({ ballot: lowBallot, value: valueY });
+    const { effects } = runProposer(valueX, [
+      [a, createPromiseReply()],
+      [b, createPromiseReply()],
       [c, late],
       [a, acceptedReply],
       [b, acceptedReply],
     ]);
     expect(effects).toEqual([
-      { kind: 'send', to: layout.voters, request: accept(high) },
+      { kind: 'send', to: layout.voters, request: createAccept(highBallot) },
       { kind: 'decided', layout: valueX },
     ]);
   });
 
-  test('without a value of its own, completes a partially accepted round or else does nothing', () => {
+  test('with no proposal, completes a partially accepted round if there is one, and otherwise does nothing', () => {
     expect(
-      run(null, [
-        [a, promised({ ballot: low, value: valueX })],
-        [b, promised()],
+      runProposer(null, [
+        [a, createPromiseReply({ ballot: lowBallot, value: valueX })],
+        [b, createPromiseReply()],
       ]).effects,
-    ).toEqual([{ kind: 'send', to: layout.voters, request: accept(high) }]);
+    ).toEqual([{ kind: 'send', to: layout.voters, request: createAccept(highBallot) }]);
     expect(
-      run(null, [
-        [a, promised()],
-        [b, promised()],
+      runProposer(null, [
+        [a, createPromiseReply()],
+        [b, createPromiseReply()],
       ]).effects,
     ).toEqual([{ kind: 'idle' }]);
   });
 
   test('ignores duplicate replies, non-voters and replies for other ballots', () => {
     const d = toSortableNodeId('d');
-    const other: LayoutPaxosReply = { kind: 'promised', ballot: low, accepted: null };
+    const other: LayoutPaxosReply = { kind: 'promised', ballot: lowBallot, accepted: null };
     expect(
-      run(valueX, [
-        [a, promised()],
-        [a, promised()],
-        [d, promised()],
+      runProposer(valueX, [
+        [a, createPromiseReply()],
+        [a, createPromiseReply()],
+        [d, createPromiseReply()],
         [b, other],
       ]).effects,
     ).toEqual([]);
-    const accepts = run(valueX, [
-      [a, promised()],
-      [b, promised()],
+    const accepts = runProposer(valueX, [
+      [a, createPromiseReply()],
+      [b, createPromiseReply()],
       [d, acceptedReply],
-      [a, { kind: 'accepted', ballot: low }],
+      [a, { kind: 'accepted', ballot: lowBallot }],
       [b, acceptedReply],
     ]);
     expect(accepts.effects).toHaveLength(1);
@@ -221,21 +235,21 @@ describe('layout proposer', () => {
     const higher = createLayoutBallot(layout, 30, c);
     const rejection: LayoutPaxosReply = { kind: 'rejected', promised: higher };
     expect(
-      run(valueX, [
+      runProposer(valueX, [
         [a, rejection],
         [b, rejection],
       ]).effects,
     ).toHaveLength(1);
-    expect(run(valueX, [[a, rejection]]).effects).toEqual([{ kind: 'rejected', promised: higher }]);
-    expect(run(valueX, [[a, { kind: 'rejected', promised: high }]]).effects).toEqual([]);
+    expect(runProposer(valueX, [[a, rejection]]).effects).toEqual([{ kind: 'rejected', promised: higher }]);
+    expect(runProposer(valueX, [[a, { kind: 'rejected', promised: highBallot }]]).effects).toEqual([]);
     expect(
-      run(valueX, [
+      runProposer(valueX, [
         [toSortableNodeId('d'), { kind: 'layout', layout: valueY }],
-        [a, promised()],
-        [b, promised()],
+        [a, createPromiseReply()],
+        [b, createPromiseReply()],
       ]).effects,
     ).toEqual([{ kind: 'superseded', layout: valueY }]);
-    expect(run(valueX, [[a, { kind: 'layout', layout }]]).effects).toEqual([]);
+    expect(runProposer(valueX, [[a, { kind: 'layout', layout }]]).effects).toEqual([]);
   });
 
   test('two competing rounds against real acceptors decide one value', () => {
@@ -248,14 +262,14 @@ describe('layout proposer', () => {
       return step.reply;
     };
     // The first round's PREPARE reaches a and b, but its ACCEPT reaches only b.
-    for (const id of [a, b]) send(id, prepare(low));
-    send(b, accept(low, valueX));
-    const replies = [b, c].map((id) => [id, send(id, prepare(high))] as const);
-    const second = run(valueY, replies);
+    for (const id of [a, b]) send(id, createPrepare(lowBallot));
+    send(b, createAccept(lowBallot, valueX));
+    const replies = [b, c].map((id) => [id, send(id, createPrepare(highBallot))] as const);
+    const second = runProposer(valueY, replies);
     const effect = second.effects[0];
     if (effect?.kind !== 'send') throw new Error('Expected the proposer to send ACCEPT.');
-    const last = run(valueY, [...replies, ...[c, a].map((id) => [id, send(id, effect.request)] as const)]);
+    const last = runProposer(valueY, [...replies, ...[c, a].map((id) => [id, send(id, effect.request)] as const)]);
     expect(last.effects.at(-1)).toEqual({ kind: 'decided', layout: valueX });
-    expect(send(b, accept(low, valueX))).toEqual({ kind: 'rejected', promised: high });
+    expect(send(b, createAccept(lowBallot, valueX))).toEqual({ kind: 'rejected', promised: highBallot });
   });
 });

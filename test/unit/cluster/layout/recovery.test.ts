@@ -1,4 +1,6 @@
-/** Forced recovery: the resulting layout, the data loss estimate and layout ancestry. */
+/**
+ * Forced recovery from permanent quorum loss: the resulting cluster layout, the data loss estimate and layout ancestry.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -19,7 +21,7 @@ import {
 import { getAllReplicaSets, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { buildJoiningNode, toSortableNodeId, toHashedNodeId as id } from '../ring/ring-fixture.ts';
 
-const RECORD: RecoveryRecord = { epoch: 1_000_001, fromEpoch: 1, atMs: 5, by: 'n0:1', lost: ['n1:1'] };
+const RECOVERY: RecoveryRecord = { epoch: 1_000_001, fromEpoch: 1, atMs: 5, by: 'n0:1', lost: ['n1:1'] };
 const OPTIONS = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
 
 function createLayout(count: number, replicas: number): Layout {
@@ -33,8 +35,8 @@ function createLayout(count: number, replicas: number): Layout {
   });
 }
 
-const members = (...numbers: readonly number[]): ReadonlySet<NodeId> => new Set(numbers.map((i) => id(`n${i}:1`)));
-const cases = fc
+const toNodeIds = (...numbers: readonly number[]): ReadonlySet<NodeId> => new Set(numbers.map((i) => id(`n${i}:1`)));
+const lossCases = fc
   .record({
     count: fc.integer({ min: 1, max: 10 }),
     replicas: fc.integer({ min: 1, max: 7 }),
@@ -42,10 +44,10 @@ const cases = fc
   })
   .map(({ count, replicas, lost }) => ({
     layout: createLayout(count, replicas),
-    lostIds: members(...lost.filter((i) => i < count).slice(0, count - 1)),
+    lostIds: toNodeIds(...lost.filter((i) => i < count).slice(0, count - 1)),
   }));
 
-/** Returns the next layout once all survivors are up, have this layout and have caught up. */
+/** Returns the layout that follows once all survivors are up, have adopted `layout` and have finished streaming. */
 function completeRebalance(layout: Layout, lostIds: ReadonlySet<NodeId>, layoutAgeMs = 0): Layout | null {
   const survivors = layout.members.map((member) => member.nodeId).filter((nodeId) => !lostIds.has(nodeId));
   const caughtUp = new Map(survivors.map((nodeId) => [nodeId, new Set(layout.ranges.map((range) => range.end))]));
@@ -68,21 +70,21 @@ function completeRebalance(layout: Layout, lostIds: ReadonlySet<NodeId>, layoutA
 describe('a recovery layout', () => {
   test('reads every surviving replica and places each range on survivors only (property)', () => {
     fc.assert(
-      fc.property(cases, ({ layout, lostIds }) => {
-        const recovered = buildRecoveryLayout(layout, lostIds, RECORD);
+      fc.property(lossCases, ({ layout, lostIds }) => {
+        const recovered = buildRecoveryLayout(layout, lostIds, RECOVERY);
         const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
         const survivorCount = layout.members.filter((member) => isSurvivor(member.nodeId)).length;
         for (const { end } of [...layout.ranges, ...recovered.ranges]) {
-          const sets = findReplicaSets(recovered, end);
-          const before = findReplicaSets(layout, sets.end).old;
+          const replicaSets = findReplicaSets(recovered, end);
+          const before = findReplicaSets(layout, replicaSets.end).old;
           const survivors = before.filter(isSurvivor);
-          expect(sets.new.every(isSurvivor)).toBe(true);
-          expect(sets.new).toHaveLength(Math.min(layout.replicas, survivorCount));
-          const majority = Math.floor(sets.old.length / 2) + 1;
-          const responders = sets.old.filter(isSurvivor);
+          expect(replicaSets.new.every(isSurvivor)).toBe(true);
+          expect(replicaSets.new).toHaveLength(Math.min(layout.replicas, survivorCount));
+          const majority = Math.floor(replicaSets.old.length / 2) + 1;
+          const responders = replicaSets.old.filter(isSurvivor);
           // The survivors are a quorum of the source replica set (`old`), so the rebalance can complete.
           expect(responders.length).toBeGreaterThanOrEqual(majority);
-          if (isMajority(before, isSurvivor)) expect(sets.old).toEqual(before);
+          if (isMajority(before, isSurvivor)) expect(replicaSets.old).toEqual(before);
           else {
             // Every quorum must include every survivor, since any of them may hold the only replica of a record.
             expect(responders.length).toBe(survivors.length === 0 ? survivorCount : survivors.length);
@@ -97,14 +99,14 @@ describe('a recovery layout', () => {
 
   test('is never aborted and leads to a stable layout of the survivors (property)', () => {
     fc.assert(
-      fc.property(cases, ({ layout, lostIds }) => {
-        const recovered = buildRecoveryLayout(layout, lostIds, RECORD);
+      fc.property(lossCases, ({ layout, lostIds }) => {
+        const recovered = buildRecoveryLayout(layout, lostIds, RECOVERY);
         expect(readLayout(new BinaryReader(Buffer.from(encodeLayout(recovered))))).toEqual(recovered);
         const stable = completeRebalance(recovered, lostIds);
         expect(stable?.members.map((member) => member.nodeId)).toEqual(
           layout.members.map((member) => member.nodeId).filter((nodeId) => !lostIds.has(nodeId)),
         );
-        expect(stable).toMatchObject({ phase: 'stable', epoch: RECORD.epoch + 1, recoveries: [RECORD] });
+        expect(stable).toMatchObject({ phase: 'stable', epoch: RECOVERY.epoch + 1, recoveries: [RECOVERY] });
         const allIds = new Set(layout.members.map((member) => member.nodeId));
         expect(
           completeRebalance(
@@ -118,11 +120,11 @@ describe('a recovery layout', () => {
     );
   });
 
-  test('discards nothing from existing replicas or from ranges with no surviving replica', () => {
+  test('does not discard data on an existing replica, or in a range with no surviving replica', () => {
     const layout = createLayout(6, 3);
-    const lostIds = members(1, 2, 3, 4);
-    const recovered = buildRecoveryLayout(layout, lostIds, RECORD);
-    for (const self of members(0, 5)) {
+    const lostIds = toNodeIds(1, 2, 3, 4);
+    const recovered = buildRecoveryLayout(layout, lostIds, RECOVERY);
+    for (const self of toNodeIds(0, 5)) {
       const { discards } = planAdoption(layout, recovered, self);
       for (const range of discards) {
         const { old } = findReplicaSets(layout, range.to);
@@ -134,12 +136,12 @@ describe('a recovery layout', () => {
 
   test("discards a survivor's stale data in ranges for which it was not a replica", () => {
     const layout = createLayout(6, 3);
-    const recovered = buildRecoveryLayout(layout, members(1), RECORD);
+    const recovered = buildRecoveryLayout(layout, toNodeIds(1), RECOVERY);
     let newReplicaCount = 0;
-    for (const { end, new: next, since } of recovered.ranges) {
+    for (const { end, new: next, since: joinEpochs } of recovered.ranges) {
       for (const nodeId of next.filter((other) => !findReplicaSets(layout, end).old.includes(other))) {
         newReplicaCount++;
-        expect(since.get(nodeId)).toBe(RECORD.epoch);
+        expect(joinEpochs.get(nodeId)).toBe(RECOVERY.epoch);
       }
     }
     expect(newReplicaCount).toBeGreaterThan(0);
@@ -147,16 +149,16 @@ describe('a recovery layout', () => {
 
   test('keeps the source replicas of an unfinished earlier recovery', () => {
     const layout = createLayout(5, 3);
-    const first = buildRecoveryLayout(layout, members(3, 4), RECORD);
-    const second = buildRecoveryLayout(first, members(2, 3, 4), {
-      ...RECORD,
-      fromEpoch: RECORD.epoch,
-      epoch: 2 * RECORD.epoch,
+    const first = buildRecoveryLayout(layout, toNodeIds(3, 4), RECOVERY);
+    const second = buildRecoveryLayout(first, toNodeIds(2, 3, 4), {
+      ...RECOVERY,
+      fromEpoch: RECOVERY.epoch,
+      epoch: 2 * RECOVERY.epoch,
     });
     expect(second.recoveries).toHaveLength(2);
-    for (const sets of getAllReplicaSets(second)) {
-      for (const nodeId of findReplicaSets(layout, sets.end).old)
-        if (members(0, 1).has(nodeId)) expect(sets.old).toContain(nodeId);
+    for (const replicaSets of getAllReplicaSets(second)) {
+      for (const nodeId of findReplicaSets(layout, replicaSets.end).old)
+        if (toNodeIds(0, 1).has(nodeId)) expect(replicaSets.old).toContain(nodeId);
     }
   });
 });
@@ -164,11 +166,11 @@ describe('a recovery layout', () => {
 describe('recovery assessment', () => {
   test('reports that no recovery is needed while the voters and all ranges have a quorum (property)', () => {
     fc.assert(
-      fc.property(cases, ({ layout, lostIds }) => {
+      fc.property(lossCases, ({ layout, lostIds }) => {
         const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
         const hasQuorum =
           isMajority(layout.voters, isSurvivor) &&
-          getAllReplicaSets(layout).every((sets) => isMajority(sets.old, isSurvivor));
+          getAllReplicaSets(layout).every((replicaSets) => isMajority(replicaSets.old, isSurvivor));
         const { isNeeded, lostShare, atRiskShare, membersToRestart } = assessRecovery(layout, lostIds);
         expect(isNeeded).toBe(!hasQuorum);
         if (hasQuorum) expect([lostShare, atRiskShare, membersToRestart.length]).toEqual([0, 0, 0]);
@@ -181,10 +183,10 @@ describe('recovery assessment', () => {
   });
 
   test('describes the expected data loss', () => {
-    expect(describeRecoveryCost(createLayout(3, 3), members(1, 2))).toMatch(
+    expect(describeRecoveryCost(createLayout(3, 3), toNodeIds(1, 2))).toMatch(
       /^Members to remove permanently: n1:1, n2:1\. Only a minority of replicas survives for 100\.0 % /,
     );
-    expect(describeRecoveryCost(createLayout(3, 3), members(1, 2))).toMatch(
+    expect(describeRecoveryCost(createLayout(3, 3), toNodeIds(1, 2))).toMatch(
       / To avoid data loss, start n[12]:1 with its disk instead\.$/,
     );
     const unreplicated = createLayout(2, 1);
@@ -208,41 +210,41 @@ describe('recovery assessment', () => {
 describe('cluster availability', () => {
   const layout = createLayout(3, 3);
 
-  test('remains if the other members have a quorum of both the source and target replicas of some range', () => {
-    const moving: Layout = {
+  test('holds if the remaining members form a quorum of both the source and target replicas of some range', () => {
+    const rebalancingLayout: Layout = {
       ...layout,
       phase: 'moving',
-      ranges: layout.ranges.map((range) => ({ ...range, new: [...members(2)] })),
+      ranges: layout.ranges.map((range) => ({ ...range, new: [...toNodeIds(2)] })),
     };
-    expect(hasQuorumWithout(layout, members(0, 1, 2), members(2))).toBe(true);
-    expect(hasQuorumWithout(layout, members(0, 2), members(2))).toBe(false);
-    expect(hasQuorumWithout(moving, members(0, 1, 2), members(2))).toBe(false);
-    expect(hasQuorumWithout(moving, members(0, 2), members(0))).toBe(false);
+    expect(hasQuorumWithout(layout, toNodeIds(0, 1, 2), toNodeIds(2))).toBe(true);
+    expect(hasQuorumWithout(layout, toNodeIds(0, 2), toNodeIds(2))).toBe(false);
+    expect(hasQuorumWithout(rebalancingLayout, toNodeIds(0, 1, 2), toNodeIds(2))).toBe(false);
+    expect(hasQuorumWithout(rebalancingLayout, toNodeIds(0, 2), toNodeIds(0))).toBe(false);
   });
 
-  test('requires a quorum of the target replicas only during a recovery, which cannot be aborted', () => {
-    const moving: Layout = {
+  test('needs a quorum of the target replicas only during a recovery, because a recovery cannot be aborted', () => {
+    const rebalancingLayout: Layout = {
       ...layout,
-      epoch: RECORD.epoch,
+      epoch: RECOVERY.epoch,
       phase: 'moving',
-      ranges: layout.ranges.map((range) => ({ ...range, new: [...members(2)] })),
+      ranges: layout.ranges.map((range) => ({ ...range, new: [...toNodeIds(2)] })),
     };
     const lostIds = new Set(
-      [...members(2)].filter((nodeId) => !isMajority(layout.voters, (voter) => voter === nodeId)),
+      [...toNodeIds(2)].filter((nodeId) => !isMajority(layout.voters, (voter) => voter === nodeId)),
     );
-    expect(assessRecovery(moving, lostIds).isNeeded).toBe(false);
-    expect(assessRecovery({ ...moving, recoveries: [RECORD] }, lostIds).isNeeded).toBe(true);
-    expect(assessRecovery({ ...moving, recoveries: [RECORD] }, new Set()).isNeeded).toBe(false);
+    expect(assessRecovery(rebalancingLayout, lostIds).isNeeded).toBe(false);
+    expect(assessRecovery({ ...rebalancingLayout, recoveries: [RECOVERY] }, lostIds).isNeeded).toBe(true);
+    expect(assessRecovery({ ...rebalancingLayout, recoveries: [RECOVERY] }, new Set()).isNeeded).toBe(false);
   });
 });
 
 describe('layout ancestry', () => {
   const base: Layout = { ...createLayout(3, 3), epoch: 9 };
   const atEpoch = (epoch: number, ...recoveries: readonly RecoveryRecord[]): Layout => ({ ...base, epoch, recoveries });
-  const firstRecovery: RecoveryRecord = { ...RECORD, fromEpoch: 9, epoch: 100 };
-  const other: RecoveryRecord = { ...RECORD, fromEpoch: 9, epoch: 200, by: 'n2:1' };
+  const firstRecovery: RecoveryRecord = { ...RECOVERY, fromEpoch: 9, epoch: 100 };
+  const other: RecoveryRecord = { ...RECOVERY, fromEpoch: 9, epoch: 200, by: 'n2:1' };
 
-  test('a layout descends from another by consensus, or by a recovery from that epoch or later', () => {
+  test('layout B descends from layout A through consensus, or through a recovery from the epoch of A or later', () => {
     expect(compareLineage(atEpoch(10), base)).toBe('follows');
     expect(compareLineage(base, base)).toBe('older');
     expect(compareLineage(atEpoch(8), base)).toBe('older');
@@ -256,7 +258,7 @@ describe('layout ancestry', () => {
     ).toBe('foreign');
   });
 
-  test('layouts are forked if one advanced without the recovery or was recovered separately', () => {
+  test('two layouts are forked if one was recovered while the other advanced, or if their recoveries differ', () => {
     expect(compareLineage(atEpoch(101, firstRecovery), atEpoch(10))).toBe('forked');
     expect(compareLineage(atEpoch(10), atEpoch(101, firstRecovery))).toBe('forked');
     expect(compareLineage(atEpoch(201, other), atEpoch(101, firstRecovery))).toBe('forked');

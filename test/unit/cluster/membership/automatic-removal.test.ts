@@ -3,18 +3,18 @@ import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
 
-const OUT_AFTER_MS = 30_000;
+const REMOVAL_DELAY_MS = 30_000;
 const options = {
   ring: { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
   latencyMs: [0.2, 3],
   writeMs: [0.5, 5],
   catchUpMs: [5, 60],
-  outAfterMs: OUT_AFTER_MS,
+  outAfterMs: REMOVAL_DELAY_MS,
 } as const;
 const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'localhost:7403', 'localhost:7404'] as const;
 const [a, b, c, d, e] = NAMES;
 
-const join = (seeds: readonly string[]): MembershipEvent => ({
+const createJoinEvent = (seeds: readonly string[]): MembershipEvent => ({
   kind: 'join',
   seeds,
   initialNames: [],
@@ -25,7 +25,7 @@ const join = (seeds: readonly string[]): MembershipEvent => ({
 function createCluster(...names: readonly string[]): MembershipRing {
   const cluster = new MembershipRing(1, options);
   names.forEach((name, i) => {
-    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
+    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent([names[0] as string]));
     cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
   });
   cluster.run(cluster.nowMs + 5000);
@@ -48,8 +48,8 @@ describe('a member that stays down', () => {
     const cluster = createCluster(a, b, c, d);
     cluster.crash(c);
     const elapsedMs = measureRemovalMs(cluster, a, c, 60_000) ?? 0;
-    expect(elapsedMs).toBeGreaterThan(OUT_AFTER_MS);
-    expect(elapsedMs).toBeLessThan(OUT_AFTER_MS + 10_000);
+    expect(elapsedMs).toBeGreaterThan(REMOVAL_DELAY_MS);
+    expect(elapsedMs).toBeLessThan(REMOVAL_DELAY_MS + 10_000);
     expect(cluster.run(cluster.nowMs + 2_000, () => cluster.checkNeighbors([a, b, d]).length === 0)).toBe(true);
   });
 
@@ -68,37 +68,37 @@ describe('a member that stays down', () => {
     for (let outage = 0; outage < 4; outage++) {
       cluster.crash(c);
       expect(measureRemovalMs(cluster, a, c, 25_000)).toBeNull();
-      cluster.start(c, join([a]));
+      cluster.start(c, createJoinEvent([a]));
       cluster.run(cluster.nowMs + 3000);
     }
     expect(cluster.checkNeighbors([a, b, c, d])).toEqual([]);
   });
 
-  test('keeps its downtime when the other nodes restart, but they must observe it before removing it', () => {
+  test('keeps its accumulated downtime when its peers restart, but is removed only after they recheck it', () => {
     const cluster = createCluster(a, b, c, d, e);
     const victim = NAMES.find(
       (name) => !cluster.machine(a).clusterView()?.layout.voters.includes(cluster.node(name).disk.nodeId),
     ) as string;
     const others = NAMES.filter((name) => name !== victim);
     cluster.crash(victim);
-    cluster.run(cluster.nowMs + OUT_AFTER_MS + 3_000);
+    cluster.run(cluster.nowMs + REMOVAL_DELAY_MS + 3_000);
     for (const name of others) {
       cluster.crash(name);
-      cluster.start(name, join([a]));
+      cluster.start(name, createJoinEvent([a]));
       cluster.run(cluster.nowMs + 500);
     }
     const elapsedMs = measureRemovalMs(cluster, others[0] as string, victim, 60_000) ?? Infinity;
-    expect(elapsedMs).toBeLessThan(OUT_AFTER_MS - 5_000);
+    expect(elapsedMs).toBeLessThan(REMOVAL_DELAY_MS - 5_000);
     expect(elapsedMs).toBeGreaterThan(8_000);
   });
 
   test('is not removed by the minority side of a partition, or just after the partition heals', () => {
     const cluster = createCluster(a, b, c, d, e);
     for (const isolated of [d, e]) for (const other of [a, b, c]) cluster.disconnect(isolated, other);
-    cluster.run(cluster.nowMs + 3 * OUT_AFTER_MS);
+    cluster.run(cluster.nowMs + 3 * REMOVAL_DELAY_MS);
     for (const name of NAMES) expect(listMembers(cluster, name)).toEqual([...NAMES]);
     cluster.blockedLinks.clear();
-    cluster.run(cluster.nowMs + OUT_AFTER_MS);
+    cluster.run(cluster.nowMs + REMOVAL_DELAY_MS);
     expect(cluster.checkNeighbors(NAMES)).toEqual([]);
     expect(listMembers(cluster, a)).toEqual([...NAMES]);
   });
@@ -109,7 +109,7 @@ describe('a member that stays down', () => {
     cluster.run(cluster.nowMs + 100);
     cluster.crash(c);
     const elapsedMs = measureRemovalMs(cluster, a, c, 200_000) ?? 0;
-    expect(elapsedMs).toBeGreaterThan(60_000 + OUT_AFTER_MS);
+    expect(elapsedMs).toBeGreaterThan(60_000 + REMOVAL_DELAY_MS);
   });
 });
 
@@ -128,30 +128,30 @@ describe('a removed member that returns', () => {
   });
 
   test('does not mistake its in-progress removal for a voluntary leave', () => {
-    const slow = new MembershipRing(2, { ...options, catchUpMs: [3000, 4000] });
+    const cluster = new MembershipRing(2, { ...options, catchUpMs: [3000, 4000] });
     [a, b, c, d].forEach((name, i) => {
-      slow.start(name, i === 0 ? { kind: 'bootstrap' } : join([a]));
-      slow.run(slow.nowMs + 20_000, () => slow.node(name).outcome.joined);
+      cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent([a]));
+      cluster.run(cluster.nowMs + 20_000, () => cluster.node(name).outcome.joined);
     });
-    slow.run(slow.nowMs + 10_000);
-    slow.crash(c);
+    cluster.run(cluster.nowMs + 10_000);
+    cluster.crash(c);
     expect(
-      slow.run(
-        slow.nowMs + 60_000,
+      cluster.run(
+        cluster.nowMs + 60_000,
         () =>
-          slow
+          cluster
             .machine(a)
             .clusterView()
             ?.layout.members.some((m) => m.name === c && m.state === 'lost') === true,
       ),
     ).toBe(true);
-    slow.start(c, null);
+    cluster.start(c, null);
     expect(
-      slow.run(
-        slow.nowMs + 40_000,
-        () => slow.checkNeighbors([a, b, c, d]).length === 0 && slow.machine(c).state.kind === 'member',
+      cluster.run(
+        cluster.nowMs + 40_000,
+        () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.machine(c).state.kind === 'member',
       ),
     ).toBe(true);
-    expect(slow.node(c).outcome.left).toBe(false);
+    expect(cluster.node(c).outcome.left).toBe(false);
   });
 });

@@ -1,4 +1,4 @@
-/** Operator-initiated recovery, using the real state machines on a virtual clock. */
+/** Operator-initiated recovery from permanent quorum loss, using the real state machines on a virtual clock. */
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
@@ -15,7 +15,7 @@ const FORCE_RECOVERY: MembershipEvent = { kind: 'recover', acceptDataLoss: true,
 /** Time after which every node has confirmed a failure. */
 const FAILURE_CONFIRMED_MS = 10_000;
 
-const join = (seeds: readonly string[]): MembershipEvent => ({
+const createJoinEvent = (seeds: readonly string[]): MembershipEvent => ({
   kind: 'join',
   seeds,
   initialNames: [],
@@ -26,7 +26,7 @@ const join = (seeds: readonly string[]): MembershipEvent => ({
 function createCluster(...names: readonly string[]): MembershipRing {
   const cluster = new MembershipRing(1, options);
   names.forEach((name, i) => {
-    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : join([names[0] as string]));
+    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent([names[0] as string]));
     cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
   });
   cluster.run(cluster.nowMs + 5000);
@@ -112,10 +112,10 @@ describe('recovery of a two-node cluster', () => {
     expect(getLayout(cluster, survivor)?.recoveries).toMatchObject([
       { fromEpoch: epoch, by: survivor, lost: [lost], atMs: 1_000 },
     ]);
-    cluster.start(lost, join([survivor]));
+    cluster.start(lost, createJoinEvent([survivor]));
     expect(runUntilStable(cluster, [a, b])).toBe(true);
     cluster.crash(survivor);
-    cluster.start(survivor, join([lost]));
+    cluster.start(survivor, createJoinEvent([lost]));
     expect(runUntilStable(cluster, [a, b])).toBe(true);
   });
 
@@ -128,7 +128,7 @@ describe('recovery of a two-node cluster', () => {
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
     expect(recover(cluster, survivor)).toBe('recovered');
     expect(runUntilStable(cluster, [survivor])).toBe(true);
-    cluster.start(lost, join([survivor]));
+    cluster.start(lost, createJoinEvent([survivor]));
     expect(runUntilStable(cluster, [a, b], 60_000)).toBe(true);
     expect(cluster.machine(lost).fork).toBeNull();
   });
@@ -157,8 +157,8 @@ describe('recovery of three-node and five-node clusters', () => {
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
     expect(recover(cluster, c)).toBe('recovered');
     expect(runUntilStable(cluster, [c])).toBe(true);
-    cluster.start(a, join([c]));
-    cluster.start(b, join([c]));
+    cluster.start(a, createJoinEvent([c]));
+    cluster.start(b, createJoinEvent([c]));
     expect(runUntilStable(cluster, [a, b, c], 30_000)).toBe(true);
   });
 
@@ -186,7 +186,7 @@ describe('recovery of three-node and five-node clusters', () => {
       cluster.dispatch(a, FORCE_RECOVERY);
       cluster.run(cluster.nowMs + crashMs);
       for (const name of [a, b]) cluster.crash(name);
-      for (const name of [a, b]) cluster.start(name, join([a, b]));
+      for (const name of [a, b]) cluster.start(name, createJoinEvent([a, b]));
       cluster.run(cluster.nowMs + 2 * FAILURE_CONFIRMED_MS);
       if (getLayout(cluster, a)?.recoveries.length === 0) expect(recover(cluster, a)).toBe('recovered');
       expect(runUntilStable(cluster, [a, b], 30_000)).toBe(true);
@@ -200,12 +200,12 @@ describe('recovery of three-node and five-node clusters', () => {
     expect(recover(cluster, a)).toBe('recovered');
     expect(runUntilStable(cluster, [a, b])).toBe(true);
     for (const [i, name] of [c, d, e].entries()) {
-      cluster.start(name, join([a]));
+      cluster.start(name, createJoinEvent([a]));
       expect(runUntilStable(cluster, [a, b, ...[c, d, e].slice(0, i + 1)], 60_000)).toBe(true);
     }
   });
 
-  test('removed members that kept a quorum during a partition report a fork when it heals', () => {
+  test('removed members that kept a quorum during a partition report a split brain (fork) on reconnecting', () => {
     const cluster = createCluster(a, b, c, d, e);
     for (const name of [c, d, e]) cluster.disconnect(a, name);
     for (const name of [c, d, e]) cluster.disconnect(b, name);
@@ -222,20 +222,20 @@ describe('recovery of three-node and five-node clusters', () => {
   });
 
   test('a second recovery removes a survivor that is lost during the first', () => {
-    const slow = new MembershipRing(3, { ...options, catchUpMs: [60_000, 60_000] });
+    const cluster = new MembershipRing(3, { ...options, catchUpMs: [60_000, 60_000] });
     NAMES.forEach((name, i) => {
-      slow.start(name, i === 0 ? { kind: 'bootstrap' } : join([a]));
-      slow.run(slow.nowMs + 200_000, () => slow.node(name).outcome.joined);
+      cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent([a]));
+      cluster.run(cluster.nowMs + 200_000, () => cluster.node(name).outcome.joined);
     });
-    slow.run(slow.nowMs + 100_000);
-    for (const name of [d, e]) slow.wipe(name);
-    slow.run(slow.nowMs + FAILURE_CONFIRMED_MS);
-    expect(recover(slow, a)).toBe('recovered');
-    expect(getLayout(slow, a)?.phase).toBe('moving');
-    slow.wipe(b);
-    slow.run(slow.nowMs + FAILURE_CONFIRMED_MS);
-    const second = recover(slow, a);
-    if (second !== 'recovered') expect(second).toContain('nothing to recover');
-    expect(slow.run(slow.nowMs + 300_000, () => getLayout(slow, a)?.phase === 'stable')).toBe(true);
+    cluster.run(cluster.nowMs + 100_000);
+    for (const name of [d, e]) cluster.wipe(name);
+    cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
+    expect(recover(cluster, a)).toBe('recovered');
+    expect(getLayout(cluster, a)?.phase).toBe('moving');
+    cluster.wipe(b);
+    cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
+    const secondResult = recover(cluster, a);
+    if (secondResult !== 'recovered') expect(secondResult).toContain('nothing to recover');
+    expect(cluster.run(cluster.nowMs + 300_000, () => getLayout(cluster, a)?.phase === 'stable')).toBe(true);
   });
 });

@@ -7,7 +7,10 @@ import { generateBytes, KEY, createLargeBodyRing, SMALL_BODY_LIMITS } from '../.
 
 const BYTES = generateBytes(500);
 
-/** Creates a cluster in which nodes a and b hold bodies 1 to `count`. Node d downloads them. */
+/**
+ * Creates a cluster in which nodes 0 and 1 store `count` object bodies for node 3 to download. A successful download
+ * returns 'held' (durably stored).
+ */
 async function createCluster(count: number): Promise<{ cluster: ReplicaRing; task: (i: number) => BodyDownloadTask }> {
   const cluster = createLargeBodyRing();
   const toBodyId = (i: number): BodyId => String(i).repeat(32) as BodyId;

@@ -21,7 +21,7 @@ const createInput = (overrides: Partial<ShutdownInput> = {}): ShutdownInput => (
 });
 
 describe('decideShutdown', () => {
-  test('leaves if the ordinal is beyond the desired replicas', () => {
+  test('leaves the cluster if a scale-down removed the pod ordinal', () => {
     expect(decideShutdown(createInput()).kind).toBe('leave');
     expect(decideShutdown(createInput({ ordinal: 3 })).kind).toBe('leave');
     expect(decideShutdown(createInput({ ordinal: 12, desired: knownStatefulSet({ firstOrdinal: 9 }) })).kind).toBe(
@@ -47,17 +47,17 @@ describe('decideShutdown', () => {
     ['the policy is "never"', { policy: 'never' }],
     ['the policy is "always" but this is the last member', { policy: 'always', memberCount: 1 }],
     ['the policy is "always" but a token range has no quorum', { policy: 'always', isEveryRangeAvailable: false }],
-  ])('restarts when %s', (_name, overrides) => {
+  ])('keeps its membership for a restart when %s', (_name, overrides) => {
     expect(decideShutdown(createInput(overrides)).kind).toBe('restart');
   });
 
-  test('leaves regardless of the StatefulSet if the policy is "always"', () => {
+  test('leaves the cluster regardless of the StatefulSet if the policy is "always"', () => {
     expect(decideShutdown(createInput({ policy: 'always', ordinal: null, desired: { kind: 'gone' } })).kind).toBe(
       'leave',
     );
   });
 
-  test('restarts on any inconclusive StatefulSet state, for any ordinal and cluster size', () => {
+  test('keeps its membership on any inconclusive StatefulSet state, for any ordinal and cluster size', () => {
     const inconclusiveStates: Partial<ShutdownInput>[] = [
       { desired: { kind: 'gone' } },
       { desired: { kind: 'unknown', detail: '' } },

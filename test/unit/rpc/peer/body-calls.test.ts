@@ -1,4 +1,7 @@
-/** Tests body connections: ordering, backpressure and isolation from small calls. */
+/**
+ * Tests the peer connections that carry large object bodies: ordering, backpressure and isolation from small calls. A
+ * `stage` request uploads one chunk, and the reply state `held` means that the body is durably stored.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { countLiveChunks, freeBody } from '../../../../src/common/domain/body-memory.ts';
@@ -12,9 +15,9 @@ import { CLUSTER, runPeerSimulation } from './peer-simulation.ts';
 
 const A = 'a:1';
 const B = { advertise: 'b:1', nodeId: null };
-const CHUNK = 256 * 1024;
+const CHUNK_BYTES = 256 * 1024;
 const bodyId = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
-const stage = (body: number, offset: number, bytes = 64): StageRequest => ({
+const stageRequest = (body: number, offset: number, bytes = 64): StageRequest => ({
   kind: 'stage',
   name: 'x',
   bodyId: bodyId(body),
@@ -46,10 +49,10 @@ describe('large body transfer', () => {
         offsetsByBody.set(request.bodyId, [...(offsetsByBody.get(request.bodyId) ?? []), request.offset]);
         return Promise.resolve(stageReply(request.body.length));
       };
-      const sizes = [1, 5000, CHUNK, MAX_FRAME_BODY_BYTES, 0, 70_000];
+      const sizes = [1, 5000, CHUNK_BYTES, MAX_FRAME_BODY_BYTES, 0, 70_000];
       const calls: Promise<CallOutcome<'stage' | 'stage-end'>>[] = [];
       for (const [offset, bytes] of sizes.entries()) {
-        for (let body = 0; body < 12; body++) calls.push(a.client.call(B, stage(body, offset, bytes), 60_000));
+        for (let body = 0; body < 12; body++) calls.push(a.client.call(B, stageRequest(body, offset, bytes), 60_000));
       }
       for (let body = 0; body < 12; body++)
         calls.push(
@@ -70,10 +73,10 @@ describe('large body transfer', () => {
     await runPeerSimulation(2, {}, async ({ node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       b.handle = () => Promise.resolve(stageReply(1));
-      for (let offset = 0; offset < 40; offset++) void a.client.call(B, stage(1, offset, CHUNK), 60_000);
+      for (let offset = 0; offset < 40; offset++) void a.client.call(B, stageRequest(1, offset, CHUNK_BYTES), 60_000);
       await sleep(5000);
       expect(network.connectionCount(A)).toBe(1);
-      await Promise.all(Array.from({ length: 100 }, (_, body) => a.client.call(B, stage(body, 0), 60_000)));
+      await Promise.all(Array.from({ length: 100 }, (_, body) => a.client.call(B, stageRequest(body, 0), 60_000)));
       expect(network.connectionCount(A)).toBe(4);
       await a.stop();
       await b.stop();
@@ -85,11 +88,16 @@ describe('large body transfer', () => {
     await runPeerSimulation(6, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       b.handle = () =>
-        Promise.resolve({ kind: 'body-fetch-reply', isHeld: true, size: 40 * CHUNK, body: Buffer.alloc(CHUNK, 7) });
+        Promise.resolve({
+          kind: 'body-fetch-reply',
+          isHeld: true,
+          size: 40 * CHUNK_BYTES,
+          body: Buffer.alloc(CHUNK_BYTES, 7),
+        });
       for (let i = 0; i < 40; i++) {
-        const outcome = await a.client.call(B, fetchRequest(i * CHUNK, CHUNK), 60_000);
+        const outcome = await a.client.call(B, fetchRequest(i * CHUNK_BYTES, CHUNK_BYTES), 60_000);
         const body = outcome.kind === 'reply' && 'body' in outcome.reply ? outcome.reply.body : null;
-        expect([body?.length, body?.at(-1), countLiveChunks()]).toEqual([CHUNK, 7, before + 1]);
+        expect([body?.length, body?.at(-1), countLiveChunks()]).toEqual([CHUNK_BYTES, 7, before + 1]);
         if (body !== null) freeBody(body);
       }
       await a.stop();
@@ -112,22 +120,22 @@ describe('large body transfer', () => {
         inFlight--;
         return stageReply(request.body.length);
       };
-      const settled: CallOutcome<'stage'>[] = [];
+      const outcomes: CallOutcome<'stage'>[] = [];
       // Far more than the send queue limit of the other channels.
       const calls = Array.from({ length: 64 }, (_, offset) =>
-        a.client.call(B, stage(1, offset, CHUNK), 60_000).then((outcome) => {
-          settled.push(outcome);
+        a.client.call(B, stageRequest(1, offset, CHUNK_BYTES), 60_000).then((outcome) => {
+          outcomes.push(outcome);
         }),
       );
       await sleep(1000);
-      expect(settled).toEqual([]);
+      expect(outcomes).toEqual([]);
       expect(maxInFlight).toBe(4);
-      expect(a.meter.value('dht_peer_bytes_total', { direction: 'out' })).toBeLessThan(8 * CHUNK);
+      expect(a.meter.value('dht_peer_bytes_total', { direction: 'out' })).toBeLessThan(8 * CHUNK_BYTES);
       expect(await a.client.call(B, READ, 20)).toMatchObject({ kind: 'reply' });
       expect(await a.client.call(B, { kind: 'layout-fetch' }, 20)).toMatchObject({ kind: 'reply' });
       isUnblocked = true;
       await Promise.all(calls);
-      expect(settled.every(({ kind }) => kind === 'reply')).toBe(true);
+      expect(outcomes.every(({ kind }) => kind === 'reply')).toBe(true);
       expect(maxInFlight).toBe(4);
       await a.stop();
       await b.stop();
@@ -143,9 +151,9 @@ describe('large body transfer', () => {
         await sleep(1000);
         return stageReply(1);
       };
-      const before = [0, 1, 2].map((offset) => a.client.call(B, stage(1, offset, MAX_FRAME_BODY_BYTES), 10_000));
-      const shortDeadlineCall = a.client.call(B, stage(1, 3, MAX_FRAME_BODY_BYTES), 300);
-      const last = a.client.call(B, stage(1, 4), 10_000);
+      const before = [0, 1, 2].map((offset) => a.client.call(B, stageRequest(1, offset, MAX_FRAME_BODY_BYTES), 10_000));
+      const shortDeadlineCall = a.client.call(B, stageRequest(1, 3, MAX_FRAME_BODY_BYTES), 300);
+      const last = a.client.call(B, stageRequest(1, 4), 10_000);
       expect(await shortDeadlineCall).toMatchObject({ kind: 'not-sent' });
       for (const call of [...before, last]) expect(await call).toMatchObject({ kind: 'reply' });
       expect(started).toEqual([0, 1, 2, 4]);
@@ -159,7 +167,9 @@ describe('large body transfer', () => {
       const a = await node(A, '1');
       const b = await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 });
       b.handle = () => new Promise(() => {});
-      const calls = Array.from({ length: 20 }, (_, offset) => a.client.call(B, stage(1, offset, CHUNK), 60_000));
+      const calls = Array.from({ length: 20 }, (_, offset) =>
+        a.client.call(B, stageRequest(1, offset, CHUNK_BYTES), 60_000),
+      );
       await sleep(100);
       network.crash(B.advertise);
       const crashedAtMs = sim.clock.nowMs();
@@ -170,17 +180,17 @@ describe('large body transfer', () => {
       expect(kinds).toEqual(kinds.map((_, i) => (i < sentCount ? 'no-reply' : 'not-sent')));
       const restarted = await node(B.advertise, '2');
       restarted.handle = () => Promise.resolve(stageReply(7));
-      expect(await a.client.call(B, stage(1, 0), 1000)).toMatchObject({ kind: 'reply', reply: { length: 7 } });
+      expect(await a.client.call(B, stageRequest(1, 0), 1000)).toMatchObject({ kind: 'reply', reply: { length: 7 } });
       await a.stop();
       await restarted.stop();
     });
   });
 
-  test('is rejected from a node without a cluster', async () => {
+  test('is rejected if the sender does not belong to a cluster', async () => {
     await runPeerSimulation(6, {}, async ({ node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       a.self.clusterId = null;
-      expect(await a.client.call(B, stage(1, 0), 500)).toMatchObject({
+      expect(await a.client.call(B, stageRequest(1, 0), 500)).toMatchObject({
         kind: 'reply',
         reply: { kind: 'fault', code: 'DHT_ERR_CLUSTER_FOREIGN' },
       });
@@ -223,14 +233,14 @@ describe('body fetch', () => {
     });
   });
 
-  test.each([0, 1, 2, 3, 4, 5])('reuses the idle connection opened for body %i', async (body) => {
+  test.each([0, 1, 2, 3, 4, 5])('reuses the idle connection that was opened to upload body %i', async (body) => {
     await runPeerSimulation(10, {}, async ({ node, network }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       b.handle = (_from, request) =>
         Promise.resolve(
           request.kind === 'stage' ? stageReply(1) : { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null },
         );
-      await a.client.call(B, stage(body, 0), 1000);
+      await a.client.call(B, stageRequest(body, 0), 1000);
       expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
       expect(network.connectionCount(A)).toBe(1);
       await a.stop();
