@@ -4,7 +4,6 @@
  * (etcd).
  */
 import { connect, type Socket } from 'node:net';
-import { setTimeout } from 'node:timers/promises';
 
 export interface LoadTarget {
   readonly port: number;
@@ -16,8 +15,6 @@ export interface LoadOptions {
   /** Returns the raw bytes of the i-th request across all connections. */
   readonly request: (i: number) => Buffer;
   readonly expectStatus: readonly number[];
-  /** Think time between a response and the next request on the same connection. Default: none. */
-  readonly pauseMs?: number;
 }
 
 export interface LoadResult {
@@ -46,7 +43,6 @@ export async function runLoad(targets: readonly LoadTarget[], options: LoadOptio
         const status = await connection.exchange(options.request(nextRequestIndex++));
         latencies.push(performance.now() - sentAt);
         if (!options.expectStatus.includes(status)) failures += 1;
-        if (options.pauseMs !== undefined) await setTimeout(options.pauseMs);
       }
       connection.close();
     }),

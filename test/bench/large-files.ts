@@ -10,7 +10,7 @@ const CHUNK_BYTES = 2 ** 20;
 const CHUNKS: readonly Buffer[] = Array.from({ length: 64 }, () => randomBytes(CHUNK_BYTES));
 const OBJECT_BYTES = CHUNKS.length * CHUNK_BYTES;
 const REPLICAS = 3;
-export const IN_FLIGHT = 4;
+const IN_FLIGHT = 4;
 
 export interface Rate {
   readonly megabytesPerSecond: number;

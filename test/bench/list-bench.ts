@@ -7,21 +7,15 @@ import { hash } from 'node:crypto';
 import path from 'node:path';
 import { performance } from 'node:perf_hooks';
 import type { Ballot } from '../../src/common/domain/ballot.ts';
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../src/common/domain/limits.ts';
 import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
 import { getNodeDirectory } from '../../src/node/lifecycle/node-storage.ts';
-import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
-import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
-import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
-import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
-import { LocalStore } from '../../src/storage/local-store.ts';
 import { residentMiB } from '../support/process-memory.ts';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
-import { silentLog } from '../support/silent-log.ts';
 import type { Report } from './report.ts';
+import { openStore } from './disk-store.ts';
 
 const KEY_COUNT = Number(process.env['BENCH_NAMES'] ?? 1_000_000);
 const GROUPS = 1000;
@@ -40,9 +34,8 @@ interface Page {
 export async function runListBench(report: Report): Promise<void> {
   const cluster = await RealRing.create({ flags: ['--key-bits', String(KEY_BITS)] });
   try {
-    const bootstrapNode = await cluster.startNew([]);
-    for (let i = 1; i < 3; i++) await cluster.startNew([bootstrapNode]);
-    await waitUntilStable(cluster);
+    await cluster.startStable(3);
+    const bootstrapNode = cluster.nodes[0] as RealNode;
     const { epoch } = await bootstrapNode.ring();
     for (const node of cluster.nodes) await stopNode(node);
     for (const node of cluster.nodes) await preloadStore(path.join(cluster.directory, 'data'), node, epoch);
@@ -86,17 +79,6 @@ function formatGroup(i: number): string {
   return String(i % GROUPS).padStart(4, '0');
 }
 
-async function waitUntilStable(cluster: RealRing): Promise<void> {
-  await until(
-    async () =>
-      (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
-        (status) => status.phase === 'stable' && status.members.length === 3,
-      ),
-    30_000,
-    'the cluster is stable',
-  );
-}
-
 async function stopNode(node: RealNode): Promise<void> {
   node.kill('SIGTERM');
   await node.exited;
@@ -104,30 +86,8 @@ async function stopNode(node: RealNode): Promise<void> {
 
 /** Writes every key to the node's store. In a three-node cluster, every node stores every key. */
 async function preloadStore(dataDirectory: string, node: RealNode, epoch: number): Promise<void> {
-  const outcome = await LocalStore.open(
-    {
-      disk: new NodeDisk(),
-      clock: new NodeClock(),
-      log: silentLog,
-      random: new NodeRandom(),
-      onFailure: (error) => {
-        throw error;
-      },
-      onCorruption: () => undefined,
-    },
-    {
-      directory: getNodeDirectory(dataDirectory, { host: 'localhost', port: node.port }),
-      name: node.name,
-      keyBits: KEY_BITS,
-      ...NODE_TUNING.store,
-      bodies: BODY_LIMITS,
-      resolveBeforeSync: false,
-      unlinkBeforeSync: false,
-      reuseIdAfterWipe: false,
-    },
-  );
-  if (outcome.kind !== 'opened') throw new Error(outcome.kind);
-  const { store } = outcome;
+  const directory = getNodeDirectory(dataDirectory, { host: 'localhost', port: node.port });
+  const store = await openStore(directory, { name: node.name, keyBits: KEY_BITS });
   const sha256 = hash('sha256', '', 'hex');
   for (let i = 0; i < KEY_COUNT; i++) {
     const name = `bench/${formatGroup(i)}/${String(Math.floor(i / GROUPS)).padStart(6, '0')}.jpg`;

@@ -3,25 +3,18 @@
  * object, and event loop delay during a checkpoint. Then measures the log's space amplification under random
  * overwrites.
  */
-import { createHash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
-import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
-import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
-import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
-import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
-import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import type { LogMaintenanceTuning } from '../../src/storage/log/log-maintenance.ts';
-import { LocalStore } from '../../src/storage/local-store.ts';
-import { silentLog } from '../support/silent-log.ts';
+import type { LocalStore } from '../../src/storage/local-store.ts';
 import type { Report } from './report.ts';
+import { makeBallot, makeBodyId, makeKey, makeRecord, openStore } from './disk-store.ts';
 
 const OBJECT_COUNT = Number(process.env['BENCH_OBJECTS'] ?? 1_000_000);
 const OBJECT_BYTES = 256;
@@ -34,9 +27,7 @@ const CLUSTER_WRITES_PER_SECOND = 5_000;
 const OVERWRITES_PER_KEY = 20;
 /** Smaller than in production, so that this short benchmark triggers many checkpoints and compactions. */
 const SMALL_TUNING = { segmentBytes: 1024 * 1024, checkpointBytes: 4 * 1024 * 1024 };
-const NODE_ID = 'a'.repeat(32) as NodeId;
 
-const clock = new NodeClock();
 const random = new NodeRandom();
 
 export async function runRestartBench(report: Report): Promise<void> {
@@ -50,58 +41,12 @@ export async function runRestartBench(report: Report): Promise<void> {
   }
 }
 
-async function openStore(
+function openTunedStore(
   directory: string,
   maintenance: Partial<LogMaintenanceTuning>,
   segmentBytes = NODE_TUNING.store.segmentBytes,
 ): Promise<LocalStore> {
-  const outcome = await LocalStore.open(
-    {
-      disk: new NodeDisk(),
-      clock,
-      log: silentLog,
-      random,
-      onFailure: (error) => {
-        throw error;
-      },
-      onCorruption: (detail) => {
-        throw new Error(detail);
-      },
-    },
-    {
-      ...NODE_TUNING.store,
-      directory,
-      name: '127.0.0.1:7001',
-      keyBits: 48,
-      segmentBytes,
-      indexBytesMax: Infinity,
-      bodies: BODY_LIMITS,
-      resolveBeforeSync: false,
-      unlinkBeforeSync: false,
-      reuseIdAfterWipe: false,
-      maintenance: { ...NODE_TUNING.store.maintenance, ...maintenance },
-    },
-  );
-  if (outcome.kind !== 'opened') throw new Error(`Failed to open the store: ${JSON.stringify(outcome)}`);
-  return outcome.store;
-}
-
-const makeKey = (n: number): ObjectKey =>
-  createHash('sha256').update(String(n)).digest('hex').slice(0, 40) as ObjectKey;
-const makeBodyId = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
-const makeBallot = (n: number): Ballot => ({ epoch: 1, hlc: 1_700_000_000_000 * 1024 + n, nodeId: NODE_ID });
-
-function makeRecord(n: number, size: number): LiveRecord {
-  return {
-    kind: 'object',
-    version: makeBallot(n),
-    historyWatermark: ZERO_BALLOT,
-    ops: [],
-    body: { bodyId: makeBodyId(n), size, sha256: '0'.repeat(64), where: 'inline', chunkCrcs: [] },
-    contentType: 'application/octet-stream',
-    meta: [],
-    createdMs: 1_700_000_000_000,
-  };
+  return openStore(directory, { segmentBytes, maintenance: { ...NODE_TUNING.store.maintenance, ...maintenance } });
 }
 
 function put(store: LocalStore, keyIndex: number, n: number, body: Buffer): Promise<void> {
@@ -111,7 +56,7 @@ function put(store: LocalStore, keyIndex: number, n: number, body: Buffer): Prom
 }
 
 async function benchRestart(directory: string, report: Report): Promise<void> {
-  const initialStore = await openStore(directory, { checkpointBytes: Infinity });
+  const initialStore = await openTunedStore(directory, { checkpointBytes: Infinity });
   for (let n = 0; n < OBJECT_COUNT; n++) {
     const durable = put(initialStore, n, n, BODY);
     if (n % 1000 === 999) await durable;
@@ -120,12 +65,12 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
   await initialStore.close();
 
   const logReplayMs = await measureMs(async () => {
-    await (await openStore(directory, { checkpointBytes: Infinity })).close();
+    await (await openTunedStore(directory, { checkpointBytes: Infinity })).close();
   });
   report({ label: `restart with ${OBJECT_COUNT} objects, full log replay, seconds`, perSecond: logReplayMs / 1000 });
 
   // Closing the store writes a checkpoint.
-  const checkpointStore = await openStore(directory, {});
+  const checkpointStore = await openTunedStore(directory, {});
   const closeMs = await measureMs(() => checkpointStore.close());
   const { checkpointBytes } = checkpointStore.maintenanceStats();
   report({ label: 'shutdown checkpoint, seconds', perSecond: closeMs / 1000 });
@@ -135,7 +80,7 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
   const before = process.memoryUsage();
   let store: LocalStore | null = null;
   const checkpointLoadMs = await measureMs(async () => {
-    store = await openStore(directory, {});
+    store = await openTunedStore(directory, {});
   });
   const after = process.memoryUsage();
   report({
@@ -182,7 +127,7 @@ async function benchCheckpointUnderLoad(store: LocalStore, report: Report): Prom
 
 /** Pass Infinity as `writesPerSecond` for an unthrottled run, which exceeds any real cluster's write rate. */
 async function benchOverwrites(directory: string, writesPerSecond: number, report: Report): Promise<void> {
-  const store = await openStore(
+  const store = await openTunedStore(
     directory,
     { checkpointBytes: SMALL_TUNING.checkpointBytes, bytesPerSecond: 1024 * 1024 * 1024 },
     SMALL_TUNING.segmentBytes,

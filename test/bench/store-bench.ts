@@ -1,5 +1,5 @@
 /**
- * Benchmarks the local store on a real disk: durable 4 KiB appends, recovery, large bodies, the name index and the key
+ * Benchmarks the local store on a real disk: durable 4 KiB appends, large bodies, the name index and the key
  * index. `stage` stores an uncommitted body; `promise` and `accept` are the two Paxos phases of a write. Write results
  * are compared with plain files using write and fdatasync.
  */
@@ -9,22 +9,14 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
-import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
-import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
 import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../src/common/domain/limits.ts';
 import { computeObjectKey } from '../../src/common/domain/hasher.ts';
-import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
-import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
-import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { NOTHING_ACCEPTED } from '../../src/storage/index/entry-format.ts';
 import { KeyIndex } from '../../src/storage/index/key-index.ts';
 import { NameIndex } from '../../src/storage/index/name-index.ts';
-import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
-import { LocalStore } from '../../src/storage/local-store.ts';
-import { silentLog } from '../support/silent-log.ts';
 import type { Report } from './report.ts';
+import { makeBallot, makeBodyId, makeKey, makeRecord, openStore } from './disk-store.ts';
 
 const SIZE = 4096;
 const SECONDS = Number(process.env['BENCH_SECONDS'] ?? 4) / 2;
@@ -35,11 +27,11 @@ const BODY_FILE_BYTES = 64 * 1024 * 1024;
 const READ_BYTES = 1024 * 1024;
 const NAMES_ADDED = 200_000;
 
+const OPTIONS = { segmentBytes: 2 ** 26, recordCacheBytes: 2 ** 24, bodyCacheBytes: 2 ** 24, stagedBodiesMax: 100_000 };
 const BODY = randomBytes(SIZE);
-const BALLOT: Ballot = { epoch: 1, hlc: 1_700_000_000_000 * 1024, nodeId: 'a'.repeat(32) as NodeId };
+const BALLOT = makeBallot(0);
 
-const clock = new NodeClock();
-const random = new NodeRandom();
+const makeVersion = (n: number): LiveRecord => ({ ...makeRecord(n, SIZE), version: BALLOT });
 
 export async function runStoreBench(report: Report): Promise<void> {
   const directory = await fs.mkdtemp(path.join(process.env['BENCH_DIRECTORY'] ?? tmpdir(), 'dht-store-bench-'));
@@ -65,7 +57,6 @@ export async function runStoreBench(report: Report): Promise<void> {
         });
       }
     }
-    await benchRecovery(path.join(directory, 'recovery'), report);
     await benchBodies(directory, report);
   } finally {
     await fs.rm(directory, { recursive: true, force: true });
@@ -103,64 +94,12 @@ async function benchPlainAppends(directory: string, writers: number): Promise<nu
   return perSecond;
 }
 
-async function openStore(directory: string): Promise<LocalStore> {
-  const outcome = await LocalStore.open(
-    {
-      disk: new NodeDisk(),
-      clock,
-      log: silentLog,
-      random,
-      onFailure: (error) => {
-        throw error;
-      },
-      onCorruption: (detail) => {
-        throw new Error(detail);
-      },
-    },
-    {
-      directory,
-      name: '127.0.0.1:7001',
-      keyBits: 48,
-      indexBytesMax: Infinity,
-      segmentBytes: 64 * 1024 * 1024,
-      recordCacheBytes: 16 * 1024 * 1024,
-      bodyCacheBytes: 16 * 1024 * 1024,
-      stagedBodiesMax: 100_000,
-      maintenance: NODE_TUNING.store.maintenance,
-      space: NODE_TUNING.store.space,
-      bodies: BODY_LIMITS,
-      resolveBeforeSync: false,
-      unlinkBeforeSync: false,
-      reuseIdAfterWipe: false,
-    },
-  );
-  if (outcome.kind !== 'opened') throw new Error(`Failed to open the store: ${outcome.kind}`);
-  return outcome.store;
-}
-
-const makeKey = (n: number): ObjectKey =>
-  createHash('sha256').update(String(n)).digest('hex').slice(0, 40) as ObjectKey;
-const makeBodyId = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
-
-function makeRecord(bodyId: BodyId): LiveRecord {
-  return {
-    kind: 'object',
-    version: BALLOT,
-    historyWatermark: ZERO_BALLOT,
-    ops: [],
-    body: { bodyId, size: SIZE, sha256: '0'.repeat(64), where: 'inline', chunkCrcs: [] },
-    contentType: 'application/octet-stream',
-    meta: [],
-    createdMs: 1_700_000_000_000,
-  };
-}
-
 async function benchStoreAppends(
   directory: string,
   writers: number,
   kind: 'stage' | 'promise, then accept',
 ): Promise<number> {
-  const store = await openStore(directory);
+  const store = await openStore(directory, OPTIONS);
   const keys = Array.from({ length: 10_000 }, (_, n) => makeKey(n));
   let count = 0;
   const perSecond = await measureAsyncRate(writers, async () => {
@@ -169,33 +108,11 @@ async function benchStoreAppends(
     const bodyId = makeBodyId(n);
     if (kind === 'stage') return store.stage(key, bodyId, BODY);
     await store.promise(key, 'bench', BALLOT, { bodyId, bytes: BODY });
-    await store.accept(key, 'bench', BALLOT, makeRecord(bodyId));
+    await store.accept(key, 'bench', BALLOT, makeVersion(n));
     return undefined;
   });
   await store.close();
   return perSecond;
-}
-
-async function benchRecovery(directory: string, report: Report): Promise<void> {
-  const keyCount = 100_000;
-  const store = await openStore(directory);
-  for (let n = 0; n < keyCount; n++) {
-    void store.stage(makeKey(n), makeBodyId(n), BODY.subarray(0, 256));
-    const durableWrite = store.accept(makeKey(n), `bench/${n}`, BALLOT, makeRecord(makeBodyId(n)));
-    if (n % 1000 === 999) await durableWrite;
-  }
-  await store.close();
-  const start = performance.now();
-  const recoveredStore = await openStore(directory);
-  report({
-    label: 'recovery: keys/s (256 B bodies)',
-    perSecond: keyCount / ((performance.now() - start) / 1000),
-  });
-  const pages = measureRate(200, (n) => {
-    recoveredStore.scanNames('bench/', { name: `bench/${10 + (n % 80)}`, isInclusive: true }, MAX_LIST_PAGE_SIZE);
-  });
-  report({ label: `listing: pages/s (${MAX_LIST_PAGE_SIZE} keys each)`, perSecond: pages });
-  await recoveredStore.close();
 }
 
 /** Measures sequential durable writes and reads of large bodies. Reads are served from the page cache. */
@@ -215,7 +132,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
       await file.close();
     }));
   report({ label: `baseline: write + fdatasync a ${megabytes.toFixed(0)} MB file, MB/s`, perSecond: baselineRate });
-  const store = await openStore(path.join(directory, 'bodies'));
+  const store = await openStore(path.join(directory, 'bodies'), OPTIONS);
   const key = makeKey(1);
   let count = 0;
   const writeRate =
@@ -227,7 +144,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
       for (let n = 0; n < chunks; n++) await writer.append(chunk);
       if ((await writer.finish(expected)) !== 'held') throw new Error('Failed to store the body');
       await store.accept(key, 'bench', BALLOT, {
-        ...makeRecord(bodyId),
+        ...makeVersion(count),
         body: { bodyId, ...expected, where: 'file', chunkCrcs: [] },
       });
     }));
