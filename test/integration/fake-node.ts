@@ -1,6 +1,6 @@
 /** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
 import { createHash } from 'node:crypto';
-import { formatBallot, type Ballot } from '../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../src/common/domain/ballot.ts';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
 import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
@@ -34,6 +34,8 @@ import type {
   RingView,
   ChangeRequest,
 } from '../../src/node/status/node-service.ts';
+import { buildNodeView } from '../support/builders.ts';
+import { buildReceipt } from '../support/memory-objects.ts';
 
 const NODE_ID = 'ab'.repeat(16) as NodeId;
 
@@ -104,18 +106,7 @@ export class FakeNode implements NodeService {
         },
       },
     });
-    const receipt = {
-      name: request.name,
-      key: 1,
-      size,
-      sha256,
-      etag: `"${formatBallot(version)}"`,
-      version: formatBallot(version),
-      owner: 'localhost:7400',
-      replicas: [{ node: 'localhost:7400', durable: true }],
-      replicationFactor: 1,
-      durableCopies: 1,
-    };
+    const receipt = buildReceipt(request.name, { size, sha256 }, version);
     return { kind: 'stored', isCreated: current === null, receipt };
   }
 
@@ -204,47 +195,7 @@ export class FakeNode implements NodeService {
   }
 
   view(): NodeView {
-    const self = { host: 'localhost', port: 7400, key: 9 };
-    return {
-      host: 'localhost',
-      port: 7400,
-      httpPort: 8080,
-      adminPort: 9464,
-      // The admin API uses Chord's names: `M` is the number of key bits and `N` is 2^M.
-      M: 16,
-      N: 65536,
-      key: 9,
-      nodeId: NODE_ID,
-      protocolMin: 3,
-      protocolMax: 6,
-      clusterId: NODE_ID,
-      incarnation: 1,
-      state: 'serving',
-      stateDetail: 'serving',
-      epoch: 1,
-      successor: self,
-      predecessor: self,
-      successors: [self],
-      replicationFactor: 1,
-      storage: {
-        totalBytes: 2 ** 40,
-        freeBytes: 2 ** 39,
-        totalInodes: 0,
-        freeInodes: 0,
-        ballastBytes: 0,
-        indexBytes: 0,
-        indexBytesMax: 2 ** 29,
-        level: 'ample',
-        isReadOnly: false,
-        isSlow: false,
-        // `unhealed` is the API's field name for corrupt objects not yet repaired.
-        scrub: { progress: 0, lastPassAtMs: null, corrupt: 0, unhealed: 0 },
-        detail: 'ok',
-      },
-      transport: 'plaintext',
-      progress: null,
-      log: 'log 0.1 MB',
-    };
+    return buildNodeView(NODE_ID);
   }
 
   files(cursor: string | null, limit: number): Promise<FilesPage> {

@@ -2,7 +2,7 @@
 import * as https from 'node:https';
 import * as net from 'node:net';
 import * as tls from 'node:tls';
-import { afterEach, describe, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import {
   CERTIFICATE,
@@ -27,20 +27,12 @@ let fixture: HttpFixture;
 
 afterEach(() => fixture.stop());
 
-async function readMetric(line: string): Promise<number> {
-  const text = await (await fixture.fetchAdmin('/metrics')).text();
-  return Number(
-    text
-      .split('\n')
-      .find((candidate) => candidate.startsWith(`${line} `))
-      ?.split(' ')
-      .at(-1) ?? NaN,
-  );
-}
-
 describe('gateway with bearer tokens', () => {
-  test('accepts any configured token', async () => {
+  beforeEach(async () => {
     fixture = await HttpFixture.start({ tokens: TOKENS });
+  });
+
+  test('accepts any configured token', async () => {
     expect((await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA_TOKEN) })).status).toBe(201);
     for (const token of [ANNA_TOKEN, BERT_TOKEN, BERT_OLD_TOKEN, `anna:${ANNA_TOKEN}`])
       expect(await (await fixture.fetchObject('x', bearer(token))).text()).toBe('hello');
@@ -57,7 +49,6 @@ describe('gateway with bearer tokens', () => {
     ['another scheme', { authorization: `Basic ${ANNA_TOKEN}` }],
     ['an empty token', { authorization: 'Bearer ' }],
   ])('returns 401 and changes nothing when the client sends %s', async (_label, headers) => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
     for (const [method, outcome] of [
       ['PUT', 'not-applied'],
       ['DELETE', 'not-applied'],
@@ -75,13 +66,13 @@ describe('gateway with bearer tokens', () => {
   });
 
   test('closes the connection after an unauthenticated request', async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
     const response = await fixture.sendRaw('GET /v1/objects/x HTTP/1.1\r\nHost: x\r\n\r\n');
     expect(response).toMatch(/^HTTP\/1.1 401 /);
     expect(response).toMatch(/^connection: close\r$/im);
   });
 
   test('shares request slots fairly by user, regardless of source address', async () => {
+    await fixture.stop();
     fixture = await HttpFixture.start({ tokens: TOKENS, requestsMax: 4 });
     const resolvers: (() => void)[] = [];
     fixture.node.nextPut = () =>
@@ -102,7 +93,6 @@ describe('gateway with bearer tokens', () => {
   });
 
   test('scopes idempotency keys by user, across all tokens of that user', async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
     for (const token of [ANNA_TOKEN, BERT_TOKEN, BERT_OLD_TOKEN]) {
       expect(
         (
@@ -120,7 +110,6 @@ describe('gateway with bearer tokens', () => {
   });
 
   test('authenticates before validating the key or method', async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
     expect(await fixture.sendTarget('/v1/objects/..')).toMatch(/^HTTP\/1.1 401 /);
     expect(await fixture.sendTarget('/v1/objects/x', 'PATCH')).toMatch(/^HTTP\/1.1 401 /);
     expect(await fixture.sendTarget('http://x/v1/objects/x')).toMatch(/^HTTP\/1.1 401 /);
@@ -128,7 +117,6 @@ describe('gateway with bearer tokens', () => {
   });
 
   test('uses the first of two Authorization headers', async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
     const response = await fixture.sendRaw(
       'GET /v1/objects/x HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer wrong-0123456789abc\r\nAuthorization: ' +
         `Bearer ${ANNA_TOKEN}\r\nConnection: close\r\n\r\n`,
@@ -137,7 +125,6 @@ describe('gateway with bearer tokens', () => {
   });
 
   test('does not send 100 Continue to an unauthenticated client', async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
     const response = await fixture.sendRaw(
       'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000000\r\nExpect: 100-continue\r\n\r\n',
     );
@@ -146,7 +133,6 @@ describe('gateway with bearer tokens', () => {
   });
 
   test('audits writes and denials without logging secrets', async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
     await fixture.fetchObject('x?X-Amz-Signature=secret', bearer('guess-0123456789abcdef'));
     await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA_TOKEN) });
     await fixture.fetchObject('x', bearer(ANNA_TOKEN));
@@ -163,18 +149,18 @@ describe('gateway with bearer tokens', () => {
   });
 
   test('serves the OpenAPI document without authentication', async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
     expect((await fetch(`http://127.0.0.1:${fixture.port}/v1/openapi.json`)).status).toBe(200);
   });
 
   test('logs user names, omits them from metrics, and never exposes a token', async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
     await fixture.fetchObject('x', bearer(BERT_TOKEN));
     await fixture.fetchObject('x', bearer(BERT_OLD_TOKEN));
     await fixture.fetchObject('x', bearer('guess-0123456789abcdef'));
     await fixture.fetchObject('x');
-    expect(await readMetric('dht_gateway_rejected_requests_total{reason="unauthorized"}')).toBe(2);
-    expect(await readMetric('dht_gateway_requests_total{method="GET",route="/v1/objects/{name}",code="401"}')).toBe(2);
+    expect(await fixture.readMetric('dht_gateway_rejected_requests_total{reason="unauthorized"}')).toBe(2);
+    expect(
+      await fixture.readMetric('dht_gateway_requests_total{method="GET",route="/v1/objects/{name}",code="401"}'),
+    ).toBe(2);
     const log = fixture.logLines.join('');
     expect(log).toContain('"user":"bert"');
     expect(log).toContain('Invalid token');

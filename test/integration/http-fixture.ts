@@ -274,6 +274,12 @@ export class HttpFixture {
     return fetch(`http://127.0.0.1:${this.port}/v1/objects/${target}`, init);
   }
 
+  /** Returns the value of one series, or NaN if it is not exported. */
+  async readMetric(series: string): Promise<number> {
+    const lines = (await (await this.fetchAdmin('/metrics')).text()).split('\n');
+    return Number(lines.find((line) => line.startsWith(`${series} `))?.slice(series.length + 1));
+  }
+
   fetchAdmin(path: string, init?: RequestInit): Promise<Response> {
     return fetch(`http://127.0.0.1:${this.adminPort}${path}`, init);
   }

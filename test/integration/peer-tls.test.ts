@@ -1,11 +1,7 @@
 /** Tests authentication and encryption of the peer transport over real TCP and TLS. */
 import { afterEach, describe, expect, test } from '@jest/globals';
-import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import * as net from 'node:net';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import * as tls from 'node:tls';
 import { MIN_CLUSTER_SECRET_BYTES } from '../../src/common/domain/limits.ts';
 import type { ByteStream, Listener, RejectedConnection } from '../../src/common/ports/byte-network.ts';
@@ -16,6 +12,7 @@ import {
   deriveTransportKey,
 } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
+import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 
 const SECRET = 'the secret of this cluster, 32 bytes and more';
 const OTHER_SECRET = 'quite another secret, also long enough for us';
@@ -31,6 +28,10 @@ const createNetwork = (text: string | null, handshakesMax?: number): NodeNetwork
     secret: text === null ? null : parseClusterSecret(text),
     ...(handshakesMax !== undefined && { handshakesMax }),
   });
+
+const dial = (secret: string | null, port: number): Promise<ByteStream> =>
+  createNetwork(secret).dial({ host: '127.0.0.1', port }, 2000);
+const UNAUTHENTICATED = { code: 'DHT_ERR_PEER_UNAUTHENTICATED' };
 
 async function startEchoServer(
   text: string | null,
@@ -113,28 +114,25 @@ describe('TLS with the cluster secret', () => {
   test('accepts a peer with the same secret and encrypts the traffic', async () => {
     const { port } = await startEchoServer(SECRET);
     const proxy = await startRecordingProxy(port);
-    expect(
-      await echo(await createNetwork(SECRET).dial({ host: '127.0.0.1', port: proxy.port }, 2000), 'sensitive payload'),
-    ).toBe('sensitive payload');
+    expect(await echo(await dial(SECRET, proxy.port), 'sensitive payload')).toBe('sensitive payload');
     expect(proxy.bytes().length).toBeGreaterThan(100);
     expect(proxy.bytes().includes('sensitive payload')).toBe(false);
     const plaintextServer = await startEchoServer(null);
     const plainProxy = await startRecordingProxy(plaintextServer.port);
-    await echo(await createNetwork(null).dial({ host: '127.0.0.1', port: plainProxy.port }, 2000), 'sensitive payload');
+    await echo(await dial(null, plainProxy.port), 'sensitive payload');
     expect(plainProxy.bytes().includes('sensitive payload')).toBe(true);
   });
 
   test('accepts a peer even when idle connections have reached the concurrent handshake limit', async () => {
     const { port } = await startEchoServer(SECRET, 10);
-    const existingStream = await createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000);
+    const existingStream = await dial(SECRET, port);
     const idleSockets = Array.from({ length: 50 }, () => net.connect(port, '127.0.0.1').on('error', () => undefined));
     cleanups.push(() => {
       for (const socket of idleSockets) socket.destroy();
     });
     while (idleSockets.filter(({ closed }) => closed).length < 40)
       await new Promise((resolve) => setTimeout(resolve, 1));
-    for (let i = 0; i < 20; i++)
-      expect(await echo(await createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000), 'new')).toBe('new');
+    for (let i = 0; i < 20; i++) expect(await echo(await dial(SECRET, port), 'new')).toBe('new');
     expect(await echo(existingStream, 'still open')).toBe('still open');
   });
 
@@ -173,9 +171,7 @@ describe('TLS with the cluster secret', () => {
 
   test('a mismatched secret fails on both the client and the server', async () => {
     const { port, rejections, streams } = await startEchoServer(SECRET);
-    await expect(createNetwork(OTHER_SECRET).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
-      code: 'DHT_ERR_PEER_UNAUTHENTICATED',
-    });
+    await expect(dial(OTHER_SECRET, port)).rejects.toMatchObject(UNAUTHENTICATED);
     await waitUntil(() => rejections.length === 1);
     expect(rejections[0]?.error.code).toBe('DHT_ERR_PEER_UNAUTHENTICATED');
     expect(streams).toEqual([]);
@@ -203,68 +199,31 @@ describe('TLS with the cluster secret', () => {
 
   test('rejects plaintext', async () => {
     const { port, rejections, streams } = await startEchoServer(SECRET);
-    expect(
-      await echo(await createNetwork(null).dial({ host: '127.0.0.1', port }, 2000), 'GET / HTTP/1.1\r\n\r\n'),
-    ).not.toContain('GET');
+    expect(await echo(await dial(null, port), 'GET / HTTP/1.1\r\n\r\n')).not.toContain('GET');
     await waitUntil(() => rejections.length === 1);
     expect(streams).toEqual([]);
   });
 
   test('rejects a server that presents a certificate', async () => {
-    const directory = mkdtempSync(path.join(tmpdir(), 'dht-tls-'));
-    cleanups.push(() => {
-      rmSync(directory, { recursive: true });
+    const server = tls.createServer({ key: CERTIFICATE_KEY, cert: CERTIFICATE, minVersion: 'TLSv1.3' }, (socket) => {
+      socket.on('error', () => {});
     });
-    const [keyFile, certFile] = [path.join(directory, 'key'), path.join(directory, 'cert')];
-    execFileSync(
-      'openssl',
-      [
-        'req',
-        '-x509',
-        '-newkey',
-        'ec',
-        '-pkeyopt',
-        'ec_paramgen_curve:prime256v1',
-        '-nodes',
-        '-days',
-        '1',
-        '-subj',
-        '/CN=localhost',
-        '-keyout',
-        keyFile,
-        '-out',
-        certFile,
-      ],
-      { stdio: 'ignore' },
-    );
-    const server = tls.createServer(
-      { key: readFileSync(keyFile), cert: readFileSync(certFile), minVersion: 'TLSv1.3' },
-      (socket) => {
-        socket.on('error', () => {});
-      },
-    );
     server.on('tlsClientError', () => {});
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     cleanups.push(() => {
       server.close();
     });
     const { port } = server.address() as net.AddressInfo;
-    await expect(createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
-      code: 'DHT_ERR_PEER_UNAUTHENTICATED',
-    });
+    await expect(dial(SECRET, port)).rejects.toMatchObject(UNAUTHENTICATED);
   });
 
   test('accepts both secrets during a rotation, and only the new one afterward', async () => {
     const { port } = await startEchoServer(`${SECRET}\n${OTHER_SECRET}\n`);
     for (const text of [SECRET, OTHER_SECRET, `${OTHER_SECRET}\n${SECRET}`]) {
-      expect(await echo(await createNetwork(text).dial({ host: '127.0.0.1', port }, 2000), 'hello')).toBe('hello');
+      expect(await echo(await dial(text, port), 'hello')).toBe('hello');
     }
     const { port: rotatedPort } = await startEchoServer(OTHER_SECRET);
-    await expect(
-      createNetwork(`${SECRET}\n${OTHER_SECRET}`).dial({ host: '127.0.0.1', port: rotatedPort }, 2000),
-    ).rejects.toMatchObject({
-      code: 'DHT_ERR_PEER_UNAUTHENTICATED',
-    });
+    await expect(dial(`${SECRET}\n${OTHER_SECRET}`, rotatedPort)).rejects.toMatchObject(UNAUTHENTICATED);
   });
 });
 

@@ -20,6 +20,23 @@ afterEach(() => fixture.stop());
 const put = (name: string, body: string | Buffer, headers: Record<string, string> = {}): Promise<Response> =>
   fixture.fetchObject(name, { method: 'PUT', body, headers });
 
+/** Restarts the fixture on a clock whose monotonic time the test can advance by setting `offsetMs`. */
+async function restartWithOffsetClock(
+  options: Parameters<typeof HttpFixture.start>[0] = {},
+): Promise<{ offsetMs: number }> {
+  const [realClock, control] = [new NodeClock(), { offsetMs: 0 }];
+  await fixture.stop();
+  fixture = await HttpFixture.start({
+    ...options,
+    clock: {
+      wallNow: () => realClock.wallNow(),
+      monotonicNow: () => plusMs(realClock.monotonicNow(), control.offsetMs),
+      after: (ms, run) => realClock.after(ms, run),
+    },
+  });
+  return control;
+}
+
 describe('object operations', () => {
   test("PUT returns 201 on create and 200 on overwrite, with the object's metadata", async () => {
     const created = await put('a/b.txt', 'hello');
@@ -116,13 +133,10 @@ describe('client disconnect before the response', () => {
   test.each(['PUT', 'DELETE'])(
     'signals to the node that the client has abandoned the %s',
     async (method) => {
-      let resolveWrite: (outcome: { readonly kind: 'precondition-failed'; readonly current: null }) => void = () =>
-        undefined;
-      const pendingOutcome = new Promise<{ readonly kind: 'precondition-failed'; readonly current: null }>(
-        (resolve) => {
-          resolveWrite = resolve;
-        },
-      );
+      const { promise: pendingOutcome, resolve: resolveWrite } = Promise.withResolvers<{
+        kind: 'precondition-failed';
+        current: null;
+      }>();
       fixture.node.nextPut = () => pendingOutcome;
       fixture.node.objects.delete = (request) => {
         fixture.node.deletes.push(request);
@@ -170,21 +184,9 @@ describe('client disconnect before the response', () => {
   }, 10_000);
 
   test('a request is treated as abandoned 5 s after the client half-closes, and not earlier', async () => {
-    const clock = new NodeClock();
-    let clockOffsetMs = 0;
-    await fixture.stop();
-    fixture = await HttpFixture.start({
-      clock: {
-        wallNow: () => clock.wallNow(),
-        monotonicNow: () => plusMs(clock.monotonicNow(), clockOffsetMs),
-        after: (ms, run) => clock.after(ms, run),
-      },
-    });
-    let resolveWrite: (outcome: PutOutcome) => void = () => undefined;
-    fixture.node.nextPut = () =>
-      new Promise((resolve) => {
-        resolveWrite = resolve;
-      });
+    const clock = await restartWithOffsetClock();
+    const { promise: pendingPut, resolve: resolveWrite } = Promise.withResolvers<PutOutcome>();
+    fixture.node.nextPut = () => pendingPut;
     const responsePromise = fixture.sendRaw('PUT /v1/objects/n HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx', {
       end: true,
     });
@@ -192,9 +194,9 @@ describe('client disconnect before the response', () => {
     const isAwaited = fixture.node.puts[0]?.isAwaited;
     await new Promise((resolve) => setTimeout(resolve, 50));
     expect(isAwaited?.()).toBe(true);
-    clockOffsetMs = 4_000;
+    clock.offsetMs = 4_000;
     expect(isAwaited?.()).toBe(true);
-    clockOffsetMs = 6_000;
+    clock.offsetMs = 6_000;
     expect(isAwaited?.()).toBe(false);
     resolveWrite({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: '' });
     expect(await responsePromise).toMatch(/^HTTP\/1\.1 503 /);
@@ -601,11 +603,8 @@ describe('gateway', () => {
   test('uses one request slot per connection, regardless of pipelining', async () => {
     await fixture.stop();
     fixture = await HttpFixture.start({ requestsMax: 2 });
-    let finish: (outcome: PutOutcome) => void = () => undefined;
-    fixture.node.nextPut = () =>
-      new Promise((resolve) => {
-        finish = resolve;
-      });
+    const { promise: pendingPut, resolve: finish } = Promise.withResolvers<PutOutcome>();
+    fixture.node.nextPut = () => pendingPut;
     const requestHead = 'GET /v1/objects/x HTTP/1.1\r\nHost: x\r\n';
     const responses = fixture.sendRaw(
       'PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ' +
@@ -621,17 +620,7 @@ describe('gateway', () => {
   });
 
   test('evicts slow uploads to admit other requests', async () => {
-    const clock = new NodeClock();
-    let clockOffsetMs = 0;
-    await fixture.stop();
-    fixture = await HttpFixture.start({
-      uploadsMax: 4,
-      clock: {
-        wallNow: () => clock.wallNow(),
-        monotonicNow: () => plusMs(clock.monotonicNow(), clockOffsetMs),
-        after: (ms, run) => clock.after(ms, run),
-      },
-    });
+    const clock = await restartWithOffsetClock({ uploadsMax: 4 });
     const slowSockets = Array.from({ length: 3 }, (_, i) => {
       const socket = net.connect(fixture.port, '127.0.0.1').on('error', () => undefined);
       socket.write(`PUT /v1/objects/slow${i} HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\nx`);
@@ -641,7 +630,7 @@ describe('gateway', () => {
     const large = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
     expect((await put('large', large)).status).toBe(503);
     expect((await put('small', 'x')).status).toBe(201);
-    clockOffsetMs = 5_000;
+    clock.offsetMs = 5_000;
     expect((await put('large', large)).status).toBe(201);
     while (!slowSockets.some(({ closed }) => closed)) await new Promise((resolve) => setImmediate(resolve));
     expect(slowSockets.filter(({ closed }) => closed)).toHaveLength(1);
@@ -649,18 +638,10 @@ describe('gateway', () => {
   });
 
   test('evicts slow uploads to admit new connections from the same address', async () => {
-    const clock = new NodeClock();
-    let clockOffsetMs = 0;
-    await fixture.stop();
-    fixture = await HttpFixture.start({
+    const clock = await restartWithOffsetClock({
       connectionsMax: 40,
       requestsMax: capConcurrentRequests(40, 1000),
       uploadsMax: 1000,
-      clock: {
-        wallNow: () => clock.wallNow(),
-        monotonicNow: () => plusMs(clock.monotonicNow(), clockOffsetMs),
-        after: (ms, run) => clock.after(ms, run),
-      },
     });
     const slowSockets = Array.from({ length: 60 }, (_, i) => {
       const socket = net.connect(fixture.port, '127.0.0.1').on('error', () => undefined);
@@ -668,30 +649,19 @@ describe('gateway', () => {
       return socket;
     });
     await new Promise((resolve) => setTimeout(resolve, 300));
-    clockOffsetMs = 5_000;
+    clock.offsetMs = 5_000;
     for (let i = 0; i < 10; i++) expect(await fixture.sendTarget('/v1/objects')).toMatch(/^HTTP\/1\.1 200 /);
     for (const socket of slowSockets) socket.destroy();
   });
 
   test('queues requests during event-loop lag, and then serves them all', async () => {
-    const clock = new NodeClock();
-    let clockOffsetMs = 0;
-    await fixture.stop();
-    fixture = await HttpFixture.start({
-      connectionsMax: 1000,
-      requestsMax: 1000,
-      clock: {
-        wallNow: () => clock.wallNow(),
-        monotonicNow: () => plusMs(clock.monotonicNow(), clockOffsetMs),
-        after: (ms, run) => clock.after(ms, run),
-      },
-    });
+    const clock = await restartWithOffsetClock({ connectionsMax: 1000, requestsMax: 1000 });
     const finish: ((outcome: PutOutcome) => void)[] = [];
     fixture.node.nextPut = () => new Promise((resolve) => finish.push(resolve));
     const putOutcome: PutOutcome = { kind: 'precondition-failed', current: null };
     const first = Array.from({ length: 140 }, (_, i) => put(`first${i}`, 'x'));
     while (finish.length < 140) await new Promise((resolve) => setImmediate(resolve));
-    clockOffsetMs = 1_000;
+    clock.offsetMs = 1_000;
     await new Promise((resolve) => setTimeout(resolve, 60));
     const queuedPut = put('waiting', 'x');
     await new Promise((resolve) => setTimeout(resolve, 20));

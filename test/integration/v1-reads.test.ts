@@ -189,7 +189,7 @@ describe('large download', () => {
     expect(response.status).toBe(200);
     await expect(response.arrayBuffer()).rejects.toThrow();
     expect(fixture.logLines.join('')).toContain('last replica failed');
-    expect(await readMetric('dht_gateway_aborted_transfers_total{transfer="download"}')).toBe(1);
+    expect(await fixture.readMetric('dht_gateway_aborted_transfers_total{transfer="download"}')).toBe(1);
   });
 
   test.each(['short', 'long'])('aborts the response if the stored body is too %s', async (mismatch) => {
@@ -244,22 +244,24 @@ describe('large download', () => {
     await new Promise<void>((resolve) => socket.once('data', () => resolve()));
     socket.destroy();
     while (fixture.node.canceledReaderCount === 0) await new Promise((resolve) => setImmediate(resolve));
-    expect(await readMetric('dht_gateway_aborted_transfers_total{transfer="download"}')).toBe(1);
-    expect(await readMetric('dht_gateway_inflight_requests')).toBe(0);
+    expect(await fixture.readMetric('dht_gateway_aborted_transfers_total{transfer="download"}')).toBe(1);
+    expect(await fixture.readMetric('dht_gateway_inflight_requests')).toBe(0);
   });
 
   test('is recorded in the byte and size metrics', async () => {
     await (await get({ range: 'bytes=0-9' }, 'large')).arrayBuffer();
     await (await get({})).text();
-    expect(await readMetric('dht_gateway_sent_bytes_total')).toBe(20);
-    expect(await readMetric('dht_gateway_received_bytes_total')).toBe(SMALL_BODY.length + LARGE_BODY.length);
-    expect(await readMetric('dht_gateway_response_size_bytes_count{method="GET"}')).toBe(2);
-    expect(await readMetric('dht_gateway_response_size_bytes_sum{method="GET"}')).toBe(20);
-    expect(await readMetric('dht_gateway_request_size_bytes_count{method="PUT"}')).toBe(2);
-    expect(await readMetric('dht_gateway_request_size_bytes_sum{method="PUT"}')).toBe(
+    expect(await fixture.readMetric('dht_gateway_sent_bytes_total')).toBe(20);
+    expect(await fixture.readMetric('dht_gateway_received_bytes_total')).toBe(SMALL_BODY.length + LARGE_BODY.length);
+    expect(await fixture.readMetric('dht_gateway_response_size_bytes_count{method="GET"}')).toBe(2);
+    expect(await fixture.readMetric('dht_gateway_response_size_bytes_sum{method="GET"}')).toBe(20);
+    expect(await fixture.readMetric('dht_gateway_request_size_bytes_count{method="PUT"}')).toBe(2);
+    expect(await fixture.readMetric('dht_gateway_request_size_bytes_sum{method="PUT"}')).toBe(
       SMALL_BODY.length + LARGE_BODY.length,
     );
-    expect(await readMetric('dht_gateway_requests_total{method="GET",route="/v1/objects/{name}",code="206"}')).toBe(1);
+    expect(
+      await fixture.readMetric('dht_gateway_requests_total{method="GET",route="/v1/objects/{name}",code="206"}'),
+    ).toBe(1);
   });
 });
 
@@ -316,13 +318,3 @@ describe('listing', () => {
     expect((await readProblem(response)).status).toBe(405);
   });
 });
-
-async function readMetric(name: string): Promise<number> {
-  const text = await (await fixture.fetchAdmin('/metrics')).text();
-  return Number(
-    text
-      .split('\n')
-      .find((line) => line.startsWith(`${name} `))
-      ?.slice(name.length + 1),
-  );
-}

@@ -1,3 +1,4 @@
+import { setImmediate as nextTick } from 'node:timers/promises';
 import type { BodyLimits } from '../../src/common/domain/body-limits.ts';
 import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
 import type { BodyId } from '../../src/common/domain/ids.ts';
@@ -11,6 +12,7 @@ import type {
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
 import { createSingleRangeLayout, ReplicaRing, type RingNode } from './replica-ring.ts';
+import { buildStreamingPut } from './builders.ts';
 
 /** Limits small enough for a test to inspect every chunk. */
 export const SMALL_BODY_LIMITS: BodyLimits = { ...BODY_LIMITS, inlineBytesMax: 16, chunkBytes: 32, lagBytesMax: 256 };
@@ -52,17 +54,7 @@ export function startPut(
   source: BodySource,
   overrides: Partial<PutStreamRequest> = {},
 ): Promise<PutOutcome> {
-  return node.coordinator.putStream({
-    name: 'n',
-    source,
-    expectedSize: null,
-    verify: () => null,
-    contentType: '',
-    meta: [],
-    condition: { kind: 'none' },
-    opId: null,
-    ...overrides,
-  });
+  return node.coordinator.putStream(buildStreamingPut('n', source, overrides));
 }
 
 export function putBytes(
@@ -97,9 +89,7 @@ export async function readAll(cluster: ReplicaRing, reader: BodyReader): Promise
 /** Fires timers until the condition holds. Throws after `maxSteps` timers. */
 export async function until(cluster: ReplicaRing, condition: () => boolean, maxSteps = 1000): Promise<void> {
   for (let i = 0; i < maxSteps; i++) {
-    await new Promise((resolve) => {
-      setImmediate(resolve);
-    });
+    await nextTick();
     if (condition()) return;
     cluster.clock.step();
   }

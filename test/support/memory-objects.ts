@@ -208,7 +208,11 @@ function getVersion(record: ObjectRecord | null): LiveRecord['version'] | null {
 }
 
 /** Builds the PUT response. `key` is the API's field name for the ring position. */
-function buildReceipt(name: string, { size, sha256 }: RecordBody, ballot: LiveRecord['version']) {
+export function buildReceipt(
+  name: string,
+  { size, sha256 }: Pick<RecordBody, 'size' | 'sha256'>,
+  ballot: LiveRecord['version'],
+) {
   const version = formatBallot(ballot);
   return {
     name,

@@ -10,6 +10,7 @@ import { createServer } from 'node:net';
 import { createWriteStream } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { FilesPage, NodeView, RingView, ExplainView } from '../../src/node/status/node-service.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
@@ -283,9 +284,7 @@ export async function until(
     if (await condition()) return performance.now() - startedAt;
     if (performance.now() - startedAt > timeoutMs)
       throw new Error(`Timed out after ${timeoutMs} ms waiting until ${description}`);
-    await new Promise((resolve) => {
-      setTimeout(resolve, 20);
-    });
+    await sleep(20);
   }
 }
 

@@ -1,6 +1,6 @@
 import { BODY_LIMITS, type BodyLimits } from '../../src/common/domain/body-limits.ts';
 import type { Ballot } from '../../src/common/domain/ballot.ts';
-import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
+import type { NodeId } from '../../src/common/domain/ids.ts';
 import type { MonotonicMs, WallMs } from '../../src/common/domain/instant.ts';
 import type { Layout } from '../../src/common/domain/layout.ts';
 import type { PeerTarget } from '../../src/common/domain/peer-identity.ts';
@@ -22,6 +22,7 @@ import { StoreOperations } from '../../src/storage/store-operations.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
 import { FaultyStore } from './faulty-store.ts';
 import { nodeId } from './register-replica.ts';
+import { buildLayout, buildMember } from './builders.ts';
 
 /** A clock that advances only when the test steps it. */
 export class ManualClock implements Clock {
@@ -88,29 +89,12 @@ export function createSingleRangeLayout(
   oldReplicas: readonly NodeId[],
   newReplicas: readonly NodeId[] = oldReplicas,
 ): Layout {
-  return {
-    clusterId: 'f'.repeat(32) as ClusterId,
-    epoch,
-    keyBits: 48,
-    replicas: 3,
-    tokensPerNode: 1,
-    candidatesPerToken: 1,
-    members: members.map((id, i) => ({
-      nodeId: id,
-      name: `node:${i}`,
-      advertise: `node:${i}`,
-      tokens: [i as Position],
-      zone: '',
-      weight: 1,
-      state: 'member',
-    })),
-    voters: members.slice(0, 1),
-    phase: oldReplicas === newReplicas ? 'stable' : 'moving',
-    // `old` and `new` are the replica sets before and after a rebalance. `since` maps a replica to the epoch in which
-    // it was added.
-    ranges: [{ end: 0 as Position, old: oldReplicas, new: newReplicas, since: new Map() }],
-    recoveries: [],
-  };
+  return buildLayout(
+    members.map((id, i) => buildMember(id, `node:${i}`, [i])),
+    members.slice(0, 1),
+    [{ end: 0 as Position, old: oldReplicas, new: newReplicas, since: new Map() }],
+    { epoch, phase: oldReplicas === newReplicas ? 'stable' : 'moving' },
+  );
 }
 
 export class FakeViews implements ViewSource {

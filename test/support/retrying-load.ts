@@ -4,6 +4,7 @@
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { Agent, request } from 'node:http';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 /** How long an operation is retried before it counts as failed. */
 export const RETRY_MS = 10_000;
@@ -80,9 +81,7 @@ export async function requestWithRetry(
       throw new Error(`${method} ${url}: ${failure} for ${retryMs} ms`);
     }
     onRetry();
-    await new Promise((resolve) => {
-      setTimeout(resolve, 100);
-    });
+    await sleep(100);
   }
 }
 
@@ -131,9 +130,7 @@ export class Load {
         if (get.status !== 200 || sha256Hex(get.body) !== this.acknowledged.get(name))
           throw new Error(`GET ${name}: status ${get.status}, content differs from the last PUT`);
       });
-      await new Promise((resolve) => {
-        setTimeout(resolve, 20);
-      });
+      await sleep(20);
     }
   }
 

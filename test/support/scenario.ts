@@ -23,6 +23,7 @@ import type { Meter } from '../../src/common/ports/meter.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import type { NodeProgram, SimNode } from '../simulation/harness/sim-node.ts';
 import { Simulation } from '../simulation/harness/simulation.ts';
+import { buildPut } from './builders.ts';
 
 export const KEY_BITS = 48;
 /** One-way network latency. */
@@ -107,9 +108,9 @@ export class Scenario {
   }
 
   /** Polls the condition every half millisecond of virtual time. */
-  async until(condition: () => boolean, describe: () => string): Promise<void> {
+  async until(condition: () => boolean, description: string | (() => string)): Promise<void> {
     if (!(await this.sim.waitUntil(condition, WAIT_TIMEOUT_MS, 0.5)))
-      throw new Error(`Timed out waiting until ${describe()}`);
+      throw new Error(`Timed out waiting until ${typeof description === 'string' ? description : description()}`);
   }
 
   sleep(delayMs: number): Promise<void> {
@@ -143,6 +144,19 @@ export class Scenario {
     );
   }
 
+  /** Returns the node with this name. */
+  getNode(name: string | undefined): SimNode {
+    const node = this.cluster.nodes().find((candidate) => candidate.name === name);
+    return must(node, `node ${String(name)}`);
+  }
+
+  /** Crashes and restarts all the nodes together, and waits until the cluster is quiescent. */
+  async restartAll(nodes: readonly SimNode[]): Promise<void> {
+    for (const node of nodes) node.crash();
+    for (const node of nodes) node.start();
+    await this.waitUntilQuiescent();
+  }
+
   /** Runs a put and resolves to its outcome kind. */
   put(coordinator: SimNode, name: string, body: string, condition: WriteCondition = { kind: 'none' }): Promise<string> {
     const opId = hash('sha256', `operation ${this.#operationCount++}`).slice(0, 32) as OpId;
@@ -152,14 +166,9 @@ export class Scenario {
       condition: { kind: 'none' },
     });
     const bytes = Buffer.from(body);
-    const outcome = this.program(coordinator).service.objects.put({
-      name,
-      body: bytes,
-      contentType: 'text/plain',
-      meta: [],
-      condition,
-      opId,
-    });
+    const outcome = this.program(coordinator).service.objects.put(
+      buildPut(name, bytes, { contentType: 'text/plain', condition, opId }),
+    );
     return outcome.then((result) => {
       this.sim.note('client', `put ${name} "${body}" through ${coordinator.name}: ${result.kind}`);
       if (result.kind === 'stored')

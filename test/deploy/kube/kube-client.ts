@@ -3,6 +3,7 @@
  * the image loaded into the cluster. See test/e2e/chaos/README.md for the DHT_TEST_* variables.
  */
 import { spawn } from 'node:child_process';
+import { setTimeout as sleep } from 'node:timers/promises';
 import * as k8s from '@kubernetes/client-node';
 import { CHART, HELM } from '../chart/chart-files.ts';
 
@@ -207,8 +208,6 @@ export async function until(
     if (await condition().catch(() => false)) return performance.now() - startMs;
     if (performance.now() - startMs > timeoutMs)
       throw new Error(`Timed out after ${timeoutMs} ms waiting until ${description}`);
-    await new Promise((resolve) => {
-      setTimeout(resolve, 200);
-    });
+    await sleep(200);
   }
 }

@@ -1,4 +1,5 @@
 /** Polls pod metrics (every second) and the cluster layout (every 50 ms) during a test step. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import type { KubeClient } from './kube-client.ts';
 import { http } from '../../support/retrying-load.ts';
@@ -76,9 +77,7 @@ export class RingWatch {
   async #repeat(delayMs: number, run: () => Promise<void>): Promise<void> {
     while (this.#isRunning) {
       await run().catch(() => undefined);
-      await new Promise((resolve) => {
-        setTimeout(resolve, delayMs);
-      });
+      await sleep(delayMs);
     }
   }
 

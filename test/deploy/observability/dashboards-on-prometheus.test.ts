@@ -5,6 +5,7 @@
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { Load, http } from '../../support/retrying-load.ts';
 import { RealRing, reservePorts, until, type RealNode } from '../../support/real-ring.ts';
@@ -37,10 +38,7 @@ const KUBERNETES_ONLY_PANELS: ReadonlyMap<string, string> = new Map([
 
 const substituteVariables = (expr: string): string =>
   Object.entries(VARIABLES).reduce((text, [name, value]) => text.replaceAll(name, value), expr);
-const sleepSeconds = (count: number): Promise<void> =>
-  new Promise((resolve) => {
-    setTimeout(resolve, count * 1000);
-  });
+const sleepSeconds = (count: number): Promise<void> => sleep(count * 1000);
 
 /** Sends requests that the background load omits: a large object, a listing, a delete and a missing key. */
 async function sendOtherRequests(url: string): Promise<void> {

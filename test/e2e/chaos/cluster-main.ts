@@ -177,9 +177,7 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
       directory,
       healthyTimeoutMs: HEALTHY_TIMEOUT_MS,
       keyPrefix: `chaos/${scenario.name}-${Date.now().toString(36)}/`,
-      print: (line) => {
-        console.log(line);
-      },
+      print: console.log,
     },
   );
   await watch.end();

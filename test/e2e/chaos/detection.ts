@@ -1,4 +1,5 @@
 /** Measures failure detection: the time until each peer marks a member as suspect, and then as down. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ChaosRing } from './chaos-ring.ts';
 import { quantile } from './probe.ts';
 
@@ -39,9 +40,7 @@ export function watchDetection(cluster: ChaosRing, victimOrdinal: number, timeou
               downMs.push(performance.now() - startedAt);
               return;
             }
-            await new Promise((resolve) => {
-              setTimeout(resolve, POLL_INTERVAL_MS);
-            });
+            await sleep(POLL_INTERVAL_MS);
           }
         });
     },

@@ -4,6 +4,7 @@
  *
  * `isOrdered` selects the OrderedReady pod management policy instead of Parallel.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { RealNode } from '../../support/real-ring.ts';
 import { until } from '../../support/real-ring.ts';
 
@@ -120,9 +121,7 @@ export class LocalStatefulSet {
   async #repeat(ms: number, step: () => Promise<void>): Promise<void> {
     while (this.#isRunning) {
       await step();
-      await new Promise((resolve) => {
-        setTimeout(resolve, ms);
-      });
+      await sleep(ms);
     }
   }
 

@@ -87,9 +87,7 @@ for (let round = 0; round < Number(values.times); round++) {
       seed,
       clients: Number(values.clients),
       directory,
-      print: (line) => {
-        console.log(line);
-      },
+      print: console.log,
       healthyTimeoutMs: values.busy ? BUSY_HOST_RECOVERY_TIMEOUT_MS : RECOVERY_TIMEOUT_MS,
       enforcesTiming: !values.busy,
     });

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
+import { setImmediate as nextTick } from 'node:timers/promises';
 import { afterEach, expect, test } from '@jest/globals';
 import { PeerLinks } from './peer-links.ts';
 
@@ -79,10 +80,7 @@ test.each([
   // Open three more connections, which gives the proxy enough time to forward the byte if the link were open.
   for (let i = 2; i <= 4; i++) {
     dial().write('x');
-    while (links.connections < i)
-      await new Promise((resolve) => {
-        setImmediate(resolve);
-      });
+    while (links.connections < i) await nextTick();
   }
   expect(isDelivered).toBe(false);
   links.openAll();

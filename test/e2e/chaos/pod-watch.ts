@@ -7,6 +7,7 @@ import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { PassThrough, type Readable } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { KubeConfig, Log, type V1Pod } from '@kubernetes/client-node';
 import type { KubeClient } from '../../deploy/kube/kube-client.ts';
 
@@ -68,9 +69,7 @@ export class PodWatch {
   async #run(): Promise<void> {
     while (this.#isRunning) {
       await this.#poll().catch(() => undefined);
-      await new Promise((resolve) => {
-        setTimeout(resolve, POLL_INTERVAL_MS);
-      });
+      await sleep(POLL_INTERVAL_MS);
     }
   }
 

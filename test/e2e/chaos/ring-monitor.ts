@@ -2,6 +2,7 @@
  * Polls every node once a second during a scenario for its cluster ID, unavailable token ranges and under-replicated
  * objects.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ChaosRing } from './chaos-ring.ts';
 
 const POLL_INTERVAL_MS = 1_000;
@@ -37,10 +38,7 @@ export class RingMonitor {
   async #run(): Promise<void> {
     while (this.#isRunning) {
       await this.#sample();
-      for (let i = 0; i < POLL_INTERVAL_MS / 50 && this.#isRunning; i++)
-        await new Promise((resolve) => {
-          setTimeout(resolve, 50);
-        });
+      for (let i = 0; i < POLL_INTERVAL_MS / 50 && this.#isRunning; i++) await sleep(50);
     }
   }
 

@@ -1,4 +1,5 @@
 /** Scenarios 16 to 26: network, process, disk and clock faults, and evictions. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ChaosRing } from './chaos-ring.ts';
 import { NO_LIMITS, type Scenario } from './scenario.ts';
 
@@ -313,13 +314,7 @@ async function fetchWithRetry(
   method: string,
   body: Buffer | null = null,
 ): Promise<{ status: number; bytes: Buffer }> {
-  for (
-    const deadline = performance.now() + RETRY_TIMEOUT_MS;
-    ;
-    await new Promise((resolve) => {
-      setTimeout(resolve, 250);
-    })
-  ) {
+  for (const deadline = performance.now() + RETRY_TIMEOUT_MS; ; await sleep(250)) {
     const isLastAttempt = performance.now() > deadline;
     try {
       const response = await fetch(url, {

@@ -12,6 +12,7 @@ import type { SimNode } from '../../simulation/harness/sim-node.ts';
 import type { Simulation } from '../../simulation/harness/simulation.ts';
 import type { ExerciseRing, ChordNodeState } from './exercise-ring.ts';
 import { KEY_BITS } from './exercise-ring.ts';
+import { buildPut } from '../../support/builders.ts';
 
 export class SimulatedRing implements ExerciseRing {
   readonly names = Array.from({ length: 12 }, (_, i) => `localhost:${7400 + i}`);
@@ -54,14 +55,7 @@ export class SimulatedRing implements ExerciseRing {
 
   async put(gateway: string, file: string, body: Buffer): Promise<void> {
     const { objects } = this.#getProgram(gateway).service;
-    const outcome = await objects.put({
-      name: file,
-      body,
-      contentType: 'text/plain',
-      meta: [],
-      condition: { kind: 'none' },
-      opId: null,
-    });
+    const outcome = await objects.put(buildPut(file, body, { contentType: 'text/plain' }));
     if (outcome.kind !== 'stored') throw new Error(`put ${file} through ${gateway}: ${JSON.stringify(outcome)}`);
   }
 

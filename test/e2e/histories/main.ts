@@ -61,9 +61,7 @@ async function recordAndCheck(): Promise<readonly string[]> {
     file: values.file ?? path.join(os.tmpdir(), `dht-history-${values.seed}.jsonl`),
     environment: entryPoint === undefined ? {} : { CHAOS_ENTRY_POINT: path.resolve(entryPoint) },
     keepsDataOnFailure: true,
-    print: (line) => {
-      console.log(line);
-    },
+    print: console.log,
   });
   for (const line of summary) console.log(line);
   console.log(`History: ${historyFile}`);

@@ -10,6 +10,7 @@
  * Each write has a unique value, which is repeated to fill the body. A reader can therefore identify the write and
  * detect mixed content.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import { createIdempotencyKey } from '../../../src/common/domain/operation-key.ts';
 import { NoResponseError } from '../../../src/common/ports/http-client.ts';
@@ -235,9 +236,7 @@ export class RegisterClient implements WorkloadClient {
         if (getProblemField(response, 'outcome') !== 'not-applied') isUnknown = true;
       }
       if (attempt.kind === 'broken') isUnknown = true;
-      await new Promise((resolve) => {
-        setTimeout(resolve, between(this.#random, 5, 200));
-      });
+      await sleep(between(this.#random, 5, 200));
     }
     if (isUnknown) history.unknown(op, reason);
     else history.fail(op, reason);

@@ -97,9 +97,7 @@ try {
     users,
     jobs: Number(values.jobs),
     filter: values.only ?? null,
-    print: (line) => {
-      console.log(line);
-    },
+    print: console.log,
   });
   for (const line of summarizeByGroup(passed, failed)) console.log(line);
   console.log(`${passed.length} passed, ${failed.length} failed`);

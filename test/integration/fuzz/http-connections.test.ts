@@ -10,6 +10,7 @@ import * as net from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import * as tls from 'node:tls';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
@@ -146,10 +147,7 @@ async function runClient({ port, chunks, closeMode }: Client): Promise<string | 
   const { socket, reset, getReceived, closed } = connect(port);
   for (const chunk of chunks) {
     socket.write(chunk);
-    if (chunks.length > 1)
-      await new Promise((resolve) => {
-        setTimeout(resolve, 1);
-      });
+    if (chunks.length > 1) await sleep(1);
   }
   if (closeMode === 'half-close') socket.end();
   let isTimedOut = false;

@@ -29,10 +29,7 @@ async function putOnLeavingNodeOnly({ scenario, leavingNode, others, name }: Fix
   await scenario.sleep(50);
   leavingNode.crash();
   leavingNode.start();
-  await scenario.until(
-    () => leavingNode.program() !== null,
-    () => 'the leaving node is up',
-  );
+  await scenario.until(() => leavingNode.program() !== null, 'the leaving node is up');
 }
 
 /** Keeps the leaving node down during the rebalance, so that the new replicas cannot stream its record. */
@@ -40,20 +37,11 @@ async function leaveWithoutCatchUp({ scenario, leavingNode, others: [other] }: F
   const indexEntry = must(scenario.program(leavingNode).store.head(objectKey('the name', KEY_BITS)), 'the record');
   expect(indexEntry.kind).toBe('object');
   for (const node of scenario.cluster.nodes()) if (node !== leavingNode) scenario.heal(leavingNode, node);
-  await scenario.until(
-    () => leavingNode.program()?.service.view().state === 'serving',
-    () => 'the leaving node is serving',
-  );
+  await scenario.until(() => leavingNode.program()?.service.view().state === 'serving', 'the leaving node is serving');
   await scenario.program(leavingNode).service.leave();
-  await scenario.until(
-    () => other.program()?.layout()?.phase === 'moving',
-    () => 'the rebalance starts',
-  );
+  await scenario.until(() => other.program()?.layout()?.phase === 'moving', 'the rebalance starts');
   leavingNode.crash();
-  await scenario.until(
-    () => other.program()?.layout()?.phase === 'stable',
-    () => 'the rebalance completes',
-  );
+  await scenario.until(() => other.program()?.layout()?.phase === 'stable', 'the rebalance completes');
   leavingNode.start();
 }
 
@@ -64,12 +52,9 @@ async function runScenario(steps: (fixture: Fixture) => Promise<void>): Promise<
     await scenario.run(async () => {
       const nodes = await scenario.bootstrap(NODE_NAMES);
       for (const node of nodes) await scenario.put(node, 'something else', 'to warm up');
-      const [first, second, last] = scenario.findReplicas(name, must(nodes[0], 'a node')).map((replica) =>
-        must(
-          nodes.find((node) => node.name === replica),
-          'a replica',
-        ),
-      );
+      const [first, second, last] = scenario
+        .findReplicas(name, must(nodes[0], 'a node'))
+        .map((replica) => scenario.getNode(replica));
       await steps({
         scenario,
         name,
@@ -81,43 +66,21 @@ async function runScenario(steps: (fixture: Fixture) => Promise<void>): Promise<
 }
 
 describe('a leaving node that is the only replica to have accepted a write', () => {
-  test('exits after the last committed value is rewritten at a higher ballot', async () => {
+  test.each([
+    ['exits after the last committed value is rewritten at a higher ballot', 'acknowledged'],
+    ['exits if no new replica has the key, and the key remains absent', null],
+  ])('%s', async (_title, committed) => {
     await runScenario(async (fixture) => {
-      const {
-        scenario,
-        name,
-        others: [other],
-        leavingNode,
-      } = fixture;
-      await scenario.put(other, name, 'acknowledged');
-      await scenario.sleep(100);
+      const { scenario, name, others, leavingNode } = fixture;
+      if (committed !== null) {
+        await scenario.put(others[0], name, committed);
+        await scenario.sleep(100);
+      }
       await putOnLeavingNodeOnly(fixture);
       await leaveWithoutCatchUp(fixture);
-      await scenario.until(
-        () => leavingNode.isGone() && !leavingNode.isUp(),
-        () => 'the leaving node exits',
-      );
+      await scenario.until(() => leavingNode.isGone() && !leavingNode.isUp(), 'the leaving node exits');
       await scenario.waitUntilQuiescent();
-      expect(await scenario.get(other, name)).toBe('acknowledged');
-    });
-  });
-
-  test('exits if no new replica has the key, and the key remains absent', async () => {
-    await runScenario(async (fixture) => {
-      const {
-        scenario,
-        name,
-        others: [other],
-        leavingNode,
-      } = fixture;
-      await putOnLeavingNodeOnly(fixture);
-      await leaveWithoutCatchUp(fixture);
-      await scenario.until(
-        () => leavingNode.isGone() && !leavingNode.isUp(),
-        () => 'the leaving node exits',
-      );
-      await scenario.waitUntilQuiescent();
-      expect(await scenario.get(other, name)).toBe(null);
+      expect(await scenario.get(others[0], name)).toBe(committed);
     });
   });
 });

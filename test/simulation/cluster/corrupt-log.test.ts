@@ -30,7 +30,7 @@ describe('a node with a corrupt log', () => {
       expect(scenario.program(a).service.view().clusterId).toBe(scenario.program(c).service.view().clusterId);
       await scenario.until(
         () => scenario.program(c).store.totals().objects === OBJECT_KEYS.length,
-        () => 'all objects are replicated to the node',
+        'all objects are replicated to the node',
       );
       // Stop another node so that reads depend on the rebuilt replica.
       b.crash();
@@ -53,10 +53,7 @@ describe('a node with a corrupt log', () => {
       expect(c.program()).toBeNull();
       for (const [path, bytes] of disk) expect(c.disk.snapshot().get(path)?.equals(bytes)).toBe(true);
       b.start();
-      await scenario.until(
-        () => c.program() !== null,
-        () => 'the node starts once its peers are up',
-      );
+      await scenario.until(() => c.program() !== null, 'the node starts once its peers are up');
       c.expectExits(false);
       await scenario.waitUntilQuiescent();
       expect(scenario.program(c).service.view().nodeId).not.toBe(oldNodeId);

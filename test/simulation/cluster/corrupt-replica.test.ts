@@ -7,6 +7,8 @@ import { must } from '../../../src/common/domain/assert.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';
 import { runOnThreeNodes } from './run-scenario.ts';
+import { buildStreamingPut } from '../../support/builders.ts';
+import { TestSource } from '../../support/large-bodies.ts';
 
 const SMALL_BODY = 'small and long enough to be found in the log '.repeat(20);
 
@@ -26,20 +28,19 @@ function injectCorruption(node: SimNode, text: string): number {
 const getScrubStats = (scenario: Scenario, node: SimNode): { unhealed: number; corrupt: number } =>
   scenario.program(node).service.view().storage.scrub;
 
+const waitForDetection = (scenario: Scenario, node: SimNode): Promise<void> =>
+  scenario.until(() => getScrubStats(scenario, node).corrupt > 0, 'the scrub detects the corruption');
+const waitForRepair = (scenario: Scenario, node: SimNode): Promise<void> =>
+  scenario.until(() => getScrubStats(scenario, node).unhealed === 0, 'the replica is repaired');
+
 describe('corruption on one replica', () => {
   test('an inline body is detected by the scrub and repaired by write-back', async () => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await scenario.put(a, 'file', SMALL_BODY);
       await scenario.sleep(1_000);
       expect(injectCorruption(c, SMALL_BODY)).toBeGreaterThan(0);
-      await scenario.until(
-        () => getScrubStats(scenario, c).corrupt === 1,
-        () => 'the scrub detects the corruption',
-      );
-      await scenario.until(
-        () => getScrubStats(scenario, c).unhealed === 0,
-        () => 'the replica is repaired',
-      );
+      await scenario.until(() => getScrubStats(scenario, c).corrupt === 1, 'the scrub detects the corruption');
+      await waitForRepair(scenario, c);
       await scenario.checkBodies(c);
       b.crash();
       expect(await scenario.get(c, 'file')).toBe(SMALL_BODY);
@@ -54,15 +55,9 @@ describe('corruption on one replica', () => {
       await scenario.put(a, name, SMALL_BODY);
       await scenario.sleep(1_000);
       expect(injectCorruption(c, name)).toBeGreaterThan(0);
-      await scenario.until(
-        () => getScrubStats(scenario, c).corrupt > 0,
-        () => 'the scrub detects the corruption',
-      );
+      await waitForDetection(scenario, c);
       expect(await scenario.get(c, name)).toBe(SMALL_BODY);
-      await scenario.until(
-        () => getScrubStats(scenario, c).unhealed === 0,
-        () => 'the replica is repaired',
-      );
+      await waitForRepair(scenario, c);
       a.crash();
       expect(await scenario.get(c, name)).toBe(SMALL_BODY);
       a.start();
@@ -77,14 +72,8 @@ describe('corruption on one replica', () => {
       await scenario.sleep(1_000);
       const nodeId = scenario.program(c).service.view().nodeId;
       expect(injectCorruption(c, name)).toBeGreaterThan(0);
-      await scenario.until(
-        () => getScrubStats(scenario, c).corrupt > 0,
-        () => 'the scrub detects the corruption',
-      );
-      await scenario.until(
-        () => getScrubStats(scenario, c).unhealed === 0,
-        () => 'the replica is repaired',
-      );
+      await waitForDetection(scenario, c);
+      await waitForRepair(scenario, c);
       await scenario.sleep(1_000);
       c.kill();
       c.start();
@@ -99,35 +88,13 @@ describe('corruption on one replica', () => {
       const marker = 'here is the middle of a large body';
       const body = Buffer.alloc(300 * 1024, 'x');
       body.write(marker, 200 * 1024);
-      let isRead = false;
-      const source = {
-        next: () => {
-          const chunk = isRead ? null : body;
-          isRead = true;
-          return Promise.resolve(chunk);
-        },
-      };
-      const outcome = await scenario.program(a).service.objects.putStream({
-        name: 'large',
-        source,
-        expectedSize: null,
-        verify: () => null,
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: null,
-      });
+      const source = new TestSource(body, body.length);
+      const outcome = await scenario.program(a).service.objects.putStream(buildStreamingPut('large', source));
       expect(outcome.kind).toBe('stored');
       await scenario.sleep(2_000);
       expect(injectCorruption(c, marker)).toBe(1);
-      await scenario.until(
-        () => getScrubStats(scenario, c).corrupt > 0,
-        () => 'the scrub detects the corruption',
-      );
-      await scenario.until(
-        () => getScrubStats(scenario, c).unhealed === 0,
-        () => 'the replica is repaired',
-      );
+      await waitForDetection(scenario, c);
+      await waitForRepair(scenario, c);
       const paths = [...c.disk.snapshot().keys()];
       expect(paths.filter((path) => path.includes('/quarantine/')).length).toBe(1);
       expect(

@@ -3,77 +3,17 @@
  * remain in the cluster, and no write may be lost.
  */
 import { describe, expect, test } from '@jest/globals';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
-import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
-import { SimDisk } from '../harness/sim-disk.ts';
-import { SimLog } from '../harness/sim-log.ts';
-import { SIM_METER } from '../harness/sim-meter.ts';
-import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
-import { Simulation } from '../harness/simulation.ts';
-import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
+import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
+import { buildPut } from '../../support/builders.ts';
+import { MachineCluster, type Machine } from './machine-cluster.ts';
+import { restoreSnapshot } from '../../support/disk-snapshot.ts';
 
 const PORTS = [7400, 7401, 7402, 7403];
 const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
 
-/** A network address and a disk. The node name is always `localhost:<port>`, regardless of `host`. */
-interface Machine {
-  readonly host: string;
-  readonly port: number;
-  readonly disk: SimDisk;
-}
-
 type FourNodes = readonly [DhtNode, DhtNode, DhtNode, DhtNode];
 
-class TestCluster {
-  readonly sim = new Simulation({ seed: 3, linesMax: 5000, durationMsMax: 600_000, eventsMax: 5_000_000 });
-  readonly network = new SimNetwork(
-    { clock: this.sim.clock, random: this.sim.random.fork('network') },
-    HEALTHY_NETWORK,
-  );
-  #bootCount = 0;
-
-  createMachine(host: string, port: number): Machine {
-    const disk = new SimDisk(
-      { clock: this.sim.clock, random: this.sim.random.fork(`disk of ${host}:${port}`) },
-      { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 1 }, otherLatency: { minMs: 0, maxMs: 0 } },
-    );
-    return { host, port, disk };
-  }
-
-  start({ host, port, disk }: Machine, join: readonly string[]): Promise<DhtNode> {
-    const address = `${host}:${port}`;
-    return DhtNode.start(
-      {
-        clock: this.sim.clock,
-        random: this.sim.random.fork(`${address}, life ${this.#bootCount++}`),
-        network: this.network.endpoint(address),
-        disk: disk.boot(),
-        log: new SimLog((level, text) => {
-          this.sim.note(address, `${level}: ${text}`);
-        }, {}),
-        meter: SIM_METER,
-        loopDelayMs: () => 0,
-        authorizeBootstrap: null,
-        rules: ALL_RULES,
-      },
-      {
-        ...BASE_NODE_OPTIONS,
-        address: { host: 'localhost', port },
-        advertise: address,
-        listenHost: host,
-        dataDirectory: '/data',
-        join,
-        tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
-      },
-    );
-  }
-
-  async waitUntil(description: string, condition: () => boolean): Promise<void> {
-    if (!(await this.sim.waitUntil(condition, 40_000, 20)))
-      throw new Error(`Timed out after 40 s waiting until ${description}`);
-  }
-
+class TestCluster extends MachineCluster {
   async bootstrap(): Promise<{ readonly machines: readonly Machine[]; readonly nodes: FourNodes }> {
     const machines = PORTS.map((port) => this.createMachine('localhost', port));
     const nodes: DhtNode[] = [];
@@ -91,14 +31,7 @@ class TestCluster {
 
   async put(node: DhtNode, body: string): Promise<void> {
     for (const name of OBJECT_KEYS) {
-      const outcome = await node.objects.put({
-        name,
-        body: Buffer.from(`${body} of ${name}`),
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: null,
-      });
+      const outcome = await node.objects.put(buildPut(name, `${body} of ${name}`));
       expect(outcome.kind).toBe('stored');
     }
   }
@@ -107,17 +40,6 @@ class TestCluster {
     for (const name of OBJECT_KEYS) {
       const outcome = await node.objects.get({ name, consistency: 'linearizable', wantBody: true });
       expect(outcome.kind === 'found' ? String(outcome.body) : outcome.kind).toBe(`${body} of ${name}`);
-    }
-  }
-
-  async copyDisk(from: SimDisk, to: SimDisk): Promise<void> {
-    const diskHandle = to.boot();
-    for (const [path, bytes] of new Map(from.snapshot())) {
-      await diskHandle.makeDirectory(path.slice(0, path.lastIndexOf('/')));
-      const file = await diskHandle.open(path, 'create');
-      await file.write(0, [bytes]);
-      await file.sync();
-      await diskHandle.syncDirectory(path.slice(0, path.lastIndexOf('/')));
     }
   }
 }
@@ -209,7 +131,7 @@ describe('a cloned disk', () => {
         const machine = machines[3] as Machine;
         const clone = cluster.createMachine('other', 7403);
         if (!keepsRunning) await last.stop();
-        await cluster.copyDisk(machine.disk, clone.disk);
+        await restoreSnapshot(clone.disk, machine.disk.snapshot());
         const first = keepsRunning ? last : await cluster.start(machine, ['localhost:7400']);
         const second = await cluster.start(clone, ['localhost:7400']);
         const exitReasons: string[] = [];

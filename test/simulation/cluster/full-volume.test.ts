@@ -1,10 +1,10 @@
 /** Tests cluster behavior on nearly full volumes, and automatic recovery once space is freed. */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
 import type { PutOutcome } from '../../../src/common/domain/object-operation.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';
-import { runOnNodes } from './run-scenario.ts';
+import { runOnThreeNodes } from './run-scenario.ts';
+import { buildStreamingPut } from '../../support/builders.ts';
 
 /** Time for a node to measure its disk usage and report it to its peers. */
 const PROPAGATION_MS = 6_000;
@@ -17,22 +17,12 @@ function putLarge(scenario: Scenario, coordinator: SimNode, name: string, onRead
       return Promise.resolve(remaining-- > 0 ? Buffer.alloc(128 * 1024, remaining) : null);
     },
   };
-  return scenario.program(coordinator).service.objects.putStream({
-    name,
-    source,
-    expectedSize: null,
-    verify: () => null,
-    contentType: '',
-    meta: [],
-    condition: { kind: 'none' },
-    opId: null,
-  });
+  return scenario.program(coordinator).service.objects.putStream(buildStreamingPut(name, source));
 }
 
 describe('a cluster with nearly full volumes', () => {
   test('accepts writes and replicates to all nodes when one of three volumes is nearly full', async () => {
-    await runOnNodes(3, async (scenario, nodes) => {
-      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       // Write enough data that index checkpoints are a negligible part of the disk usage.
       for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
       c.fillVolume(0.93);
@@ -47,8 +37,7 @@ describe('a cluster with nearly full volumes', () => {
   });
 
   test.each([0.86, 0.93])('repairs a previously partitioned node at volume usage %d', async (usage) => {
-    await runOnNodes(3, async (scenario, nodes) => {
-      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
       c.fillVolume(usage);
       await scenario.sleep(PROPAGATION_MS);
@@ -64,8 +53,7 @@ describe('a cluster with nearly full volumes', () => {
   });
 
   test('with two nearly full volumes, rejects uploads immediately but serves reads and deletes', async () => {
-    await runOnNodes(3, async (scenario, nodes) => {
-      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await scenario.put(a, 'file', 'x'.repeat(50_000));
       for (const node of [b, c]) node.fillVolume(0.93);
       await scenario.sleep(PROPAGATION_MS);
@@ -77,7 +65,7 @@ describe('a cluster with nearly full volumes', () => {
         }),
       ).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_DISK_FULL' });
       expect(reads).toBe(0);
-      for (const node of nodes) expect(await scenario.put(node, 'file 2', 'content')).toBe('not-applied');
+      for (const node of [a, b, c]) expect(await scenario.put(node, 'file 2', 'content')).toBe('not-applied');
       expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(100);
       expect((await scenario.get(b, 'file'))?.length).toBe(50_000);
       expect(
@@ -92,8 +80,7 @@ describe('a cluster with nearly full volumes', () => {
   });
 
   test('fails writes promptly even before two full volumes are reported to the coordinator', async () => {
-    await runOnNodes(3, async (scenario, nodes) => {
-      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await scenario.put(a, 'file', 'x'.repeat(50_000));
       for (const node of [b, c]) node.fillVolume(1);
       const startMs = scenario.sim.clock.nowMs();
@@ -107,8 +94,8 @@ describe('a cluster with nearly full volumes', () => {
       await scenario.sleep(PROPAGATION_MS + 10_000);
       await scenario.waitUntilQuiescent();
       expect(await scenario.put(a, 'file 2', 'content')).toBe('stored');
-      for (const node of nodes) expect(await scenario.get(node, 'file 2')).toBe('content');
-      for (const node of nodes) await scenario.checkBodies(node);
+      for (const node of [a, b, c]) expect(await scenario.get(node, 'file 2')).toBe('content');
+      for (const node of [a, b, c]) await scenario.checkBodies(node);
     });
   });
 });

@@ -11,6 +11,8 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
+import { buildPut } from '../../support/builders.ts';
+import { runOnNodes } from './run-scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const RETRIED_OP_ID = 'a'.repeat(32) as OpId;
@@ -42,15 +44,7 @@ class Clients {
     firstSentMs: number | null = null,
   ): Promise<PutOutcome> {
     const { objects } = this.scenario.program(coordinator).service;
-    return objects.put({
-      name: 'file',
-      body: Buffer.from(text),
-      contentType: 'text/plain',
-      meta: [],
-      condition,
-      opId,
-      firstSentMs,
-    });
+    return objects.put(buildPut('file', text, { contentType: 'text/plain', condition, opId, firstSentMs }));
   }
 
   remove(coordinator: SimNode, opId: OpId): Promise<DeleteOutcome> {
@@ -85,12 +79,7 @@ async function runScenario(
   steps: (clients: Clients) => Promise<void>,
   tuning: Partial<NodeTuning> = {},
 ): Promise<void> {
-  const scenario = new Scenario(ALL_RULES, tuning);
-  expect(
-    await scenario.run(async () => {
-      await steps(new Clients(scenario, await scenario.bootstrap(NODE_NAMES)));
-    }),
-  ).toEqual([]);
+  await runOnNodes(3, (scenario, nodes) => steps(new Clients(scenario, nodes)), new Scenario(ALL_RULES, tuning));
 }
 
 function getVersion(outcome: PutOutcome): string {
@@ -132,9 +121,7 @@ describe('a write retried with the same idempotency key', () => {
       const sentAt = scenario.sim.clock.wallNow();
       await clients.put(clients.node(0), RETRIED_OP_ID, 'original', UNCONDITIONAL, sentAt);
       await clients.writeOthers(RECORD_HISTORY_LENGTH + 1);
-      for (const node of nodes) node.crash();
-      for (const node of nodes) node.start();
-      await scenario.waitUntilQuiescent();
+      await scenario.restartAll(nodes);
       expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'original', UNCONDITIONAL, sentAt)).toMatchObject({
         kind: 'unknown',
       });
@@ -150,9 +137,7 @@ describe('a write retried with the same idempotency key', () => {
       const { scenario, nodes } = clients;
       const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original');
       await clients.writeOthers(RECORD_HISTORY_LENGTH);
-      for (const node of nodes) node.crash();
-      for (const node of nodes) node.start();
-      await scenario.waitUntilQuiescent();
+      await scenario.restartAll(nodes);
       expect(getVersion(await clients.put(clients.node(1), RETRIED_OP_ID, 'original'))).not.toBe(getVersion(first));
       expect(await clients.readText()).toBe('original');
     });
@@ -205,7 +190,7 @@ describe('a write retried with the same idempotency key', () => {
         await clients.remove(clients.node(1), 'b'.repeat(32) as OpId);
         await scenario.until(
           () => nodes.every((node) => scenario.program(node).store.totals().tombstones === 0),
-          () => 'the tombstone is purged',
+          'the tombstone is purged',
         );
         expect(await clients.put(clients.node(2), RETRIED_OP_ID, 'original', IF_ABSENT, sentAt)).toMatchObject({
           kind: 'unknown',
@@ -224,15 +209,12 @@ describe('a write retried with the same idempotency key', () => {
       const newNodes = ['node:4', 'node:5', 'node:6'].map((name) => scenario.add(name, NODE_NAMES, 3));
       await scenario.until(
         () => newNodes.every((node) => (node.program()?.layout()?.members.length ?? 0) === 6),
-        () => 'the new nodes have joined',
+        'the new nodes have joined',
       );
       await scenario.waitUntilQuiescent();
       for (const node of nodes) {
         await scenario.program(node).service.leave();
-        await scenario.until(
-          () => node.isGone() && !node.isUp(),
-          () => 'the node has left',
-        );
+        await scenario.until(() => node.isGone() && !node.isUp(), 'the node has left');
         await scenario.waitUntilQuiescent();
       }
       const newClients = new Clients(scenario, newNodes);

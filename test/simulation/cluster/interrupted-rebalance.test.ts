@@ -24,16 +24,10 @@ describe('an interrupted rebalance', () => {
       const other = must(nodes[0], 'a node');
       await scenario.put(other, 'file', 'content');
       await scenario.program(leavingNode).service.leave();
-      await scenario.until(
-        () => getLayout(other)?.phase === 'moving',
-        () => 'the rebalance starts',
-      );
+      await scenario.until(() => getLayout(other)?.phase === 'moving', 'the rebalance starts');
       leavingNode.crash();
       leavingNode.start();
-      await scenario.until(
-        () => leavingNode.isGone() && !leavingNode.isUp(),
-        () => 'the leaving node exits',
-      );
+      await scenario.until(() => leavingNode.isGone() && !leavingNode.isUp(), 'the leaving node exits');
       await scenario.waitUntilQuiescent();
       expect(memberNames(other)).toEqual(NODE_NAMES.slice(0, 3));
       expect(await scenario.get(other, 'file')).toBe('content');
@@ -47,10 +41,7 @@ describe('an interrupted rebalance', () => {
       const oldNodeId = scenario.program(wiped).service.view().nodeId;
       wiped.wipe(NODE_NAMES.slice(0, 3));
       wiped.start();
-      await scenario.until(
-        () => getLayout(wiped)?.phase === 'moving',
-        () => 'the rebalance starts',
-      );
+      await scenario.until(() => getLayout(wiped)?.phase === 'moving', 'the rebalance starts');
       wiped.crash();
       await scenario.sleep(ABORT_MS);
       expect(getLayout(other)?.members.map(({ nodeId }) => nodeId)).toContain(oldNodeId);
@@ -64,10 +55,7 @@ describe('an interrupted rebalance', () => {
   test('a joining node cannot leave until it is a member', async () => {
     await runOnNodes(4, async (scenario, nodes) => {
       const joiningNode = scenario.add('node:5', NODE_NAMES, 1);
-      await scenario.until(
-        () => getLayout(joiningNode)?.phase === 'moving',
-        () => 'the rebalance starts',
-      );
+      await scenario.until(() => getLayout(joiningNode)?.phase === 'moving', 'the rebalance starts');
       expect(await scenario.program(joiningNode).service.leave()).toMatchObject({
         kind: 'failed',
         code: 'DHT_ERR_CONFLICT',
@@ -86,7 +74,7 @@ describe('an interrupted rebalance', () => {
       await scenario.program(must(d, 'd')).service.leave();
       await scenario.until(
         () => [c, d].every((node) => node?.isGone() === true && !node.isUp()),
-        () => 'both leaving nodes exit',
+        'both leaving nodes exit',
       );
       await scenario.waitUntilQuiescent();
       for (let i = 0; i < 8; i++) expect(await scenario.get(must(b, 'b'), `file ${i}`)).toBe(`content ${i}`);

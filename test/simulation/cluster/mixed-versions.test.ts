@@ -48,10 +48,7 @@ describe.each([
       const joiningNode = scenario.add('node:4', NODE_NAMES, 1);
       await scenario.waitUntilQuiescent();
       await scenario.program(b).service.leave();
-      await scenario.until(
-        () => b.isGone(),
-        () => 'the node has left',
-      );
+      await scenario.until(() => b.isGone(), 'the node has left');
       await scenario.waitUntilQuiescent();
       for (let i = 0; i < 10; i++) expect(await scenario.get(joiningNode, `file ${i}`)).toBe(`body ${i}`);
     });

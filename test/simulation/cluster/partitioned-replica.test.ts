@@ -5,6 +5,7 @@ import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
+import { buildStreamingPut } from '../../support/builders.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 /** Two 20 ms hedging delays and two 10 ms round trips, plus a margin. */
@@ -33,16 +34,15 @@ test.each([
     for (const node of nodes) await scenario.put(node, `warm up ${node.name}`, 'x');
     for (let i = 0; i < 24; i++) {
       const chunks: (Buffer | null)[] = [Buffer.alloc(bytes, i), null];
-      const outcome = await scenario.program(must(first, 'a node')).service.objects.putStream({
-        name: `file ${i}`,
-        source: { next: () => Promise.resolve(chunks.shift() ?? null) },
-        expectedSize: bytes,
-        verify: () => null,
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: null,
-      });
+      const outcome = await scenario
+        .program(must(first, 'a node'))
+        .service.objects.putStream(
+          buildStreamingPut(
+            `file ${i}`,
+            { next: () => Promise.resolve(chunks.shift() ?? null) },
+            { expectedSize: bytes },
+          ),
+        );
       expect(outcome.kind).toBe('stored');
     }
     for (const node of nodes) for (let i = 0; i < 24; i++) await read(scenario, node, i, bytes);

@@ -57,10 +57,7 @@ describe('recovery after permanent quorum loss', () => {
       b.lose();
       a.crash();
       a.start();
-      await scenario.until(
-        () => a.program() !== null,
-        () => 'the survivor starts',
-      );
+      await scenario.until(() => a.program() !== null, 'the survivor starts');
       expect(await recover(scenario, a)).toMatchObject({ kind: 'failed' });
       await scenario.sleep(FAILURE_DETECTION_MS);
       expect(await recover(scenario, a)).toMatchObject({ kind: 'recovered' });
@@ -113,14 +110,14 @@ describe('recovery after permanent quorum loss', () => {
           survivors.every(
             (node) => node.program()?.layout()?.phase === 'stable' && node.program()?.layout()?.members.length === 3,
           ),
-        () => 'the survivors form a stable cluster',
+        'the survivors form a stable cluster',
       );
       expect(survivingWrites.length).toBeGreaterThan(0);
       for (const name of survivingWrites) expect(await scenario.get(coordinator, name)).toBe(`new body of ${name}`);
       first.start();
       await scenario.until(
         () => first.program()?.layout()?.members.length === 4 && first.program()?.layout()?.phase === 'stable',
-        () => 'the first lost node rejoins',
+        'the first lost node rejoins',
       );
       second.start();
       await scenario.waitUntilQuiescent();

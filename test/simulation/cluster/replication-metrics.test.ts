@@ -34,7 +34,7 @@ test('counts writes by how many replicas acknowledged them, and measures the tim
     await scenario.waitUntilQuiescent();
     await scenario.until(
       () => [a, b, c].every((node) => scenario.program(node).service.ring().isSafe),
-      () => 'repair completes',
+      'repair completes',
     );
     await scenario.sleep(2_000);
     const afterRepair = cluster.value(a, UNDER_REPLICATED_SECONDS);

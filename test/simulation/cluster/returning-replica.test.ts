@@ -24,6 +24,13 @@ function haveSameDigests(scenario: Scenario, ...nodes: readonly SimNode[]): bool
   return others.every((other) => first?.equals(other) === true);
 }
 
+async function waitForConvergence(scenario: Scenario, a: SimNode, b: SimNode, c: SimNode): Promise<void> {
+  await scenario.until(
+    () => haveSameDigests(scenario, a, b, c),
+    () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
+  );
+}
+
 async function putAll(scenario: Scenario, coordinator: SimNode, count: number, body: string): Promise<void> {
   for (let offset = 0; offset < count; offset += 100) {
     await Promise.all(
@@ -53,10 +60,7 @@ describe('a replica that missed individual writes', () => {
       await putAll(scenario, a, 20, 'before');
       await putDuringPartition(scenario, a, c, ['file 3', 'file 7', 'another']);
       expect(countDivergentKeys(scenario, a, c)).toBe(3);
-      await scenario.until(
-        () => haveSameDigests(scenario, a, b, c),
-        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
-      );
+      await waitForConvergence(scenario, a, b, c);
       const { repair } = scenario.program(a).service.ring();
       expect(repair).toMatchObject({ underReplicatedObjects: 0, hintsQueued: 0, oldestUnrepairedSeconds: null });
     });
@@ -96,10 +100,7 @@ describe('a replica that was unavailable', () => {
       await scenario.waitUntilQuiescent();
       const missedCount = countDivergentKeys(scenario, a, c);
       const startMs = scenario.sim.clock.nowMs();
-      await scenario.until(
-        () => haveSameDigests(scenario, a, b, c),
-        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
-      );
+      await waitForConvergence(scenario, a, b, c);
       expect(missedCount).toBeGreaterThan(0);
       expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(3_000);
       await scenario.checkBodies(c);
@@ -117,10 +118,7 @@ describe('a replica that was unavailable', () => {
       for (const node of [a, b, c]) node.start();
       await scenario.waitUntilQuiescent();
       expect(scenario.program(a).service.ring().repair.hintsQueued).toBe(0);
-      await scenario.until(
-        () => haveSameDigests(scenario, a, b, c),
-        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
-      );
+      await waitForConvergence(scenario, a, b, c);
       await scenario.until(
         () => scenario.program(c).service.ring().isSafe,
         () => scenario.program(c).service.ring().safety,
@@ -138,10 +136,7 @@ describe('a replica that was unavailable', () => {
       scenario.heal(a, c);
       scenario.heal(b, c);
       expect(countDivergentKeys(scenario, a, c)).toBe(60);
-      await scenario.until(
-        () => haveSameDigests(scenario, a, b, c),
-        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
-      );
+      await waitForConvergence(scenario, a, b, c);
     });
   });
 });

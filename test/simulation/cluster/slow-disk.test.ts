@@ -26,10 +26,7 @@ describe('disk latency', () => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
       c.expectExits(true);
       c.slowDisk(600_000);
-      await scenario.until(
-        () => !c.isUp(),
-        () => 'the process exits',
-      );
+      await scenario.until(() => !c.isUp(), 'the process exits');
       expect(await scenario.put(a, 'file', 'content')).toBe('stored');
       c.slowDisk(null);
       c.crash();

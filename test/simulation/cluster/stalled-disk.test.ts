@@ -12,6 +12,7 @@ import { SIM_METER } from '../harness/sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import { Simulation } from '../harness/simulation.ts';
 import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
+import { buildPut } from '../../support/builders.ts';
 
 interface StartupResult {
   /** Null if startup succeeded. */
@@ -73,14 +74,7 @@ async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
     diskOperationCount = -(10 ** 9);
     const firstNode = await start(1);
     await sim.waitUntil(() => firstNode.readiness().isOk, 10_000, 20);
-    await firstNode.objects.put({
-      name: 'file',
-      body: Buffer.from('text'),
-      contentType: '',
-      meta: [],
-      condition: { kind: 'none' },
-      opId: null,
-    });
+    await firstNode.objects.put(buildPut('file', 'text'));
     await firstNode.stop();
     diskOperationCount = 0;
     const startMs = sim.clock.monotonicNow();

@@ -39,7 +39,7 @@ describe('a tombstone', () => {
       await scenario.remove(nodes[1], 'file');
       await scenario.sleep(GRACE_PERIOD_MS - 100);
       expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
-      await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
+      await scenario.until(arePurged(scenario, nodes), 'the tombstone is purged');
       for (const node of nodes) {
         expect(scenario.program(node).store.head(KEY)).toBe(null);
         expect(await scenario.get(node, 'file')).toBe(null);
@@ -57,7 +57,7 @@ describe('a tombstone', () => {
       skew.skewMs = 10 * 86_400_000;
       await scenario.sleep(GRACE_PERIOD_MS / 2 - 100);
       expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
-      await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
+      await scenario.until(arePurged(scenario, nodes), 'the tombstone is purged');
       skew.skewMs = 0;
       for (const node of nodes) expect(await scenario.put(node, 'file', 'again')).toBe('stored');
     });
@@ -74,7 +74,7 @@ describe('a tombstone', () => {
       expect(countTombstones(scenario, [a, b])).toEqual([1, 1]);
       c.start();
       await scenario.waitUntilQuiescent();
-      await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
+      await scenario.until(arePurged(scenario, nodes), 'the tombstone is purged');
       for (const node of nodes) expect(await scenario.get(node, 'file')).toBe(null);
       scenario.partition(a, c);
       expect(await scenario.get(b, 'file')).toBe(null);
@@ -92,11 +92,9 @@ describe('a tombstone', () => {
       for (const node of [a, b])
         expect(await scenario.program(node).store.purgeTombstones([{ key: KEY, ballot }])).toBe(1);
       expect(countTombstones(scenario, nodes)).toEqual([0, 0, 1]);
-      await scenario.until(arePurged(scenario, nodes), () => 'the tombstone is purged');
+      await scenario.until(arePurged(scenario, nodes), 'the tombstone is purged');
       await scenario.sleep(50);
-      for (const node of nodes) node.crash();
-      for (const node of nodes) node.start();
-      await scenario.waitUntilQuiescent();
+      await scenario.restartAll(nodes);
       for (const node of nodes) expect(scenario.program(node).store.watermark(KEY)).toEqual(ballot);
       expect(await scenario.get(c, 'file')).toBe(null);
     });
@@ -105,10 +103,7 @@ describe('a tombstone', () => {
   test('left on a leaving node does not block its exit once the other replicas have purged the key', async () => {
     await runScenario(async (scenario, nodes) => {
       const d = scenario.add('node:4', NODE_NAMES, 1);
-      await scenario.until(
-        () => d.program()?.layout()?.phase === 'stable',
-        () => 'the node has joined',
-      );
+      await scenario.until(() => d.program()?.layout()?.phase === 'stable', 'the node has joined');
       for (let i = 0; i < 20; i++) {
         await scenario.put(nodes[0], `file ${i}`, 'x');
         await scenario.remove(nodes[0], `file ${i}`);
@@ -119,17 +114,14 @@ describe('a tombstone', () => {
         () =>
           scenario.program(nodes[0]).layout()?.phase === 'stable' &&
           scenario.program(nodes[0]).layout()?.members.length === 3,
-        () => 'the node is removed from the layout',
+        'the node is removed from the layout',
       );
       // Partition the leaving node before it can finish its cleanup, so that only its peers purge the tombstones.
       for (const node of nodes) scenario.partition(node, d);
-      await scenario.until(arePurged(scenario, nodes), () => 'the other nodes have purged the tombstones');
+      await scenario.until(arePurged(scenario, nodes), 'the other nodes have purged the tombstones');
       expect(scenario.program(d).store.totals().tombstones).toBeGreaterThan(0);
       scenario.network.healAll();
-      await scenario.until(
-        () => d.program() === null,
-        () => 'the leaving node has exited',
-      );
+      await scenario.until(() => d.program() === null, 'the leaving node has exited');
     });
   });
 });

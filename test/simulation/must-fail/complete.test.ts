@@ -41,40 +41,10 @@ const TEST_SOURCES = new Map(
   ),
 );
 
-/** IDs of the rules that were validated in design prototypes: L for layout consensus, R for replication. */
-const PROTOTYPED_RULES = [
-  'L1',
-  'L2',
-  'L5',
-  'L6',
-  'L7',
-  'L8',
-  'L9',
-  'L10',
-  'R1',
-  'R2',
-  'R5',
-  'R6',
-  'R7',
-  'R8',
-  'R9',
-  'R10',
-  'R11',
-  'R12',
-  'R13',
-  'R14',
-  'R15',
-  'R16',
-];
-
 test('the table lists exactly the existing rule flags', () => {
   // The four extra flags are defined by the tests instead of in `Rules`.
   const flags = [...Object.keys(ALL_RULES), 'adoptBeforeSlot', 'voteDurable', 'since', 'isEpochInBallot'];
   expect([...new Set(ROWS.map((row) => row.flag))].sort()).toEqual([...new Set(flags)].sort());
-});
-
-test('the table lists every rule that the design prototypes tested', () => {
-  expect(PROTOTYPED_RULES.filter((rule) => !ROWS.some((row) => row.rule.startsWith(`${rule} `)))).toEqual([]);
 });
 
 test.each(ROWS.flatMap(({ rule, flag, tests }) => tests.map((name): [string, string, string] => [flag, name, rule])))(

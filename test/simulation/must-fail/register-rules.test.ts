@@ -16,6 +16,13 @@ import { createSingleRangeLayout, ReplicaRing } from '../../support/replica-ring
 /** Each test disables one safety rule of the per-key Paxos register and expects a consistency violation. */
 const MAX_SEEDS = 1000;
 
+const historyEntry = (
+  invokeAt: number,
+  returnAt: number | null,
+  op: ModelOp,
+  result: ModelResult | null,
+): HistoryEntry<ModelOp, ModelResult> => ({ client: 'c', key: 'k', op, invokeAt, returnAt, result });
+
 describe('the register simulation finds a violation with a rule disabled:', () => {
   const cases: readonly (readonly [string, keyof Rules])[] = [
     ['a replica acknowledges before fsync', 'replyAfterFsync'],
@@ -78,12 +85,6 @@ function readAtTwoBallots(rules: Rules): {
   a.prepare(b4);
   expect(c.prepare(b4).accepted?.record).toBe(x);
   expect([a.accept(b4, x), c.accept(b4, x)]).toEqual(['accepted', 'accepted']);
-  const historyEntry = (
-    invokeAt: number,
-    returnAt: number | null,
-    op: ModelOp,
-    result: ModelResult | null,
-  ): HistoryEntry<ModelOp, ModelResult> => ({ client: 'c', key: 'k', op, invokeAt, returnAt, result });
   const history = [
     historyEntry(0, 1, { kind: 'put', tag: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
     historyEntry(2, null, { kind: 'put', tag: 'v', condition: { kind: 'none' } }, null),
@@ -143,12 +144,6 @@ function readAfterRebalance(rules: Rules): {
   // The next round reads replicas a and c. Value w has the higher ballot and is chosen.
   a.prepare(b3);
   expect(c.prepare(b3).accepted?.record).toBe(w);
-  const historyEntry = (
-    invokeAt: number,
-    returnAt: number | null,
-    op: ModelOp,
-    result: ModelResult | null,
-  ): HistoryEntry<ModelOp, ModelResult> => ({ client: 'c', key: 'k', op, invokeAt, returnAt, result });
   const history = [
     historyEntry(0, 1, { kind: 'put', tag: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
     historyEntry(2, null, { kind: 'put', tag: 'v', condition: { kind: 'none' } }, null),

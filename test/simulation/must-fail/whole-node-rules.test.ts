@@ -37,10 +37,7 @@ async function putWithout(scenario: Scenario, name: string, body: string, a: Sim
   a.crash();
   scenario.network.heal(a.name, c.name);
   a.start();
-  await scenario.until(
-    () => a.program()?.service.view().state === 'serving',
-    () => 'the coordinator has restarted',
-  );
+  await scenario.until(() => a.program()?.service.view().state === 'serving', 'the coordinator has restarted');
 }
 
 /** Acknowledged writes must survive a power failure on all nodes. */
@@ -50,9 +47,7 @@ const powerFailureAfterAck: Script = async (scenario) => {
   const names = ['one', 'two', 'three', 'four'];
   for (const name of names) {
     await scenario.put(nodes[0], name, `value ${name}`);
-    for (const node of nodes) node.crash();
-    for (const node of nodes) node.start();
-    await scenario.waitUntilQuiescent();
+    await scenario.restartAll(nodes);
     await scenario.get(nodes[1], name);
   }
 };
@@ -69,10 +64,7 @@ const readFromTwoQuorums: Script = async (scenario) => {
   a.crash();
   a.start();
   scenario.heal(a, b);
-  await scenario.until(
-    () => a.program()?.service.view().state === 'serving',
-    () => 'node a is serving',
-  );
+  await scenario.until(() => a.program()?.service.view().state === 'serving', 'node a is serving');
   scenario.partition(b, c);
   expect(await scenario.get(b, 'file')).toBe('second');
   scenario.partition(a, b);
@@ -112,9 +104,7 @@ const lateRetry: Script = async (scenario) => {
   await scenario.put(a, 'file', 'first');
   await send(a);
   for (let i = 0; i < 10; i++) await scenario.put(b, 'file', `late ${i}`);
-  for (const node of nodes) node.crash();
-  for (const node of nodes) node.start();
-  await scenario.waitUntilQuiescent();
+  await scenario.restartAll(nodes);
   await send(b);
   await scenario.get(c, 'file');
 };
@@ -125,35 +115,21 @@ const joiningNodeCrashes: Script = async (scenario) => {
   const joiningNode = 'node:4';
   const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
   // Replicas are listed in preference order. The joining node will come first and displace the last one.
-  const [first, second] = scenario.findReplicas(name, a).map((replica) =>
-    must(
-      [a, b, c].find((node) => node.name === replica),
-      'a replica',
-    ),
-  );
+  const [first, second] = scenario.findReplicas(name, a).map((replica) => scenario.getNode(replica));
   const holder = must(first, 'the first replica');
   const staleReplica = must(second, 'the second replica');
   await putWithout(scenario, name, 'acknowledged', holder, staleReplica);
   const d = scenario.add(joiningNode, NODE_NAMES, 1);
-  await scenario.until(
-    () => d.program()?.layout()?.phase === 'moving',
-    () => 'the rebalance starts',
-  );
+  await scenario.until(() => d.program()?.layout()?.phase === 'moving', 'the rebalance starts');
   // The joining node can still acknowledge the layout, but receives no data.
   for (const node of [a, b, c]) scenario.network.block(node.name, d.name);
   await scenario.sleep(10 * TRANSIT_MS);
   d.crash();
   scenario.network.healAll();
-  await scenario.until(
-    () => scenario.program(holder).layout()?.phase === 'stable',
-    () => 'the rebalance completes',
-  );
+  await scenario.until(() => scenario.program(holder).layout()?.phase === 'stable', 'the rebalance completes');
   scenario.partition(d, holder);
   d.start();
-  await scenario.until(
-    () => d.program()?.service.view().state === 'serving',
-    () => 'the joining node is serving',
-  );
+  await scenario.until(() => d.program()?.service.view().state === 'serving', 'the joining node is serving');
   expect(scenario.findReplicas(name, d)).toEqual([joiningNode, holder.name, staleReplica.name]);
   scenario.partition(staleReplica, holder);
   await scenario.get(staleReplica, name);
@@ -161,15 +137,10 @@ const joiningNodeCrashes: Script = async (scenario) => {
 
 /** A node loses and regains a token range while it is down. It must discard its old records for that range. */
 const rangeLostAndRegained: Script = async (scenario) => {
-  const [a, b, c] = await startThreeNodes(scenario);
+  const [a] = await startThreeNodes(scenario);
   const joiningNode = 'node:4';
   const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
-  const [first, second, last] = scenario.findReplicas(name, a).map((replica) =>
-    must(
-      [a, b, c].find((node) => node.name === replica),
-      'a replica',
-    ),
-  );
+  const [first, second, last] = scenario.findReplicas(name, a).map((replica) => scenario.getNode(replica));
   const offlineNode = must(last, 'the last replica');
   const firstReplica = must(first, 'the first replica');
   await scenario.put(firstReplica, name, 'stale value');
@@ -179,12 +150,9 @@ const rangeLostAndRegained: Script = async (scenario) => {
     const layout = firstReplica.program()?.layout();
     return layout?.phase === 'stable' && layout.members.length === members;
   };
-  await scenario.until(
-    () => isStable(4)() && d.program()?.layout()?.phase === 'stable',
-    () => 'the node has joined',
-  );
+  await scenario.until(() => isStable(4)() && d.program()?.layout()?.phase === 'stable', 'the node has joined');
   await scenario.program(d).service.leave();
-  await scenario.until(isStable(3), () => 'the node has left');
+  await scenario.until(isStable(3), 'the node has left');
   expect(scenario.findReplicas(name, firstReplica)).toEqual([
     firstReplica.name,
     must(second, 'the second replica').name,
@@ -194,7 +162,7 @@ const rangeLostAndRegained: Script = async (scenario) => {
   offlineNode.start();
   await scenario.until(
     () => offlineNode.program()?.layout()?.epoch === epoch,
-    () => 'the restarted node has the latest layout',
+    'the restarted node has the latest layout',
   );
   const head = scenario.program(offlineNode).store.head(objectKey(name, KEY_BITS));
   if (head !== null && head.kind !== 'none')
@@ -217,25 +185,19 @@ const prematureCleanup: Script = async (scenario) => {
   await scenario.put(must(nodes[0], 'a node'), name, 'on three');
   await scenario.waitUntilQuiescent();
   const replicas = scenario.findReplicas(name, must(nodes[0], 'a node'));
-  const leavingNode = must(
-    nodes.find((node) => node.name === replicas[2]),
-    'a replica',
-  );
+  const leavingNode = scenario.getNode(replicas[2]);
   const newReplica = must(
     nodes.find((node) => !replicas.includes(node.name)),
     'the node that is not a replica',
   );
-  const other = must(
-    nodes.find((node) => node.name === replicas[0]),
-    'a replica',
-  );
+  const other = scenario.getNode(replicas[0]);
   const isObjectMissing = (): boolean =>
     scenario.program(newReplica).store.head(objectKey(name, KEY_BITS))?.kind !== 'object';
   for (const node of nodes) if (node !== newReplica) scenario.partition(newReplica, node);
   await scenario.program(leavingNode).service.leave();
   await scenario.until(
     () => other.program()?.layout()?.phase === 'stable' && other.program()?.layout()?.members.length === 3,
-    () => 'the rebalance completes',
+    'the rebalance completes',
   );
   await scenario.sleep(3000);
   if (leavingNode.isGone() && isObjectMissing())
@@ -243,7 +205,7 @@ const prematureCleanup: Script = async (scenario) => {
   for (const node of nodes) if (node !== newReplica) scenario.heal(newReplica, node);
   await scenario.until(
     () => leavingNode.isGone() && !isObjectMissing(),
-    () => 'the leaving node is gone and the new replica has the object',
+    'the leaving node is gone and the new replica has the object',
   );
 };
 
@@ -257,10 +219,7 @@ const oldSnapshotVotes: Script = async (scenario) => {
   await scenario.sleep(3000);
   b.restore(snapshot, [a.name, c.name]);
   b.start();
-  await scenario.until(
-    () => b.program()?.service.view().state === 'serving',
-    () => 'node b is serving',
-  );
+  await scenario.until(() => b.program()?.service.view().state === 'serving', 'node b is serving');
   if (scenario.program(b).service.view().nodeId === nodeId)
     scenario.sim.fail(`${b.name} kept its node ID after losing promises`);
 };
@@ -271,14 +230,9 @@ const oldSnapshotVotes: Script = async (scenario) => {
  */
 const oneReplicaSurvives: Script = async (scenario) => {
   const nodes = await scenario.bootstrap([...NODE_NAMES, 'node:4', 'node:5']);
-  const findNode = (name: string | undefined): SimNode =>
-    must(
-      nodes.find((node) => node.name === name),
-      'a node',
-    );
   const replicas = scenario.findReplicas('file', must(nodes[0], 'a node'));
-  const [holder, ...lost] = replicas.map(findNode);
-  const reader = findNode(nodes.find(({ name }) => !replicas.includes(name))?.name);
+  const [holder, ...lost] = replicas.map((name) => scenario.getNode(name));
+  const reader = scenario.getNode(nodes.find(({ name }) => !replicas.includes(name))?.name);
   await scenario.put(reader, 'file', 'content');
   for (const node of lost) node.lose();
   await scenario.sleep(FAILURE_DETECTION_MS);

@@ -15,6 +15,7 @@ import { RegisterChecker, type CheckedStore } from '../harness/checkers/register
 import { checkReplicaSets } from '../harness/checkers/replica-sets.ts';
 import { LayoutChecker } from '../harness/checkers/layouts.ts';
 import type { RegisterSummary } from '../../../src/storage/register-store.ts';
+import { buildLayout, buildMember } from '../../support/builders.ts';
 
 const KEY_BITS = 48;
 const node = (n: number): NodeId => String(n).padStart(32, '0') as NodeId;
@@ -23,31 +24,13 @@ const BODY_ID = 'b'.repeat(32) as BodyId;
 const KEY: ObjectKey = objectKey('file', KEY_BITS);
 
 function createLayout(change: Partial<Layout> = {}): Layout {
-  const members = [1, 2, 3].map((n) => ({
-    nodeId: node(n),
-    name: `node:${n}`,
-    advertise: '',
-    tokens: [n as Position],
-    zone: '',
-    weight: 1,
-    state: 'member' as const,
-  }));
+  const members = [1, 2, 3].map((n) => buildMember(node(n), `node:${n}`, [n], { advertise: '' }));
   const ids = members.map(({ nodeId }) => nodeId);
-  return {
+  return buildLayout(members, ids, [{ end: 0 as Position, old: ids, new: ids, since: new Map() }], {
     clusterId: 'c'.repeat(32) as ClusterId,
-    epoch: 1,
     keyBits: KEY_BITS,
-    replicas: 3,
-    tokensPerNode: 1,
-    candidatesPerToken: 1,
-    members,
-    voters: ids,
-    phase: 'stable',
-    ranges: [{ end: 0 as Position, old: ids, new: ids, since: new Map() }],
-    lost: [],
-    recoveries: [],
     ...change,
-  } as unknown as Layout;
+  });
 }
 
 const createSummary = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null = BODY_ID): RegisterSummary => ({

@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import type { Ballot } from '../../../src/common/domain/ballot.ts';
-import { formatBallot, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { BodyId, ClusterId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
 import { compareNames } from '../../../src/common/domain/name-order.ts';
@@ -24,6 +24,8 @@ import { isConditionMet } from '../../../src/kv/register/proposal.ts';
 import { nodeKey } from '../../../src/common/domain/hasher.ts';
 import type { NodeAdapters, SimNodeConfig, NodeProgram, StartProgram } from '../harness/sim-node.ts';
 import type { RegisterStore } from '../../../src/storage/register-store.ts';
+import { buildLayout, buildMember, buildNodeView } from '../../support/builders.ts';
+import { buildReceipt } from '../../support/memory-objects.ts';
 
 export type InjectedBug =
   | 'none'
@@ -85,15 +87,7 @@ export class FakeCluster {
     const name = `${nodeConfig.host}:${nodeConfig.port}`;
     if (this.#members.has(name) || (this.#bug === 'stuck layout' && this.#writes > WRITES_BEFORE_STUCK_LAYOUT)) return;
     const nodeId = deriveId(name) as NodeId;
-    this.#members.set(name, {
-      nodeId,
-      name,
-      advertise: name,
-      tokens: [nodeKey(nodeConfig, KEY_BITS)],
-      zone: '',
-      weight: 1,
-      state: 'member',
-    });
+    this.#members.set(name, buildMember(nodeId, name, [nodeKey(nodeConfig, KEY_BITS)]));
     this.#epoch++;
   }
 
@@ -102,19 +96,12 @@ export class FakeCluster {
     const owners = members.slice(0, 3).map(({ nodeId }) => nodeId);
     const ranges = [{ end: 0 as Position, old: owners, new: owners, since: new Map() }];
     const isDivergent = this.#bug === 'two layouts' && this.#epoch > 3 && name.endsWith('2');
-    return {
+    return buildLayout(members, owners, ranges, {
       clusterId: deriveId('cluster') as ClusterId,
       epoch: this.#epoch,
       keyBits: KEY_BITS,
       replicas: isDivergent ? 2 : 3,
-      tokensPerNode: 1,
-      candidatesPerToken: 1,
-      members,
-      voters: owners,
-      phase: 'stable',
-      ranges,
-      recoveries: [],
-    };
+    });
   }
 
   #createProgram(adapters: NodeAdapters, nodeConfig: SimNodeConfig): NodeProgram {
@@ -287,23 +274,7 @@ export class FakeCluster {
       if (stored !== undefined) this.#previousObjects.set(name, stored);
       this.objects.set(name, { record, body, ops });
     }
-    const text = formatBallot(version);
-    return {
-      kind: 'stored',
-      isCreated,
-      receipt: {
-        name,
-        key: 0,
-        size: body.length,
-        sha256,
-        etag: `"${text}"`,
-        version: text,
-        owner: '',
-        replicas: [],
-        replicationFactor: 1,
-        durableCopies: 1,
-      },
-    };
+    return { kind: 'stored', isCreated, receipt: buildReceipt(name, record.body, version) };
   }
 
   #buildNodeView(nodeConfig: SimNodeConfig, state: NodeState): NodeView {
@@ -315,20 +286,13 @@ export class FakeCluster {
       const [host, port] = member.name.split(':');
       return { host: host ?? '', port: Number(port), key: member.tokens[0] ?? 0 };
     };
-    return {
+    return buildNodeView(deriveId(selfName), {
       host: nodeConfig.host,
       port: nodeConfig.port,
       httpPort: null,
       adminPort: null,
-      // Chord names: `M` is the number of key bits, `N` is the ring size, and `key` is the ring position.
-      M: KEY_BITS,
-      N: 2 ** KEY_BITS,
       key: nodeKey(nodeConfig, KEY_BITS),
-      nodeId: deriveId(selfName),
-      protocolMin: 3,
-      protocolMax: 6,
       clusterId: deriveId('cluster'),
-      incarnation: 1,
       state,
       stateDetail: '',
       epoch: this.#epoch,
@@ -336,25 +300,7 @@ export class FakeCluster {
       predecessor: getNeighbor(this.#bug === 'wrong pointer' ? -2 : -1),
       successors: [1, 2, 3, 4].filter((offset) => offset < Math.max(2, ring.length)).map(getNeighbor),
       replicationFactor: 3,
-      storage: {
-        totalBytes: 2 ** 40,
-        freeBytes: 2 ** 39,
-        totalInodes: 0,
-        freeInodes: 0,
-        ballastBytes: 0,
-        indexBytes: 0,
-        indexBytesMax: 2 ** 29,
-        level: 'ample',
-        isReadOnly: false,
-        isSlow: false,
-        // `unhealed` is the API's field name for corrupt objects not yet repaired.
-        scrub: { progress: 0, lastPassAtMs: null, corrupt: 0, unhealed: 0 },
-        detail: 'ok',
-      },
-      transport: 'plaintext',
-      progress: null,
-      log: '',
-    };
+    });
   }
 }
 

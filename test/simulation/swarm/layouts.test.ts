@@ -2,22 +2,12 @@
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runLayouts } from '../harness/memory/layout-run.ts';
+import { runSeeds } from '../../support/seed-search.ts';
 
 const SEEDS = 250;
 
 test("nodes agree on each epoch's layout, no data is lost or resurrected, and the cluster converges", async () => {
-  const start = performance.now();
-  const totals = new Map<string, number>();
-  const failures: string[] = [];
-  for (let seed = 1; seed <= SEEDS; seed++) {
-    const { violation, counts } = await runLayouts(seed, ALL_RULES);
-    if (violation !== null) failures.push(`seed ${seed}: ${violation}`);
-    for (const [name, count] of Object.entries(counts)) totals.set(name, (totals.get(name) ?? 0) + count);
-  }
-  console.log(
-    `layouts: ${SEEDS} seeds, ${Math.round((SEEDS * 1000) / (performance.now() - start))} seeds/s, ` +
-      [...totals].map(([name, count]) => `${count} ${name}`).join(', '),
-  );
+  const { failures, totals } = await runSeeds(runLayouts, SEEDS);
   expect(failures).toEqual([]);
   // Check that the runs produced enough events of each kind for the result to be meaningful.
   for (const [name, minPerSeed] of [

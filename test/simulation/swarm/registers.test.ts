@@ -1,22 +1,12 @@
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runRegisters } from '../harness/memory/register-run.ts';
+import { runSeeds } from '../../support/seed-search.ts';
 
 const SEEDS = 250;
 
 test("each key's history is linearizable, and every key is readable after the faults stop", async () => {
-  const start = performance.now();
-  const totals = new Map<string, number>();
-  const failures: string[] = [];
-  for (let seed = 1; seed <= SEEDS; seed++) {
-    const { violation, counts } = await runRegisters(seed, ALL_RULES);
-    if (violation !== null) failures.push(`seed ${seed}: ${violation}`);
-    for (const [name, count] of Object.entries(counts)) totals.set(name, (totals.get(name) ?? 0) + count);
-  }
-  console.log(
-    `registers: ${SEEDS} seeds, ${Math.round((SEEDS * 1000) / (performance.now() - start))} seeds/s, ` +
-      [...totals].map(([name, count]) => `${count} ${name}`).join(', '),
-  );
+  const { failures, totals } = await runSeeds(runRegisters, SEEDS);
   expect(failures).toEqual([]);
   // Guard against a vacuous run. `moves` counts rebalances, `wipes` disk wipes, and `purges` purged tombstones.
   for (const [name, minPerSeed] of [

@@ -2,19 +2,14 @@ import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runS3Ring } from '../harness/s3/s3-ring-run.ts';
 import { runS3 } from '../harness/s3/s3-run.ts';
+import { runSeeds } from '../../support/seed-search.ts';
 
 const SEEDS = 100;
 /** A full-node simulation takes about 15 times as long as an in-memory one. */
 const FULL_NODE_SEEDS = 5;
 
 test("each key's history is linearizable, and garbage collection leaves no orphaned data", async () => {
-  const totals = new Map<string, number>();
-  const failures: string[] = [];
-  for (let seed = 1; seed <= SEEDS; seed++) {
-    const { violation, counts } = await runS3(seed, ALL_RULES);
-    if (violation !== null) failures.push(`seed ${seed}: ${violation}`);
-    for (const [name, count] of Object.entries(counts)) totals.set(name, (totals.get(name) ?? 0) + count);
-  }
+  const { failures, totals } = await runSeeds(runS3, SEEDS);
   expect(failures).toEqual([]);
   // Verify that the runs exercised each of these events. Operation counters are named "s3 OPERATION OUTCOME".
   // The "label" operation sets an object tag.
@@ -34,12 +29,7 @@ test("each key's history is linearizable, and garbage collection leaves no orpha
 }, 120_000);
 
 test('the S3 invariants hold on full nodes under crashes and partitions', async () => {
-  const failures: string[] = [];
-  for (let seed = 1; seed <= FULL_NODE_SEEDS; seed++) {
-    const { violation } = await runS3Ring(seed, ALL_RULES);
-    if (violation !== null) failures.push(`seed ${seed}: ${violation}`);
-  }
-  expect(failures).toEqual([]);
+  expect((await runSeeds(runS3Ring, FULL_NODE_SEEDS)).failures).toEqual([]);
 }, 120_000);
 
 test('the same seed produces the same result', async () => {

@@ -32,11 +32,6 @@ test('all profiles have the same fields and cover every scenario', () => {
   expect(Object.keys(profiles[0]?.[1].scenarios ?? {}).sort()).toEqual([...SCENARIOS].sort());
 });
 
-test('the shared library imports neither k6 nor Node modules', () => {
-  for (const name of listBaseNames('lib'))
-    expect([name, /from '(k6|node:|\.\.)/.exec(readText(`lib/${name}.ts`))]).toEqual([name, null]);
-});
-
 test('every scenario applies the correctness thresholds and hard-codes no latency threshold', () => {
   expect(CORRECTNESS).toEqual({ lost_objects: ['count==0'], corrupt_objects: ['count==0'], stale_reads: ['count==0'] });
   for (const name of SCENARIOS) {

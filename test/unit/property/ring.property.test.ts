@@ -7,7 +7,6 @@ import { fc } from '../../support/property-testing.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
 import { isInTokenRange, type TokenRange } from '../../../src/common/domain/ring-position.ts';
-import { createInitialLayout } from '../../../src/cluster/layout/initial-layout.ts';
 import { planNextLayout, type LayoutPlanInput } from '../../../src/cluster/layout/next-layout.ts';
 import { findRangesHeldBy, findRangesNotHeldBy } from '../../../src/cluster/ring/replicated-ranges.ts';
 import { getAllReplicaSets, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
@@ -16,6 +15,8 @@ import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.t
 import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
 import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
 import {
+  steadyState,
+  buildInitialLayout,
   buildJoiningNode,
   buildStableLayout,
   buildMember,
@@ -158,17 +159,12 @@ describe('a membership change', () => {
     const ids = [...layout.members.map((m) => m.nodeId), ...(change.joins ?? []).map((j) => j.nodeId)];
     const result = planNextLayout(
       layout,
-      {
-        joins: [],
-        leaves: new Set(),
-        removals: new Set(),
+      steadyState(layout, {
         live: new Set(ids),
         seen: new Map(ids.map((id) => [id, layout.epoch])),
-        layoutAgeMs: 0,
-        caughtUpForMs: 0,
         caughtUp: new Map(ids.map((id) => [id, new Set(layout.ranges.map((range) => range.end))])),
         ...change,
-      },
+      }),
       options,
     );
     if (result === null) throw new Error('Expected a next layout.');
@@ -179,14 +175,10 @@ describe('a membership change', () => {
     fc.assert(
       fc.property(fc.integer({ min: 3, max: 8 }), fc.nat(1000), (count, salt) => {
         const name = (i: number): string => `n${salt}-${i}:1`;
-        const initialLayout = createInitialLayout({
-          clusterId: toSortableNodeId('c') as unknown as Layout['clusterId'],
-          keyBits: 16,
-          replicas: 3,
-          tokensPerNode: 3,
-          candidatesPerToken: 2,
-          members: Array.from({ length: count }, (_, i) => buildJoiningNode(name(i))),
-        });
+        const initialLayout = buildInitialLayout(
+          Array.from({ length: count }, (_, i) => buildJoiningNode(name(i))),
+          { clusterId: toSortableNodeId('c') as unknown as Layout['clusterId'], tokensPerNode: 3 },
+        );
         const joiningNode = buildJoiningNode(name(count));
         const joinLayout = planNext(initialLayout, { joins: [joiningNode] });
         for (const sets of getAllReplicaSets(joinLayout)) {
@@ -204,13 +196,10 @@ describe('a membership change', () => {
   test('records the replica sets from before and after the change in its transitional layout (I3)', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(9), { minLength: 1, maxLength: 8 }), (steps) => {
-        let layout = createInitialLayout({
+        let layout = buildInitialLayout([buildJoiningNode('n0:1')], {
           clusterId: toSortableNodeId('c') as unknown as Layout['clusterId'],
           keyBits: 8,
-          replicas: 3,
-          tokensPerNode: 2,
           candidatesPerToken: 1,
-          members: [buildJoiningNode('n0:1')],
         });
         for (const step of steps) {
           const id = toHashedNodeId(`n${step}:1`);

@@ -6,6 +6,7 @@
  * the results of scanning by ring position and by object key.
  */
 import { createHash } from 'node:crypto';
+import { setImmediate as nextTick } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
@@ -292,10 +293,7 @@ class CrashDuringChangeCommand implements StoreCommand {
     const { keyIndex } = this.#spec;
     const change = createChange(this.#spec, model);
     change.begin(real.store).catch(() => undefined);
-    for (let i = 0; i < this.#ticks; i++)
-      await new Promise((resolve) => {
-        setImmediate(resolve);
-      });
+    for (let i = 0; i < this.#ticks; i++) await nextTick();
     real.disk.crash();
     real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
     const indexEntry = real.store.head(toKey(keyIndex));

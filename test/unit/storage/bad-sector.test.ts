@@ -5,7 +5,7 @@ import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { Disk, DiskFile } from '../../../src/common/ports/disk.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import { ballot, bodyId, keyAt, liveRecord, mustOpenStore, openStore } from './store-fixture.ts';
+import { smallLogOptions, ballot, bodyId, keyAt, liveRecord, mustOpenStore, openStore } from './store-fixture.ts';
 import { testClock, testSimDisk, type TestClock, waitTicks } from './test-disk.ts';
 
 const SECTOR_BYTES = 512;
@@ -13,12 +13,7 @@ const SECTOR_BYTES = 512;
 const RECOVERY_SECTOR_BYTES = 4096;
 const SEGMENT_BYTES = 8192;
 const BODY_BYTES = 400;
-const OPTIONS: Partial<LocalStoreOptions> = {
-  segmentBytes: SEGMENT_BYTES,
-  recordCacheBytes: 0,
-  bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 20_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
-};
+const OPTIONS: Partial<LocalStoreOptions> = smallLogOptions(20_000, SEGMENT_BYTES);
 const noDelay = (): Promise<void> => Promise.resolve();
 
 function overrideMember<T extends object>(original: T, name: keyof T, replacement: unknown): T {

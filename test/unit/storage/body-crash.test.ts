@@ -12,15 +12,21 @@ import type { ObjectRecord } from '../../../src/common/domain/stored-object.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
+import {
+  smallLogOptions,
+  ballot,
+  bodyId,
+  DIRECTORY,
+  keyAt,
+  liveRecord,
+  mustOpenStore,
+  tombstone,
+} from './store-fixture.ts';
 import { testRandom, testSimDisk } from './test-disk.ts';
 
 const CHUNK_BYTES = 300;
 const OPTIONS: Partial<LocalStoreOptions> = {
-  segmentBytes: 4096,
-  maintenance: { checkpointBytes: 2000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
-  recordCacheBytes: 0,
-  bodyCacheBytes: 0,
+  ...smallLogOptions(2000),
   bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK_BYTES, lagBytesMax: 1200 },
 };
 

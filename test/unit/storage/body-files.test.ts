@@ -1,6 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
@@ -10,17 +11,19 @@ import { CHUNK_CHECKSUM_BYTES } from '../../../src/storage/bodies/body-format.ts
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import type { BodyWriter } from '../../../src/storage/register-store.ts';
 import {
+  makeSingleNodeLayout,
   tokenRange,
   ballot,
   bodyId,
   DIRECTORY,
   keyAt,
   liveRecord,
-  node,
   mustOpenStore,
   tombstone,
 } from './store-fixture.ts';
-import { testClock, testSimDisk } from './test-disk.ts';
+import { type TestClock, testClock, testSimDisk } from './test-disk.ts';
+import { restoreSnapshot } from '../../support/disk-snapshot.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 
 const CHUNK_BYTES = 1024;
 const bodyLimits = { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES, lagBytesMax: 4096 };
@@ -46,6 +49,11 @@ function buildLargeRecord(n: number, bytes: Buffer, version = n): LiveRecord {
   return { ...record, body: { ...record.body, sha256: sha256(bytes), where: 'file' } };
 }
 
+async function createStore(): Promise<{ disk: SimDisk; clock: TestClock; store: LocalStore }> {
+  const [disk, clock] = [testSimDisk('1'), testClock()];
+  return { disk, clock, store: await mustOpenStore(disk.boot(), OPTIONS, { clock }) };
+}
+
 async function openWriter(store: LocalStore, n: number, targetKey: ObjectKey = key): Promise<BodyWriter> {
   const writer = await store.openBody(targetKey, bodyId(n), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
@@ -69,7 +77,7 @@ async function putFile(store: LocalStore, n: number, bytes: Buffer, targetKey: O
   await store.accept(targetKey, `name ${n}`, ballot(n), buildLargeRecord(n, bytes));
 }
 
-const listFiles = (disk: ReturnType<typeof testSimDisk>, directory: string): string[] =>
+const listFiles = (disk: SimDisk, directory: string): string[] =>
   [...disk.snapshot().keys()]
     .filter((path) => path.startsWith(`${DIRECTORY}/${directory}/`))
     .map((path) => path.slice(DIRECTORY.length + 1));
@@ -125,23 +133,13 @@ function interceptLogWrites(disk: Disk): { readonly pause: () => void; readonly 
 }
 
 /** Copies the disk as a process kill would leave it, with unsynced writes intact. */
-async function copyAfterKill(disk: ReturnType<typeof testSimDisk>): Promise<ReturnType<typeof testSimDisk>> {
+async function copyAfterKill(disk: SimDisk): Promise<SimDisk> {
   const copy = testSimDisk('copy');
-  const diskIo = copy.boot();
-  for (const [path, content] of disk.snapshot()) {
-    const directory = path.slice(0, path.lastIndexOf('/'));
-    await diskIo.makeDirectory(directory);
-    const file = await diskIo.open(path, 'create');
-    await file.write(0, [content]);
-    await file.sync();
-    await diskIo.syncDirectory(directory);
-  }
+  await restoreSnapshot(copy, disk.snapshot());
   return copy;
 }
 
-async function openStoreAndRecordCorruptions(
-  disk: ReturnType<typeof testSimDisk>,
-): Promise<{ store: LocalStore; corruptions: string[] }> {
+async function openStoreAndRecordCorruptions(disk: SimDisk): Promise<{ store: LocalStore; corruptions: string[] }> {
   const corruptions: string[] = [];
   return {
     store: await mustOpenStore(disk.boot(), OPTIONS, { onCorruption: (detail) => corruptions.push(detail) }),
@@ -218,8 +216,7 @@ describe('a body writer', () => {
       { size: 3000, sha256: sha256(makeBody(2, 3000)) },
       { size: 3001, sha256: sha256(makeBody(1, 3000)) },
     ]) {
-      const disk = testSimDisk('1');
-      const store = await mustOpenStore(disk.boot(), OPTIONS);
+      const { disk, store } = await createStore();
       const writer = await openWriter(store, 1);
       await appendFrom(writer, makeBody(1, 3000));
       expect(await writer.finish(expected)).toBe('mismatch');
@@ -267,8 +264,7 @@ describe('a body writer', () => {
   });
 
   test('resumes after the last valid chunk', async () => {
-    const disk = testSimDisk('1');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const { disk, store } = await createStore();
     const bytes = makeBody(1, 9 * CHUNK_BYTES + 1);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes);
@@ -281,8 +277,7 @@ describe('a body writer', () => {
   });
 
   test('resumes from the last background fsync after a process kill', async () => {
-    const disk = testSimDisk('1');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const { disk, store } = await createStore();
     const bytes = makeBody(1, 300 * CHUNK_BYTES);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes, 200 * CHUNK_BYTES);
@@ -349,8 +344,7 @@ describe('a body writer', () => {
   );
 
   test('reports a full disk on open and on append', async () => {
-    const disk = testSimDisk('1');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const { disk, store } = await createStore();
     const writer = await openWriter(store, 1);
     disk.setCapacity(64 * 2 ** 20);
     await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
@@ -367,8 +361,7 @@ describe('a body writer', () => {
   });
 
   test('fails to finish and deletes its file after a chunk write error', async () => {
-    const disk = testSimDisk('1');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const { disk, store } = await createStore();
     const writer = await openWriter(store, 1);
     const bytes = makeBody(1, 3 * CHUNK_BYTES);
     disk.failNext('write', 'EIO');
@@ -384,8 +377,7 @@ describe('a body writer', () => {
   });
 
   test('reclaims aborted transfers when the disk is full', async () => {
-    const disk = testSimDisk('1');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const { disk, store } = await createStore();
     const writer = await openWriter(store, 1);
     await appendFrom(writer, makeBody(1, 10 * CHUNK_BYTES));
     await writer.abort('keep');
@@ -428,8 +420,7 @@ describe('a body writer', () => {
   );
 
   test('is aborted when the store closes', async () => {
-    const disk = testSimDisk('1');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const { disk, store } = await createStore();
     const writer = await openWriter(store, 1);
     await writer.append(makeBody(1, CHUNK_BYTES));
     const opening = store.openBody(key, bodyId(2), 'sha256');
@@ -446,8 +437,7 @@ describe('a body file', () => {
   test.each(['another body', 'a tombstone', 'cleanup'] as const)(
     'is unlinked only after the change that replaces it is durable: %s',
     async (scenario) => {
-      const disk = testSimDisk('1');
-      const store = await mustOpenStore(disk.boot(), OPTIONS);
+      const { disk, store } = await createStore();
       await putFile(store, 1, bytes);
       await stageFile(store, 2, bytes);
       const replace = (): Promise<void> => {
@@ -475,29 +465,7 @@ describe('a body file', () => {
     await store.accept(key, 'n', ballot(5), buildLargeRecord(1, bytes));
     await waitForBackgroundWork();
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
-    const layout = {
-      clusterId: node(9) as never,
-      epoch: 3,
-      keyBits: 48,
-      replicas: 3,
-      tokensPerNode: 1,
-      candidatesPerToken: 1,
-      members: [
-        {
-          nodeId: node(1),
-          name: 'a:1',
-          advertise: 'a:1',
-          tokens: [5 as never],
-          zone: '',
-          weight: 1,
-          state: 'member' as const,
-        },
-      ],
-      voters: [node(1)],
-      phase: 'stable' as const,
-      ranges: [],
-      recoveries: [],
-    };
+    const layout = { ...makeSingleNodeLayout(3), ranges: [] };
     await store.adoptLayout(layout, [tokenRange(0, 0)]);
     await waitForBackgroundWork();
     expect(store.head(key)).toBeNull();
@@ -569,9 +537,7 @@ describe('a body file', () => {
   });
 
   test('stays readable after it is unlinked, as long as reads are at most `lingerMs` apart', async () => {
-    const disk = testSimDisk('1');
-    const clock = testClock();
-    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
+    const { disk, clock, store } = await createStore();
     await putFile(store, 1, bytes);
     expect(await store.readBody(key, bodyId(1), 0, 1000)).not.toBeNull();
     await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
@@ -621,9 +587,7 @@ describe('a body file', () => {
   });
 
   test('is removed when the staging TTL expires with no referencing record', async () => {
-    const disk = testSimDisk('1');
-    const clock = testClock();
-    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
+    const { disk, clock, store } = await createStore();
     await stageFile(store, 1, bytes);
     clock.advance(bodyLimits.stagingTtlMs - 1);
     expect(store.hasBody(key, bodyId(1))).toBe(true);
@@ -646,16 +610,8 @@ describe('a body file', () => {
 describe('orphaned and missing body files', () => {
   const bytes = makeBody(1, 5000);
 
-  async function createLeftoverFile(disk: ReturnType<typeof testSimDisk>, path: string): Promise<void> {
-    const diskIo = disk.boot();
-    const directory = path.slice(0, path.lastIndexOf('/'));
-    await diskIo.makeDirectory(directory);
-    const file = await diskIo.open(path, 'create');
-    await file.write(0, [Buffer.from('left over')]);
-    await file.sync();
-    await file.close();
-    await diskIo.syncDirectory(directory);
-  }
+  const createLeftoverFile = (disk: SimDisk, path: string): Promise<void> =>
+    restoreSnapshot(disk, [[path, Buffer.from('left over')]]);
 
   test('removes orphans after the staging TTL and ignores foreign files', async () => {
     const disk = testSimDisk('1');
@@ -710,9 +666,7 @@ describe('orphaned and missing body files', () => {
   );
 
   test('an aborted rewrite does not affect the stored body', async () => {
-    const disk = testSimDisk('1');
-    const clock = testClock();
-    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
+    const { disk, clock, store } = await createStore();
     await putFile(store, 1, bytes);
     await (await openWriter(store, 1)).abort('keep');
     for (let i = 0; i < 3; i++) {
@@ -724,8 +678,7 @@ describe('orphaned and missing body files', () => {
   });
 
   test('removes the file of a replaced record at startup', async () => {
-    const disk = testSimDisk('1');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const { disk, store } = await createStore();
     await putFile(store, 1, bytes);
     disk.failNext('remove', 'EIO');
     await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
@@ -767,9 +720,7 @@ describe('orphaned and missing body files', () => {
 
 describe('closing a store while the log is blocked on disk space', () => {
   test('completes and keeps the file of a body whose deletion was not durable', async () => {
-    const disk = testSimDisk('1');
-    const clock = testClock();
-    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
+    const { disk, clock, store } = await createStore();
     await putFile(store, 1, makeBody(1, 3000));
     await waitForBackgroundWork();
     disk.setUsedFraction(1);
@@ -784,14 +735,7 @@ describe('closing a store while the log is blocked on disk space', () => {
     );
     await waitForBackgroundWork();
     expect(store.spaceView().isStalled).toBe(true);
-    const closeResult = await Promise.race([
-      store.close().then(() => 'closed'),
-      new Promise((resolve) => {
-        setTimeout(() => {
-          resolve('still open');
-        }, 500);
-      }),
-    ]);
+    const closeResult = await Promise.race([store.close().then(() => 'closed'), sleep(500, 'still open')]);
     expect(closeResult).toBe('closed');
     expect(new Set(await Promise.all(outcomes))).toEqual(new Set(['rejected']));
     disk.setUsedFraction(null);
@@ -832,8 +776,7 @@ describe('corruption', () => {
   });
 
   test('in one chunk leaves the other chunks readable until the corruption is detected', async () => {
-    const disk = testSimDisk('1');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const { disk, store } = await createStore();
     await putFile(store, 1, bytes);
     disk.flipBit(getBodyPath(bodyId(1)), 2 * CHUNK_BYTES + 5, 1);
     expect(await store.readBody(key, bodyId(1), 0, 2 * CHUNK_BYTES)).not.toBeNull();

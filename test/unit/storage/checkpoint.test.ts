@@ -13,6 +13,7 @@ import { KeyIndex } from '../../../src/storage/index/key-index.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore, type StagedBody } from './store-dump.ts';
 import {
+  smallLogOptions,
   tokenRange,
   ballot,
   bodyId,
@@ -29,15 +30,8 @@ import { testClock, testRandom, testSimDisk, waitTicks, tick } from './test-disk
 import { silentLog } from '../../support/silent-log.ts';
 
 const LOG_DIRECTORY = `${DIRECTORY}/log`;
-const NO_CHECKPOINTS: Partial<LocalStoreOptions> = {
-  maintenance: { checkpointBytes: Infinity, minLiveFraction: 0.5, bytesPerSecond: Infinity },
-};
-const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = {
-  segmentBytes: 4096,
-  recordCacheBytes: 0,
-  bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 10_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
-};
+const NO_CHECKPOINTS = smallLogOptions(Infinity);
+const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = smallLogOptions(10_000);
 
 const makeKey = (n: number): ReturnType<typeof keyAt> => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
 const makeBody = (n: number): Buffer => Buffer.alloc((n * 37) % 300, n & 255);
@@ -114,7 +108,7 @@ async function createTwoCheckpoints(
     ...(await applyRandomChanges(store, random, 1000, 300)),
   ];
   await store.close();
-  const reopened = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+  const reopened = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
   const dump = await dumpStore(reopened, staged);
   await reopened.close();
   expect(listFiles(disk, '.ckpt')).toHaveLength(2);
@@ -132,7 +126,7 @@ describe('checkpoints', () => {
         staged.push(...(await applyRandomChanges(store, random, 1 + boot * 1000, 250)));
         const dump = await dumpStore(store, staged);
         await store.close();
-        const reopened = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+        const reopened = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
         expect(await dumpStore(reopened, staged)).toEqual(dump);
         await reopened.close();
       }
@@ -145,7 +139,7 @@ describe('checkpoints', () => {
     const { disk, dump, staged } = await createTwoCheckpoints('skips');
     const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
     const position = Number(/(\d+)\.ckpt$/.exec(newest)?.[1]);
-    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+    const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
     expect(store.recoveredPosition).toBeGreaterThanOrEqual(position);
     expect(await dumpStore(store, staged)).toEqual(dump);
   });
@@ -158,11 +152,9 @@ describe('checkpoints', () => {
       const { disk, dump, staged } = await createTwoCheckpoints('older');
       disk.flipBit(newest, position, position % 8);
       const errors: string[] = [];
-      const store = await mustOpenStore(
-        disk.boot(),
-        { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS },
-        { log: { ...silentLog, error: (message) => errors.push(message) } },
-      );
+      const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS, {
+        log: { ...silentLog, error: (message) => errors.push(message) },
+      });
       expect(errors).toEqual(['Unreadable checkpoint; falling back to an older one and a longer log replay']);
       expect(await dumpStore(store, staged)).toEqual(dump);
     }
@@ -176,7 +168,7 @@ describe('checkpoints', () => {
     const { disk, dump, staged } = await createTwoCheckpoints('verified');
     const errors: string[] = [];
     const log = { ...silentLog, error: (message: string) => errors.push(message) };
-    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }, { log });
+    const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS, { log });
     const before = listFiles(disk, '.ckpt').sort();
     for (const index of corruptIndexes) disk.flipBit(before[index] ?? '', 1000, 1);
     expect(await store.verifyCheckpoints(tick)).toBe(false);
@@ -187,7 +179,7 @@ describe('checkpoints', () => {
     const intact = before.filter((__, index) => !corruptIndexes.includes(index));
     expect(listFiles(disk, '.ckpt')).toEqual(expect.arrayContaining(intact));
     await store.close();
-    const reopened = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }, { log });
+    const reopened = await mustOpenStore(disk.boot(), NO_CHECKPOINTS, { log });
     expect(await dumpStore(reopened, staged)).toEqual(dump);
     expect(errors).toHaveLength(corruptIndexes.length);
     await reopened.close();
@@ -195,7 +187,7 @@ describe('checkpoints', () => {
 
   test('verification triggers a checkpoint only if the log has grown', async () => {
     const disk = testSimDisk('grown');
-    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+    const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
     await store.promise(makeKey(1), 'n', ballot(1), null);
     expect(await store.verifyCheckpoints(tick)).toBe(true);
     while (store.maintenanceStats().checkpoints === 0) await tick();
@@ -269,11 +261,9 @@ describe('checkpoints', () => {
       await file.sync();
       await file.close();
       const errors: string[] = [];
-      const store = await mustOpenStore(
-        disk.boot(),
-        { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS },
-        { log: { ...silentLog, error: (message) => errors.push(message) } },
-      );
+      const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS, {
+        log: { ...silentLog, error: (message) => errors.push(message) },
+      });
       expect(errors).toHaveLength(1);
       expect(await dumpStore(store, staged)).toEqual(dump);
     }
@@ -307,9 +297,7 @@ describe('checkpoints', () => {
     await store.close();
     expect(listFiles(disk, '.ckpt')).toHaveLength(2);
     for (const path of listFiles(disk, '.ckpt')) disk.flipBit(path, 300, 1);
-    expect(
-      await dumpStore(await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS }), staged),
-    ).toEqual(dump);
+    expect(await dumpStore(await mustOpenStore(disk.boot(), NO_CHECKPOINTS), staged)).toEqual(dump);
   });
 
   test('fails startup if the checkpoint is ahead of the log', async () => {
@@ -333,7 +321,7 @@ describe('checkpoints', () => {
   test('tolerates corrupt headers in segments before the checkpoint', async () => {
     const { disk, dump, staged } = await createTwoCheckpoints('header');
     for (const path of listFiles(disk, '.seg').sort().slice(0, 3)) disk.flipBit(path, 20, 1);
-    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, ...NO_CHECKPOINTS });
+    const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
     expect(await dumpStore(store, staged)).toEqual(dump);
     await store.close();
   });

@@ -8,16 +8,11 @@ import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore } from './store-dump.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
+import { smallLogOptions, ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
 import { testRandom, testSimDisk, waitTicks, tick } from './test-disk.ts';
 
 const CHECKPOINT_BYTES = 20_000;
-const OPTIONS: Partial<LocalStoreOptions> = {
-  segmentBytes: 8192,
-  recordCacheBytes: 0,
-  bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: CHECKPOINT_BYTES, minLiveFraction: 0.5, bytesPerSecond: Infinity },
-};
+const OPTIONS: Partial<LocalStoreOptions> = smallLogOptions(CHECKPOINT_BYTES, 8192);
 const KEYS = 150;
 const SIZE = 400;
 const OVERWRITES = 20;

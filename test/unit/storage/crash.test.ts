@@ -8,7 +8,7 @@ import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/do
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import {
   BATCH_HEADER_BYTES,
   BODY_PREFIX_BYTES,
@@ -17,6 +17,7 @@ import {
 } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import {
+  smallLogOptions,
   tokenRange,
   ballot,
   bodyId,
@@ -28,15 +29,10 @@ import {
   openStore,
   tombstone,
 } from './store-fixture.ts';
-import { testClock, testRandom } from './test-disk.ts';
+import { testSimDisk, testRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
-const SMALL: Partial<LocalStoreOptions> = {
-  segmentBytes: 4096,
-  recordCacheBytes: 0,
-  bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 5000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
-};
+const SMALL: Partial<LocalStoreOptions> = smallLogOptions(5000);
 
 interface RegisterModel {
   promised: Ballot;
@@ -120,14 +116,6 @@ async function check(store: LocalStore, model: Model): Promise<void> {
   expect(store.getPeerPosition(node(2))?.boot ?? 0).toBeGreaterThanOrEqual(model.peerBoot);
 }
 
-function createSimDisk(seed: string, onOperation?: (count: number) => void): SimDisk {
-  const none = { minMs: 0, maxMs: 0 };
-  return new SimDisk(
-    { clock: testClock(), random: testRandom(seed), onOperation: (_operation, count) => onOperation?.(count) },
-    { capacityBytes: 2 ** 30, syncLatency: none, otherLatency: none },
-  );
-}
-
 /** Runs one process lifetime, until it finishes or crashes. After a crash its promises never settle. */
 async function runLifetime(
   disk: SimDisk,
@@ -153,7 +141,7 @@ async function runLifetime(
 async function runWithCrash(seed: string, crashAt: number, steps: number): Promise<number> {
   let operations = 0;
   let hasCrashed = false;
-  const disk = createSimDisk(seed, (count) => {
+  const disk = testSimDisk(seed, (_operation, count) => {
     operations = count;
     if (count !== crashAt) return;
     hasCrashed = true;
@@ -182,7 +170,7 @@ describe('crashes', () => {
     for (let seed = 0; seed < 20; seed++) {
       let crashAt = Infinity;
       let hasCrashed = false;
-      const disk = createSimDisk(`long ${seed}`, (count) => {
+      const disk = testSimDisk(`long ${seed}`, (_operation, count) => {
         if (count < crashAt) return;
         crashAt = Infinity;
         hasCrashed = true;
@@ -205,7 +193,7 @@ describe('crashes', () => {
     for (let seed = 0; seed < 250; seed++) {
       let crashAt = Infinity;
       let hasCrashed = false;
-      const disk = createSimDisk(`torn ${seed}`, (count) => {
+      const disk = testSimDisk(`torn ${seed}`, (_operation, count) => {
         if (count < crashAt) return;
         crashAt = Infinity;
         hasCrashed = true;
@@ -234,7 +222,7 @@ describe('corruption', () => {
 
   /** Writes three batches with one object each. */
   async function writeThreeBatches(): Promise<{ disk: SimDisk; ends: number[] }> {
-    const disk = createSimDisk('corruption');
+    const disk = testSimDisk('corruption');
     const store = await mustOpenStore(disk.boot());
     const ends: number[] = [];
     for (const n of [1, 2, 3]) {
@@ -310,7 +298,7 @@ describe('corruption', () => {
 
   test('at runtime is never served: a body is dropped and a record fails the read', async () => {
     const corruptions: string[] = [];
-    const disk = createSimDisk('running');
+    const disk = testSimDisk('running');
     const store = await mustOpenStore(disk.boot(), SMALL, { onCorruption: (detail) => corruptions.push(detail) });
     const bytes = makeBody(1);
     await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes });
@@ -330,7 +318,7 @@ describe('corruption', () => {
   test('is not reported for a torn tail whose body contains batches from another log', async () => {
     const { disk, ends } = await writeThreeBatches();
     const copied = disk.snapshot().get(LOG)?.subarray(SEGMENT_HEADER_BYTES, ends[2]) ?? Buffer.alloc(0);
-    const other = createSimDisk('other');
+    const other = testSimDisk('other');
     const store = await mustOpenStore(other.boot(), {}, { random: testRandom('another salt') });
     await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: copied });
     await store.close();

@@ -1,13 +1,13 @@
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
 import { MAX_INLINE_BODY_BYTES, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import { readIdentity, writeIdentity } from '../../../src/storage/volume/identity-file.ts';
 import { MAX_LOG_BATCH_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import {
+  makeSingleNodeLayout,
   tokenRange,
   ballot,
   bodyId,
@@ -27,31 +27,6 @@ const body = Buffer.from('the body of an object');
 async function put(store: LocalStore, targetKey = key, n = 1, bytes = body): Promise<void> {
   await store.promise(targetKey, `name ${n}`, ballot(n), { bodyId: bodyId(n), bytes });
   await store.accept(targetKey, `name ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), bytes.length));
-}
-
-function makeLayout(epoch: number): Layout {
-  const member = {
-    nodeId: node(1),
-    name: 'a:1',
-    advertise: 'a:1',
-    tokens: [5 as Position],
-    zone: '',
-    weight: 1,
-    state: 'member' as const,
-  };
-  return {
-    clusterId: node(9) as string as ClusterId,
-    epoch,
-    keyBits: 48,
-    replicas: 3,
-    tokensPerNode: 1,
-    candidatesPerToken: 1,
-    members: [member],
-    voters: [node(1)],
-    phase: 'stable',
-    ranges: [{ end: 5 as Position, old: [node(1)], new: [node(1)], since: new Map([[node(1), epoch]]) }],
-    recoveries: [],
-  };
 }
 
 /** Closes the store cleanly and reopens it on the same disk. */
@@ -336,8 +311,8 @@ describe('token ranges', () => {
     await put(store, inside, 1);
     await put(store, outside, 2);
     await store.raiseWatermark(tokenRange(0, 0), ballot(7));
-    await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
-    await store.adoptLayout(makeLayout(1), [
+    await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeSingleNodeLayout(2) } });
+    await store.adoptLayout(makeSingleNodeLayout(1), [
       tokenRange(0x0001ffffffff, 0x00020fffffff),
       tokenRange(0x00020fffffff, 0x00037fffffff),
     ]);
@@ -346,7 +321,7 @@ describe('token ranges', () => {
     expect(store.head(outside)).not.toBeNull();
     expect([0x0001, 0x0002, 0x0003].map((bucket) => store.watermark(keyAt(bucket * 2 ** 32)).hlc)).toEqual([7, 0, 7]);
     expect((await store.readBody(inside, bodyId(1), 0, 100))?.bytes).toEqual(body);
-    expect(store.layout()).toEqual(makeLayout(1));
+    expect(store.layout()).toEqual(makeSingleNodeLayout(1));
     expect(store.slot()).toEqual({ promised: ZERO_BALLOT, accepted: null });
   });
 });
@@ -356,16 +331,19 @@ describe('node state', () => {
     const disk = testSimDisk('1');
     const before = await mustOpenStore(disk.boot());
     await before.savePromisedBootstrapNode(node(4));
-    await before.adoptLayout(makeLayout(1), []);
-    await before.saveSlot({ promised: ballot(5), accepted: { ballot: ballot(5), value: makeLayout(2) } });
+    await before.adoptLayout(makeSingleNodeLayout(1), []);
+    await before.saveSlot({ promised: ballot(5), accepted: { ballot: ballot(5), value: makeSingleNodeLayout(2) } });
     before.recordPeerPosition(node(2), 3, 1000);
     before.recordPeerPosition(node(2), 2, 9000);
     await before.saveCaughtUpRanges(1, new Set([5 as Position]));
     await before.saveCaughtUpRanges(0, new Set([6 as Position]));
     const store = await restart(before, disk);
     expect(store.promisedBootstrapNode()).toBe(node(4));
-    expect(store.layout()).toEqual(makeLayout(1));
-    expect(store.slot()).toEqual({ promised: ballot(5), accepted: { ballot: ballot(5), value: makeLayout(2) } });
+    expect(store.layout()).toEqual(makeSingleNodeLayout(1));
+    expect(store.slot()).toEqual({
+      promised: ballot(5),
+      accepted: { ballot: ballot(5), value: makeSingleNodeLayout(2) },
+    });
     expect(store.getPeerPosition(node(2))).toEqual({ boot: 3, position: 1000 });
     expect(store.caughtUpRanges()).toEqual(new Set([5]));
     expect(store.nodeId).toBe(before.nodeId);
@@ -375,10 +353,10 @@ describe('node state', () => {
 
   test('abandonLayout clears the layout only for a matching cluster ID', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot());
-    await store.adoptLayout(makeLayout(1), []);
+    await store.adoptLayout(makeSingleNodeLayout(1), []);
     await store.abandonLayout(node(8) as string as ClusterId);
     expect(store.layout()).not.toBeNull();
-    await store.abandonLayout(makeLayout(1).clusterId);
+    await store.abandonLayout(makeSingleNodeLayout(1).clusterId);
     expect(store.layout()).toBeNull();
   });
 });

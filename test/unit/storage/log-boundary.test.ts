@@ -1,4 +1,5 @@
 /** A caller that waits for the end of a log batch (`atBoundary`) must not depend on another caller to commit it. */
+import { setImmediate as nextTick } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
 import { WriteAheadLog } from '../../../src/storage/log/write-ahead-log.ts';
 import { LogSegments } from '../../../src/storage/log/log-segments.ts';
@@ -28,10 +29,7 @@ test('atBoundary commits the open batch if it contains uncommitted records', asy
   log.atBoundary((boundary) => {
     position = boundary?.position ?? null;
   });
-  for (let tick = 0; tick < 50; tick++)
-    await new Promise((resolve) => {
-      setImmediate(resolve);
-    });
+  for (let tick = 0; tick < 50; tick++) await nextTick();
   expect(position).toBeGreaterThan(0);
   expect(log.durablePosition).toBe(position);
 });

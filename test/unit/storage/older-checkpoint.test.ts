@@ -9,16 +9,20 @@ import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore } from './store-dump.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
+import {
+  smallLogOptions,
+  ballot,
+  bodyId,
+  DIRECTORY,
+  keyAt,
+  liveRecord,
+  mustOpenStore,
+  tombstone,
+} from './store-fixture.ts';
 import { testRandom, testSimDisk, waitTicks } from './test-disk.ts';
 
 const BODY_BYTES = 300;
-const OPTIONS: Partial<LocalStoreOptions> = {
-  segmentBytes: 4096,
-  recordCacheBytes: 0,
-  bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 10_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
-};
+const OPTIONS: Partial<LocalStoreOptions> = smallLogOptions(10_000);
 
 const NO_MAINTENANCE: Partial<LocalStoreOptions> = {
   maintenance: { checkpointBytes: Infinity, minLiveFraction: -1, bytesPerSecond: Infinity },

@@ -1,4 +1,5 @@
 /** Two processes share a data directory without a working lock, as on a network volume. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
@@ -21,9 +22,7 @@ const start = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
   mustOpenStore(disk, options, { clock, onFailure: (error) => void failures.push(error) });
 const waitForCheck = async (): Promise<void> => {
   clock.advance(CHECK_INTERVAL_MS);
-  await new Promise((resolve) => {
-    setTimeout(resolve, 20);
-  });
+  await sleep(20);
 };
 const IN_USE_ERROR = { code: 'DHT_ERR_DATA_DIR_IN_USE' };
 

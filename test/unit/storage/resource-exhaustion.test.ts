@@ -8,16 +8,13 @@ import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { DiskMonitor } from '../../../src/storage/volume/disk-monitor.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import { ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
+import { smallLogOptions, ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
 import { testClock, testSimDisk, type TestClock, tick } from './test-disk.ts';
 
 const EXHAUSTION_CODE = 'DHT_ERR_OVERLOADED';
 const CHUNK = 1024;
 const OPTIONS: Partial<LocalStoreOptions> = {
-  segmentBytes: 4096,
-  recordCacheBytes: 0,
-  bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 8192, minLiveFraction: 0.5, bytesPerSecond: Infinity },
+  ...smallLogOptions(8192),
   bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK, lagBytesMax: 4096 },
 };
 const OPERATIONS: readonly SimDiskOperation[] = [

@@ -20,6 +20,7 @@ import {
 } from '../../../src/storage/local-store.ts';
 import { testClock, testRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
+import { buildLayout, buildMember } from '../../support/builders.ts';
 
 export const DIRECTORY = '/data/127.0.0.1_7001';
 
@@ -107,19 +108,16 @@ export function tombstone(version: Ballot): TombstoneRecord {
 /** Builds a stable layout with node 1 as its only member. `since` is the epoch from which that node holds its range. */
 export function makeSingleNodeLayout(epoch: number, since: number | null = epoch, zone = ''): Layout {
   const [nodeId, end] = [node(1), 100 as Position];
-  return {
-    clusterId: nodeId as string as ClusterId,
-    epoch,
-    keyBits: 48,
-    replicas: 3,
-    tokensPerNode: 1,
-    candidatesPerToken: 1,
-    members: [
-      { nodeId, name: '127.0.0.1:7001', advertise: 'a.example:7001', tokens: [end], zone, weight: 1, state: 'member' },
-    ],
-    voters: [nodeId],
-    recoveries: [],
-    phase: 'stable',
-    ranges: [{ end, old: [], new: [nodeId], since: new Map(since === null ? [] : [[nodeId, since]]) }],
-  };
+  return buildLayout(
+    [buildMember(nodeId, '127.0.0.1:7001', [end], { advertise: 'a.example:7001', zone })],
+    [nodeId],
+    [{ end, old: [], new: [nodeId], since: new Map(since === null ? [] : [[nodeId, since]]) }],
+    { clusterId: nodeId as string as ClusterId, epoch },
+  );
+}
+
+/** Small segments and no caches, so that short tests exercise checkpoints, compaction and disk reads. */
+export function smallLogOptions(checkpointBytes: number, segmentBytes = 4096): Partial<LocalStoreOptions> {
+  const maintenance = { ...storeOptions.maintenance, checkpointBytes };
+  return { segmentBytes, recordCacheBytes: 0, bodyCacheBytes: 0, maintenance };
 }

@@ -1,3 +1,4 @@
+import { setImmediate as nextTick } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { warnIfMembersMissing } from '../../../../src/app/program/missing-members.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
@@ -14,9 +15,7 @@ describe('missing member warning', () => {
     const members = liveness.map((state, index) => ({ nodeId: `${index}`, name: `n:${index}`, liveness: state }));
     const { clock } = new FakeAdapters().createDeps();
     warnIfMembersMissing({ view: () => ({ nodeId: '0' }), ring: () => ({ members }) }, { clock, log }, './data');
-    await new Promise((resolve) => {
-      setImmediate(resolve);
-    });
+    await nextTick();
     return log.lines;
   };
 

@@ -242,3 +242,5 @@ function openFile(bytes: Buffer): OpenFile {
 export function jsonResponse(status: number, value: unknown, headers: Record<string, string> = {}): HttpResponse {
   return { status, headers: new Map(Object.entries(headers)), body: Buffer.from(JSON.stringify(value)) };
 }
+
+export const PROGRAM_OPTIONS = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };

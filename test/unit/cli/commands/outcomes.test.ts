@@ -4,7 +4,7 @@ import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import { NoResponseError } from '../../../../src/common/ports/http-client.ts';
-import { FakeAdapters, jsonResponse, type FakeResponse } from './fake-adapters.ts';
+import { PROGRAM_OPTIONS, FakeAdapters, jsonResponse, type FakeResponse } from './fake-adapters.ts';
 
 let adapters: FakeAdapters;
 
@@ -13,8 +13,7 @@ beforeEach(() => {
   adapters.inputFiles.set('a', Buffer.from('x'));
 });
 
-const run = (...args: string[]): Promise<number> =>
-  runCommandLine(args, adapters.createDeps(), { environment: {}, program: ['dht'], version: '1', nodeFlags: [] });
+const run = (...args: string[]): Promise<number> => runCommandLine(args, adapters.createDeps(), PROGRAM_OPTIONS);
 const htmlResponse = (status: number): FakeResponse => ({
   status,
   headers: new Map([['content-type', 'text/html']]),
@@ -151,9 +150,7 @@ describe('a write', () => {
         return outcome;
       };
       const deps = adapters.createDeps({ ...adapters.http, upload });
-      expect(
-        await runCommandLine(['put', 'large'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
-      ).toBe(exitCode);
+      expect(await runCommandLine(['put', 'large'], deps, PROGRAM_OPTIONS)).toBe(exitCode);
     },
   );
 });
@@ -175,9 +172,7 @@ describe('an idempotency key with a future timestamp', () => {
     };
     adapters.handler = ({ headers }) =>
       getKeySeconds(headers['idempotency-key']) > 65 ? KEY_AHEAD : { ...CREATED, status: 204 };
-    expect(
-      await runCommandLine(['rm', 'a', 'b', 'c'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
-    ).toBe(EXIT.OK);
+    expect(await runCommandLine(['rm', 'a', 'b', 'c'], deps, PROGRAM_OPTIONS)).toBe(EXIT.OK);
     expect(getIdempotencyKeys().map(getKeySeconds)).toEqual([Date.UTC(2100, 0, 1) / 1000, 60, 60, 60]);
   });
 

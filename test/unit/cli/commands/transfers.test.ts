@@ -1,9 +1,10 @@
 import { createHash } from 'node:crypto';
+import { setImmediate as nextTick } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
 import { NoResponseError, type HttpRequest } from '../../../../src/common/ports/http-client.ts';
-import { FakeAdapters, jsonResponse, type FakeResponse } from './fake-adapters.ts';
+import { PROGRAM_OPTIONS, FakeAdapters, jsonResponse, type FakeResponse } from './fake-adapters.ts';
 
 let adapters: FakeAdapters;
 
@@ -11,8 +12,7 @@ beforeEach(() => {
   adapters = new FakeAdapters();
 });
 
-const run = (...args: string[]): Promise<number> =>
-  runCommandLine(args, adapters.createDeps(), { environment: {}, program: ['dht'], version: '1', nodeFlags: [] });
+const run = (...args: string[]): Promise<number> => runCommandLine(args, adapters.createDeps(), PROGRAM_OPTIONS);
 const sha256 = (bytes: Uint8Array, encoding: 'hex' | 'base64'): string =>
   createHash('sha256').update(bytes).digest(encoding);
 const getObjectKey = (request: HttpRequest): string =>
@@ -60,6 +60,10 @@ const LARGE_BODY = Buffer.from(Array.from({ length: 3 * 1024 * 1024 }, (_, i) =>
 const NOT_FOUND = jsonResponse(404, { code: 'DHT_ERR_NOT_FOUND', title: 'Object not found', retryable: false });
 
 describe('dht put', () => {
+  beforeEach(() => {
+    adapters.handler = acceptUpload;
+  });
+
   test.each([
     [['a.JPG'], 'image/jpeg'],
     [['a.JPG', '--name', 'b.txt'], 'image/jpeg'],
@@ -67,14 +71,12 @@ describe('dht put', () => {
     [['json'], 'application/octet-stream'],
   ])('%j sets Content-Type to %s', async (args, contentType) => {
     for (const path of ['a.JPG', 'json']) adapters.inputFiles.set(path, Buffer.from('x'));
-    adapters.handler = acceptUpload;
     expect(await run('put', ...args)).toBe(EXIT.OK);
     expect(adapters.requests[0]?.headers['content-type']).toBe(contentType);
   });
 
   test('-r uploads a directory and uses the directory name as the key prefix', async () => {
     for (const path of ['x/dir/a', 'x/dir/sub/b', 'x/dir/sub/ü']) adapters.inputFiles.set(path, Buffer.from(path));
-    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'x/dir')).toBe(EXIT.OK);
     expect(adapters.requests.map(getObjectKey).sort()).toEqual(['dir/a', 'dir/sub/b', 'dir/sub/ü']);
     expect(adapters.requests.find((request) => getObjectKey(request) === 'dir/sub/b')?.body?.toString()).toBe(
@@ -85,7 +87,6 @@ describe('dht put', () => {
   test('-r uses --name as the prefix, and no prefix for "."', async () => {
     adapters.inputFiles.set('dir/a', Buffer.from('1'));
     adapters.inputFiles.set('./b', Buffer.from('2'));
-    adapters.handler = acceptUpload;
     await run('put', '-r', 'dir', '--name', 'other');
     await run('put', '-r', '.');
     expect(adapters.requests.map(getObjectKey)).toEqual(['other/a', 'b']);
@@ -94,7 +95,6 @@ describe('dht put', () => {
   test('uploads the remaining files but exits with an error if a file is skipped', async () => {
     adapters.inputFiles.set('dir/a', Buffer.from('1'));
     adapters.inputFiles.set('dir/p', Buffer.from('pipe'));
-    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'dir')).toBe(EXIT.ERROR);
     expect(adapters.stderr).toBe('dht: skipped dir/p: not a regular file\ndht: 1 skipped, 1 uploaded\n');
     expect(adapters.requests).toHaveLength(1);
@@ -103,7 +103,6 @@ describe('dht put', () => {
   test('skips node data directories without failing', async () => {
     adapters.inputFiles.set('dir/a', Buffer.from('1'));
     adapters.inputFiles.set('dir/data', Buffer.from('node data'));
-    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'dir')).toBe(EXIT.OK);
     expect(adapters.stderr).toBe('dht: skipped dir/data: node data\n');
     expect(adapters.requests.map(getObjectKey)).toEqual(['dir/a']);
@@ -125,14 +124,12 @@ describe('dht put', () => {
 
   test('uploads a repeated path once', async () => {
     adapters.inputFiles.set('a/x', Buffer.from('1'));
-    adapters.handler = acceptUpload;
     expect(await run('put', 'a/x', 'a//x', 'a/x')).toBe(EXIT.OK);
     expect(adapters.requests).toHaveLength(1);
   });
 
   test('-r uploads the other paths if one is missing', async () => {
     for (const path of ['a/x', 'c/x']) adapters.inputFiles.set(path, Buffer.from(path));
-    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'a', 'b', 'c')).toBe(EXIT.ERROR);
     expect(adapters.requests.map(getObjectKey).sort()).toEqual(['a/x', 'c/x']);
   });
@@ -153,7 +150,6 @@ describe('dht put', () => {
 
   test('prints the results for several files as one JSON array', async () => {
     for (let i = 0; i < 20; i++) adapters.inputFiles.set(`d/${i}`, Buffer.from(`${i}`));
-    adapters.handler = acceptUpload;
     expect(await run('put', '-r', 'd', '--json')).toBe(EXIT.OK);
     expect((JSON.parse(adapters.stdout) as { name: string }[]).map(({ name }) => name).sort()).toEqual(
       [...Array(20).keys()].map((i) => `d/${i}`).sort(),
@@ -168,22 +164,12 @@ describe('dht put', () => {
       ...adapters.http,
       upload: async (request: Parameters<typeof adapters.http.upload>[0]) => {
         maxInFlight = Math.max(maxInFlight, ++inFlight);
-        await new Promise((resolve) => {
-          setImmediate(resolve);
-        });
+        await nextTick();
         inFlight -= 1;
         return await adapters.http.upload(request);
       },
     };
-    adapters.handler = acceptUpload;
-    expect(
-      await runCommandLine(['put', '-r', 'd'], adapters.createDeps(http), {
-        environment: {},
-        program: [],
-        version: '',
-        nodeFlags: [],
-      }),
-    ).toBe(EXIT.OK);
+    expect(await runCommandLine(['put', '-r', 'd'], adapters.createDeps(http), PROGRAM_OPTIONS)).toBe(EXIT.OK);
     expect([maxInFlight, adapters.requests.length]).toEqual([8, 50]);
   });
 
@@ -208,13 +194,7 @@ describe('dht put', () => {
   test('-r reports an empty directory', async () => {
     const deps = adapters.createDeps();
     const files = { ...deps.files, isDirectory: () => Promise.resolve(true) };
-    expect(
-      await runCommandLine(
-        ['put', '-r', 'empty'],
-        { ...deps, files },
-        { environment: {}, program: [], version: '', nodeFlags: [] },
-      ),
-    ).toBe(EXIT.OK);
+    expect(await runCommandLine(['put', '-r', 'empty'], { ...deps, files }, PROGRAM_OPTIONS)).toBe(EXIT.OK);
     expect(adapters.stderr).toBe('dht: no files found in empty\n');
   });
 
@@ -238,17 +218,11 @@ describe('dht put', () => {
     for (const name of ['a', 'b']) adapters.inputFiles.set(name, Buffer.from(name));
     const { upload } = adapters.http;
     const slowUpload: typeof upload = async (request) => {
-      for (let ticks = 0; ticks < 3; ticks++)
-        await new Promise((resolve) => {
-          setImmediate(resolve);
-        });
+      for (let ticks = 0; ticks < 3; ticks++) await nextTick();
       return await upload(request);
     };
-    adapters.handler = acceptUpload;
     const deps = adapters.createDeps({ ...adapters.http, upload: slowUpload });
-    expect(
-      await runCommandLine(['put', 'a', 'b'], deps, { environment: {}, program: [], version: '', nodeFlags: [] }),
-    ).toBe(EXIT.OK);
+    expect(await runCommandLine(['put', 'a', 'b'], deps, PROGRAM_OPTIONS)).toBe(EXIT.OK);
     expect(adapters.stderr).toMatch(/^dht: still waiting for http:\/\/localhost:8080 after 5 s; [^\n]+\n$/);
   });
 });

@@ -14,23 +14,18 @@ import {
   type AutoRemovalOptions,
   type RemovalInput,
 } from '../../../../src/cluster/layout/automatic-removal.ts';
-import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import { getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { buildJoiningNode, toSortableNodeId, toHashedNodeId as id } from '../ring/ring-fixture.ts';
+import { steadyState, buildInitialLayout, buildJoiningNode, toHashedNodeId as id } from '../ring/ring-fixture.ts';
 
 const OPTIONS: AutoRemovalOptions = { outAfterMs: 600_000, minObservedDownMs: 10_000 };
 const LONG_OUTAGE: DownMember = { downForMs: 600_000, observedForMs: 10_000 };
 
 function bootstrapLayout(zones: readonly string[], replicas = 3): Layout {
-  return createInitialLayout({
-    clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
-    keyBits: 16,
-    replicas,
-    tokensPerNode: 2,
-    candidatesPerToken: 2,
-    members: zones.map((zone, i) => buildJoiningNode(`n${i}:1`, zone)),
-  });
+  return buildInitialLayout(
+    zones.map((zone, i) => buildJoiningNode(`n${i}:1`, zone)),
+    { replicas },
+  );
 }
 
 const createLayout = (count: number, replicas = 3): Layout =>
@@ -154,16 +149,12 @@ describe('the rebalance that removes a member', () => {
   const layout = createLayout(5);
   const ids = layout.members.map((m) => m.nodeId);
   const live = new Set(ids.filter((nodeId) => nodeId !== memberId(1)));
-  const input = {
-    joins: [],
+  const input = steadyState(layout, {
     leaves: new Set<NodeId>(),
     removals: new Set([memberId(1)]),
     live,
     seen: new Map(ids.map((nodeId) => [nodeId, layout.epoch])),
-    caughtUp: new Map(),
-    layoutAgeMs: 0,
-    caughtUpForMs: 0,
-  };
+  });
   const options = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
 
   test('marks the member as lost, reassigns its token ranges, and omits it from the final layout', () => {

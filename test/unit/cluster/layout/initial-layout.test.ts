@@ -1,18 +1,12 @@
 import { describe, expect, test } from '@jest/globals';
-import type { ClusterId } from '../../../../src/common/domain/ids.ts';
-import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { nodeKey } from '../../../../src/common/domain/hasher.ts';
-import { buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
+import { buildInitialLayout, buildJoiningNode } from '../ring/ring-fixture.ts';
 
 const bootstrapLayout = (names: readonly string[], tokensPerNode = 16) =>
-  createInitialLayout({
-    clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
-    keyBits: 16,
-    replicas: 3,
-    tokensPerNode,
-    candidatesPerToken: 8,
-    members: names.map((name) => buildJoiningNode(name)),
-  });
+  buildInitialLayout(
+    names.map((name) => buildJoiningNode(name)),
+    { tokensPerNode, candidatesPerToken: 8 },
+  );
 
 describe('initial layout', () => {
   test('a single node gets one token range in a stable layout at epoch 1', () => {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
-import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
-import { createInitialLayout, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
+import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import { computeNextRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
 import {
   getRebalanceProgress,
@@ -11,42 +11,21 @@ import {
 } from '../../../../src/cluster/layout/next-layout.ts';
 import { chooseVoters } from '../../../../src/cluster/layout/voter-selection.ts';
 import { getAllReplicaSets, findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { buildJoiningNode, toSortableNodeId, toHashedNodeId } from '../ring/ring-fixture.ts';
+import { buildInitialLayout, steadyState, buildJoiningNode, toHashedNodeId } from '../ring/ring-fixture.ts';
 
 // In replica sets, `old` lists the source replicas of a rebalance and `new` lists the target replicas.
 
 const OPTIONS = { abortAfterMs: 10_000, catchUpWaitMs: 3_000 };
 
 function bootstrapLayout(names: readonly string[], replicas = 3): Layout {
-  return createInitialLayout({
-    clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
-    keyBits: 16,
-    replicas,
-    tokensPerNode: 2,
-    candidatesPerToken: 2,
-    members: names.map((name) => buildJoiningNode(name)),
-  });
+  return buildInitialLayout(
+    names.map((name) => buildJoiningNode(name)),
+    { replicas },
+  );
 }
 
 const toNodeId = toHashedNodeId;
 const memberIds = (layout: Layout): NodeId[] => layout.members.map((member) => member.nodeId);
-
-/**
- * Builds a steady state: all members are up and have persisted the layout, with no pending changes or catch-up reports.
- */
-function planInput(layout: Layout, change: Partial<LayoutPlanInput> = {}): LayoutPlanInput {
-  return {
-    joins: [],
-    leaves: new Set(),
-    removals: new Set(),
-    live: new Set(memberIds(layout)),
-    seen: new Map(memberIds(layout).map((nodeId) => [nodeId, layout.epoch])),
-    caughtUp: new Map(),
-    layoutAgeMs: 0,
-    caughtUpForMs: 0,
-    ...change,
-  };
-}
 
 function liveIds(layout: Layout, ...extraIds: NodeId[]): Set<NodeId> {
   return new Set([...memberIds(layout), ...extraIds]);
@@ -62,35 +41,31 @@ function planOrThrow(layout: Layout, input: LayoutPlanInput): Layout {
   return result;
 }
 
+const plan = (layout: Layout, change: Partial<LayoutPlanInput>): Layout | null =>
+  planNextLayout(layout, steadyState(layout, change), OPTIONS);
+const advance = (layout: Layout, change: Partial<LayoutPlanInput>): Layout =>
+  planOrThrow(layout, steadyState(layout, change));
+
 /** Runs a rebalance to completion with all members up. */
 function rebalance(layout: Layout, change: { joins?: JoiningNode[]; leaves?: NodeId[] }): Layout {
   const joins = change.joins ?? [];
-  const transitional = planOrThrow(
-    layout,
-    planInput(layout, {
-      joins,
-      leaves: new Set(change.leaves),
-      live: liveIds(layout, ...joins.map((j) => j.nodeId)),
-    }),
-  );
-  return planOrThrow(
-    transitional,
-    planInput(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)) }),
-  );
+  const transitional = advance(layout, {
+    joins,
+    leaves: new Set(change.leaves),
+    live: liveIds(layout, ...joins.map((j) => j.nodeId)),
+  });
+  return advance(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)) });
 }
 
 describe('a stable layout', () => {
   const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
 
   test('is unchanged when nothing is pending', () => {
-    expect(planNextLayout(layout, planInput(layout), OPTIONS)).toBeNull();
+    expect(planNextLayout(layout, steadyState(layout), OPTIONS)).toBeNull();
   });
 
   test('adds a live joining node to the target replica sets and leaves the source sets and voters unchanged', () => {
-    const transitional = planOrThrow(
-      layout,
-      planInput(layout, { joins: [buildJoiningNode('e:1')], live: liveIds(layout, toNodeId('e:1')) }),
-    );
+    const transitional = advance(layout, { joins: [buildJoiningNode('e:1')], live: liveIds(layout, toNodeId('e:1')) });
     expect(transitional).toMatchObject({ epoch: 2, phase: 'moving', voters: layout.voters });
     expect(findMember(transitional, toNodeId('e:1'))?.state).toBe('joining');
     for (const sets of getAllReplicaSets(transitional)) {
@@ -102,20 +77,15 @@ describe('a stable layout', () => {
   });
 
   test('ignores join requests from down nodes and existing members', () => {
-    expect(
-      planNextLayout(layout, planInput(layout, { joins: [buildJoiningNode('e:1'), buildJoiningNode('a:1')] }), OPTIONS),
-    ).toBeNull();
+    expect(plan(layout, { joins: [buildJoiningNode('e:1'), buildJoiningNode('a:1')] })).toBeNull();
   });
 
   test('batches all pending changes into one rebalance', () => {
-    const transitional = planOrThrow(
-      layout,
-      planInput(layout, {
-        joins: [buildJoiningNode('e:1'), buildJoiningNode('f:1')],
-        leaves: new Set([toNodeId('a:1')]),
-        live: liveIds(layout, toNodeId('e:1'), toNodeId('f:1')),
-      }),
-    );
+    const transitional = advance(layout, {
+      joins: [buildJoiningNode('e:1'), buildJoiningNode('f:1')],
+      leaves: new Set([toNodeId('a:1')]),
+      live: liveIds(layout, toNodeId('e:1'), toNodeId('f:1')),
+    });
     expect(
       transitional.members
         .filter((m) => m.state === 'joining')
@@ -128,32 +98,27 @@ describe('a stable layout', () => {
 
   test('applies a feasible subset when the whole batch is infeasible', () => {
     const singleNodeLayout = bootstrapLayout(['a:1']);
-    const transitional = planOrThrow(
-      singleNodeLayout,
-      planInput(singleNodeLayout, {
-        joins: [buildJoiningNode('b:1')],
-        leaves: new Set([toNodeId('a:1'), toNodeId('z:1')]),
-        live: liveIds(singleNodeLayout, toNodeId('b:1')),
-      }),
-    );
+    const transitional = advance(singleNodeLayout, {
+      joins: [buildJoiningNode('b:1')],
+      leaves: new Set([toNodeId('a:1'), toNodeId('z:1')]),
+      live: liveIds(singleNodeLayout, toNodeId('b:1')),
+    });
     expect(transitional.epoch).toBe(2);
     const twoNodeLayout = bootstrapLayout(['a:1', 'b:1']);
-    const leaving = planOrThrow(twoNodeLayout, planInput(twoNodeLayout, { leaves: new Set(memberIds(twoNodeLayout)) }));
+    const leaving = advance(twoNodeLayout, { leaves: new Set(memberIds(twoNodeLayout)) });
     expect(leaving.members.filter((m) => m.state === 'leaving')).toHaveLength(1);
   });
 
   test('defers a rebalance while a moving range would lack a live quorum', () => {
     const live = new Set([toNodeId('a:1'), toNodeId('b:1'), toNodeId('e:1')]);
-    expect(planNextLayout(layout, planInput(layout, { joins: [buildJoiningNode('e:1')], live }), OPTIONS)).toBeNull();
+    expect(plan(layout, { joins: [buildJoiningNode('e:1')], live })).toBeNull();
   });
 
   test('defers a rebalance while the only new replica of a range is down', () => {
     const unreplicated = bootstrapLayout(['a:1', 'b:1', 'c:1'], 1);
     const leaves = new Set([toNodeId('a:1')]);
-    expect(planNextLayout(unreplicated, planInput(unreplicated, { leaves }), OPTIONS)).not.toBeNull();
-    expect(
-      planNextLayout(unreplicated, planInput(unreplicated, { leaves, live: new Set([toNodeId('a:1')]) }), OPTIONS),
-    ).toBeNull();
+    expect(plan(unreplicated, { leaves })).not.toBeNull();
+    expect(plan(unreplicated, { leaves, live: new Set([toNodeId('a:1')]) })).toBeNull();
   });
 
   test('distinguishes leaving members, which stream their data, from lost members', () => {
@@ -162,7 +127,7 @@ describe('a stable layout', () => {
       leaves: new Set([toNodeId('a:1')]),
       removals: new Set([toNodeId('a:1'), toNodeId('b:1')]),
     };
-    const transitional = planOrThrow(layout, planInput(layout, { ...change, live: liveIds(layout, toNodeId('e:1')) }));
+    const transitional = advance(layout, { ...change, live: liveIds(layout, toNodeId('e:1')) });
     expect(findMember(transitional, toNodeId('a:1'))?.state).toBe('leaving');
     expect(findMember(transitional, toNodeId('b:1'))?.state).toBe('lost');
   });
@@ -170,14 +135,11 @@ describe('a stable layout', () => {
   test('keeps the source and target replica sets of every position when it merges ranges', () => {
     let current = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
     for (const name of ['e:1', 'f:1', 'g:1']) {
-      const transitional = planOrThrow(
-        current,
-        planInput(current, { joins: [buildJoiningNode(name)], live: liveIds(current, toNodeId(name)) }),
-      );
-      const stable = planOrThrow(
-        transitional,
-        planInput(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)) }),
-      );
+      const transitional = advance(current, {
+        joins: [buildJoiningNode(name)],
+        live: liveIds(current, toNodeId(name)),
+      });
+      const stable = advance(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)) });
       for (const { end } of [...current.ranges, ...transitional.ranges, ...stable.ranges]) {
         const sets = findReplicaSets(transitional, end);
         expect(sets.old).toEqual(findReplicaSets(current, end).old);
@@ -189,7 +151,7 @@ describe('a stable layout', () => {
 
   test('does not merge adjacent ranges that differ in their source replicas or replica start epochs', () => {
     const twoNodeLayout = bootstrapLayout(['a:1', 'b:1'], 1);
-    const transitional = planOrThrow(twoNodeLayout, planInput(twoNodeLayout, { leaves: new Set([toNodeId('b:1')]) }));
+    const transitional = advance(twoNodeLayout, { leaves: new Set([toNodeId('b:1')]) });
     for (const { end } of twoNodeLayout.ranges)
       expect(findReplicaSets(transitional, end).old).toEqual(findReplicaSets(twoNodeLayout, end).old);
     const singleNodeLayout = bootstrapLayout(['a:1'], 1);
@@ -219,24 +181,15 @@ describe('a stable layout', () => {
 
   test('never removes the last member', () => {
     const singleNodeLayout = bootstrapLayout(['a:1']);
-    expect(
-      planNextLayout(
-        singleNodeLayout,
-        planInput(singleNodeLayout, { leaves: new Set(memberIds(singleNodeLayout)) }),
-        OPTIONS,
-      ),
-    ).toBeNull();
+    expect(plan(singleNodeLayout, { leaves: new Set(memberIds(singleNodeLayout)) })).toBeNull();
   });
 
   test("transfers a member's tokens to a new node ID with the same name", () => {
     const replacementNode = buildJoiningNode('b:1', '', toNodeId('b replacement'));
-    const transitional = planOrThrow(
-      layout,
-      planInput(layout, {
-        joins: [replacementNode],
-        live: new Set([toNodeId('a:1'), toNodeId('c:1'), toNodeId('d:1'), replacementNode.nodeId]),
-      }),
-    );
+    const transitional = advance(layout, {
+      joins: [replacementNode],
+      live: new Set([toNodeId('a:1'), toNodeId('c:1'), toNodeId('d:1'), replacementNode.nodeId]),
+    });
     expect(findMember(transitional, replacementNode.nodeId)).toMatchObject({
       state: 'joining',
       tokens: findMember(layout, toNodeId('b:1'))?.tokens,
@@ -249,15 +202,12 @@ describe('a stable layout', () => {
 
   test('admits only the first live node when two nodes join under the same name', () => {
     const [first, second] = [buildJoiningNode('e:1', '', toNodeId('1')), buildJoiningNode('e:1', '', toNodeId('2'))];
-    const transitional = planOrThrow(
-      layout,
-      planInput(layout, { joins: [first, second], live: liveIds(layout, second.nodeId) }),
-    );
+    const transitional = advance(layout, { joins: [first, second], live: liveIds(layout, second.nodeId) });
     expect(memberIds(transitional)).toContain(second.nodeId);
-    const layoutWithBothLive = planOrThrow(
-      layout,
-      planInput(layout, { joins: [first, second], live: liveIds(layout, first.nodeId, second.nodeId) }),
-    );
+    const layoutWithBothLive = advance(layout, {
+      joins: [first, second],
+      live: liveIds(layout, first.nodeId, second.nodeId),
+    });
     expect(layoutWithBothLive.members.filter((m) => m.state === 'joining').map((m) => m.nodeId)).toEqual([
       first.nodeId,
     ]);
@@ -266,43 +216,35 @@ describe('a stable layout', () => {
 
 describe('a transitional layout (phase `moving`, during a rebalance)', () => {
   const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
-  const transitional = planOrThrow(
-    layout,
-    planInput(layout, {
-      joins: [buildJoiningNode('e:1')],
-      leaves: new Set([toNodeId('a:1')]),
-      live: liveIds(layout, toNodeId('e:1')),
-    }),
-  );
+  const transitional = advance(layout, {
+    joins: [buildJoiningNode('e:1')],
+    leaves: new Set([toNodeId('a:1')]),
+    live: liveIds(layout, toNodeId('e:1')),
+  });
   const remainingIds = memberIds(transitional).filter((nodeId) => nodeId !== toNodeId('a:1'));
 
   test('waits until a quorum of the target replicas has caught up on every moving range', () => {
-    expect(planNextLayout(transitional, planInput(transitional, { layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
+    expect(plan(transitional, { layoutAgeMs: 60_000 })).toBeNull();
     expect(
       getRebalanceProgress(
         transitional,
-        planInput(transitional, { caughtUp: catchUpReports(transitional, [remainingIds[0] as NodeId]) }),
+        steadyState(transitional, { caughtUp: catchUpReports(transitional, [remainingIds[0] as NodeId]) }),
       ),
     ).toBe('waiting');
     const incomplete = catchUpReports(transitional, remainingIds);
     const lastMovingRange = getAllReplicaSets(transitional).findLast((sets) => sets.isMoving);
     for (const [nodeId, ends] of incomplete)
       incomplete.set(nodeId, new Set([...ends].filter((end) => end !== lastMovingRange?.end)));
-    expect(
-      planNextLayout(transitional, planInput(transitional, { caughtUp: incomplete, caughtUpForMs: 60_000 }), OPTIONS),
-    ).toBeNull();
+    expect(plan(transitional, { caughtUp: incomplete, caughtUpForMs: 60_000 })).toBeNull();
   });
 
   test('completes immediately when every live target replica has caught up', () => {
-    const stable = planOrThrow(
-      transitional,
-      planInput(transitional, { caughtUp: catchUpReports(transitional, remainingIds) }),
-    );
+    const stable = advance(transitional, { caughtUp: catchUpReports(transitional, remainingIds) });
     expect(stable).toMatchObject({ epoch: 3, phase: 'stable' });
     expect(memberIds(stable)).toEqual(remainingIds);
     expect(stable.members.every((m) => m.state === 'member')).toBe(true);
     for (const sets of getAllReplicaSets(transitional)) expect(findReplicaSets(stable, sets.end).old).toEqual(sets.new);
-    const inputWithOneDown = planInput(transitional, {
+    const inputWithOneDown = steadyState(transitional, {
       caughtUp: catchUpReports(transitional, remainingIds.slice(1)),
       live: new Set(memberIds(transitional).filter((n) => n !== remainingIds[0])),
     });
@@ -310,7 +252,7 @@ describe('a transitional layout (phase `moving`, during a rebalance)', () => {
   });
 
   test('waits catchUpWaitMs for the remaining live replicas once a quorum has caught up', () => {
-    const quorumCaughtUp = planInput(transitional, {
+    const quorumCaughtUp = steadyState(transitional, {
       caughtUp: catchUpReports(transitional, remainingIds.slice(1)),
       caughtUpForMs: 2_999,
     });
@@ -324,7 +266,7 @@ describe('a transitional layout (phase `moving`, during a rebalance)', () => {
       memberIds(transitional).map((nodeId) => [nodeId, nodeId === toNodeId('e:1') ? 0 : transitional.epoch]),
     );
     const others = remainingIds.filter((nodeId) => nodeId !== toNodeId('e:1'));
-    const input = planInput(transitional, {
+    const input = steadyState(transitional, {
       seen,
       live: new Set(others),
       caughtUp: catchUpReports(transitional, others),
@@ -335,25 +277,20 @@ describe('a transitional layout (phase `moving`, during a rebalance)', () => {
   });
 
   test('defers new changes until it completes', () => {
-    const stable = planOrThrow(
-      transitional,
-      planInput(transitional, {
-        caughtUp: catchUpReports(transitional, remainingIds),
-        joins: [buildJoiningNode('f:1')],
-        live: liveIds(transitional, toNodeId('f:1')),
-      }),
-    );
+    const stable = advance(transitional, {
+      caughtUp: catchUpReports(transitional, remainingIds),
+      joins: [buildJoiningNode('f:1')],
+      live: liveIds(transitional, toNodeId('f:1')),
+    });
     expect(memberIds(stable)).not.toContain(toNodeId('f:1'));
   });
 
   test('is aborted after 10 s if the joining node is down', () => {
     const live = new Set(memberIds(layout));
-    expect(planNextLayout(transitional, planInput(transitional, { live, layoutAgeMs: 9_999 }), OPTIONS)).toBeNull();
+    expect(plan(transitional, { live, layoutAgeMs: 9_999 })).toBeNull();
     const others = new Set(memberIds(transitional).filter((nodeId) => nodeId !== toNodeId('a:1')));
-    expect(
-      planNextLayout(transitional, planInput(transitional, { live: others, layoutAgeMs: 60_000 }), OPTIONS),
-    ).toBeNull();
-    const aborted = planOrThrow(transitional, planInput(transitional, { live, layoutAgeMs: 10_000 }));
+    expect(plan(transitional, { live: others, layoutAgeMs: 60_000 })).toBeNull();
+    const aborted = advance(transitional, { live, layoutAgeMs: 10_000 });
     expect(aborted).toMatchObject({ epoch: 3, phase: 'stable', voters: layout.voters });
     expect(memberIds(aborted)).toEqual(memberIds(layout));
     for (const sets of getAllReplicaSets(transitional))
@@ -361,15 +298,15 @@ describe('a transitional layout (phase `moving`, during a rebalance)', () => {
   });
 
   test('is aborted if a moving range lacks a live quorum of its source or target replicas', () => {
-    const leaving = planOrThrow(layout, planInput(layout, { leaves: new Set([toNodeId('a:1')]) }));
-    expect(planNextLayout(leaving, planInput(leaving, { layoutAgeMs: 60_000 }), OPTIONS)).toBeNull();
+    const leaving = advance(layout, { leaves: new Set([toNodeId('a:1')]) });
+    expect(plan(leaving, { layoutAgeMs: 60_000 })).toBeNull();
     const live = new Set([toNodeId('c:1'), toNodeId('d:1')]);
-    expect(planOrThrow(leaving, planInput(leaving, { live, layoutAgeMs: 10_000 })).members).toHaveLength(4);
+    expect(advance(leaving, { live, layoutAgeMs: 10_000 }).members).toHaveLength(4);
   });
 
   test('completes only if a majority of the next voters is up and has the current layout', () => {
     const seen = new Map<NodeId, Epoch>(memberIds(transitional).map((nodeId) => [nodeId, transitional.epoch - 1]));
-    const input = planInput(transitional, { caughtUp: catchUpReports(transitional, remainingIds), seen });
+    const input = steadyState(transitional, { caughtUp: catchUpReports(transitional, remainingIds), seen });
     expect(planNextLayout(transitional, input, OPTIONS)).toBeNull();
     for (const nodeId of remainingIds.slice(0, 3)) seen.set(nodeId, transitional.epoch);
     expect(planOrThrow(transitional, input).phase).toBe('stable');
@@ -428,16 +365,13 @@ describe('voters (the members that vote on layout changes)', () => {
     const [leavingNode, other] = layout.voters as [NodeId, NodeId, NodeId];
     expect(rebalance(layout, { leaves: [leavingNode] }).voters).not.toContain(leavingNode);
     const expanded = rebalance(layout, { joins: [buildJoiningNode('e:1')] });
-    const transitional = planOrThrow(
-      expanded,
-      planInput(expanded, { joins: [buildJoiningNode('f:1')], live: liveIds(expanded, toNodeId('f:1')) }),
-    );
+    const transitional = advance(expanded, {
+      joins: [buildJoiningNode('f:1')],
+      live: liveIds(expanded, toNodeId('f:1')),
+    });
     const live = new Set(memberIds(transitional).filter((nodeId) => nodeId !== other));
     expect(
-      planOrThrow(
-        transitional,
-        planInput(transitional, { live, caughtUp: catchUpReports(transitional, memberIds(transitional)) }),
-      ).voters,
+      advance(transitional, { live, caughtUp: catchUpReports(transitional, memberIds(transitional)) }).voters,
     ).not.toContain(other);
   });
 });
@@ -453,25 +387,16 @@ describe('the effective replication factor', () => {
     expect(getReplicaCounts()).toEqual([3]);
     layout = rebalance(layout, { leaves: [toNodeId('a:1')] });
     expect(getReplicaCounts()).toEqual([2]);
-    const transitional = planOrThrow(layout, planInput(layout, { leaves: new Set([toNodeId('b:1')]) }));
+    const transitional = advance(layout, { leaves: new Set([toNodeId('b:1')]) });
     for (const sets of getAllReplicaSets(transitional)) expect(sets.new).toEqual([toNodeId('c:1')]);
-    layout = planOrThrow(
-      transitional,
-      planInput(transitional, { caughtUp: catchUpReports(transitional, [toNodeId('c:1')]) }),
-    );
+    layout = advance(transitional, { caughtUp: catchUpReports(transitional, [toNodeId('c:1')]) });
     expect(getReplicaCounts()).toEqual([1]);
     expect(layout.epoch).toBe(9);
   });
 
   test('drops from 2 to 1 only if both members are up', () => {
     const layout = bootstrapLayout(['a:1', 'b:1']);
-    expect(
-      planNextLayout(
-        layout,
-        planInput(layout, { leaves: new Set([toNodeId('a:1')]), live: new Set([toNodeId('b:1')]) }),
-        OPTIONS,
-      ),
-    ).toBeNull();
+    expect(plan(layout, { leaves: new Set([toNodeId('a:1')]), live: new Set([toNodeId('b:1')]) })).toBeNull();
   });
 });
 
@@ -479,10 +404,7 @@ describe('the epoch in which a node became a replica of a range (`since`)', () =
   const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
   const joiningId = toNodeId('e:1');
   const startJoin = (seen: ReadonlyMap<NodeId, Epoch>): Layout =>
-    planOrThrow(
-      layout,
-      planInput(layout, { joins: [buildJoiningNode('e:1')], live: liveIds(layout, joiningId), seen }),
-    );
+    advance(layout, { joins: [buildJoiningNode('e:1')], live: liveIds(layout, joiningId), seen });
 
   test('is the epoch of the rebalance for an added replica and unset for existing replicas', () => {
     const transitional = startJoin(new Map(memberIds(layout).map((nodeId) => [nodeId, 1])));
@@ -499,34 +421,25 @@ describe('the epoch in which a node became a replica of a range (`since`)', () =
     const b = toNodeId('b:1');
     const buildReportsWithStaleB = (source: Layout): Map<NodeId, Epoch> =>
       new Map(memberIds(source).map((nodeId) => [nodeId, nodeId === b ? 1 : source.epoch]));
-    const transitional = planOrThrow(layout, planInput(layout, { leaves: new Set([toNodeId('a:1')]) }));
+    const transitional = advance(layout, { leaves: new Set([toNodeId('a:1')]) });
     const caughtUp = catchUpReports(transitional, memberIds(transitional));
-    const unreported = planOrThrow(
-      transitional,
-      planInput(transitional, { caughtUp, seen: buildReportsWithStaleB(transitional) }),
-    );
+    const unreported = advance(transitional, { caughtUp, seen: buildReportsWithStaleB(transitional) });
     expect(unreported.ranges.some((range) => range.since.get(b) === 2)).toBe(true);
     for (const range of unreported.ranges)
       expect(range.since).toEqual(new Map(findReplicaSets(layout, range.end).all.includes(b) ? [] : [[b, 2]]));
-    const reported = planOrThrow(transitional, planInput(transitional, { caughtUp }));
+    const reported = advance(transitional, { caughtUp });
     expect(reported.ranges.every((range) => range.since.size === 0)).toBe(true);
   });
 
   test('is reset for a node that rejoins', () => {
     // Aborting the rebalance removes the joining node, so its next join gets a new `since` epoch.
     const transitional = startJoin(new Map());
-    const aborted = planOrThrow(
-      transitional,
-      planInput(transitional, { live: new Set(memberIds(layout)), layoutAgeMs: 10_000, seen: new Map() }),
-    );
-    const rejoined = planOrThrow(
-      aborted,
-      planInput(aborted, {
-        joins: [buildJoiningNode('e:1')],
-        live: liveIds(aborted, joiningId),
-        seen: new Map([[joiningId, 3]]),
-      }),
-    );
+    const aborted = advance(transitional, { live: new Set(memberIds(layout)), layoutAgeMs: 10_000, seen: new Map() });
+    const rejoined = advance(aborted, {
+      joins: [buildJoiningNode('e:1')],
+      live: liveIds(aborted, joiningId),
+      seen: new Map([[joiningId, 3]]),
+    });
     const sinceEpochs = new Set(
       rejoined.ranges.flatMap((range) => (range.since.has(joiningId) ? [range.since.get(joiningId)] : [])),
     );
@@ -535,17 +448,11 @@ describe('the epoch in which a node became a replica of a range (`since`)', () =
 
   test('keeps otherwise equal ranges separate only until the member reports the epoch', () => {
     const b = toNodeId('b:1');
-    const transitional = planOrThrow(layout, planInput(layout, { leaves: new Set([toNodeId('a:1')]) }));
+    const transitional = advance(layout, { leaves: new Set([toNodeId('a:1')]) });
     const seen = new Map<NodeId, Epoch>(memberIds(transitional).map((nodeId) => [nodeId, nodeId === b ? 1 : 2]));
-    const unreported = planOrThrow(
-      transitional,
-      planInput(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)), seen }),
-    );
+    const unreported = advance(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)), seen });
     // With three members and three replicas, ranges differ only in `since` and replica order.
-    const others = planOrThrow(
-      transitional,
-      planInput(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)) }),
-    );
+    const others = advance(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)) });
     expect(unreported.ranges.length).toBeGreaterThan(others.ranges.length);
     const later = rebalance(rebalance(unreported, { joins: [buildJoiningNode('e:1')] }), { leaves: [joiningId] });
     expect(later.ranges.map((range) => range.end)).toEqual(others.ranges.map((range) => range.end));

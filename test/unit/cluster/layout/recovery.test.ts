@@ -10,7 +10,6 @@ import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../../../src/common/encoding/layout-encoding.ts';
 import { planAdoption } from '../../../../src/cluster/layout/adoption.ts';
 import { compareLineage } from '../../../../src/cluster/layout/lineage.ts';
-import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { isMajority, planNextLayout } from '../../../../src/cluster/layout/next-layout.ts';
 import {
   assessRecovery,
@@ -19,20 +18,22 @@ import {
   hasQuorumWithout,
 } from '../../../../src/cluster/layout/recovery.ts';
 import { getAllReplicaSets, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { buildJoiningNode, toSortableNodeId, toHashedNodeId as id } from '../ring/ring-fixture.ts';
+import {
+  steadyState,
+  buildInitialLayout,
+  buildJoiningNode,
+  toSortableNodeId,
+  toHashedNodeId as id,
+} from '../ring/ring-fixture.ts';
 
 const RECOVERY: RecoveryRecord = { epoch: 1_000_001, fromEpoch: 1, atMs: 5, by: 'n0:1', lost: ['n1:1'] };
 const OPTIONS = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
 
 function createLayout(count: number, replicas: number): Layout {
-  return createInitialLayout({
-    clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
-    keyBits: 16,
-    replicas,
-    tokensPerNode: 2,
-    candidatesPerToken: 2,
-    members: Array.from({ length: count }, (_, i) => buildJoiningNode(`n${i}:1`)),
-  });
+  return buildInitialLayout(
+    Array.from({ length: count }, (_, i) => buildJoiningNode(`n${i}:1`)),
+    { replicas },
+  );
 }
 
 const toNodeIds = (...numbers: readonly number[]): ReadonlySet<NodeId> => new Set(numbers.map((i) => id(`n${i}:1`)));
@@ -53,16 +54,12 @@ function completeRebalance(layout: Layout, lostIds: ReadonlySet<NodeId>, layoutA
   const caughtUp = new Map(survivors.map((nodeId) => [nodeId, new Set(layout.ranges.map((range) => range.end))]));
   return planNextLayout(
     layout,
-    {
-      joins: [],
-      leaves: new Set(),
-      removals: new Set(),
+    steadyState(layout, {
       live: new Set(survivors),
       seen: new Map(survivors.map((nodeId) => [nodeId, layout.epoch])),
       caughtUp,
       layoutAgeMs,
-      caughtUpForMs: 0,
-    },
+    }),
     OPTIONS,
   );
 }

@@ -1,33 +1,16 @@
 /** Automatic removal of down members in small clusters, on a virtual clock. */
 import { describe, expect, test } from '@jest/globals';
-import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { buildJoinEvent, expectWithin, OPTIONS, startNodes } from './membership-fixture.ts';
 
 const REMOVAL_DELAY_MS = 30_000;
-const options = {
-  ring: { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
-  latencyMs: [0.2, 3],
-  writeMs: [0.5, 5],
-  catchUpMs: [5, 60],
-  outAfterMs: REMOVAL_DELAY_MS,
-} as const;
+const options = { ...OPTIONS, outAfterMs: REMOVAL_DELAY_MS };
 const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'localhost:7403', 'localhost:7404'] as const;
 const [a, b, c, d, e] = NAMES;
 
-const createJoinEvent = (seeds: readonly string[]): MembershipEvent => ({
-  kind: 'join',
-  seeds,
-  initialNames: [],
-  whenMember: 'stay',
-  timeoutMs: null,
-});
-
 function createCluster(...names: readonly string[]): MembershipRing {
   const cluster = new MembershipRing(1, options);
-  names.forEach((name, i) => {
-    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent([names[0] as string]));
-    cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
-  });
+  startNodes(cluster, names);
   cluster.run(cluster.nowMs + 5000);
   return cluster;
 }
@@ -50,7 +33,7 @@ describe('a member that stays down', () => {
     const elapsedMs = measureRemovalMs(cluster, a, c, 60_000) ?? 0;
     expect(elapsedMs).toBeGreaterThan(REMOVAL_DELAY_MS);
     expect(elapsedMs).toBeLessThan(REMOVAL_DELAY_MS + 10_000);
-    expect(cluster.run(cluster.nowMs + 2_000, () => cluster.checkNeighbors([a, b, d]).length === 0)).toBe(true);
+    expectWithin(cluster, 2_000, () => cluster.checkNeighbors([a, b, d]).length === 0);
   });
 
   test('is kept in a three-node cluster, which reports the reason', () => {
@@ -68,7 +51,7 @@ describe('a member that stays down', () => {
     for (let outage = 0; outage < 4; outage++) {
       cluster.crash(c);
       expect(measureRemovalMs(cluster, a, c, 25_000)).toBeNull();
-      cluster.start(c, createJoinEvent([a]));
+      cluster.start(c, buildJoinEvent([a]));
       cluster.run(cluster.nowMs + 3000);
     }
     expect(cluster.checkNeighbors([a, b, c, d])).toEqual([]);
@@ -84,7 +67,7 @@ describe('a member that stays down', () => {
     cluster.run(cluster.nowMs + REMOVAL_DELAY_MS + 3_000);
     for (const name of others) {
       cluster.crash(name);
-      cluster.start(name, createJoinEvent([a]));
+      cluster.start(name, buildJoinEvent([a]));
       cluster.run(cluster.nowMs + 500);
     }
     const elapsedMs = measureRemovalMs(cluster, others[0] as string, victim, 60_000) ?? Infinity;
@@ -121,7 +104,7 @@ describe('a removed member that returns', () => {
     expect(measureRemovalMs(cluster, a, c, 60_000)).not.toBeNull();
     const removalEpoch = cluster.machine(a).clusterView()?.layout.epoch ?? 0;
     cluster.start(c, null);
-    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
+    expectWithin(cluster, 10_000, () => cluster.checkNeighbors([a, b, c, d]).length === 0);
     expect(cluster.node(c).disk.nodeId).toBe(nodeId);
     expect(cluster.node(c).outcome.left).toBe(false);
     expect(cluster.machine(c).clusterView()?.layout.epoch).toBeGreaterThan(removalEpoch);
@@ -129,29 +112,24 @@ describe('a removed member that returns', () => {
 
   test('does not mistake its in-progress removal for a voluntary leave', () => {
     const cluster = new MembershipRing(2, { ...options, catchUpMs: [3000, 4000] });
-    [a, b, c, d].forEach((name, i) => {
-      cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent([a]));
-      cluster.run(cluster.nowMs + 20_000, () => cluster.node(name).outcome.joined);
-    });
+    startNodes(cluster, [a, b, c, d], 20_000);
     cluster.run(cluster.nowMs + 10_000);
     cluster.crash(c);
-    expect(
-      cluster.run(
-        cluster.nowMs + 60_000,
-        () =>
-          cluster
-            .machine(a)
-            .clusterView()
-            ?.layout.members.some((m) => m.name === c && m.state === 'lost') === true,
-      ),
-    ).toBe(true);
+    expectWithin(
+      cluster,
+      60_000,
+      () =>
+        cluster
+          .machine(a)
+          .clusterView()
+          ?.layout.members.some((m) => m.name === c && m.state === 'lost') === true,
+    );
     cluster.start(c, null);
-    expect(
-      cluster.run(
-        cluster.nowMs + 40_000,
-        () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.machine(c).state.kind === 'member',
-      ),
-    ).toBe(true);
+    expectWithin(
+      cluster,
+      40_000,
+      () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.machine(c).state.kind === 'member',
+    );
     expect(cluster.node(c).outcome.left).toBe(false);
   });
 });

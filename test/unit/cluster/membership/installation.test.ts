@@ -5,27 +5,14 @@
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { buildJoinEvent, expectWithin, OPTIONS } from './membership-fixture.ts';
 
-const ringConfig = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
 const NAMES = ['dht-0:7400', 'dht-1:7400', 'dht-2:7400', 'dht-3:7400', 'dht-4:7400'] as const;
 const INITIAL_NAMES = NAMES.slice(0, 3);
-const joinEvent: MembershipEvent = {
-  kind: 'join',
-  seeds: INITIAL_NAMES,
-  initialNames: INITIAL_NAMES,
-  whenMember: 'stay',
-  timeoutMs: null,
-};
+const joinEvent: MembershipEvent = buildJoinEvent(INITIAL_NAMES, { initialNames: INITIAL_NAMES });
 
 function createCluster(seed: number): MembershipRing {
-  return new MembershipRing(seed, {
-    ring: ringConfig,
-    latencyMs: [0.2, 3],
-    writeMs: [0.5, 5],
-    catchUpMs: [5, 60],
-    outAfterMs: null,
-    hasRecord: true,
-  });
+  return new MembershipRing(seed, { ...OPTIONS, outAfterMs: null, hasRecord: true });
 }
 
 const areMembers = (cluster: MembershipRing, names: readonly string[]): boolean =>
@@ -58,7 +45,7 @@ describe('a cluster whose ID is recorded externally', () => {
     cluster.wipe(INITIAL_NAMES[0] as string);
     cluster.run(cluster.nowMs + 5_000);
     cluster.start(INITIAL_NAMES[0] as string, joinEvent);
-    expect(cluster.run(cluster.nowMs + 30_000, () => areMembers(cluster, INITIAL_NAMES))).toBe(true);
+    expectWithin(cluster, 30_000, () => areMembers(cluster, INITIAL_NAMES));
     expect(cluster.clusters.size).toBe(1);
   });
 });
@@ -81,12 +68,11 @@ describe('members reported as orphaned', () => {
       cluster.dispatch(reporter, { kind: 'orphans', names: [orphan] });
       const hasAppliedRemoval = (name: string): boolean =>
         cluster.machine(name).clusterView()?.layout.members.length === remainingNames.length;
-      expect(
-        cluster.run(
-          cluster.nowMs + 30_000,
-          () => areMembers(cluster, remainingNames) && remainingNames.every(hasAppliedRemoval),
-        ),
-      ).toBe(true);
+      expectWithin(
+        cluster,
+        30_000,
+        () => areMembers(cluster, remainingNames) && remainingNames.every(hasAppliedRemoval),
+      );
     }
   });
 

@@ -5,16 +5,9 @@ import { MemberTable } from '../../../../src/cluster/membership/member-table.ts'
 import { NOOP_MEMBERSHIP_METRICS } from '../../../../src/cluster/membership/membership-metrics.ts';
 import type { GossipEntry } from '../../../../src/rpc/protocol/message.ts';
 import { buildStableLayout, toSortableNodeId } from '../ring/ring-fixture.ts';
+import { buildMember } from '../../../support/builders.ts';
 
-const [self, other, third] = ['a:1', 'b:1', 'c:1'].map((name, i) => ({
-  nodeId: toSortableNodeId(name),
-  name,
-  advertise: name,
-  tokens: [i as never],
-  zone: '',
-  weight: 1,
-  state: 'member' as const,
-}));
+const [self, other, third] = ['a:1', 'b:1', 'c:1'].map((name, i) => buildMember(toSortableNodeId(name), name, [i]));
 const at = (ms: number): MonotonicMs => ms as MonotonicMs;
 
 function createTable(): MemberTable {

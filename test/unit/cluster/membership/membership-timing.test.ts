@@ -1,24 +1,18 @@
 /** Convergence time of membership changes, on a virtual clock. */
 import { describe, expect, test } from '@jest/globals';
-import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { buildJoinEvent, OPTIONS } from './membership-fixture.ts';
 
-const ringConfig = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
-const options = { ring: ringConfig, latencyMs: [0.2, 3], writeMs: [0.5, 5], catchUpMs: [5, 60] } as const;
 const names = Array.from({ length: 10 }, (_, i) => `localhost:${7400 + i}`);
 const firstNodeName = names[0] as string;
 
-function createJoinEvent(...seeds: string[]): MembershipEvent {
-  return { kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null };
-}
-
 /** Grows a cluster one node at a time through random seed nodes. Also returns the duration of the slowest join. */
 function growCluster(seed: number, members: readonly string[]): { cluster: MembershipRing; slowestMs: number } {
-  const cluster = new MembershipRing(seed, options);
+  const cluster = new MembershipRing(seed, OPTIONS);
   let slowestMs = 0;
   members.forEach((name, i) => {
     const startedMs = cluster.nowMs;
-    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent(members[cluster.random.below(i)] as string));
+    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : buildJoinEvent([members[cluster.random.below(i)] as string]));
     const joinedNames = members.slice(0, i + 1);
     const isDone = (): boolean => cluster.checkNeighbors(joinedNames).length === 0 && cluster.node(name).outcome.joined;
     if (!cluster.run(startedMs + 10_000, isDone))
@@ -81,7 +75,7 @@ describe('convergence in an idle cluster', () => {
     cluster.crash(victim);
     cluster.run(cluster.nowMs + 10_000);
     const startedMs = cluster.nowMs;
-    cluster.start(victim, createJoinEvent(firstNodeName));
+    cluster.start(victim, buildJoinEvent([firstNodeName]));
     expect(cluster.run(startedMs + 2000, () => cluster.checkNeighbors(members).length === 0)).toBe(true);
   });
 

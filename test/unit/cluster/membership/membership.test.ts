@@ -3,25 +3,14 @@
  * agreed membership and replica placement; its voters are the members that choose the next layout.
  */
 import { describe, expect, test } from '@jest/globals';
-import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { buildJoinEvent, expectWithin, OPTIONS, RING_CONFIG, startNodes } from './membership-fixture.ts';
 
-const ringConfig = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
-const options = { ring: ringConfig, latencyMs: [0.2, 3], writeMs: [0.5, 5], catchUpMs: [5, 60] } as const;
 const [a, b, c, d] = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'localhost:7403'] as const;
 
-type JoinEvent = Extract<MembershipEvent, { kind: 'join' }>;
-
-function buildJoinEvent(seeds: readonly string[], overrides: Partial<JoinEvent> = {}): JoinEvent {
-  return { kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null, ...overrides };
-}
-
 function createCluster(...names: readonly string[]): MembershipRing {
-  const cluster = new MembershipRing(1, options);
-  names.forEach((name, i) => {
-    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : buildJoinEvent([names[0] as string]));
-    cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
-  });
+  const cluster = new MembershipRing(1, OPTIONS);
+  startNodes(cluster, names);
   cluster.run(cluster.nowMs + 1000, () => cluster.checkNeighbors(names).length === 0);
   expect(cluster.checkNeighbors(names)).toEqual([]);
   return cluster;
@@ -38,7 +27,7 @@ describe('bootstrap', () => {
   });
 
   test('a node stays idle without a bootstrap or join command', () => {
-    const cluster = new MembershipRing(1, options);
+    const cluster = new MembershipRing(1, OPTIONS);
     cluster.start(a, null);
     cluster.run(10_000);
     expect(cluster.machine(a).state.kind).toBe('idle');
@@ -46,7 +35,7 @@ describe('bootstrap', () => {
   });
 
   test('three initial nodes bootstrap one cluster only once all three are up', () => {
-    const cluster = new MembershipRing(1, options);
+    const cluster = new MembershipRing(1, OPTIONS);
     const initialNames = [a, b, c];
     const joinEvent = buildJoinEvent(initialNames, { initialNames });
     cluster.start(a, joinEvent);
@@ -62,7 +51,7 @@ describe('bootstrap', () => {
   });
 
   test('initial nodes that list themselves under an alias bootstrap one cluster', () => {
-    const cluster = new MembershipRing(1, options);
+    const cluster = new MembershipRing(1, OPTIONS);
     for (const name of [a, b, c]) {
       const initialNames = [a, b, c].map((other) => (other === name ? name.replace('localhost', '127.0.0.1') : other));
       cluster.start(name, buildJoinEvent(initialNames, { initialNames }));
@@ -72,7 +61,7 @@ describe('bootstrap', () => {
   });
 
   test('a node still follows its chosen bootstrap node after a crash', () => {
-    const cluster = new MembershipRing(1, options);
+    const cluster = new MembershipRing(1, OPTIONS);
     const initialNames = [a, b, c];
     const joinEvent = buildJoinEvent(initialNames, { initialNames });
     cluster.start(a, joinEvent);
@@ -84,7 +73,7 @@ describe('bootstrap', () => {
   });
 
   test('an initial node that is wiped after bootstrap rejoins instead of creating a second cluster', () => {
-    const cluster = new MembershipRing(1, options);
+    const cluster = new MembershipRing(1, OPTIONS);
     const initialNames = [a, b, c];
     const joinEvent = buildJoinEvent(initialNames, { initialNames });
     for (const name of initialNames) cluster.start(name, joinEvent);
@@ -98,7 +87,7 @@ describe('bootstrap', () => {
 
 describe('joining', () => {
   test('fails with the seed address if no seed replies before the timeout', () => {
-    const cluster = new MembershipRing(1, options);
+    const cluster = new MembershipRing(1, OPTIONS);
     cluster.start(a, buildJoinEvent([b], { timeoutMs: 2000 }));
     cluster.run(4000);
     expect(cluster.node(a).outcome.joinFailure).toContain(b);
@@ -107,7 +96,7 @@ describe('joining', () => {
 
   test('rejects a node with a different hash width (keyBits, reported as M)', () => {
     const cluster = createCluster(a, b);
-    const other = new MembershipRing(2, { ...options, ring: { ...ringConfig, keyBits: 20 } });
+    const other = new MembershipRing(2, { ...OPTIONS, ring: { ...RING_CONFIG, keyBits: 20 } });
     cluster.nodes.set(d, other.node(d));
     cluster.start(d, buildJoinEvent([a]));
     cluster.run(cluster.nowMs + 3000);
@@ -119,7 +108,7 @@ describe('joining', () => {
     cluster.start(c, { kind: 'bootstrap' });
     cluster.run(cluster.nowMs + 1000);
     cluster.dispatch(c, buildJoinEvent([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
-    expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkNeighbors([a, b, c]).length === 0)).toBe(true);
+    expectWithin(cluster, 5000, () => cluster.checkNeighbors([a, b, c]).length === 0);
     expect(cluster.node(c).outcome.joinFailure).toBeNull();
   });
 
@@ -137,7 +126,7 @@ describe('joining', () => {
     const cluster = createCluster(a, b);
     cluster.node(b).outcome.joined = false;
     cluster.dispatch(b, buildJoinEvent([a], { whenMember: 'compare', timeoutMs: 10_000 }));
-    expect(cluster.run(cluster.nowMs + 1000, () => cluster.node(b).outcome.joined)).toBe(true);
+    expectWithin(cluster, 1000, () => cluster.node(b).outcome.joined);
     expect(getEpoch(cluster, b)).toBe(getEpoch(cluster, a));
   });
 
@@ -150,12 +139,11 @@ describe('joining', () => {
       ?.layout.members.find((member) => member.nodeId === originalDisk.nodeId)?.tokens;
     cluster.wipe(d);
     cluster.start(d, buildJoinEvent([a]));
-    expect(
-      cluster.run(
-        cluster.nowMs + 10_000,
-        () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
-      ),
-    ).toBe(true);
+    expectWithin(
+      cluster,
+      10_000,
+      () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
+    );
     const findMembersNamedD = () =>
       cluster
         .machine(a)
@@ -165,12 +153,11 @@ describe('joining', () => {
     cluster.crash(d);
     cluster.node(d).disk = originalDisk;
     cluster.start(d, buildJoinEvent([a]));
-    expect(
-      cluster.run(
-        cluster.nowMs + 20_000,
-        () => cluster.machine(d).state.kind === 'member' && cluster.checkNeighbors([a, b, c, d]).length === 0,
-      ),
-    ).toBe(true);
+    expectWithin(
+      cluster,
+      20_000,
+      () => cluster.machine(d).state.kind === 'member' && cluster.checkNeighbors([a, b, c, d]).length === 0,
+    );
     expect(findMembersNamedD()).toMatchObject([{ tokens: oldTokens, nodeId: originalDisk.nodeId, state: 'member' }]);
   });
 
@@ -183,12 +170,12 @@ describe('joining', () => {
     for (const name of [c, a, b]) {
       cluster.wipe(name);
       cluster.start(name, buildJoinEvent([a, b, c].filter((other) => other !== name)));
-      expect(cluster.run(cluster.nowMs + 20_000, areAllMembers)).toBe(true);
+      expectWithin(cluster, 20_000, areAllMembers);
     }
     cluster.crash(c);
     cluster.node(c).disk = originalDisk;
     cluster.start(c, buildJoinEvent([a]));
-    expect(cluster.run(cluster.nowMs + 30_000, areAllMembers)).toBe(true);
+    expectWithin(cluster, 30_000, areAllMembers);
   });
 });
 
@@ -204,52 +191,46 @@ describe('leaving', () => {
     const cluster = createCluster(a, b);
     cluster.dispatch(a, { kind: 'leave' });
     cluster.dispatch(b, { kind: 'leave' });
-    expect(cluster.run(cluster.nowMs + 8000, () => cluster.node(a).outcome.left && cluster.node(b).outcome.left)).toBe(
-      true,
-    );
+    expectWithin(cluster, 8000, () => cluster.node(a).outcome.left && cluster.node(b).outcome.left);
   });
 
   test('a leaving node waits until a majority of voters has stored the layout that removes the node', () => {
     const cluster = createCluster(a, b, c, d);
     cluster.dispatch(d, { kind: 'leave' });
     const isRemoved = (): boolean => cluster.node(d).disk.layout?.members.every((member) => member.name !== d) === true;
-    expect(
-      cluster.run(cluster.nowMs + 5000, () => {
-        if (!cluster.node(d).outcome.left) return false;
-        const layout = cluster.node(d).disk.layout;
-        const upToDateVoters = [a, b, c].filter(
-          (name) =>
-            layout?.voters.includes(cluster.node(name).disk.nodeId) &&
-            (cluster.node(name).disk.layout?.epoch ?? 0) >= layout.epoch,
-        );
-        expect(isRemoved()).toBe(true);
-        expect(upToDateVoters.length).toBeGreaterThan((layout?.voters.length ?? 0) / 2);
-        return true;
-      }),
-    ).toBe(true);
+    expectWithin(cluster, 5000, () => {
+      if (!cluster.node(d).outcome.left) return false;
+      const layout = cluster.node(d).disk.layout;
+      const upToDateVoters = [a, b, c].filter(
+        (name) =>
+          layout?.voters.includes(cluster.node(name).disk.nodeId) &&
+          (cluster.node(name).disk.layout?.epoch ?? 0) >= layout.epoch,
+      );
+      expect(isRemoved()).toBe(true);
+      expect(upToDateVoters.length).toBeGreaterThan((layout?.voters.length ?? 0) / 2);
+      return true;
+    });
   });
 
   test('a leaving node resumes leaving after a crash', () => {
     const cluster = createCluster(a, b, c, d);
     cluster.dispatch(d, { kind: 'leave' });
-    expect(
-      cluster.run(
-        cluster.nowMs + 5000,
-        () =>
-          cluster.node(d).disk.layout?.members.some((member) => member.name === d && member.state === 'leaving') ===
-          true,
-      ),
-    ).toBe(true);
+    expectWithin(
+      cluster,
+      5000,
+      () =>
+        cluster.node(d).disk.layout?.members.some((member) => member.name === d && member.state === 'leaving') === true,
+    );
     cluster.crash(d);
     cluster.start(d, buildJoinEvent([a]));
-    expect(cluster.run(cluster.nowMs + 20_000, () => cluster.node(d).outcome.left)).toBe(true);
+    expectWithin(cluster, 20_000, () => cluster.node(d).outcome.left);
     expect(cluster.checkNeighbors([a, b, c])).toEqual([]);
   });
 
   test('a node that is readmitted by a stale join request leaves again', () => {
     const cluster = createCluster(a, b, c, d);
     cluster.dispatch(d, { kind: 'leave' });
-    expect(cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left)).toBe(true);
+    expectWithin(cluster, 5000, () => cluster.node(d).outcome.left);
     const {
       identity: from,
       disk: { nodeId },
@@ -264,18 +245,16 @@ describe('leaving', () => {
         node: { nodeId, name: d, advertise: d },
         zone: '',
         weight: 1,
-        keyBits: ringConfig.keyBits,
+        keyBits: RING_CONFIG.keyBits,
       },
     });
     const isDInLayoutOf = (name: string): boolean =>
       cluster.node(name).disk.layout?.members.some((member) => member.name === d) === true;
-    expect(cluster.run(cluster.nowMs + 5000, () => isDInLayoutOf(a) && isDInLayoutOf(d))).toBe(true);
+    expectWithin(cluster, 5000, () => isDInLayoutOf(a) && isDInLayoutOf(d));
     cluster.run(cluster.nowMs + 10);
     expect(cluster.machine(d).state.kind).toBe('leaving');
-    expect(
-      cluster.run(cluster.nowMs + 20_000, () => !isDInLayoutOf(a) && cluster.machine(d).state.kind === 'left'),
-    ).toBe(true);
-    expect(cluster.run(cluster.nowMs + 5000, () => cluster.checkNeighbors([a, b, c]).length === 0)).toBe(true);
+    expectWithin(cluster, 20_000, () => !isDInLayoutOf(a) && cluster.machine(d).state.kind === 'left');
+    expectWithin(cluster, 5000, () => cluster.checkNeighbors([a, b, c]).length === 0);
   });
 
   test('a duplicate leave request is ignored after its sender has left and rejoined', () => {
@@ -286,15 +265,13 @@ describe('leaving', () => {
     } = cluster.node(d);
     const epoch = layout?.epoch ?? 0;
     cluster.dispatch(d, { kind: 'leave' });
-    expect(cluster.run(cluster.nowMs + 5000, () => cluster.node(d).outcome.left)).toBe(true);
+    expectWithin(cluster, 5000, () => cluster.node(d).outcome.left);
     cluster.crash(d);
     cluster.run(cluster.nowMs + 3000);
     cluster.start(d, buildJoinEvent([a]));
     const isMember = (): boolean =>
       cluster.node(a).disk.layout?.members.some((member) => member.name === d && member.state === 'member') === true;
-    expect(
-      cluster.run(cluster.nowMs + 5000, () => isMember() && cluster.checkNeighbors([a, b, c, d]).length === 0),
-    ).toBe(true);
+    expectWithin(cluster, 5000, () => isMember() && cluster.checkNeighbors([a, b, c, d]).length === 0);
     for (const [i, name] of [a, b, c].entries())
       cluster.dispatch(name, { kind: 'request', id: 1_000_000 + i, from, epoch, request: { kind: 'leave', nodeId } });
     expect(cluster.run(cluster.nowMs + 5000, () => !isMember())).toBe(false);
@@ -307,12 +284,11 @@ describe('leaving', () => {
     cluster.crash(d);
     cluster.run(cluster.nowMs + 3000);
     cluster.start(d, buildJoinEvent([a]));
-    expect(
-      cluster.run(
-        cluster.nowMs + 5000,
-        () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
-      ),
-    ).toBe(true);
+    expectWithin(
+      cluster,
+      5000,
+      () => cluster.checkNeighbors([a, b, c, d]).length === 0 && cluster.node(d).outcome.joined,
+    );
   });
 });
 
@@ -323,7 +299,7 @@ describe('outages', () => {
     cluster.start(d, buildJoinEvent([a]));
     cluster.run(cluster.nowMs + 8000, () => cluster.node(d).outcome.joined);
     cluster.start(c, buildJoinEvent([a]));
-    expect(cluster.run(cluster.nowMs + 3000, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
+    expectWithin(cluster, 3000, () => cluster.checkNeighbors([a, b, c, d]).length === 0);
   });
 
   test('a link failure makes a node unreachable only for the peer on that link', () => {
@@ -339,7 +315,7 @@ describe('outages', () => {
     );
     expect(affectedNodes).toEqual([a]);
     cluster.blockedLinks.clear();
-    expect(cluster.run(cluster.nowMs + 1500, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
+    expectWithin(cluster, 1500, () => cluster.checkNeighbors([a, b, c, d]).length === 0);
   });
 
   test('membership changes block without a majority of voters and resume when it is restored', () => {
@@ -352,6 +328,6 @@ describe('outages', () => {
     expect(cluster.machine(a).pendingChanges.joins).toEqual([d]);
     cluster.start(b, buildJoinEvent([a]));
     cluster.start(c, buildJoinEvent([a]));
-    expect(cluster.run(cluster.nowMs + 10_000, () => cluster.checkNeighbors([a, b, c, d]).length === 0)).toBe(true);
+    expectWithin(cluster, 10_000, () => cluster.checkNeighbors([a, b, c, d]).length === 0);
   });
 });

@@ -2,33 +2,17 @@
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { buildJoinEvent, expectWithin, OPTIONS, startNodes } from './membership-fixture.ts';
 
-const options = {
-  ring: { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
-  latencyMs: [0.2, 3],
-  writeMs: [0.5, 5],
-  catchUpMs: [5, 60],
-} as const;
 const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'localhost:7403', 'localhost:7404'] as const;
 const [a, b, c, d, e] = NAMES;
 const FORCE_RECOVERY: MembershipEvent = { kind: 'recover', acceptDataLoss: true, atMs: 1_000 };
 /** Time after which every node has confirmed a failure. */
 const FAILURE_CONFIRMED_MS = 10_000;
 
-const createJoinEvent = (seeds: readonly string[]): MembershipEvent => ({
-  kind: 'join',
-  seeds,
-  initialNames: [],
-  whenMember: 'stay',
-  timeoutMs: null,
-});
-
 function createCluster(...names: readonly string[]): MembershipRing {
-  const cluster = new MembershipRing(1, options);
-  names.forEach((name, i) => {
-    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent([names[0] as string]));
-    cluster.run(cluster.nowMs + 3000, () => cluster.node(name).outcome.joined);
-  });
+  const cluster = new MembershipRing(1, OPTIONS);
+  startNodes(cluster, names);
   cluster.run(cluster.nowMs + 5000);
   expect(cluster.checkNeighbors(names)).toEqual([]);
   return cluster;
@@ -112,10 +96,10 @@ describe('recovery of a two-node cluster', () => {
     expect(getLayout(cluster, survivor)?.recoveries).toMatchObject([
       { fromEpoch: epoch, by: survivor, lost: [lost], atMs: 1_000 },
     ]);
-    cluster.start(lost, createJoinEvent([survivor]));
+    cluster.start(lost, buildJoinEvent([survivor]));
     expect(runUntilStable(cluster, [a, b])).toBe(true);
     cluster.crash(survivor);
-    cluster.start(survivor, createJoinEvent([lost]));
+    cluster.start(survivor, buildJoinEvent([lost]));
     expect(runUntilStable(cluster, [a, b])).toBe(true);
   });
 
@@ -128,7 +112,7 @@ describe('recovery of a two-node cluster', () => {
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
     expect(recover(cluster, survivor)).toBe('recovered');
     expect(runUntilStable(cluster, [survivor])).toBe(true);
-    cluster.start(lost, createJoinEvent([survivor]));
+    cluster.start(lost, buildJoinEvent([survivor]));
     expect(runUntilStable(cluster, [a, b], 60_000)).toBe(true);
     expect(cluster.machine(lost).fork).toBeNull();
   });
@@ -141,9 +125,7 @@ describe('recovery of a two-node cluster', () => {
     expect(recover(cluster, b)).toBe('recovered');
     cluster.run(cluster.nowMs + 5_000);
     cluster.blockedLinks.clear();
-    expect(
-      cluster.run(cluster.nowMs + 60_000, () => cluster.machine(a).fork !== null && cluster.machine(b).fork !== null),
-    ).toBe(true);
+    expectWithin(cluster, 60_000, () => cluster.machine(a).fork !== null && cluster.machine(b).fork !== null);
     cluster.run(cluster.nowMs + 60_000);
     expect([listMembers(cluster, a), listMembers(cluster, b)]).toEqual([[a], [b]]);
   });
@@ -157,8 +139,8 @@ describe('recovery of three-node and five-node clusters', () => {
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
     expect(recover(cluster, c)).toBe('recovered');
     expect(runUntilStable(cluster, [c])).toBe(true);
-    cluster.start(a, createJoinEvent([c]));
-    cluster.start(b, createJoinEvent([c]));
+    cluster.start(a, buildJoinEvent([c]));
+    cluster.start(b, buildJoinEvent([c]));
     expect(runUntilStable(cluster, [a, b, c], 30_000)).toBe(true);
   });
 
@@ -186,7 +168,7 @@ describe('recovery of three-node and five-node clusters', () => {
       cluster.dispatch(a, FORCE_RECOVERY);
       cluster.run(cluster.nowMs + crashMs);
       for (const name of [a, b]) cluster.crash(name);
-      for (const name of [a, b]) cluster.start(name, createJoinEvent([a, b]));
+      for (const name of [a, b]) cluster.start(name, buildJoinEvent([a, b]));
       cluster.run(cluster.nowMs + 2 * FAILURE_CONFIRMED_MS);
       if (getLayout(cluster, a)?.recoveries.length === 0) expect(recover(cluster, a)).toBe('recovered');
       expect(runUntilStable(cluster, [a, b], 30_000)).toBe(true);
@@ -200,7 +182,7 @@ describe('recovery of three-node and five-node clusters', () => {
     expect(recover(cluster, a)).toBe('recovered');
     expect(runUntilStable(cluster, [a, b])).toBe(true);
     for (const [i, name] of [c, d, e].entries()) {
-      cluster.start(name, createJoinEvent([a]));
+      cluster.start(name, buildJoinEvent([a]));
       expect(runUntilStable(cluster, [a, b, ...[c, d, e].slice(0, i + 1)], 60_000)).toBe(true);
     }
   });
@@ -213,20 +195,15 @@ describe('recovery of three-node and five-node clusters', () => {
     expect(recover(cluster, a)).toBe('recovered');
     cluster.run(cluster.nowMs + 5_000);
     cluster.blockedLinks.clear();
-    expect(
-      cluster.run(cluster.nowMs + 60_000, () => [c, d, e].some((name) => cluster.machine(name).fork !== null)),
-    ).toBe(true);
+    expectWithin(cluster, 60_000, () => [c, d, e].some((name) => cluster.machine(name).fork !== null));
     cluster.run(cluster.nowMs + 30_000);
     expect(listMembers(cluster, a)).toEqual([a, b]);
     for (const name of [c, d, e]) expect(getLayout(cluster, name)?.recoveries).toEqual([]);
   });
 
   test('a second recovery removes a survivor that is lost during the first', () => {
-    const cluster = new MembershipRing(3, { ...options, catchUpMs: [60_000, 60_000] });
-    NAMES.forEach((name, i) => {
-      cluster.start(name, i === 0 ? { kind: 'bootstrap' } : createJoinEvent([a]));
-      cluster.run(cluster.nowMs + 200_000, () => cluster.node(name).outcome.joined);
-    });
+    const cluster = new MembershipRing(3, { ...OPTIONS, catchUpMs: [60_000, 60_000] });
+    startNodes(cluster, NAMES, 200_000);
     cluster.run(cluster.nowMs + 100_000);
     for (const name of [d, e]) cluster.wipe(name);
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
@@ -236,6 +213,6 @@ describe('recovery of three-node and five-node clusters', () => {
     cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
     const secondResult = recover(cluster, a);
     if (secondResult !== 'recovered') expect(secondResult).toContain('nothing to recover');
-    expect(cluster.run(cluster.nowMs + 300_000, () => getLayout(cluster, a)?.phase === 'stable')).toBe(true);
+    expectWithin(cluster, 300_000, () => getLayout(cluster, a)?.phase === 'stable');
   });
 });

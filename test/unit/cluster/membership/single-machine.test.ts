@@ -17,7 +17,8 @@ import type { MembershipEvent, MembershipRequest } from '../../../../src/cluster
 import { MEMBERSHIP_TIMES, type DurableState } from '../../../../src/cluster/membership/membership-options.ts';
 import type { PeerReply, WhoAreYouReply } from '../../../../src/rpc/protocol/message.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
+import { steadyState, buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
+import { buildJoinEvent } from './membership-fixture.ts';
 
 const RING = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
 const NAMES = ['a:1', 'b:1', 'c:1'] as const;
@@ -31,6 +32,11 @@ const bootstrapLayout = (bootstrapNode: string): Layout =>
     clusterId: toNodeId(bootstrapNode) as unknown as ClusterId,
     members: NAMES.map((name) => buildJoiningNode(name, '', toNodeId(name))),
   });
+
+function buildEmptyNodeReply(name: string, promisedBootstrapNode: NodeId | null): WhoAreYouReply {
+  const node = { from: toNodeRef(name), zone: '', weight: 1, keyBits: RING.keyBits };
+  return { ...node, kind: 'who-are-you-reply', state: 'empty', clusterId: null, promisedBootstrapNode };
+}
 
 class MachineDriver {
   readonly #membership: Membership;
@@ -101,16 +107,7 @@ class MachineDriver {
     for (const effect of requests) {
       if (effect.kind !== 'send') continue;
       const name = effect.target.advertise;
-      const reply: WhoAreYouReply = {
-        kind: 'who-are-you-reply',
-        from: toNodeRef(name),
-        state: 'empty',
-        clusterId: null,
-        promisedBootstrapNode: promised,
-        zone: '',
-        weight: 1,
-        keyBits: RING.keyBits,
-      };
+      const reply = buildEmptyNodeReply(name, promised);
       this.step({ kind: 'reply', tag: effect.tag, from: toNodeId(name), reply });
     }
   }
@@ -124,13 +121,7 @@ class MachineDriver {
   }
 }
 
-const BOOTSTRAP_JOIN: MembershipEvent = {
-  kind: 'join',
-  seeds: NAMES,
-  initialNames: NAMES,
-  whenMember: 'stay',
-  timeoutMs: null,
-};
+const BOOTSTRAP_JOIN: MembershipEvent = buildJoinEvent(NAMES, { initialNames: NAMES });
 
 test('retries a failed layout fetch, rotating through the peers that reported the epoch', () => {
   const layout = bootstrapLayout('a:1');
@@ -192,16 +183,11 @@ describe('a voter', () => {
   const ballot = { epoch: 2, hlc: 7, nodeId: toNodeId('a:1') };
   const value = planNextLayout(
     layout,
-    {
+    steadyState(layout, {
       joins: [buildJoiningNode('d:1', '', toNodeId('d:1'))],
-      leaves: new Set(),
-      removals: new Set(),
       live: new Set([...NAMES, 'd:1'].map(toNodeId)),
       seen: new Map(),
-      caughtUp: new Map(),
-      layoutAgeMs: 0,
-      caughtUpForMs: 0,
-    },
+    }),
     { abortAfterMs: 1, catchUpWaitMs: 1 },
   ) as Layout;
 
@@ -309,13 +295,7 @@ describe('bootstrap', () => {
 });
 
 describe('a node that finds no cluster', () => {
-  const joinEvent = (seeds: readonly string[]): MembershipEvent => ({
-    kind: 'join',
-    seeds,
-    initialNames: seeds,
-    whenMember: 'stay',
-    timeoutMs: null,
-  });
+  const joinEvent = (seeds: readonly string[]): MembershipEvent => buildJoinEvent(seeds, { initialNames: seeds });
   const listWarnings = (machine: MachineDriver) =>
     machine.effects.flatMap((effect) => (effect.kind === 'log' && effect.level === 'warn' ? [effect.fields] : []));
 
@@ -354,16 +334,7 @@ describe('a node that finds no cluster', () => {
     const machine = new MachineDriver('a:1');
     machine.step(joinEvent(['10.0.0.1:1', 'b:1']));
     const [sendEffect] = machine.effects.filter((effect) => effect.kind === 'send');
-    const reply: WhoAreYouReply = {
-      kind: 'who-are-you-reply',
-      from: toNodeRef('a:1'),
-      state: 'empty',
-      clusterId: null,
-      promisedBootstrapNode: null,
-      zone: '',
-      weight: 1,
-      keyBits: RING.keyBits,
-    };
+    const reply = buildEmptyNodeReply('a:1', null);
     machine.step({
       kind: 'reply',
       tag: sendEffect?.kind === 'send' ? sendEffect.tag : 0,

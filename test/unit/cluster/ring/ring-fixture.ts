@@ -3,9 +3,11 @@ import { hash } from 'node:crypto';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
-import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import { computeInitialRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
 import { getVoterCount } from '../../../../src/cluster/layout/voter-selection.ts';
+import { buildLayout, buildMember as buildNamedMember } from '../../../support/builders.ts';
+import { createInitialLayout, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
+import type { LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 
 /** Returns a node ID that starts with the hex-encoded label, so IDs sort in label order. */
 export function toSortableNodeId(label: string): NodeId {
@@ -20,15 +22,7 @@ export function toHashedNodeId(label: string): NodeId {
 
 export function buildMember(label: string, tokens: readonly number[], zone = ''): LayoutMember {
   const name = `${label}:7000`;
-  return {
-    nodeId: toSortableNodeId(label),
-    name,
-    advertise: name,
-    tokens: tokens as readonly Position[],
-    zone,
-    weight: 1,
-    state: 'member',
-  };
+  return buildNamedMember(toSortableNodeId(label), name, tokens, { zone });
 }
 
 /**
@@ -41,19 +35,17 @@ export function buildStableLayout(
 ): Layout {
   const sorted = [...members].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
   const replicas = options.replicas ?? 3;
-  return {
-    clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
-    epoch: options.epoch ?? 1,
-    keyBits: options.keyBits ?? 8,
-    replicas,
-    tokensPerNode: 1,
-    candidatesPerToken: 1,
-    members: sorted,
-    voters: sorted.slice(0, getVoterCount(sorted.length)).map((member) => member.nodeId),
-    phase: 'stable',
-    ranges: computeInitialRanges(sorted, replicas),
-    recoveries: [],
-  };
+  return buildLayout(
+    sorted,
+    sorted.slice(0, getVoterCount(sorted.length)).map((member) => member.nodeId),
+    computeInitialRanges(sorted, replicas),
+    {
+      clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
+      epoch: options.epoch ?? 1,
+      keyBits: options.keyBits ?? 8,
+      replicas,
+    },
+  );
 }
 
 export function buildJoiningNode(name: string, zone = '', nodeId: NodeId = toHashedNodeId(name)): JoiningNode {
@@ -66,4 +58,33 @@ export const NO_NODE_IDS: ReadonlySet<NodeId> = new Set();
 
 export function without<T>(list: readonly T[], item: T): T[] {
   return list.filter((other) => other !== item);
+}
+
+type InitialLayoutInput = Parameters<typeof createInitialLayout>[0];
+
+export function buildInitialLayout(
+  members: InitialLayoutInput['members'],
+  overrides: Partial<InitialLayoutInput> = {},
+): Layout {
+  const clusterId = toSortableNodeId('cluster') as unknown as ClusterId;
+  const ring = { keyBits: 16, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 };
+  return createInitialLayout({ ...ring, clusterId, members, ...overrides });
+}
+
+/**
+ * Builds a steady state: all members are up and have persisted the layout, with no pending changes or catch-up reports.
+ */
+export function steadyState(layout: Layout, change: Partial<LayoutPlanInput> = {}): LayoutPlanInput {
+  const ids = layout.members.map(({ nodeId }) => nodeId);
+  return {
+    joins: [],
+    leaves: new Set(),
+    removals: new Set(),
+    live: new Set(ids),
+    seen: new Map(ids.map((nodeId) => [nodeId, layout.epoch])),
+    caughtUp: new Map(),
+    layoutAgeMs: 0,
+    caughtUpForMs: 0,
+    ...change,
+  };
 }

@@ -10,6 +10,7 @@ import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
 import { silentLog } from '../../../support/silent-log.ts';
+import { buildPut } from '../../../support/builders.ts';
 
 interface Fixture {
   readonly cluster: ReplicaRing;
@@ -92,14 +93,7 @@ function createFixture(): Fixture {
 }
 
 async function put(cluster: ReplicaRing, name: string): Promise<void> {
-  const outcome = cluster.node(0).coordinator.put({
-    name,
-    body: Buffer.from(name),
-    contentType: 'text/plain',
-    meta: [],
-    condition: { kind: 'none' },
-    opId: null,
-  });
+  const outcome = cluster.node(0).coordinator.put(buildPut(name, name, { contentType: 'text/plain' }));
   expect((await cluster.clock.until(outcome)).kind).toBe('stored');
   await flushMicrotasks();
 }

@@ -13,6 +13,7 @@ import {
   type RingNode,
 } from '../../../support/replica-ring.ts';
 import { opId } from '../../../support/register-replica.ts';
+import { buildPut } from '../../../support/builders.ts';
 
 const createCluster = (): ReplicaRing => new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)));
 
@@ -24,14 +25,7 @@ function put(
   op: OpId | null = null,
 ): Promise<PutOutcome> {
   return cluster.clock.until(
-    node.coordinator.put({
-      name: 'n',
-      body: Buffer.from(text),
-      contentType: 'text/plain',
-      meta: [['k', 'v']],
-      condition,
-      opId: op,
-    }),
+    node.coordinator.put(buildPut('n', text, { contentType: 'text/plain', meta: [['k', 'v']], condition, opId: op })),
   );
 }
 
@@ -43,7 +37,6 @@ function get(
   return cluster.clock.until(node.coordinator.get({ name: 'n', consistency, wantBody: true }));
 }
 
-const WRITE = { contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
 const getBodyText = (outcome: GetOutcome): string | null =>
   outcome.kind === 'found' ? (outcome.body?.toString() ?? null) : null;
 const isolate =
@@ -91,14 +84,7 @@ describe('put and get', () => {
   test('an unresponsive replica adds no latency', async () => {
     const cluster = createCluster();
     cluster.interfere = (from, to) => (from !== to && to === cluster.node(2).id ? 'hang' : undefined);
-    const outcome = cluster.node(0).coordinator.put({
-      name: 'n',
-      body: Buffer.from('x'),
-      contentType: '',
-      meta: [],
-      condition: { kind: 'none' },
-      opId: null,
-    });
+    const outcome = cluster.node(0).coordinator.put(buildPut('n', 'x'));
     await flushMicrotasks();
     expect((await outcome).kind).toBe('stored');
     expect(cluster.clock.nowMs).toBe(0);
@@ -148,15 +134,9 @@ describe('put and get', () => {
       const cluster = createCluster();
       let isAwaited = true;
       cluster.interfere = (from, to, request) => (from !== to && request.kind === lost ? 'lose-request' : undefined);
-      const outcome = cluster.node(0).coordinator.put({
-        name: 'n',
-        body: Buffer.from('x'),
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: opId('a'),
-        isAwaited: () => isAwaited,
-      });
+      const outcome = cluster
+        .node(0)
+        .coordinator.put(buildPut('n', 'x', { opId: opId('a'), isAwaited: () => isAwaited }));
       await flushMicrotasks();
       isAwaited = false;
       cluster.interfere = () => undefined;
@@ -177,14 +157,7 @@ describe('put and get', () => {
       cluster.interfere = (from, to, request) =>
         from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
       const putWithOpId = (nodeIndex: number, body: string, id: string): Promise<PutOutcome> =>
-        cluster.node(nodeIndex).coordinator.put({
-          name: 'n',
-          body: Buffer.from(body),
-          contentType: '',
-          meta: [],
-          condition: { kind: 'none' },
-          opId: opId(id),
-        });
+        cluster.node(nodeIndex).coordinator.put(buildPut('n', body, { opId: opId(id) }));
       const delayedAttempt = putWithOpId(0, 'early', 'a');
       while (cluster.clock.nowMs < 1_500) {
         await flushMicrotasks();
@@ -206,14 +179,7 @@ describe('put and get', () => {
     cluster.clock.nowMs += 10;
     cluster.interfere = (from, to, request) =>
       from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
-    const delayedPut = cluster.node(0).coordinator.put({
-      name: 'n',
-      body: Buffer.from('x'),
-      contentType: '',
-      meta: [],
-      condition: { kind: 'none' },
-      opId: opId('a'),
-    });
+    const delayedPut = cluster.node(0).coordinator.put(buildPut('n', 'x', { opId: opId('a') }));
     while (cluster.clock.nowMs < 5_000) {
       await flushMicrotasks();
       cluster.clock.step();
@@ -225,15 +191,7 @@ describe('put and get', () => {
   test('sends no ACCEPT if the client disconnects after PREPARE', async () => {
     const cluster = createCluster();
     const outcome = cluster.clock.until(
-      cluster.node(0).coordinator.put({
-        name: 'n',
-        body: Buffer.from('x'),
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: null,
-        isAwaited: () => cluster.countSent('prepare') === 0,
-      }),
+      cluster.node(0).coordinator.put(buildPut('n', 'x', { isAwaited: () => cluster.countSent('prepare') === 0 })),
     );
     expect((await outcome).kind).toBe('not-applied');
     expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3, 0]);
@@ -246,9 +204,7 @@ describe('put and get', () => {
   test('rejects a body above the inline limit before sending anything', async () => {
     const cluster = createCluster();
     const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
-    const outcome = await cluster
-      .node(0)
-      .coordinator.put({ name: 'n', body, contentType: '', meta: [], condition: { kind: 'none' }, opId: null });
+    const outcome = await cluster.node(0).coordinator.put(buildPut('n', body));
     expect(outcome).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE' });
     expect(cluster.calls).toEqual([]);
   });
@@ -307,14 +263,7 @@ describe('write metrics', () => {
   test('count full, quorum, not-applied and unknown results', async () => {
     const cluster = createCluster();
     const { coordinator } = cluster.node(0);
-    const request = {
-      name: 'name',
-      body: Buffer.from('x'),
-      contentType: '',
-      meta: [],
-      condition: { kind: 'none' } as const,
-      opId: null,
-    };
+    const request = buildPut('name', 'x');
     await cluster.clock.until(coordinator.put(request));
     await flushMicrotasks();
     cluster.interfere = isolate(cluster.node(1).id);
@@ -352,16 +301,7 @@ describe('retries', () => {
     isolateMajority(cluster);
     const names = Array.from({ length: 90 }, (_, i) => `n${i}`);
     const { coordinator } = cluster.node(0);
-    const puts = names.map((name) =>
-      coordinator.put({
-        name,
-        body: Buffer.from('x'),
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: null,
-      }),
-    );
+    const puts = names.map((name) => coordinator.put(buildPut(name, 'x')));
     await flushMicrotasks();
     while (cluster.clock.nowMs < 3_000) {
       cluster.clock.step();
@@ -454,7 +394,7 @@ describe('reads', () => {
     const cluster = createCluster();
     const names = ['a', 'b', 'c', 'missing'];
     for (const name of names.slice(0, 3))
-      await cluster.clock.until(cluster.node(0).coordinator.put({ ...WRITE, name, body: Buffer.from(name) }));
+      await cluster.clock.until(cluster.node(0).coordinator.put(buildPut(name, name)));
     await flushMicrotasks();
     const gets = names.map((name) =>
       cluster.node(0).coordinator.get({ name, consistency: 'linearizable', wantBody: true }),
@@ -474,7 +414,7 @@ describe('reads', () => {
       const cluster = createCluster();
       const reader = cluster.node(3).coordinator;
       cluster.interfere = isolate(cluster.node(lagging).id);
-      await cluster.clock.until(reader.put({ ...WRITE, name: 'n', body: Buffer.from('x') }));
+      await cluster.clock.until(reader.put(buildPut('n', 'x')));
       await flushMicrotasks();
       cluster.interfere = (_from, to) => (to === cluster.node(hanging).id ? 'hang' : undefined);
       for (let i = 0; i < 6; i++) {
@@ -561,14 +501,7 @@ describe('bounds', () => {
   test('writes to one key are serialized, and rejected when its queue is full', async () => {
     const cluster = createCluster();
     const outcomes = Array.from({ length: OPTIONS.keyWaitingMax + 3 }, (_, i) =>
-      cluster.node(0).coordinator.put({
-        name: 'n',
-        body: Buffer.from(`${i}`),
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: null,
-      }),
+      cluster.node(0).coordinator.put(buildPut('n', `${i}`)),
     );
     const results = await cluster.clock.until(Promise.all(outcomes));
     expect(results.filter((result) => result.kind === 'stored')).toHaveLength(OPTIONS.keyWaitingMax + 1);
@@ -581,15 +514,7 @@ describe('bounds', () => {
   });
   test('concurrent writes to one key through different coordinators all complete', async () => {
     const cluster = createCluster();
-    const write = (node: RingNode, text: string): Promise<PutOutcome> =>
-      node.coordinator.put({
-        name: 'n',
-        body: Buffer.from(text),
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: null,
-      });
+    const write = (node: RingNode, text: string): Promise<PutOutcome> => node.coordinator.put(buildPut('n', text));
     const results = await cluster.clock.until(Promise.all(cluster.nodes.map((node, i) => write(node, `${i}`))));
     expect(results.map((result) => result.kind)).toEqual(['stored', 'stored', 'stored', 'stored']);
     expect(results.filter((result) => result.kind === 'stored' && result.isCreated)).toHaveLength(1);
@@ -597,14 +522,7 @@ describe('bounds', () => {
   test('shutdown fails waiting operations and leaves no timers', async () => {
     const cluster = createCluster();
     cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
-    const outcome = cluster.node(0).coordinator.put({
-      name: 'n',
-      body: Buffer.from('x'),
-      contentType: '',
-      meta: [],
-      condition: { kind: 'none' },
-      opId: null,
-    });
+    const outcome = cluster.node(0).coordinator.put(buildPut('n', 'x'));
     await flushMicrotasks();
     cluster.node(0).coordinator.stop();
     expect(await outcome).toMatchObject({ kind: 'not-applied' });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { flushMicrotasks } from '../../../support/replica-ring.ts';
+import { type ReplicaRing, flushMicrotasks } from '../../../support/replica-ring.ts';
 import {
   getBodyId,
   generateBytes,
@@ -15,10 +15,15 @@ import {
 const BYTES = generateBytes(330);
 const FULL_RANGE = { offset: 0, length: 330 };
 
+async function createClusterWithObject(bytes: Buffer): Promise<ReplicaRing> {
+  const cluster = createLargeBodyRing();
+  await putBytes(cluster, cluster.node(0), bytes);
+  return cluster;
+}
+
 describe('reading a large object', () => {
   test('returns the same bytes through every node', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     for (const node of cluster.nodes) {
       const outcome = await getExisting(cluster, node);
       expect([outcome.body, outcome.record.body.where]).toEqual([null, 'file']);
@@ -36,8 +41,7 @@ describe('reading a large object', () => {
     [330, 5],
     [0, 0],
   ])('returns the range at offset %i with length %i', async (offset, length) => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     const { open } = await getExisting(cluster, cluster.node(1));
     expect((await readAll(cluster, open({ offset, length }))).equals(BYTES.subarray(offset, offset + length))).toBe(
       true,
@@ -45,8 +49,7 @@ describe('reading a large object', () => {
   });
 
   test('serves ranges of a small body without another RPC', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(16));
+    const cluster = await createClusterWithObject(generateBytes(16));
     const { open } = await getExisting(cluster, cluster.node(3));
     const calls = cluster.calls.length;
     expect((await readAll(cluster, open({ offset: 3, length: 5 }))).equals(generateBytes(16).subarray(3, 8))).toBe(
@@ -56,8 +59,7 @@ describe('reading a large object', () => {
   });
 
   test('reads locally if this node is a replica', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     const initialCount = cluster.calls.length;
     await readAll(cluster, (await getExisting(cluster, cluster.node(2))).open(FULL_RANGE));
     const fetches = cluster.calls.slice(initialCount).filter(({ request }) => request.kind === 'body-fetch');
@@ -65,8 +67,7 @@ describe('reading a large object', () => {
   });
 
   test('fetches lazily and limits read-ahead', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const cluster = await createClusterWithObject(generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
     await flushMicrotasks();
     const initialCount = cluster.countSent('body-fetch');
@@ -79,8 +80,7 @@ describe('reading a large object', () => {
   });
 
   test('streams from the nearest replica with consistency=one', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     await flushMicrotasks();
     cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
     const outcome = await cluster.clock.until(
@@ -100,8 +100,7 @@ describe('replica failure during a read', () => {
 
   test.each(OFFSETS)('fails over to another replica at byte %i', async (offset) => {
     for (const fault of ['lose-reply', 'hang'] as const) {
-      const cluster = createLargeBodyRing();
-      await putBytes(cluster, cluster.node(0), BYTES);
+      const cluster = await createClusterWithObject(BYTES);
       await flushMicrotasks();
       const { open } = await getExisting(cluster, cluster.node(0));
       cluster.interfere = (_from, to, request) =>
@@ -111,8 +110,7 @@ describe('replica failure during a read', () => {
   });
 
   test('waits if all replicas are temporarily unreachable', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     const { open } = await getExisting(cluster, cluster.node(3));
     const reader = open(FULL_RANGE);
     const first = await cluster.clock.until(reader.next());
@@ -123,8 +121,7 @@ describe('replica failure during a read', () => {
   });
 
   test('rejects instead of truncating the body if all replicas stay unreachable', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const cluster = await createClusterWithObject(generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
     await cluster.clock.until(reader.next());
     cluster.interfere = () => 'lose-request';
@@ -134,8 +131,7 @@ describe('replica failure during a read', () => {
 
 describe('overwriting an object', () => {
   test('fails a read in progress immediately, instead of mixing versions', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const cluster = await createClusterWithObject(generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
     await cluster.clock.until(reader.next());
     await putBytes(cluster, cluster.node(0), BYTES);
@@ -146,8 +142,7 @@ describe('overwriting an object', () => {
   });
 
   test('restarts a read on the new version if no bytes have been sent yet', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(200, 3));
+    const cluster = await createClusterWithObject(generateBytes(200, 3));
     await flushMicrotasks();
     const oldBodyId = getBodyId(cluster.node(0));
     let isReplaced = false;
@@ -167,8 +162,7 @@ describe('a corrupt body', () => {
   const corruptBytes = Buffer.from(BYTES).fill(0, 100, 101);
 
   test('changes the SHA-256 that the inspect RPC reports', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     await flushMicrotasks();
     const { replica, store } = cluster.node(1);
     const intactReply = await replica.inspect({ kind: 'inspect', name: 'n' }, 1_000);
@@ -182,8 +176,7 @@ describe('a corrupt body', () => {
 });
 
 test('a replica that cannot fetch a large body rejects the Paxos ACCEPT and queues a repair', async () => {
-  const cluster = createLargeBodyRing();
-  await putBytes(cluster, cluster.node(0), BYTES);
+  const cluster = await createClusterWithObject(BYTES);
   await flushMicrotasks();
   const acceptRequest = cluster.calls.find(({ request }) => request.kind === 'accept')?.request;
   if (acceptRequest?.kind !== 'accept') throw new Error('expected an ACCEPT');

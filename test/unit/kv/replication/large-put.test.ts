@@ -18,6 +18,7 @@ import {
   TestSource,
   until,
 } from '../../../support/large-bodies.ts';
+import { buildPut } from '../../../support/builders.ts';
 
 const BYTES = generateBytes(330);
 const CHUNK_COUNT = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);
@@ -33,6 +34,9 @@ async function expectReplicated(cluster: ReplicaRing, nodes: readonly RingNode[]
   await until(cluster, () => nodes.every((node) => node.store.head(KEY)?.kind === 'object'));
   for (const node of nodes) expect(await hasObject(node, bytes)).toBe(true);
 }
+
+const sleep = (cluster: ReplicaRing, ms: number): Promise<void> =>
+  new Promise((resolve) => void cluster.clock.after(ms, resolve));
 
 describe('a large put', () => {
   test.each([1, 20, 32, 33, 1000])(
@@ -179,19 +183,8 @@ describe('upload flow control', () => {
 
   test('waits for a slightly slower replica', async () => {
     const cluster = createLargeBodyRing();
-    cluster.node(2).store.beforeAppend = () =>
-      new Promise((resolve) => {
-        cluster.clock.after(2, () => {
-          resolve();
-        });
-      });
-    for (const i of [0, 1])
-      cluster.node(i).store.beforeAppend = () =>
-        new Promise((resolve) => {
-          cluster.clock.after(1, () => {
-            resolve();
-          });
-        });
+    cluster.node(2).store.beforeAppend = () => sleep(cluster, 2);
+    for (const i of [0, 1]) cluster.node(i).store.beforeAppend = () => sleep(cluster, 1);
     expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(3_000));
     expect(cluster.downloadedBytes).toBe(0);
@@ -199,19 +192,8 @@ describe('upload flow control', () => {
 
   test('does not wait for a much slower replica', async () => {
     const cluster = createLargeBodyRing();
-    cluster.node(2).store.beforeAppend = () =>
-      new Promise((resolve) => {
-        cluster.clock.after(100, () => {
-          resolve();
-        });
-      });
-    for (const i of [0, 1])
-      cluster.node(i).store.beforeAppend = () =>
-        new Promise((resolve) => {
-          cluster.clock.after(1, () => {
-            resolve();
-          });
-        });
+    cluster.node(2).store.beforeAppend = () => sleep(cluster, 100);
+    for (const i of [0, 1]) cluster.node(i).store.beforeAppend = () => sleep(cluster, 1);
     expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
     expect(cluster.clock.nowMs).toBeLessThan(500);
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(3_000));
@@ -366,14 +348,7 @@ describe('conditions and retries', () => {
     source.next = async () => {
       if (source.consumedBytes > 100 && !wasOverwritten) {
         wasOverwritten = true;
-        await cluster.node(1).coordinator.put({
-          name: 'n',
-          body: generateBytes(3),
-          contentType: '',
-          meta: [],
-          condition: { kind: 'none' },
-          opId: null,
-        });
+        await cluster.node(1).coordinator.put(buildPut('n', generateBytes(3)));
       }
       return next();
     };

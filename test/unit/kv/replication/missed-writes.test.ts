@@ -3,19 +3,13 @@ import { describe, expect, test } from '@jest/globals';
 import { isZeroBallot } from '../../../../src/common/domain/ballot.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+import { buildPut } from '../../../support/builders.ts';
 
 const NAME = 'n';
 
 async function put(cluster: ReplicaRing, body: string): Promise<string> {
   const outcome = await cluster.clock.until(
-    cluster.node(0).coordinator.put({
-      name: NAME,
-      body: Buffer.from(body),
-      contentType: 'text/plain',
-      meta: [],
-      condition: { kind: 'none' },
-      opId: null,
-    }),
+    cluster.node(0).coordinator.put(buildPut(NAME, body, { contentType: 'text/plain' })),
   );
   await flushMicrotasks();
   return outcome.kind;

@@ -96,10 +96,8 @@ describe('the epoch fence', () => {
   test('holds requests while a new layout is being persisted, then checks the epoch', async () => {
     const cluster = createCluster();
     const { replica, views } = cluster.node(0);
-    let open = (): void => undefined;
-    views.closed = new Promise((resolve) => {
-      open = resolve;
-    });
+    const { promise: barrier, resolve: open } = Promise.withResolvers<void>();
+    views.closed = barrier;
     const reply = replica.prepare(prepare(5), 1_000);
     expect(await isSettled(reply)).toBe(false);
     const ids = cluster.nodes.map((node) => node.id);
@@ -134,10 +132,8 @@ describe('the epoch fence', () => {
       const { replica, store, views } = cluster.node(0);
       // Store the body first, so that only the layout change delays the ACCEPT.
       await replica.prepare(prepare(4), 1_000);
-      let open = (): void => undefined;
-      views.closed = new Promise((resolve) => {
-        open = resolve;
-      });
+      const { promise: barrier, resolve: open } = Promise.withResolvers<void>();
+      views.closed = barrier;
       const reply = send(cluster);
       cluster.clock.nowMs += waitedMs;
       views.closed = null;
@@ -149,15 +145,9 @@ describe('the epoch fence', () => {
   test('keeps waiting if a second layout arrives right after the first is persisted', async () => {
     const cluster = createCluster();
     const { replica, views } = cluster.node(0);
-    let openFirst = (): void => undefined;
-    let openSecond = (): void => undefined;
-    const second = new Promise<void>((resolve) => {
-      openSecond = resolve;
-    });
+    const { promise: first, resolve: openFirst } = Promise.withResolvers<void>();
+    const { promise: second, resolve: openSecond } = Promise.withResolvers<void>();
     let checkCount = 0;
-    const first = new Promise<void>((resolve) => {
-      openFirst = resolve;
-    });
     // The barrier is a promise while a layout is being persisted. Return null only once, as if another layout
     // followed.
     const barriers = [first, first, null, second, second, null, null];

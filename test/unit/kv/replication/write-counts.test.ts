@@ -4,20 +4,14 @@
 import { describe, expect, test } from '@jest/globals';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+import { buildPut } from '../../../support/builders.ts';
 
 const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
 const IF_ABSENT: WriteCondition = { kind: 'absent' };
 
 async function put(cluster: ReplicaRing, condition: WriteCondition = { kind: 'none' }): Promise<string> {
   const { kind } = await cluster.clock.until(
-    cluster.node(0).coordinator.put({
-      name: 'n',
-      body: Buffer.from('x'),
-      contentType: 'text/plain',
-      meta: [],
-      condition,
-      opId: null,
-    }),
+    cluster.node(0).coordinator.put(buildPut('n', 'x', { contentType: 'text/plain', condition })),
   );
   return kind;
 }

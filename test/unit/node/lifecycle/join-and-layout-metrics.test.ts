@@ -3,16 +3,9 @@ import { JoinAndLayoutMetrics } from '../../../../src/node/lifecycle/join-and-la
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
 import { buildStableLayout, toSortableNodeId } from '../../cluster/ring/ring-fixture.ts';
+import { buildMember } from '../../../support/builders.ts';
 
-const MEMBERS = ['a:1', 'b:1'].map((name, i) => ({
-  nodeId: toSortableNodeId(name),
-  name,
-  advertise: name,
-  tokens: [i as never, (i + 10) as never],
-  zone: '',
-  weight: 1,
-  state: 'member' as const,
-}));
+const MEMBERS = ['a:1', 'b:1'].map((name, i) => buildMember(toSortableNodeId(name), name, [i, i + 10]));
 
 async function runInSimulation(
   run: (context: {

@@ -5,7 +5,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
 import {
   DEFAULT_STREAM_BYTES_PER_SECOND,
@@ -13,21 +12,17 @@ import {
   previewChange,
 } from '../../../../src/node/status/change-preview.ts';
 import type { ChangePreview, MemberCapacity } from '../../../../src/node/status/node-service.ts';
-import { buildJoiningNode, toSortableNodeId, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
+import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
 
 const GIB = 2 ** 30;
 /** Total object size, excluding replicas. */
 const LOGICAL_BYTES = 100 * GIB;
 
 function buildLayout(memberCount: number): Layout {
-  return createInitialLayout({
-    clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
-    keyBits: 32,
-    replicas: 3,
-    tokensPerNode: 16,
-    candidatesPerToken: 8,
-    members: Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
-  });
+  return buildInitialLayout(
+    Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
+    { keyBits: 32, tokensPerNode: 16, candidatesPerToken: 8 },
+  );
 }
 
 interface ClusterState {

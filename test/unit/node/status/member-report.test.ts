@@ -2,19 +2,11 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval } from '../../../../src/node/status/member-report.ts';
-import { buildJoiningNode, toSortableNodeId, toHashedNodeId as id } from '../../cluster/ring/ring-fixture.ts';
+import { buildInitialLayout, buildJoiningNode, toHashedNodeId as id } from '../../cluster/ring/ring-fixture.ts';
 
 const buildLayout = (count: number): Layout =>
-  createInitialLayout({
-    clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
-    keyBits: 16,
-    replicas: 3,
-    tokensPerNode: 2,
-    candidatesPerToken: 2,
-    members: Array.from({ length: count }, (_, i) => buildJoiningNode(`n${i}:1`)),
-  });
+  buildInitialLayout(Array.from({ length: count }, (_, i) => buildJoiningNode(`n${i}:1`)));
 const allUp = (): boolean => true;
 const allUpExcept =
   (name: string) =>

@@ -1,22 +1,16 @@
 /** Tests the cluster health summary behind `dht status`, the console and `dht_ring_safe`. */
 import { expect, test } from '@jest/globals';
-import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
-import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
 import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
-import { buildJoiningNode, toSortableNodeId, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
+import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
 
 function buildReport(memberCount: number, replicas: number, downCount = 0): RingView {
   const downIds = Array.from({ length: downCount }, (_, i) => toHashedNodeId(`n${i + 1}:1`));
   return buildRingReport({
-    layout: createInitialLayout({
-      clusterId: toSortableNodeId('cluster') as unknown as Layout['clusterId'],
-      keyBits: 16,
-      replicas,
-      tokensPerNode: 2,
-      candidatesPerToken: 2,
-      members: Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
-    }),
+    layout: buildInitialLayout(
+      Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
+      { replicas },
+    ),
     keyBits: 16,
     self: toHashedNodeId('n0:1'),
     liveness: (nodeId) => (downIds.includes(nodeId) ? 'down' : 'alive'),

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { ClusterAgreement } from '../../../../src/platform/kubernetes/cluster-agreement.ts';
 import { KubernetesClusterInfo } from '../../../../src/platform/kubernetes/kubernetes-cluster-info.ts';
@@ -132,9 +133,7 @@ describe('coordination through the Secret', () => {
   test('retries until the API recovers', async () => {
     api.fault = 503;
     const pendingSecret = createAgreement().ensureSecret();
-    await new Promise((resolve) => {
-      setTimeout(resolve, 400);
-    });
+    await sleep(400);
     expect(api.requests.length).toBeGreaterThan(0);
     api.fault = null;
     api.write({ secret: 'a secret written after the outage' });

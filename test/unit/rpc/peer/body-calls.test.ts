@@ -64,8 +64,6 @@ describe('large body transfer', () => {
         );
       for (const outcome of await Promise.all(calls)) expect(outcome).toMatchObject({ kind: 'reply' });
       expect([...offsetsByBody.values()]).toEqual(Array.from({ length: 12 }, () => sizes.map((_, offset) => offset)));
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -78,8 +76,6 @@ describe('large body transfer', () => {
       expect(network.connectionCount(A)).toBe(1);
       await Promise.all(Array.from({ length: 100 }, (_, body) => a.client.call(B, stageRequest(body, 0), 60_000)));
       expect(network.connectionCount(A)).toBe(4);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -100,8 +96,6 @@ describe('large body transfer', () => {
         expect([body?.length, body?.at(-1), countLiveChunks()]).toEqual([CHUNK_BYTES, 7, before + 1]);
         if (body !== null) freeBody(body);
       }
-      await a.stop();
-      await b.stop();
     });
     expect(countLiveChunks()).toBe(before);
   });
@@ -137,8 +131,6 @@ describe('large body transfer', () => {
       await Promise.all(calls);
       expect(outcomes.every(({ kind }) => kind === 'reply')).toBe(true);
       expect(maxInFlight).toBe(4);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -157,13 +149,11 @@ describe('large body transfer', () => {
       expect(await shortDeadlineCall).toMatchObject({ kind: 'not-sent' });
       for (const call of [...before, last]) expect(await call).toMatchObject({ kind: 'reply' });
       expect(started).toEqual([0, 1, 2, 4]);
-      await a.stop();
-      await b.stop();
     });
   });
 
   test('fails pending chunks when the connection breaks, then reconnects', async () => {
-    await runPeerSimulation(5, {}, async ({ node, network, sim, sleep }) => {
+    await runPeerSimulation(5, {}, async ({ node, crash, sim, sleep }) => {
       const a = await node(A, '1');
       const b = await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 });
       b.handle = () => new Promise(() => {});
@@ -171,7 +161,7 @@ describe('large body transfer', () => {
         a.client.call(B, stageRequest(1, offset, CHUNK_BYTES), 60_000),
       );
       await sleep(100);
-      network.crash(B.advertise);
+      crash(B.advertise);
       const crashedAtMs = sim.clock.nowMs();
       const kinds = (await Promise.all(calls)).map(({ kind }) => kind);
       expect(sim.clock.nowMs() - crashedAtMs).toBeLessThan(100);
@@ -181,8 +171,6 @@ describe('large body transfer', () => {
       const restarted = await node(B.advertise, '2');
       restarted.handle = () => Promise.resolve(stageReply(7));
       expect(await a.client.call(B, stageRequest(1, 0), 1000)).toMatchObject({ kind: 'reply', reply: { length: 7 } });
-      await a.stop();
-      await restarted.stop();
     });
   });
 
@@ -195,8 +183,6 @@ describe('large body transfer', () => {
         reply: { kind: 'fault', code: 'DHT_ERR_CLUSTER_FOREIGN' },
       });
       a.self.clusterId = CLUSTER;
-      await a.stop();
-      await b.stop();
     });
   });
 });
@@ -228,8 +214,6 @@ describe('body fetch', () => {
       });
       expect(network.connectionCount(A)).toBe(4);
       expect(maxInFlight).toBeLessThanOrEqual(4 * 4);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -243,8 +227,6 @@ describe('body fetch', () => {
       await a.client.call(B, stageRequest(body, 0), 1000);
       expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
       expect(network.connectionCount(A)).toBe(1);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -281,7 +263,6 @@ describe('body fetch', () => {
       await sleep(5000);
       expect(started).toBe(50);
       stream.destroy();
-      await b.stop();
     });
   });
 
@@ -300,8 +281,6 @@ describe('body fetch', () => {
       // During the backoff, the call uses the open connection.
       expect(await a.client.call(B, fetchRequest(3, 1), 1000)).toMatchObject({ kind: 'reply' });
       expect(await first).toMatchObject({ kind: 'reply' });
-      await a.stop();
-      await b.stop();
     });
   });
 });

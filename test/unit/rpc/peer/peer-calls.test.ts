@@ -58,8 +58,6 @@ describe('mixed protocol versions', () => {
         });
         expect(await from.client.call(toTarget(to), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
       }
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -92,7 +90,6 @@ describe('mixed protocol versions', () => {
       expect(frames).toEqual(['fault', 'find-successor-reply']);
       expect(isClosed).toBe(false);
       stream.destroy();
-      await b.stop();
     });
   });
 });
@@ -107,8 +104,6 @@ describe('a successful call', () => {
         from: b.self.identity.nodeId,
         reply: { kind: 'find-successor-reply', hops: 4 },
       });
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -129,8 +124,6 @@ describe('a successful call', () => {
           reply: { body: Buffer.alloc(bytes, 3) },
         });
       }
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -150,8 +143,6 @@ describe('a successful call', () => {
       expect(network.connectionCount(A)).toBe(1);
       await a.client.call(toTarget(B), { kind: 'layout-fetch' }, 1000);
       expect(network.connectionCount(A)).toBe(2);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -164,8 +155,6 @@ describe('a successful call', () => {
         await sleep(5);
       }
       expect(network.connectionCount(A)).toBe(3);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -186,7 +175,6 @@ describe('a successful call', () => {
       a.handle = neverReply;
       expect(await a.client.call(toTarget(A), FIND_SUCCESSOR, 100)).toMatchObject({ kind: 'no-reply' });
       expect(network.connectionCount(A)).toBe(0);
-      await a.stop();
     });
   });
 
@@ -201,8 +189,6 @@ describe('a successful call', () => {
       await a.client.call(toTarget(B), { kind: 'layout-fetch' }, 1000);
       // Dialing and HELLO took two round trips before the request was sent.
       expect(deadlines).toEqual([800]);
-      await a.stop();
-      await b.stop();
     });
   });
 });
@@ -216,7 +202,6 @@ describe('a failed call', () => {
       expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       expect(sim.clock.nowMs()).toBe(before);
       expect(a.meter.value('dht_peer_connection_failures_total', { reason: 'refused' })).toBe(1);
-      await a.stop();
     });
   });
 
@@ -224,7 +209,6 @@ describe('a failed call', () => {
     await runPeerSimulation(8, {}, async ({ node }) => {
       const a = await node(A, '1');
       expect(await a.client.call(toTarget('nonsense'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
-      await a.stop();
     });
   });
 
@@ -235,8 +219,6 @@ describe('a failed call', () => {
       const before = sim.clock.nowMs();
       expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'not-sent' });
       expect(sim.clock.nowMs() - before).toBe(500);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -254,20 +236,17 @@ describe('a failed call', () => {
       expect(sim.clock.nowMs() - before).toBe(300);
       expect(await slow).toMatchObject({ kind: 'no-reply' });
       expect(sim.clock.nowMs() - before).toBe(400);
-      await a.stop();
-      await b.stop();
     });
   });
 
   test('reports "no-reply" if the connection breaks after it was sent', async () => {
-    await runPeerSimulation(11, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(11, {}, async ({ node, crash, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = neverReply;
       const call = a.client.call(toTarget(B), FIND_SUCCESSOR, 60_000);
       await sleep(100);
-      network.crash(B);
+      crash(B);
       expect(await call).toMatchObject({ kind: 'no-reply' });
-      await a.stop();
     });
   });
 
@@ -305,8 +284,6 @@ describe('a failed call', () => {
             if (outcome.kind === 'reply') expect(deliveredOffsets.has(offset)).toBe(true);
           });
           for (const { kind } of outcomes) counts[kind]++;
-          await a.stop();
-          await b.stop();
         },
       );
     }
@@ -317,11 +294,11 @@ describe('a failed call', () => {
 
 describe('a peer', () => {
   test('is reachable within a second of restarting', async () => {
-    await runPeerSimulation(12, {}, async ({ node, network, sleep, sim }) => {
+    await runPeerSimulation(12, {}, async ({ node, crash, sleep, sim }) => {
       const a = await node(A, '1');
       await node(B, '2');
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
-      network.crash(B);
+      crash(B);
       for (let i = 0; i < 20; i++) {
         await sleep(500);
         expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).not.toBe('reply');
@@ -330,7 +307,6 @@ describe('a peer', () => {
       const startedAt = sim.clock.nowMs();
       while ((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind !== 'reply') await sleep(50);
       expect(sim.clock.nowMs() - startedAt).toBeLessThan(1000);
-      await a.stop();
     });
   });
 
@@ -350,8 +326,6 @@ describe('a peer', () => {
       const startedAt = sim.clock.nowMs();
       while ((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind !== 'reply') await sleep(50);
       expect(sim.clock.nowMs() - startedAt).toBeLessThan(1500);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -368,8 +342,6 @@ describe('a peer', () => {
       expect(a.seen).toMatchObject([
         { peer: { nodeId: '2'.repeat(32), advertise: B }, epoch: 1, boot: { boot: 1, position: 100 } },
       ]);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -384,8 +356,6 @@ describe('a peer', () => {
       expect(b.meter.value('dht_peer_handshake_failures_total', { reason: 'cluster_id' })).toBe(1);
       expect(b.log.lines).toMatchObject([{ level: 'warn', fields: { code: 'DHT_ERR_CLUSTER_FOREIGN' } }]);
       expect(b.seen).toEqual([]);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -404,8 +374,6 @@ describe('a peer', () => {
         kind: 'reply',
         reply: { kind: 'read-reply' },
       });
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -417,8 +385,6 @@ describe('a peer', () => {
       a.self.clusterId = 'd'.repeat(32) as ClusterId;
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('no-reply');
       expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -430,8 +396,6 @@ describe('a peer', () => {
       await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
       await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
       expect(a.seen.map(({ epoch }) => epoch)).toEqual([1, 7]);
-      await a.stop();
-      await b.stop();
     });
   });
 });
@@ -451,8 +415,6 @@ describe('a server', () => {
       const outcomes = await Promise.all(Array.from({ length: 200 }, () => a.client.call(toTarget(B), READ, 10_000)));
       expect(outcomes.every((outcome) => outcome.kind === 'reply')).toBe(true);
       expect(maxInFlight).toBe(8);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -469,8 +431,6 @@ describe('a server', () => {
       await sim.clock.sleep(1000);
       expect(startedCount).toBeLessThan(5);
       expect(b.meter.value('dht_peer_dropped_frames_total', { reason: 'expired' })).toBe(20 - startedCount);
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -482,8 +442,6 @@ describe('a server', () => {
         kind: 'reply',
         reply: { kind: 'fault', code: 'DHT_ERR_INTERNAL' },
       });
-      await a.stop();
-      await b.stop();
     });
   });
 
@@ -517,7 +475,6 @@ describe('a server', () => {
       await sim.clock.sleep(7000);
       expect(isClosed).toBe(true);
       expect(b.meter.value('dht_peer_connection_failures_total', { reason: 'stalled' })).toBe(1);
-      await b.stop();
     });
   });
 
@@ -534,7 +491,6 @@ describe('a server', () => {
       await sleep(5000);
       expect(network.connectionCount(B)).toBe(0);
       expect(b.meter.value('dht_peer_handshake_failures_total', { reason: 'timeout' })).toBe(3);
-      await b.stop();
     });
   });
 });
@@ -554,7 +510,6 @@ describe('a server at its connection limit', () => {
       expect(network.connectionCount(B)).toBe(3);
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       expect(a.meter.value('dht_peer_connection_failures_total', { reason: 'reset' })).toBe(0);
-      await Promise.all([a.stop(), b.stop(), c.stop()]);
     });
   });
 
@@ -567,7 +522,6 @@ describe('a server at its connection limit', () => {
       expect((await c.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       b.self.isMember = true;
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('not-sent');
-      await Promise.all([a.stop(), b.stop(), c.stop()]);
     });
   });
 });
@@ -601,8 +555,6 @@ describe('invalid input', () => {
       check(b);
       // Other connections are unaffected.
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
-      await a.stop();
-      await b.stop();
     });
   }
 
@@ -655,8 +607,6 @@ test('runs are deterministic for a given seed', async () => {
           void b.client.call(toTarget(A), READ, 200);
           await sleep(7);
         }
-        await a.stop();
-        await b.stop();
       },
     );
   expect(await run(77)).toBe(await run(77));

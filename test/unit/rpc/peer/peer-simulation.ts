@@ -64,10 +64,13 @@ export interface PeerSimulation {
   readonly sim: Simulation;
   readonly network: SimNetwork;
   sleep(ms: number): Promise<void>;
+  /** Drops the connections of a node without stopping it cleanly. */
+  crash(name: string): void;
   /** Starts a node that listens on `name` (`host:port`). Its node ID is `idDigit` repeated 32 times. */
   node(name: string, idDigit: string, options?: Partial<PeerOptions>): Promise<PeerNode>;
 }
 
+/** Runs `main`, stops the nodes that it started, and returns the digest of the run. */
 export async function runPeerSimulation(
   seed: number,
   faults: Partial<NetworkFaults>,
@@ -78,13 +81,25 @@ export async function runPeerSimulation(
     { clock: sim.clock, random: sim.random.fork('network') },
     { ...HEALTHY_NETWORK, ...faults },
   );
+  const nodes = new Map<string, PeerNode>();
   const simulation: PeerSimulation = {
     sim,
     network,
+    crash: (name) => {
+      network.crash(name);
+      nodes.delete(name);
+    },
     sleep: (ms) => sim.clock.sleep(ms),
-    node: (name, idDigit, options = {}) => startNode(sim, network, name, idDigit, { ...PEER_OPTIONS, ...options }),
+    node: async (name, idDigit, options = {}) => {
+      const node = await startNode(sim, network, name, idDigit, { ...PEER_OPTIONS, ...options });
+      nodes.set(name, node);
+      return node;
+    },
   };
-  const result = await sim.run(() => main(simulation));
+  const result = await sim.run(async () => {
+    await main(simulation);
+    for (const node of nodes.values()) await node.stop();
+  });
   if (result.violations.length > 0) throw new Error(result.violations.join('\n'));
   return result.digest;
 }

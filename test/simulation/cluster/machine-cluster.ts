@@ -1,0 +1,67 @@
+/** Runs `DhtNode` instances directly on simulated ports, for tests that manage the disks themselves. */
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
+import { SimDisk } from '../harness/sim-disk.ts';
+import { SimLog } from '../harness/sim-log.ts';
+import { SIM_METER } from '../harness/sim-meter.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
+import { Simulation } from '../harness/simulation.ts';
+
+/** A network address and a disk. The node name is always `localhost:<port>`, regardless of `host`. */
+export interface Machine {
+  readonly host: string;
+  readonly port: number;
+  readonly disk: SimDisk;
+}
+
+export class MachineCluster {
+  readonly sim = new Simulation({ seed: 3, linesMax: 5000, durationMsMax: 600_000, eventsMax: 5_000_000 });
+  readonly network = new SimNetwork(
+    { clock: this.sim.clock, random: this.sim.random.fork('network') },
+    HEALTHY_NETWORK,
+  );
+  #bootCount = 0;
+
+  createMachine(host: string, port: number): Machine {
+    const disk = new SimDisk(
+      { clock: this.sim.clock, random: this.sim.random.fork(`disk of ${host}:${port}`) },
+      { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 1 }, otherLatency: { minMs: 0, maxMs: 0 } },
+    );
+    return { host, port, disk };
+  }
+
+  start({ host, port, disk }: Machine, join: readonly string[]): Promise<DhtNode> {
+    const address = `${host}:${port}`;
+    return DhtNode.start(
+      {
+        clock: this.sim.clock,
+        random: this.sim.random.fork(`${address}, life ${this.#bootCount++}`),
+        network: this.network.endpoint(address),
+        disk: disk.boot(),
+        log: new SimLog((level, text) => {
+          this.sim.note(address, `${level}: ${text}`);
+        }, {}),
+        meter: SIM_METER,
+        loopDelayMs: () => 0,
+        authorizeBootstrap: null,
+        rules: ALL_RULES,
+      },
+      {
+        ...BASE_NODE_OPTIONS,
+        address: { host: 'localhost', port },
+        advertise: address,
+        listenHost: host,
+        dataDirectory: '/data',
+        join,
+        tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
+      },
+    );
+  }
+
+  async waitUntil(description: string, condition: () => boolean, timeoutMs = 40_000): Promise<void> {
+    if (!(await this.sim.waitUntil(condition, timeoutMs, 20)))
+      throw new Error(`Timed out after ${timeoutMs} ms waiting until ${description}`);
+  }
+}
