@@ -3,19 +3,17 @@
  * groups of 1,000 keys) and pagination. Keys are written directly into the stopped nodes' stores, because a million
  * PUTs would take minutes.
  */
-import { hash } from 'node:crypto';
 import path from 'node:path';
 import { performance } from 'node:perf_hooks';
 import type { Ballot } from '../../src/common/domain/ballot.ts';
-import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
+import type { NodeId } from '../../src/common/domain/ids.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../src/common/domain/limits.ts';
-import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
 import { getNodeDirectory } from '../../src/node/lifecycle/node-storage.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
 import { residentMiB } from '../support/process-memory.ts';
 import { RealRing, until, type RealNode } from '../support/real-ring.ts';
 import type { Report } from './report.ts';
-import { openStore } from './disk-store.ts';
+import { makeRecord, openStore } from './disk-store.ts';
 
 const KEY_COUNT = Number(process.env['BENCH_NAMES'] ?? 1_000_000);
 const GROUPS = 1000;
@@ -88,20 +86,10 @@ async function stopNode(node: RealNode): Promise<void> {
 async function preloadStore(dataDirectory: string, node: RealNode, epoch: number): Promise<void> {
   const directory = getNodeDirectory(dataDirectory, { host: 'localhost', port: node.port });
   const store = await openStore(directory, { name: node.name, keyBits: KEY_BITS });
-  const sha256 = hash('sha256', '', 'hex');
   for (let i = 0; i < KEY_COUNT; i++) {
     const name = `bench/${formatGroup(i)}/${String(Math.floor(i / GROUPS)).padStart(6, '0')}.jpg`;
     const version: Ballot = { epoch, hlc: 1_700_000_000_000 * 1024 + i, nodeId: 'a'.repeat(32) as NodeId };
-    const record: LiveRecord = {
-      kind: 'object',
-      version,
-      historyWatermark: version,
-      ops: [],
-      contentType: 'image/jpeg',
-      meta: [],
-      createdMs: 1_700_000_000_000,
-      body: { bodyId: i.toString(16).padStart(32, '0') as BodyId, size: 0, sha256, where: 'inline', chunkCrcs: [] },
-    };
+    const record = { ...makeRecord(i, 0), version, historyWatermark: version };
     const durableWrite = store.accept(objectKey(name, KEY_BITS), name, version, record);
     if (i % PRELOAD_BATCH_SIZE === 0) await durableWrite;
   }

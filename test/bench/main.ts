@@ -3,7 +3,6 @@
  * ratios to the baselines.
  */
 import { execSync } from 'node:child_process';
-import { runBalanceBench } from './balance-bench.ts';
 import { runCompareBench } from './compare-bench.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
 import { runListBench } from './list-bench.ts';
@@ -15,7 +14,6 @@ import { runStoreBench } from './store-bench.ts';
 import { exitWithUsage, parseToolArguments } from '../support/tool-arguments.ts';
 
 const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>> = {
-  balance: runBalanceBench,
   store: runStoreBench,
   memory: runIndexMemoryBench,
   restart: runRestartBench,

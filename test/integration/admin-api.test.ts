@@ -1,18 +1,11 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { ERRORS } from '../../src/common/domain/error-catalog.ts';
 import { renderErrorsDocument } from '../../src/api/errors-document.ts';
 import { buildOpenApiDocument, type OpenApiDocument } from '../../src/api/openapi-document.ts';
-import { HttpFixture, readProblem } from './http-fixture.ts';
-
-let fixture: HttpFixture;
-
-beforeEach(async () => {
-  fixture = await HttpFixture.start();
-});
-
-afterEach(() => fixture.stop());
+import { readProblem } from './http-fixture.ts';
+import { fixture, restartFixture } from './per-test-fixture.ts';
 
 const post = (route: string, body?: unknown, headers: Record<string, string> = {}): Promise<Response> =>
   fixture.fetchAdmin(route, { method: 'POST', headers, ...(body !== undefined && { body: JSON.stringify(body) }) });
@@ -134,8 +127,7 @@ describe('admin API', () => {
   });
 
   test('POST requires the admin token when the port is not bound to loopback', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ adminToken: 'correct' });
+    await restartFixture({ adminToken: 'correct' });
     for (const headers of [{}, { authorization: 'Bearer wrong' }, { authorization: 'Basic correct' }] as Record<
       string,
       string

@@ -1,18 +1,10 @@
 /** Browser security on the gateway and admin ports: stored XSS, cross-site requests and DNS rebinding. */
 import * as https from 'node:https';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { CERTIFICATE_KEY, NAMED_CERTIFICATE } from '../support/gateway-certificate.ts';
-import { HttpFixture } from './http-fixture.ts';
-
-let fixture: HttpFixture;
-
-beforeEach(async () => {
-  fixture = await HttpFixture.start();
-});
-
-afterEach(() => fixture.stop());
+import { fixture, restartFixture } from './per-test-fixture.ts';
 
 const SCRIPT = '<script>fetch("/v1/objects")</script>';
 
@@ -253,15 +245,13 @@ describe('cross-site request protection', () => {
       { Host: 'localhost:8080', Referer: 'https://files.example/wiki', 'Sec-Fetch-Site': 'cross-site' },
     ],
   ])('allows %s', async (_label, headers) => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ allowedHosts: ['files.example', '*.storage.svc'] });
+    await restartFixture({ allowedHosts: ['files.example', '*.storage.svc'] });
     for (const [port, method, target] of REQUESTS.filter(([, , path]) => path !== '/v1/events'))
       expect(await send(port, method, target, headers)).not.toMatch(/^HTTP\/1.1 40[13]/);
   });
 
   test('the allowed host "*" accepts any Host header but still rejects cross-site requests', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ allowedHosts: ['*'] });
+    await restartFixture({ allowedHosts: ['*'] });
     expect(await send('gateway', 'GET', '/v1/objects', { Host: 'any.example' })).toMatch(/^HTTP\/1.1 200/);
     expect(await send('gateway', 'GET', '/v1/objects', { Host: 'any.example', Origin: 'http://site.example' })).toMatch(
       /^HTTP\/1.1 403/,
@@ -278,8 +268,7 @@ describe('cross-site request protection', () => {
   });
 
   test('does not apply to requests with a valid token', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ tokens: parseBearerTokens('anna:anna-token-0123456789') });
+    await restartFixture({ tokens: parseBearerTokens('anna:anna-token-0123456789') });
     const crossSiteHeaders = { Host: 'site.example', Origin: 'https://site.example' };
     expect(
       await send('gateway', 'GET', '/v1/objects', {
@@ -291,8 +280,7 @@ describe('cross-site request protection', () => {
   });
 
   test('allows the hostnames in the TLS certificate, which browsers verify', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({
+    await restartFixture({
       tls: { cert: Buffer.from(NAMED_CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) },
     });
     const getStatus = (host: string): Promise<number | undefined> =>

@@ -1,15 +1,8 @@
 /** Server-sent events at GET /v1/events: resumption, HEAD, the client limit and slow consumers. */
 import * as net from 'node:net';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { HttpFixture, readProblem } from './http-fixture.ts';
-
-let fixture: HttpFixture;
-
-beforeEach(async () => {
-  fixture = await HttpFixture.start();
-});
-
-afterEach(() => fixture.stop());
+import { describe, expect, test } from '@jest/globals';
+import { readProblem } from './http-fixture.ts';
+import { fixture } from './per-test-fixture.ts';
 
 const addEvent = (message: string): void => {
   fixture.node.events.add({ kind: 'down', member: 'a:1', epoch: 3, count: null, message }, 0);

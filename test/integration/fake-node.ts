@@ -36,6 +36,7 @@ import type {
 } from '../../src/node/status/node-service.ts';
 import { buildNodeView } from '../support/builders.ts';
 import { buildReceipt } from '../support/memory-objects.ts';
+import { must } from '../../src/common/domain/assert.ts';
 
 const NODE_ID = 'ab'.repeat(16) as NodeId;
 
@@ -192,6 +193,13 @@ export class FakeNode implements NodeService {
     if (!isConditionMet(request.condition, this.stored.get(request.name)?.record ?? null))
       return Promise.resolve({ kind: 'precondition-failed', current });
     return Promise.resolve({ kind: 'deleted', wasPresent: this.stored.delete(request.name) });
+  }
+
+  /** Makes every get return the record of `name`, but with the given size and body reader. */
+  stubDownload(name: string, size: number, open: (range: ByteRange) => BodyReader): void {
+    const { record } = must(this.stored.get(name), `object ${name}`);
+    const resized = { ...record, body: { ...record.body, size } };
+    this.nextGet = { kind: 'found', record: resized, body: null, open, isStalePossible: false };
   }
 
   view(): NodeView {

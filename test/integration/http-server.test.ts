@@ -7,13 +7,10 @@ import { afterEach, describe, expect, test } from '@jest/globals';
 import { collectBody } from '../../src/api/http/body-collector.ts';
 import { HttpServer, type HttpServerOptions } from '../../src/platform/runtime/http-server.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
+import { HTTP_SERVER_OPTIONS } from '../support/builders.ts';
 
 const OPTIONS: HttpServerOptions = {
-  host: '127.0.0.1',
-  port: 0,
-  connectionsMax: 100,
-  progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
-  tls: null,
+  ...HTTP_SERVER_OPTIONS,
   formatErrorResponse: (code) => Buffer.from(`HTTP/1.1 400 ${code}\r\n\r\n`),
 };
 const TLS = { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) };

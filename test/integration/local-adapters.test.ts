@@ -20,6 +20,7 @@ import { SettingFiles } from '../../src/platform/runtime/setting-files.ts';
 import { formatIdentity } from '../../src/storage/volume/identity-file.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 import { silentLog } from '../support/silent-log.ts';
+import { HTTP_SERVER_OPTIONS } from '../support/builders.ts';
 
 describe('NodeLocalFiles', () => {
   const original = process.cwd();
@@ -755,11 +756,8 @@ describe('HttpServer', () => {
   test('close() completes in-flight requests and then closes each connection', async () => {
     const responses: http.ServerResponse[] = [];
     const server = await HttpServer.start((_req, res) => void responses.push(res), {
-      host: '127.0.0.1',
-      port: 0,
+      ...HTTP_SERVER_OPTIONS,
       connectionsMax: 10,
-      progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
-      tls: null,
       formatErrorResponse: () => Buffer.alloc(0),
     });
     const socket = net.connect(server.port, '127.0.0.1');

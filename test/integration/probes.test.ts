@@ -6,6 +6,7 @@ import type { HealthView } from '../../src/node/status/node-service.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { FakeNode } from './fake-node.ts';
+import { HTTP_SERVER_OPTIONS } from '../support/builders.ts';
 
 const OK: HealthView = { isOk: true, reason: 'serving in epoch 7' };
 
@@ -27,14 +28,7 @@ beforeEach(async () => {
         drainReason: () => drainReason,
       }),
     ),
-    {
-      host: '127.0.0.1',
-      port: 0,
-      connectionsMax: 16,
-      progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
-      tls: null,
-      formatErrorResponse: () => Buffer.from('HTTP/1.1 400 \r\n\r\n'),
-    },
+    { ...HTTP_SERVER_OPTIONS, connectionsMax: 16, formatErrorResponse: () => Buffer.from('HTTP/1.1 400 \r\n\r\n') },
   );
 });
 

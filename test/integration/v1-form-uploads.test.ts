@@ -1,19 +1,13 @@
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES, MAX_OBJECT_NAME_BYTES } from '../../src/common/domain/limits.ts';
 import { MAX_FORM_OVERHEAD_BYTES, MAX_FORM_PARTS } from '../../src/api/v1/objects/form-reader.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
-import { HttpFixture, readProblem, type ProblemJson } from './http-fixture.ts';
+import { readProblem, type ProblemJson } from './http-fixture.ts';
+import { fixture, restartFixture } from './per-test-fixture.ts';
 
 /** POST /v1/objects with valid and malformed multipart/form-data bodies. */
-let fixture: HttpFixture;
 const MIB = 1024 * 1024;
 const BOUNDARY = '----geckoformboundary7f3a';
-
-beforeEach(async () => {
-  fixture = await HttpFixture.start();
-});
-
-afterEach(() => fixture.stop());
 
 const url = (query = ''): string => `http://127.0.0.1:${fixture.port}/v1/objects${query}`;
 const part = (headerBlock: string, content: string | Buffer): Buffer =>
@@ -46,18 +40,19 @@ const readResults = async (response: Response): Promise<readonly Result[]> => {
   return parts;
 };
 
+/** Posts a complete form and returns the result of each part. */
+const uploadForm = async (...parts: Buffer[]): Promise<readonly Result[]> =>
+  readResults(await post([...parts, CLOSING_BOUNDARY]));
+
 describe('form upload', () => {
   test('stores each file of a browser form with its name and type, and returns results in order', async () => {
     // The form has an empty text field, two files from one input, an empty file input, and the submit button.
-    const results = await readResults(
-      await post([
-        part('Content-Disposition: form-data; name="comment"', ''),
-        file('häuser/dach %22rot%22.jpg', 'JPEG', 'image/jpeg; q="1"'),
-        file('empty.txt', ''),
-        part('Content-Disposition: form-data; name="other"; filename=""\r\nContent-Type: application/octet-stream', ''),
-        part('Content-Disposition: form-data; name="send"', ''),
-        CLOSING_BOUNDARY,
-      ]),
+    const results = await uploadForm(
+      part('Content-Disposition: form-data; name="comment"', ''),
+      file('häuser/dach %22rot%22.jpg', 'JPEG', 'image/jpeg; q="1"'),
+      file('empty.txt', ''),
+      part('Content-Disposition: form-data; name="other"; filename=""\r\nContent-Type: application/octet-stream', ''),
+      part('Content-Disposition: form-data; name="send"', ''),
     );
     expect(results).toMatchObject([
       { name: 'häuser/dach "rot".jpg', size: 4, durableCopies: 1 },
@@ -83,12 +78,9 @@ describe('form upload', () => {
     ['no surrounding quotes', 'filename=a.txt', 'a.txt'],
     ['RFC 8187 encoding', 'filename="x"; filename*=utf-8\'en\'%e2%82%ac%2522', '\u20ac%22'],
   ])('stores a file whose name has %s', async (_label, parameter, name) => {
-    const results = await readResults(
-      await post([
-        part(`Content-Disposition: form-data; name="f"; ${parameter}`, 'x'),
-        file('other', 'y'),
-        CLOSING_BOUNDARY,
-      ]),
+    const results = await uploadForm(
+      part(`Content-Disposition: form-data; name="f"; ${parameter}`, 'x'),
+      file('other', 'y'),
     );
     expect(results).toMatchObject([{ name, size: 1 }, { name: 'other' }]);
     expect([...fixture.node.stored.keys()]).toEqual([name, 'other']);
@@ -96,9 +88,7 @@ describe('form upload', () => {
 
   test('accepts an empty file without a trailing CRLF', async () => {
     const empty = file('empty', '').subarray(0, -2);
-    expect(
-      await readResults(await post([empty, file('a', '1'), file('empty too', '').subarray(0, -2), CLOSING_BOUNDARY])),
-    ).toMatchObject([
+    expect(await uploadForm(empty, file('a', '1'), file('empty too', '').subarray(0, -2))).toMatchObject([
       { name: 'empty', size: 0 },
       { name: 'a', size: 1 },
       { name: 'empty too', size: 0 },
@@ -106,16 +96,13 @@ describe('form upload', () => {
   });
 
   test('reports each non-file field as not stored', async () => {
-    const results = await readResults(
-      await post([
-        part('Content-Disposition: form-data; name="comment"', 'holiday'),
-        file('a', '1'),
-        part(
-          'Content-Disposition: form-data; name="text"; filename=""\r\nContent-Type: text/plain',
-          'of a file without a name',
-        ),
-        CLOSING_BOUNDARY,
-      ]),
+    const results = await uploadForm(
+      part('Content-Disposition: form-data; name="comment"', 'holiday'),
+      file('a', '1'),
+      part(
+        'Content-Disposition: form-data; name="text"; filename=""\r\nContent-Type: text/plain',
+        'of a file without a name',
+      ),
     );
     expect(results).toMatchObject([
       { name: null, code: 'DHT_ERR_NAME_EMPTY', detail: expect.stringContaining('"comment"') as unknown },
@@ -139,21 +126,18 @@ describe('form upload', () => {
   });
 
   test('reports an error for each invalid file and stores the others', async () => {
-    const results = await readResults(
-      await post([
-        file('good', '1'),
-        file('a/../b', '2'),
-        file('.', '2'),
-        file('a\0b', '2'),
-        file('good', 'of another directory'),
-        file('type', '2', 'text/\x01'),
-        file('n'.repeat(MAX_OBJECT_NAME_BYTES + 1), '3'.repeat(300_000)),
-        part('Content-Disposition: form-data; name="f"; filename="x"\r\nContent-Transfer-Encoding: base64', 'NA=='),
-        part('Content-Disposition: form-data; name="f"\r\nContent-Type: application/octet-stream', 'nameless'),
-        Buffer.from(file('latin\xe4', '5').toString('latin1').replace('\xc3', ''), 'latin1'),
-        file('last', '6'),
-        CLOSING_BOUNDARY,
-      ]),
+    const results = await uploadForm(
+      file('good', '1'),
+      file('a/../b', '2'),
+      file('.', '2'),
+      file('a\0b', '2'),
+      file('good', 'of another directory'),
+      file('type', '2', 'text/\x01'),
+      file('n'.repeat(MAX_OBJECT_NAME_BYTES + 1), '3'.repeat(300_000)),
+      part('Content-Disposition: form-data; name="f"; filename="x"\r\nContent-Transfer-Encoding: base64', 'NA=='),
+      part('Content-Disposition: form-data; name="f"\r\nContent-Type: application/octet-stream', 'nameless'),
+      Buffer.from(file('latin\xe4', '5').toString('latin1').replace('\xc3', ''), 'latin1'),
+      file('last', '6'),
     );
     expect(results.map(({ name, code }) => code ?? name)).toEqual([
       'good',
@@ -180,13 +164,10 @@ describe('form upload', () => {
       request.name.startsWith('rejected')
         ? Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'alone' })
         : putStream(request);
-    const results = await readResults(
-      await post([
-        file('rejected', Buffer.alloc(MIB)),
-        file('rejected-2', Buffer.alloc(MIB)),
-        file('accepted', 'x'),
-        CLOSING_BOUNDARY,
-      ]),
+    const results = await uploadForm(
+      file('rejected', Buffer.alloc(MIB)),
+      file('rejected-2', Buffer.alloc(MIB)),
+      file('accepted', 'x'),
     );
     expect(results).toMatchObject([
       { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied', retryable: true },
@@ -225,13 +206,8 @@ describe('form upload', () => {
   });
 
   test('enforces the maximum object size per file', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ objectBytesMax: MIB });
-    expect(
-      await readResults(
-        await post([file('big', Buffer.alloc(MIB + 1)), file('fits', Buffer.alloc(MIB)), CLOSING_BOUNDARY]),
-      ),
-    ).toMatchObject([
+    await restartFixture({ objectBytesMax: MIB });
+    expect(await uploadForm(file('big', Buffer.alloc(MIB + 1)), file('fits', Buffer.alloc(MIB)))).toMatchObject([
       { name: 'big', code: 'DHT_ERR_TOO_LARGE' },
       { name: 'fits', size: MIB },
     ]);
@@ -240,7 +216,7 @@ describe('form upload', () => {
 
   test('accepts at most 10,000 files', async () => {
     const files = Array.from({ length: MAX_FORM_PARTS }, (_, i) => file(`f${i}`, `${i}`));
-    expect(await readResults(await post([...files, CLOSING_BOUNDARY]))).toHaveLength(MAX_FORM_PARTS);
+    expect(await uploadForm(...files)).toHaveLength(MAX_FORM_PARTS);
     expect(fixture.node.stored.size).toBe(MAX_FORM_PARTS);
     const response = await post([...files, file('one more', ''), CLOSING_BOUNDARY]);
     const problem = (await response.json()) as Result;
@@ -496,7 +472,7 @@ describe('fuzzed form', () => {
     expect((statuses.get('200') ?? 0) + (statuses.get('207') ?? 0)).toBeGreaterThan(100);
     expect(statuses.get('400')).toBeGreaterThan(100);
     expect(fixture.logLines).toEqual([]);
-    expect((await readResults(await post([file('after', 'all'), CLOSING_BOUNDARY])))[0]).toMatchObject({
+    expect((await uploadForm(file('after', 'all')))[0]).toMatchObject({
       name: 'after',
     });
     expect(await (await fixture.fetchAdmin('/metrics')).text()).toMatch(/^dht_gateway_inflight_requests 0$/m);

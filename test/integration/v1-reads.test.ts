@@ -1,11 +1,11 @@
 import * as net from 'node:net';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { beforeEach, describe, expect, test } from '@jest/globals';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import { CHUNK_BYTES, MAX_OBJECT_NAME_BYTES } from '../../src/common/domain/limits.ts';
-import { HttpFixture, readProblem } from './http-fixture.ts';
+import { readProblem } from './http-fixture.ts';
+import { fixture } from './per-test-fixture.ts';
 
 /** Reads through /v1: range requests, conditional requests, streaming downloads and listings. */
-let fixture: HttpFixture;
 let etag: string;
 const LAST_MODIFIED = 'Tue, 14 Nov 2023 22:13:20 GMT';
 const EARLIER_DATE = 'Tue, 14 Nov 2023 22:13:19 GMT';
@@ -15,12 +15,9 @@ const SMALL_BODY = Buffer.from('0123456789');
 const LARGE_BODY = Buffer.from(Array.from({ length: 3 * CHUNK_BYTES + 77 }, (_, i) => (i * 7 + (i >> 8)) & 0xff));
 
 beforeEach(async () => {
-  fixture = await HttpFixture.start();
   etag = (await fixture.fetchObject('small', { method: 'PUT', body: SMALL_BODY })).headers.get('etag') ?? '';
   await fixture.fetchObject('large', { method: 'PUT', body: LARGE_BODY });
 });
-
-afterEach(() => fixture.stop());
 
 const get = (headers: Record<string, string>, name = 'small'): Promise<Response> =>
   fixture.fetchObject(name, { headers });
@@ -208,19 +205,13 @@ describe('large download', () => {
 
   test('applies backpressure, and stops reading when the client disconnects', async () => {
     const CHUNK_COUNT = 400;
-    const outcome = await fixture.node.objects.get({ name: 'large', consistency: 'linearizable', wantBody: true });
-    if (outcome.kind !== 'found') throw new Error('Object not found');
     let chunksRead = 0;
     let cancelCount = 0;
     const chunk = Buffer.alloc(CHUNK_BYTES);
-    fixture.node.nextGet = {
-      ...outcome,
-      record: { ...outcome.record, body: { ...outcome.record.body, size: CHUNK_COUNT * CHUNK_BYTES } },
-      open: () => ({
-        next: () => Promise.resolve(chunksRead < CHUNK_COUNT ? (chunksRead++, chunk) : null),
-        cancel: () => void cancelCount++,
-      }),
-    };
+    fixture.node.stubDownload('large', CHUNK_COUNT * CHUNK_BYTES, () => ({
+      next: () => Promise.resolve(chunksRead < CHUNK_COUNT ? (chunksRead++, chunk) : null),
+      cancel: () => void cancelCount++,
+    }));
     const socket = net.connect(fixture.port, '127.0.0.1');
     socket.on('error', () => undefined);
     socket.write('GET /v1/objects/large HTTP/1.1\r\nHost: x\r\n\r\n');

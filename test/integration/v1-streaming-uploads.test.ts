@@ -1,19 +1,13 @@
 import { createHash } from 'node:crypto';
 import * as net from 'node:net';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
-import { HttpFixture, readProblem } from './http-fixture.ts';
+import { readProblem } from './http-fixture.ts';
+import { fixture, restartFixture } from './per-test-fixture.ts';
 
 /** Streaming uploads through /v1: bodies too large to store inline in the log, and slow or misbehaving clients. */
 const MIB = 1024 * 1024;
 const LARGE_BODY = Buffer.alloc(3 * MIB + 5, 'large body ');
-let fixture: HttpFixture;
-
-beforeEach(async () => {
-  fixture = await HttpFixture.start();
-});
-
-afterEach(() => fixture.stop());
 
 const put = (name: string, body: Buffer, headers: Record<string, string> = {}): Promise<Response> =>
   fixture.fetchObject(name, { method: 'PUT', body, headers });
@@ -95,8 +89,7 @@ describe('large upload', () => {
   });
 
   test('rejects the body as soon as its declared or received size exceeds the maximum', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ objectBytesMax: MIB });
+    await restartFixture({ objectBytesMax: MIB });
     const declaredSizeResponse = await fixture.sendRaw(
       `PUT /v1/objects/x HTTP/1.1\r\nHost: x\r\nContent-Length: ${MIB + 1}\r\n\r\n`,
       {
@@ -220,25 +213,20 @@ describe('slow or misbehaving clients', () => {
         'boundary=b\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n--b\r\n',
     ],
   ])('a client that %s is disconnected', async (_label, bytes) => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ progress: { intervalMs: 20, sentBytesMin: 1, stalledChecksMax: 3 } });
+    await restartFixture({ progress: { intervalMs: 20, sentBytesMin: 1, stalledChecksMax: 3 } });
     expect(await fixture.sendRaw(bytes)).toBe('');
     expect(fixture.node.puts).toEqual([]);
     expect((await put('y', LARGE_BODY)).status).toBe(201);
   });
 
   test('a client that does not read the response is disconnected', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ progress: { intervalMs: 20, sentBytesMin: 1, stalledChecksMax: 3 } });
+    await restartFixture({ progress: { intervalMs: 20, sentBytesMin: 1, stalledChecksMax: 3 } });
     await put('x', LARGE_BODY);
-    const outcome = await fixture.node.objects.get({ name: 'x', consistency: 'linearizable', wantBody: true });
-    if (outcome.kind !== 'found') throw new Error('Object not found');
     let isCanceled = false;
-    fixture.node.nextGet = {
-      ...outcome,
-      record: { ...outcome.record, body: { ...outcome.record.body, size: 1e9 } },
-      open: () => ({ next: () => Promise.resolve(LARGE_BODY), cancel: () => (isCanceled = true) }),
-    };
+    fixture.node.stubDownload('x', 1e9, () => ({
+      next: () => Promise.resolve(LARGE_BODY),
+      cancel: () => (isCanceled = true),
+    }));
     const socket = net.connect(fixture.port, '127.0.0.1');
     socket.on('error', () => undefined);
     socket.pause();
@@ -248,8 +236,7 @@ describe('slow or misbehaving clients', () => {
   });
 
   test('a slow upload succeeds as long as it makes progress', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ progress: { intervalMs: 100, sentBytesMin: 10, stalledChecksMax: 3 } });
+    await restartFixture({ progress: { intervalMs: 100, sentBytesMin: 10, stalledChecksMax: 3 } });
     const socket = net.connect(fixture.port, '127.0.0.1');
     const response = new Promise<string>((resolve) =>
       socket.once('data', (chunk: Buffer) => resolve(chunk.toString())),
@@ -289,17 +276,11 @@ test('memory use stays bounded during a 400 MiB upload and download', async () =
     await put('y', LARGE_BODY);
     fixture.node.discardsBodies = false;
     await put('y', LARGE_BODY);
-    const outcome = await fixture.node.objects.get({ name: 'y', consistency: 'linearizable', wantBody: true });
-    if (outcome.kind !== 'found') throw new Error('Object not found');
     let producedBytes = 0;
-    fixture.node.nextGet = {
-      ...outcome,
-      record: { ...outcome.record, body: { ...outcome.record.body, size } },
-      open: () => ({
-        next: () => Promise.resolve((producedBytes += chunk.length) <= size ? chunk : null),
-        cancel: () => undefined,
-      }),
-    };
+    fixture.node.stubDownload('y', size, () => ({
+      next: () => Promise.resolve((producedBytes += chunk.length) <= size ? chunk : null),
+      cancel: () => undefined,
+    }));
     let received = 0;
     for await (const part of (await fixture.fetchObject('y')).body ?? []) received += (part as Uint8Array).length;
     expect(received).toBe(size);

@@ -94,3 +94,12 @@ export function buildNodeView(nodeId: string, overrides: Partial<NodeView> = {})
     ...overrides,
   };
 }
+
+/** Options for a plaintext server on a free loopback port, with timeouts that no test triggers. */
+export const HTTP_SERVER_OPTIONS = {
+  host: '127.0.0.1',
+  port: 0,
+  connectionsMax: 100,
+  tls: null,
+  progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
+};

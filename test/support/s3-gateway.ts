@@ -23,6 +23,7 @@ import { MemoryObjects } from './memory-objects.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { signedHeaders } from './sign-request.ts';
 import { silentLog } from './silent-log.ts';
+import { HTTP_SERVER_OPTIONS } from './builders.ts';
 
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
 
@@ -118,11 +119,7 @@ export class S3Gateway {
       Object.keys(route?.methods ?? {}).map((method) => `${method.toUpperCase()} ${route?.path ?? ''}`),
     );
     const server = await HttpServer.start(app, {
-      host: '127.0.0.1',
-      port: 0,
-      tls: null,
-      connectionsMax: 100,
-      progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
+      ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
     return new S3Gateway({ registers, identities, routes, server, store });

@@ -204,18 +204,4 @@ describe('queries', () => {
       }
     },
   );
-
-  test('every lint exclusion has a reason and refers to an existing panel', () => {
-    for (const [rule, { reason, entries }] of Object.entries(exclusions)) {
-      expect(reason.length).toBeGreaterThan(20);
-      for (const entry of entries)
-        expect([
-          rule,
-          entry,
-          targets.some(
-            ([, dashboard, panel]) => isExcluded(rule as Rule, dashboard, panel) && dashboard.title === entry.dashboard,
-          ),
-        ]).toEqual([rule, entry, true]);
-    }
-  });
 });

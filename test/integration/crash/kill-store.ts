@@ -1,9 +1,8 @@
 /** Store configuration for the SIGKILL test: the real disk, with small segments and frequent checkpoints. */
-import { performance } from 'node:perf_hooks';
-import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { mustOpenStore } from '../../unit/storage/store-fixture.ts';
+import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 
 export const KILL_KEYS = 300;
 
@@ -28,18 +27,7 @@ export function openKillStore(directory: string): Promise<LocalStore> {
       onCorruption: (detail) => {
         throw new Error(detail);
       },
-      clock: {
-        monotonicNow: () => performance.now() as MonotonicMs,
-        wallNow: () => Date.now() as WallMs,
-        after: (delayMs, fn) => {
-          const timer = setTimeout(fn, delayMs);
-          return {
-            cancel: () => {
-              clearTimeout(timer);
-            },
-          };
-        },
-      },
+      clock: new NodeClock(),
     },
   );
 }

@@ -22,6 +22,7 @@ export class MachineCluster {
     { clock: this.sim.clock, random: this.sim.random.fork('network') },
     HEALTHY_NETWORK,
   );
+  readonly logLines: string[] = [];
   #bootCount = 0;
 
   createMachine(host: string, port: number): Machine {
@@ -32,7 +33,11 @@ export class MachineCluster {
     return { host, port, disk };
   }
 
-  start({ host, port, disk }: Machine, join: readonly string[]): Promise<DhtNode> {
+  start(
+    { host, port, disk }: Machine,
+    join: readonly string[],
+    onStatus?: Parameters<typeof DhtNode.start>[2],
+  ): Promise<DhtNode> {
     const address = `${host}:${port}`;
     return DhtNode.start(
       {
@@ -41,6 +46,7 @@ export class MachineCluster {
         network: this.network.endpoint(address),
         disk: disk.boot(),
         log: new SimLog((level, text) => {
+          this.logLines.push(`${level}: ${text}`);
           this.sim.note(address, `${level}: ${text}`);
         }, {}),
         meter: SIM_METER,
@@ -57,6 +63,7 @@ export class MachineCluster {
         join,
         tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
       },
+      onStatus,
     );
   }
 

@@ -3,16 +3,10 @@
  * directory.
  */
 import { expect, test } from '@jest/globals';
-import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
-import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { SimDisk } from '../harness/sim-disk.ts';
-import { SimLog } from '../harness/sim-log.ts';
-import { SIM_METER } from '../harness/sim-meter.ts';
-import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
-import { Simulation } from '../harness/simulation.ts';
-import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 import { buildPut } from '../../support/builders.ts';
+import { MachineCluster } from './machine-cluster.ts';
 
 interface StartupResult {
   /** Null if startup succeeded. */
@@ -25,7 +19,8 @@ interface StartupResult {
 
 /** Writes an object, shuts down cleanly, and restarts on a disk that stalls from operation number `stallAt` onward. */
 async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
-  const sim = new Simulation({ seed: 1, linesMax: 5000, durationMsMax: 600_000, eventsMax: 1_000_000 });
+  const cluster = new MachineCluster();
+  const { sim } = cluster;
   const latency = { minMs: 0, maxMs: 0 };
   let diskOperationCount = 0;
   const disk = new SimDisk(
@@ -38,52 +33,24 @@ async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
     },
     { capacityBytes: 2 ** 30, syncLatency: latency, otherLatency: latency },
   );
-  const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
   const readinessDetails: (string | null)[] = [];
-  const lines: string[] = [];
-  const start = (bootCount: number): Promise<DhtNode> =>
-    DhtNode.start(
-      {
-        clock: sim.clock,
-        random: sim.random.fork(`life ${bootCount}`),
-        network: network.endpoint('localhost:7400'),
-        disk: disk.boot(),
-        log: new SimLog((level, text) => {
-          lines.push(`${level}: ${text}`);
-        }, {}),
-        meter: SIM_METER,
-        loopDelayMs: () => 0,
-        authorizeBootstrap: null,
-        rules: ALL_RULES,
-      },
-      {
-        ...BASE_NODE_OPTIONS,
-        address: { host: 'localhost', port: 7400 },
-        advertise: null,
-        listenHost: 'localhost',
-        dataDirectory: '/data',
-        join: [],
-        tuning: NODE_TUNING,
-      },
-      (detail) => {
-        readinessDetails.push(detail);
-      },
-    );
+  const start = (): Promise<DhtNode> =>
+    cluster.start({ host: 'localhost', port: 7400, disk }, [], (detail) => void readinessDetails.push(detail));
   const outcome: { error: string | null; elapsedMs: number } = { error: null, elapsedMs: 0 };
   await sim.run(async () => {
     diskOperationCount = -(10 ** 9);
-    const firstNode = await start(1);
+    const firstNode = await start();
     await sim.waitUntil(() => firstNode.readiness().isOk, 10_000, 20);
     await firstNode.objects.put(buildPut('file', 'text'));
     await firstNode.stop();
     diskOperationCount = 0;
     const startMs = sim.clock.monotonicNow();
-    outcome.error = await start(2)
+    outcome.error = await start()
       .then((node) => node.stop())
       .then(() => null, String);
     outcome.elapsedMs = sim.clock.monotonicNow() - startMs;
   });
-  return { ...outcome, readinessDetails, log: lines.join('\n') };
+  return { ...outcome, readinessDetails, log: cluster.logLines.join('\n') };
 }
 
 test('startup fails and names the data directory, whichever disk operation stalls', async () => {

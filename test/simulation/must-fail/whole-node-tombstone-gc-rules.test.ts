@@ -5,11 +5,9 @@
  * `purgeRaisesWatermark` is tested in explorer-rules.test.ts instead, because only one seed in several hundred detects
  * that it is disabled.
  */
-import { describe, expect, test } from '@jest/globals';
-import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
-import { createSwarmRun } from '../harness/swarm-run.ts';
-
-const MAX_SEEDS = 200;
+import { describe, test } from '@jest/globals';
+import type { Rules } from '../../../src/common/domain/rules.ts';
+import { expectViolation } from './expect-violation.ts';
 
 describe('the full-node simulation finds a violation with a tombstone GC or identity rule disabled:', () => {
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
@@ -26,22 +24,5 @@ describe('the full-node simulation finds a violation with a tombstone GC or iden
     ['R16, a wiped node keeps its node ID', 'emptyDiskGetsNewId', /regressed on|data directory was probably cloned/],
     ['R13, divergent tombstones are not reconciled', 'purgeReconcilesReplicas', /never purged/],
   ];
-  test.each(cases)(
-    '%s',
-    async (_title, rule, message) => {
-      for (let seed = 1; seed <= MAX_SEEDS; seed++) {
-        const { violations } = await createSwarmRun({
-          seed,
-          linesMax: 0,
-          rules: { ...ALL_RULES, [rule]: false },
-        }).run();
-        if (violations[0] === undefined) continue;
-        expect(violations[0]).toMatch(message);
-        console.log(`${rule} disabled: caught by seed ${seed}: ${violations[0].slice(0, 200)}`);
-        return;
-      }
-      throw new Error(`No violation found in ${MAX_SEEDS} seeds`);
-    },
-    240_000,
-  );
+  test.each(cases)('%s', (_title, rule, message) => expectViolation(rule, message), 240_000);
 });

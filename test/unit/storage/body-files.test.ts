@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { beforeEach, describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -147,6 +147,12 @@ async function openStoreAndRecordCorruptions(disk: SimDisk): Promise<{ store: Lo
   };
 }
 
+let disk: SimDisk;
+
+beforeEach(() => {
+  disk = testSimDisk('1');
+});
+
 describe('a large body', () => {
   test.each([1, CHUNK_BYTES, CHUNK_BYTES + 1, 10 * CHUNK_BYTES, 10 * CHUNK_BYTES - 1, 0])(
     'of %i bytes is stored once finished and survives a restart',
@@ -290,7 +296,6 @@ describe('a body writer', () => {
   });
 
   test('writes each checksum only once', async () => {
-    const disk = testSimDisk('1');
     const diskIo = disk.boot();
     const checksumBytes = countChecksumBytes(diskIo);
     const store = await mustOpenStore(diskIo, OPTIONS);
@@ -475,7 +480,6 @@ describe('a body file', () => {
   });
 
   test('is kept until its replacement is durable, even on a full volume', async () => {
-    const disk = testSimDisk('1');
     const diskIo = disk.boot();
     const log = interceptLogWrites(diskIo);
     const store = await mustOpenStore(diskIo, OPTIONS);
@@ -498,7 +502,6 @@ describe('a body file', () => {
   });
 
   test('is kept if an open writer commits it after it was replaced', async () => {
-    const disk = testSimDisk('1');
     const diskIo = disk.boot();
     const log = interceptLogWrites(diskIo);
     const store = await mustOpenStore(diskIo, OPTIONS);
@@ -520,7 +523,6 @@ describe('a body file', () => {
   });
 
   test('is unlinked too early if the bug-injection option `unlinkBeforeSync` is set', async () => {
-    const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
     await putFile(store, 1, bytes);
     let isDurable = false;
@@ -598,7 +600,6 @@ describe('a body file', () => {
   });
 
   test('is removed when the staged body limit is exceeded', async () => {
-    const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), { ...OPTIONS, stagedBodiesMax: 2 });
     for (const n of [1, 2, 3]) await stageFile(store, n, bytes);
     await waitForBackgroundWork();
@@ -614,7 +615,6 @@ describe('orphaned and missing body files', () => {
     restoreSnapshot(disk, [[path, Buffer.from('left over')]]);
 
   test('removes orphans after the staging TTL and ignores foreign files', async () => {
-    const disk = testSimDisk('1');
     await (await mustOpenStore(disk.boot(), OPTIONS)).close();
     const orphans = [
       `${DIRECTORY}/staging/${bodyId(5)}`,
@@ -692,7 +692,6 @@ describe('orphaned and missing body files', () => {
   });
 
   test("reports a missing file, keeps the object's metadata, and allows the body to be repaired", async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await stageFile(store, 2, bytes);
@@ -760,7 +759,6 @@ describe('corruption', () => {
     ['the size', checksumTableOffset + 24 + 16, 0],
     ['the chunk size', checksumTableOffset + 24 + 27, 0],
   ])('in %s is never served, and rewriting the body repairs it', async (_region, position, offset) => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await store.close();
@@ -785,7 +783,6 @@ describe('corruption', () => {
   });
 
   test('is not reported for a failed read', async () => {
-    const disk = testSimDisk('1');
     const { store, corruptions } = await openStoreAndRecordCorruptions(disk);
     await putFile(store, 1, bytes);
     for (const operation of ['open', 'read'] as const) {

@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { beforeEach, describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
@@ -20,6 +20,7 @@ import {
   tombstone,
 } from './store-fixture.ts';
 import { testClock, testRandom, testSimDisk } from './test-disk.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 
 const key = keyAt(0x123456789abc, 7);
 const body = Buffer.from('the body of an object');
@@ -30,10 +31,16 @@ async function put(store: LocalStore, targetKey = key, n = 1, bytes = body): Pro
 }
 
 /** Closes the store cleanly and reopens it on the same disk. */
-async function restart(store: LocalStore, disk: ReturnType<typeof testSimDisk>): Promise<LocalStore> {
+async function restart(store: LocalStore, disk: SimDisk): Promise<LocalStore> {
   await store.close();
   return mustOpenStore(disk.boot());
 }
+
+let disk: SimDisk;
+
+beforeEach(() => {
+  disk = testSimDisk('1');
+});
 
 describe('registers', () => {
   test('an unknown key has no index entry', async () => {
@@ -53,7 +60,6 @@ describe('registers', () => {
   });
 
   test('an accepted record is readable before and after a restart', async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     await put(store);
     for (const isRestarted of [false, true]) {
@@ -92,7 +98,6 @@ describe('registers', () => {
   });
 
   test('a tombstone replaces an object and drops its body', async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     await put(store);
     await store.promise(key, 'name 1', ballot(2), null);
@@ -105,7 +110,6 @@ describe('registers', () => {
   });
 
   test('accepting a record again at a higher ballot keeps its body', async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     await put(store);
     await store.accept(key, 'name 1', ballot(8), liveRecord(ballot(1), bodyId(1), body.length));
@@ -130,7 +134,6 @@ describe('registers', () => {
   });
 
   test('staged bodies survive a restart and expire after their TTL', async () => {
-    const disk = testSimDisk('1');
     const clock = testClock();
     let store = await mustOpenStore(disk.boot());
     await store.stage(key, bodyId(1), body);
@@ -160,7 +163,6 @@ describe('registers', () => {
   });
 
   test('rejects an unencodable change without side effects', async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     const first = store.promise(key, 'n', ballot(1), null);
     await expect(store.promise(key, 'x'.repeat(2000), ballot(2), null)).rejects.toThrow(RangeError);
@@ -172,7 +174,6 @@ describe('registers', () => {
   });
 
   test('rejects bodies above the batch limit as overload, without side effects', async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     const bytes = Buffer.alloc(MAX_INLINE_BODY_BYTES);
     const count = MAX_LOG_BATCH_BYTES / MAX_INLINE_BODY_BYTES + 10;
@@ -194,7 +195,6 @@ describe('registers', () => {
   });
 
   test('purges only matching tombstones and durably raises the watermark of their hash buckets', async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     for (const [i, record] of [tombstone(ballot(1)), tombstone(ballot(2)), tombstone(ballot(3))].entries()) {
       await store.accept(keyAt(i * 2 ** 32), `n${i}`, record.version, record);
@@ -242,7 +242,6 @@ describe('registers', () => {
   });
 
   test('`release` drops a key only if its accepted ballot is unchanged', async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     await put(store, keyAt(1), 1);
     await put(store, keyAt(2), 2);
@@ -292,7 +291,6 @@ describe('token ranges', () => {
   });
 
   test('raising the watermark of a token range affects every hash bucket that the range overlaps', async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     await store.raiseWatermark(tokenRange(0x0001ffffffff, 0x000300000000), ballot(9));
     await store.raiseWatermark(tokenRange(0x0001ffffffff, 0x000300000000), ballot(4));
@@ -304,7 +302,6 @@ describe('token ranges', () => {
   });
 
   test('adopting a layout drops the keys and watermarks of discarded ranges but keeps their bodies', async () => {
-    const disk = testSimDisk('1');
     let store = await mustOpenStore(disk.boot());
     const inside = keyAt(0x0002_0000_0005);
     const outside = keyAt(0x0003_8000_0000);
@@ -328,7 +325,6 @@ describe('token ranges', () => {
 
 describe('node state', () => {
   test('survives a restart, which increments the boot number', async () => {
-    const disk = testSimDisk('1');
     const before = await mustOpenStore(disk.boot());
     await before.savePromisedBootstrapNode(node(4));
     await before.adoptLayout(makeSingleNodeLayout(1), []);
@@ -363,7 +359,6 @@ describe('node state', () => {
 
 describe('opening a store', () => {
   test('rejects a directory that is in use or has a different node name or number of key bits', async () => {
-    const disk = testSimDisk('1');
     const port = disk.boot();
     const store = await mustOpenStore(port);
     expect(await openStore(port)).toEqual({ kind: 'in-use' });
@@ -378,7 +373,6 @@ describe('opening a store', () => {
   });
 
   test('a wiped disk gets a new node ID', async () => {
-    const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot());
     await store.close();
     disk.wipe();
@@ -386,7 +380,6 @@ describe('opening a store', () => {
   });
 
   test('fails if the identity is missing but the log exists', async () => {
-    const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot());
     await put(store);
     await store.close();
@@ -415,7 +408,6 @@ describe('opening a store', () => {
   );
 
   test('opens an identity from an older release without hasLog, and sets it', async () => {
-    const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot());
     await put(store);
     await store.close();
@@ -449,7 +441,6 @@ describe('opening a store', () => {
   );
 
   test('reopens a store that was closed before its first write', async () => {
-    const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot());
     await store.close();
     const reopened = await mustOpenStore(disk.boot());
@@ -460,7 +451,6 @@ describe('opening a store', () => {
   });
 
   test('reports a missing segment as corruption', async () => {
-    const disk = testSimDisk('1');
     const store = await mustOpenStore(disk.boot(), { segmentBytes: 200 });
     for (const n of [1, 2, 3]) await put(store, keyAt(n), n);
     await store.close();
@@ -470,7 +460,6 @@ describe('opening a store', () => {
   });
 
   test('rejects a directory in a newer format', async () => {
-    const disk = testSimDisk('1');
     const port = disk.boot();
     await (await mustOpenStore(port)).close();
     const file = await port.open(`${DIRECTORY}/node.json`, 'update');

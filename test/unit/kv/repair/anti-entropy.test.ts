@@ -3,14 +3,13 @@ import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { AntiEntropy } from '../../../../src/kv/repair/anti-entropy.ts';
-import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
 import { DigestSource } from '../../../../src/kv/repair/digest-source.ts';
-import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { buildPut } from '../../../support/builders.ts';
+import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
 
 interface Fixture {
   readonly cluster: ReplicaRing;
@@ -30,16 +29,7 @@ function createFixture(): Fixture {
     const peer = cluster.nodes.find(({ id }) => id === target.nodeId);
     fixture.requestKinds.push(request.kind);
     if (peer === undefined || fixture.isPartitioned) return { kind: 'not-sent', detail: 'partitioned' };
-    const syncSource = new SyncSource(
-      {
-        store: peer.store,
-        views: peer.views,
-        rules: ALL_RULES,
-        throttle: () => Promise.resolve(),
-        onSent: () => undefined,
-      },
-      { pageEntriesMax: 100 },
-    );
+    const syncSource = createSyncSource(peer, 100);
     const reply =
       request.kind === 'digests'
         ? await new DigestSource({ ...peer, rules: ALL_RULES }).digests(node.id, request)
@@ -50,16 +40,9 @@ function createFixture(): Fixture {
   };
   const antiEntropy = new AntiEntropy(
     {
-      caller: { call: call as unknown as PeerCaller['call'] },
-      store: node.store,
-      views: node.views,
-      rules: ALL_RULES,
-      downloads: node.downloads,
+      ...buildSyncDeps(node, call),
       clock: cluster.clock,
       writeBack: (name, minBallot) => node.coordinator.writeBack(name, minBallot),
-      onBytes: () => undefined,
-      onRecordsStreamed: () => undefined,
-      throttle: () => Promise.resolve(),
       random: new SimRandom('anti-entropy'),
       log: silentLog,
       hasSpaceForRepair: () => fixture.hasSpace,

@@ -1,13 +1,11 @@
 import { expect, jest, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
-import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import { CatchUp } from '../../../../src/kv/repair/catch-up.ts';
-import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
 import type { NodeStateStore } from '../../../../src/storage/register-store.ts';
-import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks } from '../../../support/replica-ring.ts';
 import { silentLog } from '../../../support/silent-log.ts';
+import { buildSyncDeps, createRebalancingRing, createSyncSource } from './repair-fixture.ts';
 
 test('catch-up starts streaming as soon as the new layout takes effect', async () => {
   const { catchUp, joiningNode, transfers } = createFixture();
@@ -47,24 +45,9 @@ test('catch-up logs the number of pending token ranges (the log field is named a
 
 /** Sets up a rebalance in which the fourth node replaces the second and must stream its data (catch up). */
 function createFixture() {
-  const cluster = new ReplicaRing(4, (ids) =>
-    createSingleRangeLayout(
-      2,
-      ids,
-      ids.slice(0, 3),
-      ids.filter((_, i) => i !== 1),
-    ),
-  );
+  const cluster = createRebalancingRing();
   const joiningNode = cluster.node(3);
-  const sources = new Map(
-    cluster.nodes.map(({ id, store, views }) => [
-      id,
-      new SyncSource(
-        { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined },
-        { pageEntriesMax: 10 },
-      ),
-    ]),
-  );
+  const sources = new Map(cluster.nodes.map((source) => [source.id, createSyncSource(source, 10)]));
   const call = jest.fn(
     async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => ({
       kind: 'reply',
@@ -86,18 +69,11 @@ function createFixture() {
   const debug = jest.fn();
   const catchUp = new CatchUp(
     {
-      caller: { call: call as unknown as PeerCaller['call'] },
-      store: joiningNode.store,
-      views: joiningNode.views,
-      rules: ALL_RULES,
-      downloads: joiningNode.downloads,
+      ...buildSyncDeps(joiningNode, call),
       clock: cluster.clock,
       log: { ...silentLog, debug },
       state,
       writeBack: () => Promise.resolve(true),
-      throttle: () => Promise.resolve(),
-      onRecordsStreamed: () => undefined,
-      onBytes: () => undefined,
       onCaughtUp: () => undefined,
       onTransfer: (result) => {
         transfers.push(result);

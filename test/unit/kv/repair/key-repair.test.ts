@@ -1,12 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
-import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { KeyRepair } from '../../../../src/kv/repair/key-repair.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
-import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import { flushMicrotasks, type ReplicaRing } from '../../../support/replica-ring.ts';
 import { getBodyId, generateBytes, KEY, createLargeBodyRing, putBytes, until } from '../../../support/large-bodies.ts';
+import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
 
 const BYTES = generateBytes(330);
 
@@ -15,15 +13,7 @@ const BYTES = generateBytes(330);
  */
 function createKeyRepair(cluster: ReplicaRing): KeyRepair {
   const node = cluster.node(2);
-  const sources = new Map(
-    cluster.nodes.map(({ id, store, views }) => [
-      id,
-      new SyncSource(
-        { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined },
-        { pageEntriesMax: 10 },
-      ),
-    ]),
-  );
+  const sources = new Map(cluster.nodes.map((source) => [source.id, createSyncSource(source, 10)]));
   const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => {
     const source = sources.get(target.nodeId);
     if (source === undefined || isPartitioned) return { kind: 'not-sent', detail: 'partitioned' };
@@ -38,17 +28,10 @@ function createKeyRepair(cluster: ReplicaRing): KeyRepair {
   };
   return new KeyRepair(
     {
-      caller: { call: call as unknown as PeerCaller['call'] },
-      store: node.store,
-      views: node.views,
-      rules: ALL_RULES,
-      downloads: node.downloads,
+      ...buildSyncDeps(node, call),
       clock: cluster.clock,
       writeBack: (name, above) => node.coordinator.writeBack(name, above),
-      onBytes: () => undefined,
-      onRecordsStreamed: () => undefined,
       hasSpaceForRepair: () => hasSpace,
-      throttle: () => Promise.resolve(),
       random: new SimRandom('repair'),
       sleeper: node.sleeper,
       onAttempt: () => undefined,

@@ -1,12 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
 import { toCeilingBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { ObjectKey, Position } from '../../../../src/common/domain/ring-position.ts';
-import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import { RangeSync, type RangeSyncOptions, type SyncOutcome } from '../../../../src/kv/repair/range-sync.ts';
-import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
 import { ballot, tombstone } from '../../../support/register-replica.ts';
-import { createSingleRangeLayout, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import type { ReplicaRing, RingNode } from '../../../support/replica-ring.ts';
+import { buildSyncDeps, createRebalancingRing, createSyncSource } from './repair-fixture.ts';
 
 const KEY = 'ab'.repeat(20) as ObjectKey;
 
@@ -32,27 +30,12 @@ async function syncTo(
   populateStores: PopulateStores,
   { pageEntriesMax = 10, recordKeysMax = 4 }: Partial<RangeSyncOptions> = {},
 ): Promise<SyncResult> {
-  const cluster = new ReplicaRing(4, (ids) =>
-    createSingleRangeLayout(
-      2,
-      ids,
-      ids.slice(0, 3),
-      ids.filter((_, i) => i !== 1),
-    ),
-  );
+  const cluster = createRebalancingRing();
   const requests: string[] = [];
   await populateStores(cluster, requests);
   const localNode = cluster.node(localIndex);
   const others = sourceIndexes.map((index) => cluster.node(index));
-  const sources = new Map(
-    others.map(({ id, store, views }) => [
-      id,
-      new SyncSource(
-        { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined },
-        { pageEntriesMax },
-      ),
-    ]),
-  );
+  const sources = new Map(others.map((source) => [source.id, createSyncSource(source, pageEntriesMax)]));
   const writeBacks: { readonly name: string; readonly above: Ballot }[] = [];
   const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => {
     const source = sources.get(target.nodeId);
@@ -63,18 +46,11 @@ async function syncTo(
   };
   const sync = new RangeSync(
     {
-      caller: { call: call as unknown as PeerCaller['call'] },
-      store: localNode.store,
-      views: localNode.views,
-      rules: ALL_RULES,
-      downloads: localNode.downloads,
+      ...buildSyncDeps(localNode, call),
       writeBack: (name, above) => {
         writeBacks.push({ name, above });
         return Promise.resolve(true);
       },
-      throttle: () => Promise.resolve(),
-      onRecordsStreamed: () => undefined,
-      onBytes: () => undefined,
     },
     { pageEntriesMax, recordKeysMax, callTimeoutMs: 500 },
     {

@@ -2,18 +2,18 @@
  * Tests cleanup after a rebalance. A node that is no longer a replica may delete a record only after all current
  * replicas have acknowledged the record in the same layout epoch.
  */
-import { describe, expect, test } from '@jest/globals';
+import { beforeEach, describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { ReceiptsReply } from '../../../../src/rpc/protocol/message.ts';
-import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
 import { ReplicaCleanup } from '../../../../src/kv/repair/replica-cleanup.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import { bodyId, liveRecord, tombstone } from '../../storage/store-fixture.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import { createSyncSource } from './repair-fixture.ts';
 
 const NAME = 'n';
 const KEY = objectKey(NAME, 48);
@@ -42,9 +42,7 @@ class Fixture {
     const call = async (target: { readonly nodeId: never }, request: never): Promise<unknown> => {
       const replica = cluster.nodes.find(({ id }) => id === target.nodeId);
       if (replica === undefined || replica === this.unreachableNode) return { kind: 'not-sent', detail: 'unreachable' };
-      const { store, views } = replica;
-      const deps = { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined };
-      const source = new SyncSource(deps, { pageEntriesMax: 9 });
+      const source = createSyncSource(replica, 9);
       const reply = (await source.confirm(request)) as ReceiptsReply;
       if (replica === this.replicas.at(-1)) this.beforeAcks();
       return { kind: 'reply', from: replica.id, reply: { ...reply, epoch: this.replyEpoch } };
@@ -89,15 +87,19 @@ class Fixture {
   }
 }
 
+let fixture: Fixture;
+
+beforeEach(() => {
+  fixture = new Fixture();
+});
+
 describe('cleanup on a previous replica', () => {
   test('deletes a record that every current replica holds', async () => {
-    const fixture = new Fixture();
     expect(await fixture.runPass()).toBe('deleted');
     expect([fixture.cleanup.isDone, fixture.doneCount]).toEqual([true, 1]);
   });
 
   test('keeps a record if the layout changes after the acknowledgments', async () => {
-    const fixture = new Fixture();
     const { cluster, previousReplica, cleanup } = fixture;
     const ids = cluster.nodes.map(({ id }) => id);
     const next = createSingleRangeLayout(EPOCH + 1, ids, ids.slice(0, 3), ids.slice(1));
@@ -110,7 +112,6 @@ describe('cleanup on a previous replica', () => {
   });
 
   test('keeps a record until the last current replica has received it', async () => {
-    const fixture = new Fixture();
     const [replica] = fixture.replicas;
     if (replica === undefined) throw new Error('no replica');
     await replica.store.release([{ key: KEY }]);
@@ -124,32 +125,27 @@ describe('cleanup on a previous replica', () => {
   });
 
   test('keeps a record while a replica has an older version', async () => {
-    const fixture = new Fixture();
     const older = { ...fixture.ballot, hlc: fixture.ballot.hlc - 1 };
     await fixture.replicas[1]?.store.accept(KEY, NAME, older, liveRecord(older, bodyId(1), BODY.length));
     expect(await fixture.runPass()).toBe('kept');
   });
 
   test('keeps a record while a replica has the metadata but not the body', async () => {
-    const fixture = new Fixture();
     fixture.replicas[1]?.store.corruptBody(bodyId(1), null);
     expect(await fixture.runPass()).toBe('kept');
   });
 
   test('keeps a record if the replicas reply from another epoch', async () => {
-    const fixture = new Fixture();
     fixture.replyEpoch = EPOCH + 1;
     expect(await fixture.runPass()).toBe('kept');
   });
 
   test('keeps a record while a replica does not reply', async () => {
-    const fixture = new Fixture();
     fixture.unreachableNode = fixture.replicas[1] ?? null;
     expect(await fixture.runPass()).toBe('kept');
   });
 
   test('keeps a record during a rebalance', async () => {
-    const fixture = new Fixture();
     const ids = fixture.cluster.nodes.map(({ id }) => id);
     expect(await fixture.runPass(createSingleRangeLayout(EPOCH, ids, ids.slice(0, 3), [...ids.slice(0, 3)]))).toBe(
       'kept',
@@ -167,7 +163,6 @@ describe('cleanup on a previous replica', () => {
   });
 
   test('deletes a key that has a Paxos promise but no value, without requesting acknowledgments', async () => {
-    const fixture = new Fixture();
     await fixture.previousReplica.store.release([{ key: KEY }]);
     await fixture.previousReplica.store.promise(KEY, NAME, fixture.ballot, null);
     for (const { store } of fixture.replicas) await store.release([{ key: KEY }]);

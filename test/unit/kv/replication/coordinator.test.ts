@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { GetOutcome, PutOutcome, WriteCondition } from '../../../../src/common/domain/object-operation.ts';
@@ -44,9 +44,14 @@ const isolate =
   (from: NodeId, to: NodeId) =>
     from !== to && (ids.includes(from) || ids.includes(to)) ? ('lose-request' as const) : undefined;
 
+let cluster: ReplicaRing;
+
+beforeEach(() => {
+  cluster = createCluster();
+});
+
 describe('put and get', () => {
   test('an object written through one node is readable through every node', async () => {
-    const cluster = createCluster();
     const outcome = await put(cluster, cluster.node(3), 'hello');
     expect(outcome).toMatchObject({
       kind: 'stored',
@@ -56,7 +61,6 @@ describe('put and get', () => {
     for (const node of cluster.nodes) expect(getBodyText(await get(cluster, node))).toBe('hello');
   });
   test('a put sends one PREPARE and one ACCEPT per replica; a get sends one READ and one ballot query', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'hello');
     await flushMicrotasks();
     expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3, 3]);
@@ -69,7 +73,6 @@ describe('put and get', () => {
     ]).toEqual([1, 1, 3, 0]);
   });
   test('the receipt lists the replicas that acknowledged the write', async () => {
-    const cluster = createCluster();
     cluster.interfere = isolate(cluster.node(2).id);
     const outcome = await put(cluster, cluster.node(0), 'hello');
     if (outcome.kind !== 'stored') throw new Error(outcome.kind);
@@ -82,7 +85,6 @@ describe('put and get', () => {
     expect(outcome.receipt.etag).toBe(`"${outcome.receipt.version}"`);
   });
   test('an unresponsive replica adds no latency', async () => {
-    const cluster = createCluster();
     cluster.interfere = (from, to) => (from !== to && to === cluster.node(2).id ? 'hang' : undefined);
     const outcome = cluster.node(0).coordinator.put(buildPut('n', 'x'));
     await flushMicrotasks();
@@ -90,13 +92,11 @@ describe('put and get', () => {
     expect(cluster.clock.nowMs).toBe(0);
   });
   test('the third replica receives the write in the background', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'hello');
     await flushMicrotasks();
     for (const node of cluster.nodes.slice(0, 3)) expect(node.store.head(objectKey('n', 48))?.kind).toBe('object');
   });
   test('a write without a quorum is reported as not applied', async () => {
-    const cluster = createCluster();
     cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
     expect(cluster.clock.nowMs).toBeLessThanOrEqual(OPTIONS.operationDeadlineMs + 1);
@@ -120,7 +120,6 @@ describe('put and get', () => {
     }
   });
   test('a proposed write waits for the full deadline', async () => {
-    const cluster = createCluster();
     cluster.interfere = (from, to, request) =>
       from !== to && (request.kind === 'accept' || cluster.countSent('accept') > 0) ? 'lose-request' : undefined;
     expect((await put(cluster, cluster.node(0), 'x')).kind).toBe('unknown');
@@ -174,7 +173,6 @@ describe('put and get', () => {
     },
   );
   test('a delayed first attempt is applied regardless of how many writes preceded it', async () => {
-    const cluster = createCluster();
     for (let i = 0; i < 20; i++) await put(cluster, cluster.node(1), `before ${i}`);
     cluster.clock.nowMs += 10;
     cluster.interfere = (from, to, request) =>
@@ -189,7 +187,6 @@ describe('put and get', () => {
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('x');
   });
   test('sends no ACCEPT if the client disconnects after PREPARE', async () => {
-    const cluster = createCluster();
     const outcome = cluster.clock.until(
       cluster.node(0).coordinator.put(buildPut('n', 'x', { isAwaited: () => cluster.countSent('prepare') === 0 })),
     );
@@ -197,12 +194,10 @@ describe('put and get', () => {
     expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3, 0]);
   });
   test('stores and reads an empty body', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), '');
     expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('');
   });
   test('rejects a body above the inline limit before sending anything', async () => {
-    const cluster = createCluster();
     const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
     const outcome = await cluster.node(0).coordinator.put(buildPut('n', body));
     expect(outcome).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE' });
@@ -212,7 +207,6 @@ describe('put and get', () => {
 
 describe('conditions and deletes', () => {
   test('a create-only write fails on an existing object and reports its version', async () => {
-    const cluster = createCluster();
     const first = await put(cluster, cluster.node(0), 'a');
     const second = await put(cluster, cluster.node(1), 'b', { kind: 'absent' });
     if (first.kind !== 'stored' || second.kind !== 'precondition-failed')
@@ -221,7 +215,6 @@ describe('conditions and deletes', () => {
     expect(getBodyText(await get(cluster, cluster.node(2)))).toBe('a');
   });
   test('only one of two writes conditional on the same version succeeds', async () => {
-    const cluster = createCluster();
     const first = await put(cluster, cluster.node(0), 'a');
     if (first.kind !== 'stored') throw new Error(first.kind);
     const version = parseBallot(first.receipt.version);
@@ -232,7 +225,6 @@ describe('conditions and deletes', () => {
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('b');
   });
   test('a delete removes the object, and a second delete is a no-op', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'a');
     const remove = (): Promise<unknown> =>
       cluster.clock.until(cluster.node(1).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }));
@@ -241,7 +233,6 @@ describe('conditions and deletes', () => {
     expect(await get(cluster, cluster.node(2))).toEqual({ kind: 'absent' });
   });
   test('deleting a key that never existed writes nothing', async () => {
-    const cluster = createCluster();
     expect(
       await cluster.clock.until(
         cluster.node(0).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
@@ -250,7 +241,6 @@ describe('conditions and deletes', () => {
     expect(cluster.countSent('accept')).toBe(0);
   });
   test('writes with the same operation ID are applied once', async () => {
-    const cluster = createCluster();
     const first = await put(cluster, cluster.node(0), 'a', { kind: 'absent' }, opId('1'));
     const retry = await put(cluster, cluster.node(1), 'a', { kind: 'absent' }, opId('1'));
     if (first.kind !== 'stored' || retry.kind !== 'stored') throw new Error(retry.kind);
@@ -261,7 +251,6 @@ describe('conditions and deletes', () => {
 
 describe('write metrics', () => {
   test('count full, quorum, not-applied and unknown results', async () => {
-    const cluster = createCluster();
     const { coordinator } = cluster.node(0);
     const request = buildPut('name', 'x');
     await cluster.clock.until(coordinator.put(request));
@@ -287,7 +276,6 @@ describe('retries', () => {
   };
 
   test('are counted by operation type, and only after a failure', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'a');
     await get(cluster, cluster.node(0));
     expect(cluster.retried).toEqual([]);
@@ -297,7 +285,6 @@ describe('retries', () => {
     expect(new Set(cluster.retried)).toEqual(new Set(['put', 'get']));
   });
   test('are delayed by the retry budget without failing the operations', async () => {
-    const cluster = createCluster();
     isolateMajority(cluster);
     const names = Array.from({ length: 90 }, (_, i) => `n${i}`);
     const { coordinator } = cluster.node(0);
@@ -317,7 +304,6 @@ describe('retries', () => {
 
 describe('unknown outcomes', () => {
   test('a write whose acknowledgments are lost is unknown and is resolved in the background', async () => {
-    const cluster = createCluster();
     cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to
         ? 'lose-reply'
@@ -334,7 +320,6 @@ describe('unknown outcomes', () => {
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('ghost');
   });
   test('a retry recognizes its own write by operation ID after a lost acknowledgment', async () => {
-    const cluster = createCluster();
     let lost = 0;
     cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to && lost++ < 2 ? 'lose-reply' : undefined;
@@ -356,7 +341,6 @@ describe('unknown outcomes', () => {
 
 describe('reads', () => {
   test('write back a value held by a minority before returning it', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'old');
     cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to
@@ -371,7 +355,6 @@ describe('reads', () => {
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('new');
   });
   test('request the full record from a replica with a different ballot', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'old');
     await flushMicrotasks();
     cluster.interfere = isolate(cluster.node(0).id);
@@ -382,7 +365,6 @@ describe('reads', () => {
     expect([cluster.countSent('ballots'), cluster.countSent('read')]).toEqual([1, 3]);
   });
   test('fall back to READ if a replica does not support ballot queries', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'x');
     cluster.interfere = (_from, _to, request) => (request.kind === 'ballots' ? 'lose-request' : undefined);
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('x');
@@ -391,7 +373,6 @@ describe('reads', () => {
     expect(cluster.countSent('ballots')).toBeLessThanOrEqual(2);
   });
   test('batch ballot queries issued in the same tick', async () => {
-    const cluster = createCluster();
     const names = ['a', 'b', 'c', 'missing'];
     for (const name of names.slice(0, 3))
       await cluster.clock.until(cluster.node(0).coordinator.put(buildPut(name, name)));
@@ -425,7 +406,6 @@ describe('reads', () => {
     }
   });
   test('skip a replica with a corrupt body', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'good');
     await flushMicrotasks();
     const head = cluster.node(0).store.head(objectKey('n', 48));
@@ -436,7 +416,6 @@ describe('reads', () => {
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
   });
   test('hedge the body fetch if a replica hangs after returning the record', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'x');
     await flushMicrotasks();
     const hungNodes = new Set<NodeId>();
@@ -453,14 +432,12 @@ describe('reads', () => {
     expect(cluster.countSent('body-fetch')).toBe(2);
   });
   test('with consistency=one need only one replica and are marked as possibly stale', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'x');
     cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
     expect(await get(cluster, cluster.node(0), 'one')).toMatchObject({ kind: 'found', isStalePossible: true });
     expect(getBodyText(await get(cluster, cluster.node(3), 'one'))).toBe('x');
   });
   test('with consistency=one never return a corrupt body', async () => {
-    const cluster = createCluster();
     await put(cluster, cluster.node(0), 'good');
     await flushMicrotasks();
     const head = cluster.node(0).store.head(objectKey('n', 48));
@@ -472,7 +449,6 @@ describe('reads', () => {
 
 describe('epochs', () => {
   test('a coordinator with a stale layout adopts the newer one and continues', async () => {
-    const cluster = createCluster();
     const ids = cluster.nodes.map((node) => node.id);
     const newer = createSingleRangeLayout(2, ids, ids.slice(1));
     for (const node of cluster.nodes.slice(1)) await node.views.adopt(newer);
@@ -481,7 +457,6 @@ describe('epochs', () => {
     expect(cluster.node(0).store.head(objectKey('n', 48))?.kind).toBe('none');
   });
   test('replicas with a stale layout receive the newer one', async () => {
-    const cluster = createCluster();
     const ids = cluster.nodes.map((node) => node.id);
     await cluster.node(0).views.adopt(createSingleRangeLayout(2, ids, ids.slice(1)));
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
@@ -499,7 +474,6 @@ describe('epochs', () => {
 
 describe('bounds', () => {
   test('writes to one key are serialized, and rejected when its queue is full', async () => {
-    const cluster = createCluster();
     const outcomes = Array.from({ length: OPTIONS.keyWaitingMax + 3 }, (_, i) =>
       cluster.node(0).coordinator.put(buildPut('n', `${i}`)),
     );
@@ -513,14 +487,12 @@ describe('bounds', () => {
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`${OPTIONS.keyWaitingMax}`);
   });
   test('concurrent writes to one key through different coordinators all complete', async () => {
-    const cluster = createCluster();
     const write = (node: RingNode, text: string): Promise<PutOutcome> => node.coordinator.put(buildPut('n', text));
     const results = await cluster.clock.until(Promise.all(cluster.nodes.map((node, i) => write(node, `${i}`))));
     expect(results.map((result) => result.kind)).toEqual(['stored', 'stored', 'stored', 'stored']);
     expect(results.filter((result) => result.kind === 'stored' && result.isCreated)).toHaveLength(1);
   });
   test('shutdown fails waiting operations and leaves no timers', async () => {
-    const cluster = createCluster();
     cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
     const outcome = cluster.node(0).coordinator.put(buildPut('n', 'x'));
     await flushMicrotasks();

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { describe, expect, test } from '@jest/globals';
+import { beforeEach, describe, expect, test } from '@jest/globals';
 import { countLiveChunks } from '../../../../src/common/domain/body-memory.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -38,6 +38,12 @@ async function expectReplicated(cluster: ReplicaRing, nodes: readonly RingNode[]
 const sleep = (cluster: ReplicaRing, ms: number): Promise<void> =>
   new Promise((resolve) => void cluster.clock.after(ms, resolve));
 
+let cluster: ReplicaRing;
+
+beforeEach(() => {
+  cluster = createLargeBodyRing();
+});
+
 describe('a large put', () => {
   test.each([1, 20, 32, 33, 1000])(
     'reaches every replica in full chunks when the client sends %i bytes at a time',
@@ -62,14 +68,12 @@ describe('a large put', () => {
   );
 
   test('falls back to an inline put if the body is small', async () => {
-    const cluster = createLargeBodyRing();
     expect((await putBytes(cluster, cluster.node(0), generateBytes(16))).kind).toBe('stored');
     expect([cluster.countSent('stage'), cluster.countSent('prepare')]).toEqual([0, 3]);
     expect((await getExisting(cluster, cluster.node(1))).body).toEqual(generateBytes(16));
   });
 
   test('sends no empty chunk if the size is a multiple of the chunk size', async () => {
-    const cluster = createLargeBodyRing();
     expect(await putBytes(cluster, cluster.node(0), generateBytes(64))).toMatchObject({
       kind: 'stored',
       receipt: { size: 64 },
@@ -79,7 +83,6 @@ describe('a large put', () => {
   });
 
   test('leaves no open writer or staging file', async () => {
-    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
     await flushMicrotasks();
     for (const { store } of cluster.nodes) expect([store.writerCount, store.staging.size]).toEqual([0, 0]);
@@ -123,7 +126,6 @@ describe('replica failure during an upload', () => {
   );
 
   test('the final message of the upload (stage-end) is resent if its reply is lost', async () => {
-    const cluster = createLargeBodyRing();
     let failuresLeft = 3;
     cluster.interfere = (_from, _to, request) =>
       request.kind === 'stage-end' && failuresLeft-- > 0 ? 'lose-reply' : undefined;
@@ -132,7 +134,6 @@ describe('replica failure during an upload', () => {
   });
 
   test('fails early without proposing if two of three replicas are unreachable', async () => {
-    const cluster = createLargeBodyRing();
     cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
     expect(await putBytes(cluster, cluster.node(0), BYTES)).toMatchObject({
       kind: 'not-applied',
@@ -145,7 +146,6 @@ describe('replica failure during an upload', () => {
   });
 
   test('tolerates one full replica but rejects the put if two are full', async () => {
-    const cluster = createLargeBodyRing();
     cluster.node(2).store.isFull = true;
     expect(await putBytes(cluster, cluster.node(0), BYTES)).toMatchObject({
       kind: 'stored',
@@ -161,7 +161,6 @@ describe('replica failure during an upload', () => {
 
 describe('upload flow control', () => {
   test('proceeds at the speed of the quorum; a replica that lags too far is dropped and repaired later', async () => {
-    const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     cluster.node(2).store.beforeAppend = () => disk.promise;
     const largeBody = generateBytes(2_000);
@@ -182,7 +181,6 @@ describe('upload flow control', () => {
   });
 
   test('waits for a slightly slower replica', async () => {
-    const cluster = createLargeBodyRing();
     cluster.node(2).store.beforeAppend = () => sleep(cluster, 2);
     for (const i of [0, 1]) cluster.node(i).store.beforeAppend = () => sleep(cluster, 1);
     expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
@@ -191,7 +189,6 @@ describe('upload flow control', () => {
   });
 
   test('does not wait for a much slower replica', async () => {
-    const cluster = createLargeBodyRing();
     cluster.node(2).store.beforeAppend = () => sleep(cluster, 100);
     for (const i of [0, 1]) cluster.node(i).store.beforeAppend = () => sleep(cluster, 1);
     expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
@@ -201,7 +198,6 @@ describe('upload flow control', () => {
   });
 
   test('applies backpressure to the source when the quorum is slow', async () => {
-    const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     for (const i of [1, 2]) cluster.node(i).store.beforeAppend = () => disk.promise;
     const source = new TestSource(generateBytes(2_000), 20);
@@ -214,7 +210,6 @@ describe('upload flow control', () => {
   });
 
   test('rejects uploads above the concurrency limit without reading their bodies', async () => {
-    const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     for (const { store } of cluster.nodes) store.beforeAppend = () => disk.promise;
     const sources = [1, 2, 3].map((salt) => new TestSource(generateBytes(2_000, salt), 20));
@@ -244,7 +239,6 @@ describe('a failed upload leaves no object or staged data', () => {
   };
 
   test.each([0, 10, 20, 40, 100, 320])('when the client aborts after %i bytes', async (abortOffset) => {
-    const cluster = createLargeBodyRing();
     const source = new TestSource(BYTES, 20);
     source.failAfterBytes = abortOffset;
     expect(await cluster.clock.until(startPut(cluster.node(0), source))).toMatchObject({
@@ -255,7 +249,6 @@ describe('a failed upload leaves no object or staged data', () => {
   });
 
   test.each([10, 330])('when the digest does not match (%i-byte body)', async (size) => {
-    const cluster = createLargeBodyRing();
     const verify = (): { code: 'DHT_ERR_DIGEST_MISMATCH'; detail: string } => ({
       code: 'DHT_ERR_DIGEST_MISMATCH',
       detail: 'no',
@@ -268,7 +261,6 @@ describe('a failed upload leaves no object or staged data', () => {
   });
 
   test.each([329, 331, 5])('when the length differs from the declared %i bytes', async (expectedSize) => {
-    const cluster = createLargeBodyRing();
     expect(await putBytes(cluster, cluster.node(0), BYTES, { expectedSize })).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_REQUEST_INVALID',
@@ -277,7 +269,6 @@ describe('a failed upload leaves no object or staged data', () => {
   });
 
   test('when the node shuts down mid-upload (no timers remain either)', async () => {
-    const cluster = createLargeBodyRing();
     cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
     const outcome = startPut(cluster.node(0), new TestSource(BYTES, 20));
     await flushMicrotasks();
@@ -309,7 +300,6 @@ describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
   };
 
   test('makes the put return "unknown" immediately if all replicas report the body missing', async () => {
-    const cluster = createLargeBodyRing();
     loseBodies(cluster, null);
     expect(await putBytes(cluster, cluster.node(3), BYTES)).toMatchObject({
       kind: 'unknown',
@@ -319,7 +309,6 @@ describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
   });
 
   test('makes the put time out as "unknown" if one replica hangs, and does not block the next write', async () => {
-    const cluster = createLargeBodyRing();
     loseBodies(cluster, cluster.node(2).id);
     const first = startPut(cluster.node(0), new TestSource(BYTES, 20));
     expect((await cluster.clock.until(first)).kind).toBe('unknown');
@@ -333,7 +322,6 @@ describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
 
 describe('conditions and retries', () => {
   test('a precondition that already fails is reported before the body is uploaded', async () => {
-    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), generateBytes(3));
     const outcome = await putBytes(cluster, cluster.node(1), BYTES, { condition: { kind: 'absent' } });
     expect(outcome.kind).toBe('precondition-failed');
@@ -341,7 +329,6 @@ describe('conditions and retries', () => {
   });
 
   test('the precondition is evaluated again in the Paxos round', async () => {
-    const cluster = createLargeBodyRing();
     const source = new TestSource(BYTES, 20);
     const next = source.next.bind(source);
     let wasOverwritten = false;
@@ -360,7 +347,6 @@ describe('conditions and retries', () => {
 
 describe('a layout change during an upload', () => {
   test('a new replica downloads the body when it receives the ACCEPT', async () => {
-    const cluster = createLargeBodyRing();
     const [a, b, c, d] = cluster.nodes.map(({ id }) => id) as [NodeId, NodeId, NodeId, NodeId];
     const source = new TestSource(BYTES, 20);
     const next = source.next.bind(source);
@@ -409,7 +395,6 @@ describe('the chunk buffers of a large put', () => {
 
 describe('a read during an upload', () => {
   test('returns either the complete old object or the complete new one', async () => {
-    const cluster = createLargeBodyRing();
     const first = generateBytes(200, 5);
     await putBytes(cluster, cluster.node(0), first);
     const source = new TestSource(BYTES, 20);

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { describe, expect, jest, test } from '@jest/globals';
+import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
@@ -50,9 +50,14 @@ const isSettled = async (promise: Promise<unknown>): Promise<boolean> => {
   return isDone;
 };
 
+let cluster: ReplicaRing;
+
+beforeEach(() => {
+  cluster = createCluster();
+});
+
 describe('replies wait for fsync', () => {
   test('for promises, acceptances, rejections and reads', async () => {
-    const cluster = createCluster();
     const { replica, store } = cluster.node(0);
     store.hold();
     const pendingReplies = [
@@ -94,7 +99,6 @@ describe('the epoch fence', () => {
     });
   });
   test('holds requests while a new layout is being persisted, then checks the epoch', async () => {
-    const cluster = createCluster();
     const { replica, views } = cluster.node(0);
     const { promise: barrier, resolve: open } = Promise.withResolvers<void>();
     views.closed = barrier;
@@ -143,7 +147,6 @@ describe('the epoch fence', () => {
     }
   });
   test('keeps waiting if a second layout arrives right after the first is persisted', async () => {
-    const cluster = createCluster();
     const { replica, views } = cluster.node(0);
     const { promise: first, resolve: openFirst } = Promise.withResolvers<void>();
     const { promise: second, resolve: openSecond } = Promise.withResolvers<void>();
@@ -171,13 +174,11 @@ describe('the epoch fence', () => {
 
 describe('bodies', () => {
   test('ACCEPT fetches a missing body before accepting the record', async () => {
-    const cluster = createCluster();
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
     expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
     expect(cluster.node(0).store.hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('a repeated ACCEPT refetches a corrupt body before succeeding', async () => {
-    const cluster = createCluster();
     const { replica, store } = cluster.node(0);
     await store.stage(KEY, BODY_ID, BODY);
     await replica.accept(accept(cluster, 5), 1_000);
@@ -188,17 +189,14 @@ describe('bodies', () => {
     expect(store.hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('ACCEPT fails and changes nothing if no replica has the body', async () => {
-    const cluster = createCluster();
     expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
     expect(cluster.node(0).store.head(KEY)).toBeNull();
   });
   test('a fetched body with the wrong digest is rejected', async () => {
-    const cluster = createCluster();
     await cluster.node(1).store.stage(KEY, BODY_ID, Buffer.from('jello'));
     expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
   });
   test('ACCEPT honors a promise made while the body was being fetched', async () => {
-    const cluster = createCluster();
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
     cluster.interfere = (_from, _to, request) => {
       if (request.kind === 'body-fetch') void cluster.node(0).replica.prepare(prepare(9, 2, null), 1_000);
@@ -230,7 +228,6 @@ describe('bodies', () => {
 });
 
 test('inspect reports the stored record and the digest of the stored bytes', async () => {
-  const cluster = createCluster();
   const { replica, store } = cluster.node(0);
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
     accepted: null,

@@ -10,6 +10,8 @@ import { HELLO_TYPE } from '../../../../src/rpc/protocol/hello.ts';
 import type { FindSuccessorRequest, PeerReply, PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
 import { encodeFakeHello } from './hello-bytes.ts';
 import { CLUSTER, runPeerSimulation, type PeerNode } from './peer-simulation.ts';
+import type { SimNetwork } from '../../../simulation/harness/sim-network.ts';
+import type { ByteStream } from '../../../../src/common/ports/byte-network.ts';
 
 const A = 'a:1';
 const B = 'b:1';
@@ -39,6 +41,14 @@ function buildPrepareRequest(bytes: number): PrepareRequest {
     staged: { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) },
     body: Buffer.alloc(bytes, 3),
   };
+}
+
+/** Connects to node B without a handshake and discards what it sends. */
+async function dialRaw(network: SimNetwork): Promise<{ stream: ByteStream; isClosed: () => boolean }> {
+  const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
+  let isClosed = false;
+  stream.start({ onBytes: () => {}, onDrain: () => {}, onClose: () => void (isClosed = true) });
+  return { stream, isClosed: () => isClosed };
 }
 
 describe('mixed protocol versions', () => {
@@ -453,15 +463,7 @@ describe('a server', () => {
         startedCount++;
         return Promise.resolve(buildReadReply(Buffer.alloc(128 * 1024)));
       };
-      const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
-      let isClosed = false;
-      stream.start({
-        onBytes: () => {},
-        onDrain: () => {},
-        onClose: () => {
-          isClosed = true;
-        },
-      });
+      const { stream, isClosed } = await dialRaw(network);
       stream.write([encodeFakeHello()]);
       await sim.clock.sleep(100);
       stream.pause();
@@ -471,9 +473,9 @@ describe('a server', () => {
       }
       await sim.clock.sleep(5000);
       expect(startedCount).toBeLessThan(30);
-      expect(isClosed).toBe(false);
+      expect(isClosed()).toBe(false);
       await sim.clock.sleep(7000);
-      expect(isClosed).toBe(true);
+      expect(isClosed()).toBe(true);
       expect(b.meter.value('dht_peer_connection_failures_total', { reason: 'stalled' })).toBe(1);
     });
   });
@@ -481,10 +483,7 @@ describe('a server', () => {
   test('closes connections that exceed the connection limit', async () => {
     await runPeerSimulation(23, {}, async ({ node, network, sleep }) => {
       const b = await node(B, '2', { acceptedConnectionsMax: 3 });
-      for (let i = 0; i < 10; i++) {
-        const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
-        stream.start({ onBytes: () => {}, onDrain: () => {}, onClose: () => {} });
-      }
+      for (let i = 0; i < 10; i++) await dialRaw(network);
       await sleep(10);
       expect(network.connectionCount(B)).toBe(3);
       // Connections that never send HELLO time out.
@@ -496,15 +495,12 @@ describe('a server', () => {
 });
 
 describe('a server at its connection limit', () => {
-  const noopListeners = { onBytes: () => {}, onDrain: () => {}, onClose: () => {} };
-
   test('evicts connections that have not completed the handshake in order to admit members', async () => {
     await runPeerSimulation(25, {}, async ({ node, network, sleep }) => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
       const b = await node(B, '2', { acceptedConnectionsMax: 3 });
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
-      for (let i = 0; i < 100; i++)
-        (await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000)).start(noopListeners);
+      for (let i = 0; i < 100; i++) await dialRaw(network);
       expect((await c.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       await sleep(10);
       expect(network.connectionCount(B)).toBe(3);
@@ -539,18 +535,10 @@ describe('invalid input', () => {
         calls++;
         return defaultHandler(...request);
       };
-      const stream = await network.endpoint('evil:1').dial({ host: 'b', port: 1 }, 1000);
-      let isClosed = false;
-      stream.start({
-        onBytes: () => {},
-        onDrain: () => {},
-        onClose: () => {
-          isClosed = true;
-        },
-      });
+      const { stream, isClosed } = await dialRaw(network);
       stream.write(bytes(b));
       await sleep(100);
-      expect(isClosed).toBe(true);
+      expect(isClosed()).toBe(true);
       expect(calls).toBe(0);
       check(b);
       // Other connections are unaffected.

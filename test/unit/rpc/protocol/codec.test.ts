@@ -4,7 +4,7 @@ import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
-import { FRAME_HEADER_BYTES, FrameDecoder, writeFrameHeader, type Frame } from '../../../../src/rpc/protocol/frame.ts';
+import { FRAME_HEADER_BYTES, writeFrameHeader } from '../../../../src/rpc/protocol/frame.ts';
 import { MAX_LIST_REPLY_BYTES, measureListedEntry } from '../../../../src/rpc/protocol/list-messages.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import {
@@ -17,6 +17,7 @@ import {
   type PeerMessage,
 } from '../../../../src/rpc/protocol/message.ts';
 import { anyEnvelope, anyMessage, messageByKind } from './arbitrary-messages.ts';
+import { parseFrame } from '../../../support/parse-frame.ts';
 
 const ENVELOPE = { reqId: 7, epoch: 3, deadlineMs: 250 };
 
@@ -26,14 +27,6 @@ function encode(message: PeerMessage, envelope = ENVELOPE): Buffer {
   const bytes = Buffer.concat(outcome.chunks);
   expect(bytes.length).toBe(outcome.bytes);
   return bytes;
-}
-
-function parseFrame(bytes: Buffer): Frame {
-  const decoder = new FrameDecoder(FRAME_LIMITS);
-  decoder.push(Buffer.from(bytes));
-  const frame = decoder.next();
-  if (frame.kind !== 'frame') throw new Error(JSON.stringify(frame));
-  return frame;
 }
 
 describe('message codec', () => {

@@ -2,8 +2,6 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
-import { FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
-import { FrameDecoder, type Frame } from '../../../../src/rpc/protocol/frame.ts';
 import {
   decodeHello,
   encodeHello,
@@ -12,17 +10,10 @@ import {
   type Hello,
 } from '../../../../src/rpc/protocol/hello.ts';
 import { anyHello } from './arbitrary-messages.ts';
+import { parseFrame } from '../../../support/parse-frame.ts';
 
 const CLUSTER_A = 'a'.repeat(32) as ClusterId;
 const CLUSTER_B = 'b'.repeat(32) as ClusterId;
-
-function parseFrame(bytes: Buffer): Frame {
-  const decoder = new FrameDecoder(FRAME_LIMITS);
-  decoder.push(bytes);
-  const frame = decoder.next();
-  if (frame.kind !== 'frame') throw new Error(JSON.stringify(frame));
-  return frame;
-}
 
 const buildHello = (overrides: Partial<Hello>): Hello => ({
   versionMin: PROTOCOL_VERSIONS.min,
