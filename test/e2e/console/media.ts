@@ -1,5 +1,4 @@
 /** Generates small audio and video fixtures, which avoids checking in licensed media. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Page } from 'playwright-core';
 
 /** Returns a WAV file with one second of silence (8,000 samples). */
@@ -39,7 +38,7 @@ export async function recordVideo(page: Page): Promise<Buffer> {
     recorder.start();
     for (let i = 0; i < 10; i++) {
       context.fillRect(i * 6, 0, 6, 48);
-      await sleep(40);
+      await new Promise((resolve) => { setTimeout(resolve, 40); });
     }
     recorder.stop();
     await stopped;

@@ -425,7 +425,7 @@ describe('a body writer', () => {
   );
 
   test('is aborted when the store closes', async () => {
-    const { disk, store } = await createStore();
+    const { store } = await createStore();
     const writer = await openWriter(store, 1);
     await writer.append(makeBody(1, CHUNK_BYTES));
     const opening = store.openBody(key, bodyId(2), 'sha256');

@@ -176,7 +176,8 @@ describe('large body transfer', () => {
 
   test('is rejected if the sender does not belong to a cluster', async () => {
     await runPeerSimulation(6, {}, async ({ node }) => {
-      const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
+      const a = await node(A, '1');
+      await node(B.advertise, '2');
       a.self.clusterId = null;
       expect(await a.client.call(B, stageRequest(1, 0), 500)).toMatchObject({
         kind: 'reply',

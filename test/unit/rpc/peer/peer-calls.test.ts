@@ -73,7 +73,7 @@ describe('mixed protocol versions', () => {
 
   test('replies to an unsupported request with an error and keeps the connection open', async () => {
     await runPeerSimulation(32, {}, async ({ node, network, sleep }) => {
-      const b = await node(B, '2');
+      await node(B, '2');
       const stream = await network.endpoint('old:1').dial({ host: 'b', port: 1 }, 1000);
       const frames: PeerReply['kind'][] = [];
       const decoder = new FrameDecoder(FRAME_LIMITS);
@@ -224,7 +224,8 @@ describe('a failed call', () => {
 
   test('reports "not-sent" if it times out before connecting', async () => {
     await runPeerSimulation(9, {}, async ({ node, network, sim }) => {
-      const [a, b] = [await node(A, '1'), await node(B, '2')];
+      const a = await node(A, '1');
+      await node(B, '2');
       network.block(A, B);
       const before = sim.clock.nowMs();
       expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'not-sent' });
@@ -322,7 +323,8 @@ describe('a peer', () => {
 
   test('is reachable soon after a partition heals', async () => {
     await runPeerSimulation(13, {}, async ({ node, network, sleep, sim }) => {
-      const [a, b] = [await node(A, '1'), await node(B, '2')];
+      const a = await node(A, '1');
+      await node(B, '2');
       await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
       network.block(B, A);
       for (let i = 0; i < 16; i++) {
@@ -389,7 +391,8 @@ describe('a peer', () => {
 
   test('is disconnected when it joins a different cluster', async () => {
     await runPeerSimulation(17, {}, async ({ node }) => {
-      const [a, b] = [await node(A, '1'), await node(B, '2')];
+      const a = await node(A, '1');
+      await node(B, '2');
       a.self.clusterId = null;
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       a.self.clusterId = 'd'.repeat(32) as ClusterId;
@@ -498,7 +501,7 @@ describe('a server at its connection limit', () => {
   test('evicts connections that have not completed the handshake in order to admit members', async () => {
     await runPeerSimulation(25, {}, async ({ node, network, sleep }) => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
-      const b = await node(B, '2', { acceptedConnectionsMax: 3 });
+      await node(B, '2', { acceptedConnectionsMax: 3 });
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
       for (let i = 0; i < 100; i++) await dialRaw(network);
       expect((await c.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
