@@ -12,9 +12,9 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import type { ObjectKey, Position, TokenRange } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
-import { assertNever } from '../../common/domain/assert.ts';
 import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { ballot, hex, list, optional, struct, text, u64, type Codec } from '../../common/encoding/field-codecs.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import type { LayoutSlot } from '../register-store.ts';
@@ -82,121 +82,68 @@ export type LogRecord =
       readonly sha256: string;
     };
 
-const TYPE_NUMBERS: Readonly<Record<LogRecord['kind'], number>> = {
-  promise: 1,
-  accept: 2,
-  stage: 3,
-  watermark: 4,
-  release: 5,
-  'adopt-layout': 6,
-  slot: 7,
-  'caught-up': 8,
-  'promised-bootstrap': 9,
-  'peer-position': 10,
-  'abandon-layout': 11,
-  'body-file': 12,
-  'move-record': 13,
-  'move-body': 14,
-  ceiling: 15,
-  purge: 25,
+type Kind = LogRecord['kind'];
+type RecordFields<K extends Kind> = Omit<Extract<LogRecord, { kind: K }>, 'kind'>;
+
+const key = hex<ObjectKey>(20);
+const name = text(MAX_NAME_BYTES);
+const bodyId = hex<BodyId>(16);
+const nodeId = hex<NodeId>(16);
+const position = u64 as unknown as Codec<Position>;
+const range = struct({ from: position, to: position });
+const layout: Codec<Layout> = { write: writeLayout, read: readLayout };
+const objectRecord: Codec<ObjectRecord> = { write: writeRecord, read: readRecord };
+
+/** `promise` and `accept` are hand-written because they are on the hot path of every put. */
+const promise: Codec<RecordFields<'promise'>> = {
+  write: (writer, record) => {
+    writer.hex(record.key, 20);
+    writer.text(record.name);
+    writer.ballot(record.ballot);
+    writer.optional(record.staged, bodyId.write);
+  },
+  read: (r) => ({ key: key.read(r), name: name.read(r), ballot: r.ballot(), staged: r.optional(bodyId.read) }),
 };
 
-const KINDS = new Map(Object.entries(TYPE_NUMBERS).map(([kind, number]) => [number, kind as LogRecord['kind']]));
+const accept: Codec<RecordFields<'accept'>> = {
+  write: (writer, record) => {
+    writer.hex(record.key, 20);
+    writer.text(record.name);
+    writer.ballot(record.ballot);
+    writer.u64(record.bodyAt);
+    writeRecord(writer, record.record);
+  },
+  read: (r) => ({ key: key.read(r), name: name.read(r), ballot: r.ballot(), bodyAt: r.u64(), record: readRecord(r) }),
+};
 
-export function recordType(kind: LogRecord['kind']): number {
-  return TYPE_NUMBERS[kind];
+/** The type number and codec of each record. Fields are stored in declaration order. */
+const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<RecordFields<K>>] } = {
+  promise: [1, promise],
+  accept: [2, accept],
+  stage: [3, struct({ key, bodyId })],
+  watermark: [4, struct({ range, watermark: ballot })],
+  release: [5, struct({ keys: list(key, MAX_LIST_LENGTH, 20) })],
+  'adopt-layout': [6, struct({ layout, discards: list(range, MAX_LIST_LENGTH, 16) })],
+  slot: [7, struct({ slot: struct({ promised: ballot, accepted: optional(struct({ ballot, value: layout })) }) })],
+  'caught-up': [8, struct({ epoch: u64, rangeEnds: list(position, MAX_LIST_LENGTH, 8) })],
+  'promised-bootstrap': [9, struct({ bootstrapNode: nodeId })],
+  'peer-position': [10, struct({ peer: nodeId, boot: u64, position: u64 })],
+  'abandon-layout': [11, struct({ clusterId: hex<ClusterId>(16) })],
+  'body-file': [12, struct({ key, bodyId, size: u64, sha256: hex(32) })],
+  'move-record': [13, struct({ key, name, ballot, from: u64, record: objectRecord })],
+  'move-body': [14, struct({ key: optional(key), bodyId, from: u64 })],
+  ceiling: [15, struct({ ballot })],
+  purge: [25, struct({ entries: list(struct({ key, ballot }), MAX_LIST_LENGTH, 20) })],
+};
+
+const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));
+
+export function recordType(kind: Kind): number {
+  return FORMATS[kind][0];
 }
 
 export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
-  switch (record.kind) {
-    case 'promise':
-      writer.hex(record.key, 20);
-      writer.text(record.name);
-      writer.ballot(record.ballot);
-      writer.optional(record.staged, (w, bodyId) => {
-        w.hex(bodyId, 16);
-      });
-      return;
-    case 'accept':
-      writer.hex(record.key, 20);
-      writer.text(record.name);
-      writer.ballot(record.ballot);
-      writer.u64(record.bodyAt);
-      writeRecord(writer, record.record);
-      return;
-    case 'move-record':
-      writer.hex(record.key, 20);
-      writer.text(record.name);
-      writer.ballot(record.ballot);
-      writer.u64(record.from);
-      writeRecord(writer, record.record);
-      return;
-    case 'move-body':
-      writer.optional(record.key, (w, key) => {
-        w.hex(key, 20);
-      });
-      writer.hex(record.bodyId, 16);
-      writer.u64(record.from);
-      return;
-    case 'stage':
-      writer.hex(record.key, 20);
-      writer.hex(record.bodyId, 16);
-      return;
-    case 'watermark':
-      writeRange(writer, record.range);
-      writer.ballot(record.watermark);
-      return;
-    case 'release':
-      writer.list(record.keys, (w, key) => {
-        w.hex(key, 20);
-      });
-      return;
-    case 'adopt-layout':
-      writeLayout(writer, record.layout);
-      writer.list(record.discards, writeRange);
-      return;
-    case 'slot':
-      writer.ballot(record.slot.promised);
-      writer.optional(record.slot.accepted, (w, accepted) => {
-        w.ballot(accepted.ballot);
-        writeLayout(w, accepted.value);
-      });
-      return;
-    case 'caught-up':
-      writer.u64(record.epoch);
-      writer.list(record.rangeEnds, (w, end) => {
-        w.u64(end);
-      });
-      return;
-    case 'promised-bootstrap':
-      writer.hex(record.bootstrapNode, 16);
-      return;
-    case 'peer-position':
-      writer.hex(record.peer, 16);
-      writer.u64(record.boot);
-      writer.u64(record.position);
-      return;
-    case 'abandon-layout':
-      writer.hex(record.clusterId, 16);
-      return;
-    case 'ceiling':
-      writer.ballot(record.ballot);
-      return;
-    case 'purge':
-      writer.list(record.entries, (w, { key, ballot }) => {
-        w.hex(key, 20);
-        w.ballot(ballot);
-      });
-      return;
-    case 'body-file':
-      writer.hex(record.key, 20);
-      writer.hex(record.bodyId, 16);
-      writer.u64(record.size);
-      writer.hex(record.sha256, 32);
-      return;
-    default:
-      assertNever(record);
-  }
+  FORMATS[record.kind][1].write(writer, record as never);
 }
 
 /**
@@ -207,91 +154,7 @@ export function writeLogRecord(writer: BinaryWriter, record: LogRecord): void {
 export function readLogRecord(type: number, reader: BinaryReader): LogRecord {
   const kind = KINDS.get(type);
   if (kind === undefined) throw new DecodeError(`unknown log record type ${type}`);
-  const record = readFields(kind, reader);
+  const fields = FORMATS[kind][1].read(reader);
   reader.finish();
-  return record;
-}
-
-function readFields(kind: LogRecord['kind'], reader: BinaryReader): LogRecord {
-  switch (kind) {
-    case 'promise':
-      return {
-        kind,
-        key: readKey(reader),
-        name: reader.text(MAX_NAME_BYTES),
-        ballot: reader.ballot(),
-        staged: reader.optional((r) => r.hex(16) as BodyId),
-      };
-    case 'accept':
-      return {
-        kind,
-        key: readKey(reader),
-        name: reader.text(MAX_NAME_BYTES),
-        ballot: reader.ballot(),
-        bodyAt: reader.u64(),
-        record: readRecord(reader),
-      };
-    case 'move-record':
-      return {
-        kind,
-        key: readKey(reader),
-        name: reader.text(MAX_NAME_BYTES),
-        ballot: reader.ballot(),
-        from: reader.u64(),
-        record: readRecord(reader),
-      };
-    case 'move-body':
-      return { kind, key: reader.optional(readKey), bodyId: reader.hex(16) as BodyId, from: reader.u64() };
-    case 'stage':
-      return { kind, key: readKey(reader), bodyId: reader.hex(16) as BodyId };
-    case 'watermark':
-      return { kind, range: readRange(reader), watermark: reader.ballot() };
-    case 'release':
-      return { kind, keys: reader.list(MAX_LIST_LENGTH, 20, readKey) };
-    case 'adopt-layout':
-      return { kind, layout: readLayout(reader), discards: reader.list(MAX_LIST_LENGTH, 16, readRange) };
-    case 'slot':
-      return {
-        kind,
-        slot: {
-          promised: reader.ballot(),
-          accepted: reader.optional((r) => ({ ballot: r.ballot(), value: readLayout(r) })),
-        },
-      };
-    case 'caught-up':
-      return { kind, epoch: reader.u64(), rangeEnds: reader.list(MAX_LIST_LENGTH, 8, (r) => r.u64() as Position) };
-    case 'promised-bootstrap':
-      return { kind, bootstrapNode: reader.hex(16) as NodeId };
-    case 'peer-position':
-      return { kind, peer: reader.hex(16) as NodeId, boot: reader.u64(), position: reader.u64() };
-    case 'abandon-layout':
-      return { kind, clusterId: reader.hex(16) as ClusterId };
-    case 'ceiling':
-      return { kind, ballot: reader.ballot() };
-    case 'purge':
-      return { kind, entries: reader.list(MAX_LIST_LENGTH, 20, (r) => ({ key: readKey(r), ballot: r.ballot() })) };
-    case 'body-file':
-      return {
-        kind,
-        key: readKey(reader),
-        bodyId: reader.hex(16) as BodyId,
-        size: reader.u64(),
-        sha256: reader.hex(32),
-      };
-    default:
-      return assertNever(kind);
-  }
-}
-
-function readKey(reader: BinaryReader): ObjectKey {
-  return reader.hex(20) as ObjectKey;
-}
-
-function writeRange(writer: BinaryWriter, range: TokenRange): void {
-  writer.u64(range.from);
-  writer.u64(range.to);
-}
-
-function readRange(reader: BinaryReader): TokenRange {
-  return { from: reader.u64() as Position, to: reader.u64() as Position };
+  return { kind, ...fields } as LogRecord;
 }
