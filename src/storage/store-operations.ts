@@ -5,7 +5,7 @@
  */
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
 import type { Clock } from '../common/ports/clock.ts';
-import type { Counter, Histogram, Labels, Meter } from '../common/ports/meter.ts';
+import { declareLabels, type Counter, type Histogram, type Labels, type Meter } from '../common/ports/meter.ts';
 
 const OPERATIONS = ['read', 'write', 'delete', 'list', 'fsync'] as const;
 export type StoreOperation = (typeof OPERATIONS)[number];
@@ -29,14 +29,12 @@ export class StoreOperations {
     this.#operations = meter.counter({
       name: 'dht_storage_operations_total',
       help: 'Local store operations by type and result. Errors are disk failures, a full disk, or corrupt data.',
-      labelNames: ['op', 'result'],
-      initial: OPERATIONS.flatMap((op) => RESULTS.map((result) => ({ op, result }))),
+      ...declareLabels({ op: OPERATIONS, result: RESULTS }),
     });
     this.#seconds = meter.histogram({
       name: 'dht_storage_operation_duration_seconds',
       help: 'Latency of local store operations.',
-      labelNames: ['op'],
-      initial: OPERATIONS.map((op) => ({ op })),
+      ...declareLabels({ op: OPERATIONS }),
       buckets: BUCKETS_SECONDS,
     });
   }

@@ -1,4 +1,4 @@
-import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Gauge, type Histogram, type Meter } from '../../common/ports/meter.ts';
 
 const DURATION_BUCKETS_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 /** 1 KiB to 16 GiB. */
@@ -82,8 +82,7 @@ export class GatewayMetrics {
     this.#requestSizes = meter.histogram({
       name: 'dht_gateway_request_size_bytes',
       help: 'Body size of successful uploads: one object for PUT, the whole form for POST.',
-      labelNames: ['method'],
-      initial: UPLOAD_METHODS.map((method) => ({ method })),
+      ...declareLabels({ method: UPLOAD_METHODS }),
       buckets: SIZE_BUCKETS,
     });
     this.#responseSizes = meter.histogram({
@@ -96,14 +95,12 @@ export class GatewayMetrics {
     this.#rejectedRequests = meter.counter({
       name: 'dht_gateway_rejected_requests_total',
       help: 'Requests rejected before processing, and slow requests evicted to free a slot (too_slow).',
-      labelNames: ['reason'],
-      initial: REJECT_REASONS.map((reason) => ({ reason })),
+      ...declareLabels({ reason: REJECT_REASONS }),
     });
     this.#quorumFailures = meter.counter({
       name: 'dht_gateway_quorum_failures_total',
       help: 'Requests that failed with 503 because no quorum was reached or the outcome of a write was unknown.',
-      labelNames: ['op'],
-      initial: QUORUM_OPS.map((op) => ({ op })),
+      ...declareLabels({ op: QUORUM_OPS }),
     });
     this.#receivedBytes = meter.counter({
       name: 'dht_gateway_received_bytes_total',
@@ -113,8 +110,7 @@ export class GatewayMetrics {
     this.#abortedTransfers = meter.counter({
       name: 'dht_gateway_aborted_transfers_total',
       help: 'Transfers aborted by a client disconnect, an eviction or a read error.',
-      labelNames: ['transfer'],
-      initial: TRANSFERS.map((transfer) => ({ transfer })),
+      ...declareLabels({ transfer: TRANSFERS }),
     });
     this.#inFlight = meter.gauge({ name: 'dht_gateway_inflight_requests', help: 'Requests in flight.' });
     meter.onScrape(() => this.#inFlight.set(inFlight()));

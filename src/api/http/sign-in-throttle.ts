@@ -11,7 +11,7 @@ import type { IncomingMessage } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getClientKey } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Counter, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import { getRemoteClient } from './remote-client.ts';
 
 const LIMITS = {
@@ -47,7 +47,7 @@ export class SignInThrottle {
 
   constructor(clock: Clock, meter: Meter) {
     this.#clock = clock;
-    const labels = { labelNames: ['mechanism'], initial: Object.keys(LIMITS).map((mechanism) => ({ mechanism })) };
+    const labels = { ...declareLabels({ mechanism: Object.keys(LIMITS) }) };
     this.#failures = meter.counter({
       name: 'dht_gateway_sign_in_failures_total',
       help: 'Requests with a wrong secret, session cookie, token or signature.',

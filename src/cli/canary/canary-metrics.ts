@@ -1,5 +1,5 @@
 /** The canary's metrics. All label sets are initialized to 0, so that `increase()` detects the first event. */
-import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Histogram, type Meter } from '../../common/ports/meter.ts';
 import type { Findings } from './canary-state.ts';
 
 export const CANARY_OPERATIONS = ['put', 'get', 'delete', 'list'] as const;
@@ -43,6 +43,23 @@ export interface CanaryGauges {
   readonly oldestVerified: number;
 }
 
+const GAUGE_METRICS: readonly (readonly [field: keyof CanaryGauges, name: string, help: string])[] = [
+  ['objects', 'dht_canary_objects', 'Canary objects that should currently exist.'],
+  ['usesS3', 'dht_canary_s3_enabled', '1 if the canary uses the S3 API; 0 if it uses /v1 or is starting.'],
+  [
+    'anomalies',
+    'dht_canary_suspect_objects',
+    'Objects that returned an anomalous read and are being reread for confirmation.',
+  ],
+  ['unknownWrites', 'dht_canary_unknown_writes', 'Writes whose outcome is still unknown.'],
+  [
+    'oldestVerified',
+    'dht_canary_oldest_verified_timestamp_seconds',
+    "Last verification time of the least recently verified object, or the canary's start time if there " +
+      'are no objects.',
+  ],
+];
+
 export class CanaryMetrics {
   readonly #operations: Counter;
   readonly #durations: Histogram;
@@ -52,19 +69,15 @@ export class CanaryMetrics {
   readonly #findings: ReadonlyMap<keyof Findings, Counter>;
 
   constructor(meter: Meter, readGauges: () => CanaryGauges) {
-    const labelNames = ['op', 'result'];
-    const initial = CANARY_OPERATIONS.flatMap((op) => CANARY_RESULTS.map((result) => ({ op, result })));
     this.#operations = meter.counter({
       name: 'dht_canary_operations_total',
       help: 'Canary requests by operation and result.',
-      labelNames,
-      initial,
+      ...declareLabels({ op: CANARY_OPERATIONS, result: CANARY_RESULTS }),
     });
     this.#durations = meter.histogram({
       name: 'dht_canary_operation_duration_seconds',
       help: 'Duration of canary requests, including failed ones.',
-      labelNames: ['op'],
-      initial: CANARY_OPERATIONS.map((op) => ({ op })),
+      ...declareLabels({ op: CANARY_OPERATIONS }),
       buckets: DURATION_BUCKETS,
     });
     this.#acknowledgedWrites = meter.counter({
@@ -87,39 +100,10 @@ export class CanaryMetrics {
         meter.counter({ name: FINDING_METRICS[finding][0], help: FINDING_METRICS[finding][1] }),
       ]),
     );
-    const gauges: readonly (readonly [Gauge, keyof CanaryGauges])[] = [
-      [meter.gauge({ name: 'dht_canary_objects', help: 'Canary objects that should currently exist.' }), 'objects'],
-      [
-        meter.gauge({
-          name: 'dht_canary_s3_enabled',
-          help: '1 if the canary uses the S3 API; 0 if it uses /v1 or is starting.',
-        }),
-        'usesS3',
-      ],
-      [
-        meter.gauge({
-          name: 'dht_canary_suspect_objects',
-          help: 'Objects that returned an anomalous read and are being reread for confirmation.',
-        }),
-        'anomalies',
-      ],
-      [
-        meter.gauge({ name: 'dht_canary_unknown_writes', help: 'Writes whose outcome is still unknown.' }),
-        'unknownWrites',
-      ],
-      [
-        meter.gauge({
-          name: 'dht_canary_oldest_verified_timestamp_seconds',
-          help:
-            "Last verification time of the least recently verified object, or the canary's start time if there " +
-            'are no objects.',
-        }),
-        'oldestVerified',
-      ],
-    ];
+    const gauges = GAUGE_METRICS.map(([field, name, help]) => [field, meter.gauge({ name, help })] as const);
     meter.onScrape(() => {
       const values = readGauges();
-      for (const [gauge, name] of gauges) gauge.set(values[name]);
+      for (const [field, gauge] of gauges) gauge.set(values[field]);
     });
   }
 

@@ -22,6 +22,14 @@ export interface MetricOptions {
   readonly initial?: readonly Labels[];
 }
 
+/** Returns the options for a metric with one series for each combination of the given label values. */
+export function declareLabels(values: Record<string, readonly string[]>): Omit<MetricOptions, 'name' | 'help'> {
+  let initial: Labels[] = [{}];
+  for (const [name, choices] of Object.entries(values))
+    initial = initial.flatMap((labels) => choices.map((value) => ({ ...labels, [name]: value })));
+  return { labelNames: Object.keys(values), initial };
+}
+
 export interface Meter {
   counter(options: MetricOptions): Counter;
   gauge(options: MetricOptions): Gauge;

@@ -5,7 +5,7 @@ import { BackgroundRate, type BackgroundRateOptions } from '../../common/pacing/
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Counter, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { RemoteBodyReaderOptions } from './body-reader.ts';
@@ -41,8 +41,7 @@ export class Transfers {
       help:
         'Object bytes transferred between replicas. in: received. out: sent, excluding large bodies, whose ' +
         'fetches are indistinguishable from client reads.',
-      labelNames: ['direction'],
-      initial: ['in', 'out'].map((direction) => ({ direction })),
+      ...declareLabels({ direction: ['in', 'out'] }),
     });
     this.sleeper = new Sleeper(clock);
     this.rate = new BackgroundRate(this.sleeper, options);

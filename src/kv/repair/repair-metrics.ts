@@ -1,7 +1,7 @@
 /**
  * Prometheus metrics for rebalancing, hinted handoff, anti-entropy, read repair, corruption repair and tombstone GC.
  */
-import type { Counter, Histogram, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Histogram, type Meter } from '../../common/ports/meter.ts';
 import { HINT_DROP_REASONS, type HintDropReason } from './hint-store.ts';
 import { REPAIR_CAUSES, type RepairCause } from './key-repair.ts';
 
@@ -31,26 +31,22 @@ export class RepairMetrics {
     this.#hintsDropped = meter.counter({
       name: 'dht_hints_dropped_total',
       help: 'Hints dropped before delivery. Anti-entropy repairs the affected keys.',
-      labelNames: ['reason'],
-      initial: HINT_DROP_REASONS.map((reason) => ({ reason })),
+      ...declareLabels({ reason: HINT_DROP_REASONS }),
     });
     this.#readRepairs = meter.counter({
       name: 'dht_read_repairs_total',
       help: 'Read repairs triggered by reads that found divergent replicas.',
-      labelNames: ['result'],
-      initial: RESULTS.map((result) => ({ result })),
+      ...declareLabels({ result: RESULTS }),
     });
     this.#keyRepairAttempts = meter.counter({
       name: 'dht_resync_attempts_total',
       help: 'Attempts to repair individual keys on this node.',
-      labelNames: ['cause', 'result'],
-      initial: REPAIR_CAUSES.flatMap((cause) => RESULTS.map((result) => ({ cause, result }))),
+      ...declareLabels({ cause: REPAIR_CAUSES, result: RESULTS }),
     });
     this.#antiEntropyRuns = meter.counter({
       name: 'dht_anti_entropy_runs_total',
       help: 'Anti-entropy comparisons with a peer.',
-      labelNames: ['result'],
-      initial: RESULTS.map((result) => ({ result })),
+      ...declareLabels({ result: RESULTS }),
     });
     this.#objectsRepaired = meter.counter({
       name: 'dht_anti_entropy_repaired_objects_total',
@@ -64,8 +60,7 @@ export class RepairMetrics {
     this.#rangeTransfers = meter.counter({
       name: 'dht_rebalance_transfers_total',
       help: 'Finished attempts to stream a token range to this node. Failed attempts are retried.',
-      labelNames: ['result'],
-      initial: RESULTS.map((result) => ({ result })),
+      ...declareLabels({ result: RESULTS }),
     });
     this.#corruptionsRepaired = meter.counter({
       name: 'dht_storage_healed_objects_total',

@@ -11,7 +11,7 @@ import { OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
@@ -78,16 +78,14 @@ export class Replication {
     const retries = meter.counter({
       name: 'dht_gateway_replica_retries_total',
       help: 'Read and write rounds that this node retried as the coordinator.',
-      labelNames: ['op'],
-      initial: RETRIED_OPS.map((op) => ({ op })),
+      ...declareLabels({ op: RETRIED_OPS }),
     });
     const writes = meter.counter({
       name: 'dht_replication_writes_total',
       help:
         'Client writes by result: acknowledged by all replicas, acknowledged by a quorum, not applied, or ' +
         'unknown.',
-      labelNames: ['result'],
-      initial: WRITE_COUNTS.map((result) => ({ result })),
+      ...declareLabels({ result: WRITE_COUNTS }),
     });
     this.#uploadSessions = new UploadSessions(
       { store, views, sleeper: transfers.sleeper },

@@ -7,7 +7,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { JoinAttempt } from '../../cluster/membership/membership-metrics.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Gauge, type Histogram, type Meter } from '../../common/ports/meter.ts';
 import { findMember } from '../../cluster/ring/placement.ts';
 
 const JOIN_ATTEMPTS: readonly JoinAttempt[] = ['ok', 'no_ring', 'rejected', 'unreachable'];
@@ -29,8 +29,7 @@ export class JoinAndLayoutMetrics {
     this.#attempts = meter.counter({
       name: 'dht_ring_join_attempts_total',
       help: 'Attempts to join or bootstrap a cluster, counted once per contacted node.',
-      labelNames: ['result'],
-      initial: JOIN_ATTEMPTS.map((result) => ({ result })),
+      ...declareLabels({ result: JOIN_ATTEMPTS }),
     });
     this.#joinSeconds = meter.histogram({
       name: 'dht_ring_join_duration_seconds',

@@ -1,6 +1,13 @@
 /** Exports the store's checkpoint and compaction statistics as metrics and as a one-line summary. */
-import type { Counter, Meter } from '../../common/ports/meter.ts';
+import type { Meter } from '../../common/ports/meter.ts';
 import type { MaintenanceStats } from '../../storage/log/log-maintenance.ts';
+
+const COUNTERS = [
+  ['checkpoints', 'dht_storage_checkpoints_total', 'Checkpoints written.'],
+  ['compactedSegments', 'dht_storage_compacted_segments_total', 'Log segments compacted.'],
+  ['copiedBytes', 'dht_storage_compacted_bytes_total', 'Bytes rewritten by compaction.'],
+  ['removedSegments', 'dht_storage_removed_segments_total', 'Log segments deleted.'],
+] as const;
 
 export function registerMaintenanceMetrics(meter: Meter, getStats: () => MaintenanceStats | null): void {
   const liveBytes = meter.gauge({
@@ -19,28 +26,7 @@ export function registerMaintenanceMetrics(meter: Meter, getStats: () => Mainten
     name: 'dht_storage_checkpoint_duration_seconds',
     help: 'Time taken to write the latest checkpoint, including throttling.',
   });
-  const counters: readonly (readonly [Counter, (stats: MaintenanceStats) => number])[] = [
-    [
-      meter.counter({ name: 'dht_storage_checkpoints_total', help: 'Checkpoints written.' }),
-      (stats) => stats.checkpoints,
-    ],
-    [
-      meter.counter({
-        name: 'dht_storage_compacted_segments_total',
-        help: 'Log segments compacted.',
-      }),
-      (stats) => stats.compactedSegments,
-    ],
-    [
-      meter.counter({ name: 'dht_storage_compacted_bytes_total', help: 'Bytes rewritten by compaction.' }),
-      (stats) => stats.copiedBytes,
-    ],
-    [
-      meter.counter({ name: 'dht_storage_removed_segments_total', help: 'Log segments deleted.' }),
-      (stats) => stats.removedSegments,
-    ],
-  ];
-  const previousValues = counters.map(() => 0);
+  const counters = COUNTERS.map(([field, name, help]) => ({ field, counter: meter.counter({ name, help }), last: 0 }));
   meter.onScrape(() => {
     const stats = getStats();
     if (stats === null) return;
@@ -48,9 +34,9 @@ export function registerMaintenanceMetrics(meter: Meter, getStats: () => Mainten
     sinceCheckpointBytes.set(stats.sinceCheckpointBytes);
     checkpointBytes.set(stats.checkpointBytes);
     checkpointSeconds.set(stats.checkpointMs / 1000);
-    for (const [index, [counter, getValue]] of counters.entries()) {
-      counter.add(getValue(stats) - (previousValues[index] ?? 0));
-      previousValues[index] = getValue(stats);
+    for (const entry of counters) {
+      entry.counter.add(stats[entry.field] - entry.last);
+      entry.last = stats[entry.field];
     }
   });
 }

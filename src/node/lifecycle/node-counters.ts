@@ -1,7 +1,7 @@
 /** Node-level and cluster-level counters. Each component registers its own counters separately. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { Counter, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import { TimeAtRisk } from '../status/time-at-risk.ts';
 
 export interface NodeCounters {
@@ -18,14 +18,12 @@ export function registerNodeCounters(meter: Meter): NodeCounters {
   const corruptions = meter.counter({
     name: 'dht_storage_corruptions_total',
     help: 'Corruptions detected in stored data.',
-    labelNames: ['stage'],
-    initial: ['read', 'scrub', 'startup'].map((stage) => ({ stage })),
+    ...declareLabels({ stage: ['read', 'scrub', 'startup'] }),
   });
   const scrubResults = meter.counter({
     name: 'dht_storage_scrubbed_objects_total',
     help: 'Objects verified by the scrubber. All checkpoints together count as one object.',
-    labelNames: ['result'],
-    initial: ['ok', 'corrupt', 'error'].map((result) => ({ result })),
+    ...declareLabels({ result: ['ok', 'corrupt', 'error'] }),
   });
   return {
     corruptions,
@@ -47,8 +45,7 @@ function registerLayoutCounters(meter: Meter): (layout: Layout) => void {
     help:
       'Membership changes in the layouts that this node adopted. "remove" means that the member was removed while ' +
       'down.',
-    labelNames: ['change'],
-    initial: CHANGES.map((change) => ({ change })),
+    ...declareLabels({ change: CHANGES }),
   });
   const layouts = meter.counter({
     name: 'dht_ring_layouts_total',

@@ -2,7 +2,7 @@
  * Gauges for cluster state, ownership, storage and rebalancing, computed on each scrape. A register is the Paxos state
  * of one key, and the ballast is a file that reserves disk space.
  */
-import type { Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Meter } from '../../common/ports/meter.ts';
 import { majoritySize } from '../../kv/register/joint-quorum.ts';
 import type { NodeState, NodeView, RingView, StorageView } from '../status/node-service.ts';
 import type { StoreTotals } from '../../storage/register-store.ts';
@@ -205,12 +205,7 @@ function registerLabeledGauge<T extends string>(
   meter: Meter,
   { name, help, label, values, value }: LabeledGauge<T>,
 ): (snapshot: NodeGaugeSnapshot) => void {
-  const gauge = meter.gauge({
-    name,
-    help,
-    labelNames: [label],
-    initial: values.map((labelValue) => ({ [label]: labelValue })),
-  });
+  const gauge = meter.gauge({ name, help, ...declareLabels({ [label]: values }) });
   return (snapshot) => {
     for (const labelValue of values) gauge.set(value(snapshot, labelValue), { [label]: labelValue });
   };

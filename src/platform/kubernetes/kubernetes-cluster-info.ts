@@ -18,7 +18,7 @@ import type {
   RetainedClaims,
 } from '../../common/ports/cluster-info.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Counter, Gauge, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Gauge, type Meter } from '../../common/ports/meter.ts';
 import { parseOrdinal } from './ordinal.ts';
 
 export interface KubernetesClusterInfoDeps {
@@ -85,8 +85,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
       help:
         'Unix time of the last successful read or update of the resource through the Kubernetes API; 0 if none ' +
         'yet.',
-      labelNames: ['resource'],
-      initial: SYNC_METRIC_RESOURCES.map((resource) => ({ resource })),
+      ...declareLabels({ resource: SYNC_METRIC_RESOURCES }),
     });
   }
 

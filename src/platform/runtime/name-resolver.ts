@@ -5,7 +5,7 @@
  */
 import { lookup, Resolver } from 'node:dns/promises';
 import { isIP } from 'node:net';
-import type { Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Meter } from '../../common/ports/meter.ts';
 
 export type LookupResult = 'ok' | 'nxdomain' | 'timeout' | 'error';
 
@@ -20,8 +20,7 @@ export function countLookups(meter: Meter): (result: LookupResult) => void {
   const lookups = meter.counter({
     name: 'dht_peer_dns_lookups_total',
     help: 'DNS lookups of peer host names, excluding cache hits.',
-    labelNames: ['result'],
-    initial: LOOKUP_RESULTS.map((result) => ({ result })),
+    ...declareLabels({ result: LOOKUP_RESULTS }),
   });
   return (result) => {
     lookups.add(1, { result });

@@ -1,5 +1,5 @@
 /** Metrics for membership traffic (pings, gossip, joins, layout changes). Excludes handshakes and local calls. */
-import type { Counter, Labels, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Labels, type Meter } from '../../common/ports/meter.ts';
 import { CONTROL_MESSAGE_KINDS, type MessageKind } from '../protocol/message.ts';
 
 const DIRECTIONS = ['in', 'out'] as const;
@@ -24,8 +24,7 @@ export class GossipMeters {
     this.#bytes = meter.counter({
       name: 'dht_gossip_bytes_total',
       help: 'Bytes of membership messages exchanged with other nodes.',
-      labelNames: ['direction'],
-      initial: DIRECTIONS.map((direction) => ({ direction })),
+      ...declareLabels({ direction: DIRECTIONS }),
     });
   }
 

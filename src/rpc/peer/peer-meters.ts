@@ -2,7 +2,7 @@
 import { GossipMeters } from './gossip-meters.ts';
 import type { CallOutcome } from './peer-caller.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { Counter, Histogram, Labels, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Histogram, type Labels, type Meter } from '../../common/ports/meter.ts';
 import { REQUEST_KINDS } from '../protocol/message.ts';
 import type { RequestKind } from '../protocol/message.ts';
 
@@ -95,21 +95,18 @@ export class PeerMeters {
     this.#requests = meter.counter({
       name: 'dht_peer_requests_total',
       help: 'Requests sent to peers.',
-      labelNames: ['op', 'result'],
-      initial: REQUEST_KINDS.flatMap((op) => CALL_RESULTS.map((result) => ({ op, result }))),
+      ...declareLabels({ op: REQUEST_KINDS, result: CALL_RESULTS }),
     });
     this.#durations = meter.histogram({
       name: 'dht_peer_request_duration_seconds',
       help: 'Duration of requests to peers.',
-      labelNames: ['op'],
-      initial: REQUEST_KINDS.map((op) => ({ op })),
+      ...declareLabels({ op: REQUEST_KINDS }),
       buckets: DURATION_BUCKETS_SECONDS,
     });
     const connections = meter.gauge({
       name: 'dht_peer_connections',
       help: 'Open peer connections.',
-      labelNames: ['direction'],
-      initial: DIRECTIONS.map((direction) => ({ direction })),
+      ...declareLabels({ direction: DIRECTIONS }),
     });
     const inFlight = meter.gauge({ name: 'dht_peer_inflight_requests', help: 'Peer requests awaiting a reply.' });
     meter.onScrape(() => {

@@ -6,7 +6,7 @@
  * node ID, as in dht_node_info, and are removed when the member leaves.
  */
 import type { MembershipMetrics, PeerSuspicion } from '../membership-metrics.ts';
-import type { Meter } from '../../../common/ports/meter.ts';
+import { declareLabels, type Meter } from '../../../common/ports/meter.ts';
 
 const KINDS = ['direct', 'indirect'] as const;
 const RESULTS = ['ack', 'timeout', 'error'] as const;
@@ -35,14 +35,12 @@ export function registerFailureDetectorMetrics(
   const probes = meter.counter({
     name: 'dht_failure_detector_probes_total',
     help: 'Probes of other members, by kind and result. "error" means that the probe could not be delivered.',
-    labelNames: ['kind', 'result'],
-    initial: KINDS.flatMap((kind) => RESULTS.map((result) => ({ kind, result }))),
+    ...declareLabels({ kind: KINDS, result: RESULTS }),
   });
   const probeSeconds = meter.histogram({
     name: 'dht_failure_detector_probe_duration_seconds',
     help: 'Round-trip time of successful probes.',
-    labelNames: ['kind'],
-    initial: KINDS.map((kind) => ({ kind })),
+    ...declareLabels({ kind: KINDS }),
     buckets: PROBE_BUCKETS_SECONDS,
   });
   const suspicions = meter.counter({
