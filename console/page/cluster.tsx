@@ -90,7 +90,8 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
 }
 
 function Health({ ring }: { readonly ring: RingView }): JSX.Element {
-  // `arcs` is the API's field name for token ranges.
+  // In the status API, `ring` is the cluster and `arcs` are its token ranges. `isSafe` means full redundancy, and
+  // `safety` is the health summary text.
   const isUnavailable = ring.arcs.unavailable > 0 || ring.members.length === 0;
   return (
     <section class={`card health ${ring.isSafe ? 'up' : isUnavailable ? 'bad' : 'warn'}`} aria-live="polite">
@@ -180,7 +181,7 @@ function NodeTable({
   );
 }
 
-// `moves` is the API's field name for rebalance progress.
+// `moves` is the API's field name for rebalance progress, and `moves.arcs` counts the token ranges left to stream.
 function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }): JSX.Element {
   const rows: readonly (readonly [string, string])[] = [
     ['Token ranges in catch-up', String(moves.arcs)],

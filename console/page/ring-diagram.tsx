@@ -37,7 +37,7 @@ export function RingDiagram({
   /** ID of the node to highlight, or null. */
   readonly highlightedNodeId: string | null;
 }): JSX.Element {
-  // `arcs` is the API's field name for token ranges.
+  // API field names: `arcs` holds the token range counts, and the ring has 2^`M` positions.
   const { members, arcs: ranges, M, phase, epoch } = ring;
   const tokens = members
     .flatMap((member, index) => member.tokens.map((token) => ({ position: token / 2 ** M, member, index })))

@@ -84,7 +84,10 @@ export function warmup(rate: number, execName = 'request'): Record<string, Scena
   return { warmup: { ...constantRate(rate, profile.warmupSeconds, execName), gracefulStop: '0s' } };
 }
 
-/** Waits for every gateway, preloads `count` shared keys at generation 0, and describes the environment. */
+/**
+ * Waits for every gateway, preloads `count` keys that all virtual users share, and describes the environment. Preloaded
+ * keys have generation 0 (the generation is a per-key write counter that determines the body).
+ */
 export function prepare(keys: KeySpace, count: number, size: number = profile.bodyBytes): SetupData {
   for (const url of baseUrls) waitUntilReady(url);
   const versions = baseUrls.map(fetchVersion).filter((version) => version !== null);

@@ -1,9 +1,10 @@
 /**
- * The client of one virtual user. Requests rotate over the gateways. If a gateway refuses the connection it is skipped
- * briefly and the unsent request goes to the next one, as behind a Service. Nothing else is retried here, so that the
- * metrics describe first attempts.
+ * The storage client of one k6 virtual user. Requests rotate over the gateways. If a gateway refuses the connection, it
+ * is skipped briefly and the unsent request goes to the next gateway, as it would behind a Kubernetes Service. Nothing
+ * else is retried here, so that the metrics describe first attempts.
  *
- * With S3 the bucket is versioned. Bodies larger than one part, and a share of the small ones, use multipart upload.
+ * With S3 the bucket is versioned. Bodies larger than one part, and a share of the small ones, use multipart upload. A
+ * "generation" is a per-key write counter from which the expected body is derived.
  */
 import crypto from 'k6/crypto';
 import exec from 'k6/execution';
@@ -69,7 +70,7 @@ export const expectedDigest: ExpectedDigest = (key, generation, size) => {
 export class GatewayStore implements StoreClient {
   /** Time on the wire of the last `put` (all its requests) or `get`. */
   lastDurationMs = 0;
-  /** Set during retries, so that only first attempts count toward `unavailable`. */
+  /** Set during retries, so that only first attempts count toward the `unavailable` metric. */
   isRetrying = false;
   #requestCount = 0;
   #rejectionCount = 0;
@@ -127,7 +128,9 @@ export class GatewayStore implements StoreClient {
     }
   }
 
-  /** Deletes the noncurrent versions of a shared key. No other user may then read that key by version ID. */
+  /**
+   * Deletes the noncurrent versions of a key that all virtual users share. Such keys must not be read by version ID.
+   */
   pruneNoncurrent(name: string): void {
     if (api !== 's3') return;
     const query = { versions: '', prefix: name, 'max-keys': '20' };
@@ -266,7 +269,7 @@ export function toHttpResponse(response: Response): HttpResponse {
   };
 }
 
-/** Returns the raw content of every element with this name. Sufficient for the keys and IDs that the load uses. */
+/** Returns the raw content of every element with this name. Does not decode XML entities. */
 export function extractXmlValues(xml: string, element: string): readonly string[] {
   return xml
     .split(`<${element}>`)

@@ -31,7 +31,7 @@ export interface Environment {
 
 /** The result of one threshold or comparison. The field names are part of the JSON report. */
 export interface Check {
-  /** Description. */
+  /** Description of the check. */
   readonly what: string;
   /** Whether the check passed. */
   readonly isKept: boolean;
@@ -103,7 +103,10 @@ export function getMetricValue(summary: K6Summary, metric: string, value: string
   return summary.metrics[metric]?.values[value] ?? null;
 }
 
-/** Checks that the p99 latency of `other` is at most `ratio` times that of `base`, or at most `floor` milliseconds. */
+/**
+ * Checks that the p99 latency of the requests tagged `other` is at most `ratio` times that of the requests tagged
+ * `base`. A latency of up to `floor` milliseconds always passes.
+ */
 export function compareP99(
   summary: K6Summary,
   options: { readonly base: string; readonly other: string; readonly ratio: number; readonly floor: number },
@@ -137,22 +140,23 @@ export function computeRampSteps(
   const steps: Step[] = [];
   for (const rate of options.rates) {
     const tags = `step:${options.tag(rate)}`;
-    const reached = (getMetricValue(summary, `http_reqs{${tags}}`, 'count') ?? 0) / options.seconds;
-    if (reached === 0) break;
+    const achievedRate = (getMetricValue(summary, `http_reqs{${tags}}`, 'count') ?? 0) / options.seconds;
+    if (achievedRate === 0) break;
     const p99 = getMetricValue(summary, `http_req_duration{${tags}}`, 'p(99)') ?? NaN;
     const failedShare = getMetricValue(summary, `http_req_failed{${tags}}`, 'rate') ?? NaN;
     steps.push({
       rate,
-      reached,
+      reached: achievedRate,
       p99,
       failedShare,
-      isPassed: reached >= MIN_SERVED_SHARE * rate && p99 <= options.p99Max && failedShare <= options.failedShareMax,
+      isPassed:
+        achievedRate >= MIN_SERVED_SHARE * rate && p99 <= options.p99Max && failedShare <= options.failedShareMax,
     });
   }
   return steps;
 }
 
-/** Returns the last step before the first failure. */
+/** Returns the knee of the latency curve: the last step before the first failure. */
 export function findKnee(steps: readonly Step[]): Step | null {
   const firstFailure = steps.findIndex(({ isPassed }) => !isPassed);
   return (firstFailure === -1 ? steps.at(-1) : steps[firstFailure - 1]) ?? null;

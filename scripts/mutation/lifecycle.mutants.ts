@@ -1,4 +1,7 @@
-/** Lifecycle rules and the worker that applies them. */
+/**
+ * Mutants of the S3 lifecycle rules and their worker. Each entry is [description of the bug, original code,
+ * replacement]. A version's "successor" is the next newer version of the same key.
+ */
 import { mutantsOf, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -10,7 +13,11 @@ export const MUTANTS: readonly Mutant[] = [
       ['the prefix is ignored', 'key.startsWith(rule.prefix) &&', ''],
       ['the lower size bound is inclusive', 'size > rule.sizeAbove', 'size >= rule.sizeAbove'],
       ['the upper size bound is inclusive', 'size < rule.sizeBelow', 'size <= rule.sizeBelow'],
-      ['one of several tags is enough', 'rule.tags.every(', 'rule.tags.length === 0 || rule.tags.some('],
+      [
+        'a filter with several tags matches if only one tag does',
+        'rule.tags.every(',
+        'rule.tags.length === 0 || rule.tags.some(',
+      ],
       ['tag values are ignored', '&& tag[1] === value', ''],
       ['tag keys are ignored', 'tag[0] === name &&', ''],
       ['expiry is rounded down to midnight', 'Math.ceil(due / DAY_MS)', 'Math.floor(due / DAY_MS)'],
@@ -35,7 +42,7 @@ export const MUTANTS: readonly Mutant[] = [
         'in rule.expiration && matchesRule(rule, object)',
         'in rule.expiration',
       ],
-      ['a stored NoncurrentDays of 0 deletes', 'noncurrent.days < 1 ||', ''],
+      ['a stored NoncurrentDays of 0 deletes versions', 'noncurrent.days < 1 ||', ''],
       [
         'NoncurrentVersionExpiration ignores the filter',
         '|| !matchesRule(rule, object)) return Infinity',
@@ -48,15 +55,15 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       ['NewerNoncurrentVersions is ignored', '? noncurrent.kept :', '? 0 :'],
       [
-        'a rule without an abort action aborts',
+        'a rule without AbortIncompleteMultipartUpload aborts uploads',
         'abortUploadsDays === null || abortUploadsDays < 1',
         'abortUploadsDays === 0',
       ],
-      ['a stored DaysAfterInitiation of 0 aborts', '|| abortUploadsDays < 1', ''],
-      ['a tag-filtered rule aborts', 'tags.length > 0 ||', ''],
-      ['a rule with a lower size bound aborts', '|| sizeAbove !== null', ''],
-      ['a rule with an upper size bound aborts', '|| sizeBelow !== null', ''],
-      ['a disabled rule aborts', 'return isEnabled &&', 'return'],
+      ['a stored DaysAfterInitiation of 0 aborts uploads', '|| abortUploadsDays < 1', ''],
+      ['a rule with a tag filter aborts uploads', 'tags.length > 0 ||', ''],
+      ['a rule with a lower size bound aborts uploads', '|| sizeAbove !== null', ''],
+      ['a rule with an upper size bound aborts uploads', '|| sizeBelow !== null', ''],
+      ['a disabled rule aborts uploads', 'return isEnabled &&', 'return'],
       ['an abort ignores the prefix', '&& key.startsWith(prefix)', ''],
       ['an abort ignores DaysAfterInitiation', 'addLifecycleDays(begunMs, abortUploadsDays, dayMs)', 'begunMs'],
     ],
@@ -66,7 +73,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/objects/lifecycle-worker.test.ts'],
     [
       [
-        'an overwritten or untagged object expires',
+        'an object expires although it was overwritten or untagged after the listing',
         "{ kind: 'version', versions: [record.version] }",
         "{ kind: 'none' }",
       ],
@@ -84,7 +91,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       ['the rules are rechecked from the cache', 'buckets.findUncached(name)', 'buckets.find(name)'],
       [
-        'unavailable rules count as unchanged',
+        'rules that cannot be read are assumed to be unchanged',
         'buckets.findUncached(name)',
         'buckets.findUncached(name).catch(() => arguments[0])',
       ],
@@ -99,25 +106,29 @@ export const MUTANTS: readonly Mutant[] = [
       ['a current version is deleted as noncurrent', 'isCurrent || isLocked(', 'isLocked('],
       ['a locked version is deleted', '|| isLocked(record, this.#time().nowMs, false)', ''],
       ['governance mode is bypassed', 'this.#time().nowMs, false)', 'this.#time().nowMs, true)'],
-      ['locks are checked on the listed record', 'isLocked(record,', 'isLocked(version.record,'],
+      ['Object Lock is checked on the stale record from the listing', 'isLocked(record,', 'isLocked(version.record,'],
       [
-        'tags are checked on the listed record',
+        'tags are checked on the stale record from the listing',
         'this.#currentRules(bucket), record)',
         'this.#currentRules(bucket), version.record)',
       ],
       [
-        'a deleted successor still counts',
+        'a version expires although its successor was deleted',
         'found === null || getVersionHlc(found)',
         'found !== null && getVersionHlc(found)',
       ],
-      ['a replaced null successor still counts', '|| getVersionHlc(found) !== getVersionHlc(successor.record)', ''],
+      [
+        'a version expires although its successor, a null version, was replaced',
+        '|| getVersionHlc(found) !== getVersionHlc(successor.record)',
+        '',
+      ],
       ['the successor is always the current version', 'successor = version;', 'successor ??= version;'],
       ['the successor may belong to another key', 'successor?.key !== version.key || version.isLatest', 'false'],
-      ['a repeated key keeps its successor', ' || version.isLatest', ''],
+      ['a key that is listed twice reuses the successor from the first listing', ' || version.isLatest', ''],
       ['newer versions are not recounted', 'return ids.size >= count;', 'return true;'],
       ['the current version counts as a newer noncurrent one', '&& getVersionHlc(other) < getVersionHlc(current)', ''],
       ['a version counts as newer than itself', 'getVersionHlc(other) > getVersionHlc(record) &&', ''],
-      ['a failure ends the scan', 'scan.failed++;', 'throw error;'],
+      ['one failure aborts the whole scan', 'scan.failed++;', 'throw error;'],
     ],
   ),
 ];

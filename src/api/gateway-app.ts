@@ -24,7 +24,7 @@ import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
 export interface GatewayDeps extends AdmissionDeps, UserRoutesDeps {
   /** Returns null while the node is starting. */
   readonly service: () => S3Service | null;
-  /** Returns the bucket of a virtual-hosted-style request, or "". */
+  /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
   readonly hostBucket: (req: IncomingMessage) => string;
 }
 
@@ -37,7 +37,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);
   addBucketRoutes(app.router, { ...deps, store: () => deps.service()?.store ?? null });
-  app.use(requireRole('open', deps));
+  app.use(requireRole('open', deps)); // 'open' means that no role is required.
   app
     .route('/v1/openapi.json')
     .get(serveOpenApi('gateway', options.version, deps.requestIds))

@@ -1,7 +1,8 @@
 /**
  * Interfaces of the local store. It holds one Paxos register (promised ballot, accepted ballot and value) per key. A
- * key is the hash of an object name, and keys are grouped into hash buckets. Each bucket has a watermark: a ballot that
- * counts as promised for all of its keys.
+ * key is the hash of an object name, and keys are grouped into hash buckets (unrelated to S3 buckets). Each bucket has
+ * a watermark: a ballot that counts as promised for all of its keys. A record is an object's metadata, and a body is
+ * its data.
  *
  * Every change is applied to the in-memory index *immediately*, so a handler can check and update in one synchronous
  * step. The method resolves once the change is fsynced, and a handler must reply only after that (R1). Reads use
@@ -60,7 +61,10 @@ export interface BodyWriter {
    * written, after which the buffer may be reused. Appends may be pipelined.
    */
   append(bytes: Buffer): Promise<void>;
-  /** Validates the body, makes its file durable and logs it as staged. On `mismatch` the file is deleted. */
+  /**
+   * Validates the body, fsyncs its file and logs it as staged (stored but not yet referenced by a record). Resolves to
+   * `held` on success. On `mismatch` the file is deleted.
+   */
   finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'>;
   /** Aborts the write. With `keep`, the partial file can be resumed until STAGING_TTL_MS expires. */
   abort(keep: 'keep' | 'drop'): Promise<void>;
@@ -103,25 +107,29 @@ export interface RegisterStore {
   head(key: ObjectKey): RegisterSummary | null;
   /** Returns the watermark of the key's bucket. */
   watermark(key: ObjectKey): Ballot;
-  /** Promises up to this ballot, for any key, may have been lost in a crash. ZERO_BALLOT if none were. */
+  /** Upper bound on the promises, for any key, that may have been lost in a crash. ZERO_BALLOT if none were lost. */
   readonly recoveredPromiseCeiling: Ballot;
   /**
-   * Loads the record that `head` describes, from the cache or with one positioned read. Returns null if nothing is
-   * accepted, or if `head` is so stale that its segment has been removed.
+   * Loads the record that `summary` describes, from the cache or with one positioned read. Returns null if nothing is
+   * accepted, or if `summary` is so stale that its log segment has been removed.
    *
    * @throws DHT_ERR_DATA_DAMAGED if the record is corrupt. Reporting it as absent would lose an acknowledged write.
    */
-  load(key: ObjectKey, head: RegisterSummary): Promise<LoadedRecord | null>;
-  /** Resolves when all changes to the key so far are durable, except the promises that `promise` may log later. */
+  load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null>;
+  /**
+   * Resolves when all changes to the key so far are durable, except promises whose logging is deferred (see `promise`).
+   */
   whenDurable(key: ObjectKey): Promise<void>;
   isKeyDurable(key: ObjectKey): boolean;
   /** Resolves when all changes so far are durable. For replies that cover many registers. */
   flushed(): Promise<void>;
 
   /**
-   * Raises `promised`. Resolves once the promise would survive a crash and the key's accepted record is durable. If a
-   * higher ballot was logged in advance (promise-ceiling.ts), this resolves before the promise and its body are logged.
-   * They are still logged before any later change to the key.
+   * Raises the promised ballot. Resolves once the promise would survive a crash and the key's accepted record is
+   * durable.
+   *
+   * The store periodically persists an upper bound on its promises (promise-ceiling.ts). A promise below that bound
+   * resolves without waiting for the log. The promise and its body are still logged before any later change to the key.
    *
    * @param staged - A body to log in the same batch. The store takes ownership of its buffer.
    */
@@ -142,9 +150,7 @@ export interface RegisterStore {
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
   openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'>;
-  /**
-   * Returns whether the body is staged or referenced by the accepted record. It is durable only after `whenDurable`.
-   */
+  /** Returns whether the body is staged or referenced by the accepted record. Await `whenDurable` for durability. */
   hasBody(key: ObjectKey, bodyId: BodyId): boolean;
   /**
    * Reads and verifies bytes [offset, offset + length) of a body. Returns null if the body is not stored or is corrupt.
@@ -183,8 +189,8 @@ export interface RegisterStore {
     maxScanned: number,
   ): { readonly entries: readonly TombstoneEntry[]; readonly next: ObjectKey | null };
   /**
-   * Purges each tombstone that is still promised and accepted at exactly the given ballot, and atomically raises its
-   * bucket's watermark to that ballot (R13). Resolves to the number purged.
+   * Purges each tombstone whose promised and accepted ballots both still equal the given ballot, and atomically raises
+   * its bucket's watermark to that ballot (R13). Resolves to the number purged.
    */
   purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number>;
 
@@ -198,8 +204,9 @@ export interface RegisterStore {
   release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void>;
 
   /**
-   * Returns hash tree digests (hash-tree.ts) of non-overlapping token ranges: one per page or, if `page` is given, one
-   * per bucket of that page. Each is DIGEST_WORDS words. Equal digests imply equal accepted ballots.
+   * Returns hash tree digests (hash-tree.ts) of non-overlapping token ranges. A page is an inner tree node that covers
+   * a group of buckets. If `page` is null, there is one digest per page; otherwise there is one per bucket of that
+   * page. Each digest is DIGEST_WORDS words long. Equal digests imply equal accepted ballots.
    */
   digests(ranges: readonly TokenRange[], page: number | null): Uint32Array;
   countObjects(ranges: readonly TokenRange[]): number;
@@ -233,7 +240,7 @@ export interface NodeStateStore {
   /** Returns the end tokens of the ranges that this node has finished streaming in the current epoch. */
   caughtUpRanges(): ReadonlySet<Position>;
   promisedBootstrapNode(): NodeId | null;
-  /** Returns the highest boot number and durable log position recorded for a peer (R16). */
+  /** Returns the highest boot number and durable log position seen from a peer, to detect a disk rollback (R16). */
   getPeerPosition(peer: NodeId): { readonly boot: number; readonly position: number } | null;
 
   /**
@@ -246,7 +253,7 @@ export interface NodeStateStore {
   savePromisedBootstrapNode(bootstrapNode: NodeId): Promise<void>;
   /** Records a peer's position. Persisted with the next batch, without forcing a commit. */
   recordPeerPosition(peer: NodeId, boot: number, position: number): void;
-  /** Abandons an empty single-node cluster, clearing the layout and the promised bootstrap node. */
+  /** Abandons an empty single-node cluster, clearing the layout and this node's vote for a bootstrap node. */
   abandonLayout(clusterId: ClusterId): Promise<void>;
   /** Returns the durable log position, which increases monotonically. */
   durablePosition(): number;

@@ -22,7 +22,8 @@ export interface ScrubTarget {
   /** Verifies a key's record and body, awaiting `throttle` between chunks. Disk errors propagate. */
   verify(key: ObjectKey, throttle: () => Promise<void>): Promise<VerifyResult>;
   /**
-   * Verifies the checkpoints and replaces corrupt ones. Returns false if any was corrupt. Rejects if `throttle` does.
+   * Verifies the index checkpoints and replaces corrupt ones. Returns false if any was corrupt. Errors thrown by
+   * `throttle` propagate.
    */
   verifyCheckpoints(throttle: () => Promise<void>): Promise<boolean>;
   /** Returns the number of keys (each is one Paxos register) and the total body size. */
@@ -76,12 +77,12 @@ export class Scrub {
   readonly #options: ScrubOptions;
   #cursor: ObjectKey | null = null;
   #lastPassAtMs: number | null = null;
-  #corrupt = 0;
+  #corruptCount = 0;
   #savedAt: MonotonicMs;
   #timer: Timer | null = null;
   #wake: (() => void) | null = null;
   #isStopped = false;
-  #running: Promise<void> | null = null;
+  #runPromise: Promise<void> | null = null;
 
   constructor(deps: ScrubDeps, options: ScrubOptions) {
     this.#deps = deps;
@@ -90,19 +91,19 @@ export class Scrub {
   }
 
   start(): void {
-    this.#running = this.#run();
+    this.#runPromise = this.#run();
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
     this.#wake?.();
-    await this.#running;
+    await this.#runPromise;
   }
 
   view(): ScrubView {
     const progress = this.#cursor === null ? 0 : parseInt(this.#cursor.slice(0, 12), 16) / 2 ** 48;
-    return { progress, lastPassAtMs: this.#lastPassAtMs, corrupt: this.#corrupt };
+    return { progress, lastPassAtMs: this.#lastPassAtMs, corrupt: this.#corruptCount };
   }
 
   async #run(): Promise<void> {
@@ -125,7 +126,8 @@ export class Scrub {
       this.#cursor = key;
       if (elapsedMs(this.#savedAt, this.#deps.clock.monotonicNow()) >= this.#options.saveIntervalMs)
         await this.#saveProgress().catch(() => undefined);
-      // Cap the fraction: a record may exceed its nominal size, and the delay could then overflow the timer.
+      // Sleep for this key's share of the pass. Cap the share at 1, because an oversized record could overflow the
+      // timer.
       const fraction = Math.min(1, (bytes + RECORD_BYTES) / (bodyBytes + RECORD_BYTES * registers + 1));
       await this.#sleep(Math.max(1, this.#options.passDurationMs * fraction));
     }
@@ -137,7 +139,7 @@ export class Scrub {
       if (this.#isStopped) return bytes;
       this.#deps.onVerified(isIntact ? 'ok' : 'corrupt');
       if (!isIntact) {
-        this.#corrupt++;
+        this.#corruptCount++;
         this.#deps.onCorrupt(key);
       }
       return bytes;

@@ -23,48 +23,54 @@ interface Server {
   readonly targets: readonly LoadTarget[];
   readonly pids: readonly number[];
   readonly put: (i: number) => Buffer;
-  readonly get: (written: number) => (i: number) => Buffer;
+  readonly get: (writtenCount: number) => (i: number) => Buffer;
 }
 
 export async function runCompareBench(rounds: number, seconds: number): Promise<void> {
-  const ring = await RealRing.create({ isBuilt: true });
-  let raw: RawServer | null = null;
+  const cluster = await RealRing.create({ isBuilt: true });
+  let baselineServer: RawServer | null = null;
   let etcd: Etcd | null = null;
   try {
-    await ring.startStable(3);
-    raw = await startRawServer();
+    await cluster.startStable(3);
+    baselineServer = await startRawServer();
     etcd = await startEtcd();
     if (etcd === null) console.log('Skipping etcd: not found on the PATH');
-    const pids = ring.nodes.map((node) => node.process?.pid ?? 0);
-    const targets = ring.nodes.map((node) => ({ port: node.httpPort }));
+    const pids = cluster.nodes.map((node) => node.process?.pid ?? 0);
+    const targets = cluster.nodes.map((node) => ({ port: node.httpPort }));
     const servers: Server[] = [
       { system: 'dht', targets, pids, put: putRequest, get: getRequest },
-      { system: 'node:http', targets: [raw.target], pids: [raw.pid], put: putRequest, get: getRequest },
+      {
+        system: 'node:http',
+        targets: [baselineServer.target],
+        pids: [baselineServer.pid],
+        put: putRequest,
+        get: getRequest,
+      },
     ];
     if (etcd !== null) servers.push({ system: 'etcd', ...etcd, put: etcdPutRequest, get: etcdGetRequest });
 
     // Discard the first round, which includes JIT warm-up.
     console.log('warming up');
     const warmUp = new Measurements();
-    for (const server of servers) await measureSmall(server, seconds, warmUp);
+    for (const server of servers) await measureSmallObjects(server, seconds, warmUp);
     const measurements = new Measurements();
     for (let round = 0; round < rounds; round++) {
       console.log(`round ${round + 1} of ${rounds}`);
-      for (const server of servers) await measureSmall(server, seconds, measurements);
+      for (const server of servers) await measureSmallObjects(server, seconds, measurements);
       measurements.add(PUT_LARGE, 'local files', (await measureDiskBaseline(seconds)).megabytesPerSecond);
-      const { put, get } = await putAndGetFiles(ring, seconds);
+      const { put, get } = await putAndGetFiles(cluster, seconds);
       measurements.add(PUT_LARGE, 'dht', put.megabytesPerSecond, put.failures);
       measurements.add(GET_LARGE, 'dht', get.megabytesPerSecond, get.failures);
     }
     measurements.print();
   } finally {
-    raw?.stop();
+    baselineServer?.stop();
     await etcd?.stop();
-    await ring.stop();
+    await cluster.stop();
   }
 }
 
-async function measureSmall(server: Server, seconds: number, measurements: Measurements): Promise<void> {
+async function measureSmallObjects(server: Server, seconds: number, measurements: Measurements): Promise<void> {
   const { system, targets, pids } = server;
   const totalCpuSeconds = async (): Promise<number> =>
     (await Promise.all(pids.map(readCpuSeconds))).reduce((sum, value) => sum + value, 0);
@@ -77,8 +83,8 @@ async function measureSmall(server: Server, seconds: number, measurements: Measu
       measurements.add(`CPU seconds per 1,000 ${kind}s`, system, (cpuSeconds / result.requests) * 1000);
     return result.requests;
   };
-  const written = await measure('put', 64, server.put);
-  await measure('get', 64, server.get(written));
+  const writtenCount = await measure('put', 64, server.put);
+  await measure('get', 64, server.get(writtenCount));
   await measure('put', 1, server.put);
   measurements.add('peak process memory, MiB', system, Math.max(...(await Promise.all(pids.map(peakResidentMiB)))));
 }
@@ -95,16 +101,16 @@ class Measurements {
 
   /** Prints the medians, and the ratio of dht to each baseline. */
   print(): void {
-    const line = (label: string, cells: readonly string[]): void => {
+    const printRow = (label: string, cells: readonly string[]): void => {
       console.log((label.padEnd(32) + cells.map((cell) => cell.padStart(16)).join('')).trimEnd());
     };
     console.log('Medians, with the ratio dht/baseline in parentheses. Lower is better for CPU and memory.');
     console.log('local files: three fsynced files. node:http: a server that discards its input.');
     console.log('etcd is accessed through its JSON gateway, which is slower than gRPC.');
-    line('', SYSTEMS);
+    printRow('', SYSTEMS);
     for (const [label, row] of this.#values) {
       const dhtMedian = median(row.get('dht') ?? []);
-      line(
+      printRow(
         label,
         SYSTEMS.map((system) => {
           const values = row.get(system);

@@ -121,8 +121,11 @@ describe('stored XSS protection', () => {
 
 describe('cross-site request protection', () => {
   type Headers = Readonly<Record<string, string>>;
-  const LENGTH = 'Content-Length: 0\r\n';
-  /** Methods and routes that are served without a token when authentication is disabled. */
+  const CONTENT_LENGTH_HEADER = 'Content-Length: 0\r\n';
+  /**
+   * Methods and routes that are served without a token when authentication is disabled. In the public routes, `rights`
+   * means permissions and `ring` means the cluster.
+   */
   const REQUESTS: readonly (readonly ['gateway' | 'admin', string, string])[] = [
     ['gateway', 'GET', '/v1/objects/here'],
     ['gateway', 'HEAD', '/v1/objects/here'],
@@ -177,7 +180,7 @@ describe('cross-site request protection', () => {
     const lines = Object.entries({ Connection: 'close', ...headers })
       .map(([name, value]) => `${name}: ${value}\r\n`)
       .join('');
-    return await fixture.sendRaw(`${method} ${target} HTTP/1.1\r\n${lines}${LENGTH}\r\n`, {
+    return await fixture.sendRaw(`${method} ${target} HTTP/1.1\r\n${lines}${CONTENT_LENGTH_HEADER}\r\n`, {
       port: port === 'gateway' ? fixture.port : fixture.adminPort,
     });
   };
@@ -267,7 +270,7 @@ describe('cross-site request protection', () => {
     );
   });
 
-  test('does not apply to requests with a valid token', async () => {
+  test('does not block requests with a valid token', async () => {
     await restartFixture({ tokens: parseBearerTokens('anna:anna-token-0123456789') });
     const crossSiteHeaders = { Host: 'site.example', Origin: 'https://site.example' };
     expect(
@@ -305,7 +308,7 @@ describe('cross-site request protection', () => {
     expect([await getStatus('site.example'), await getStatus('pods.example')]).toEqual([403, 403]);
   });
 
-  test('does not apply to health probes', async () => {
+  test('does not block health probes', async () => {
     for (const path of ['/livez', '/readyz', '/startupz', '/healthz/cluster'])
       expect(await send('admin', 'GET', path, { Host: 'balancer.example' })).toMatch(/^HTTP\/1.1 200/);
   });

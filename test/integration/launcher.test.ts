@@ -18,7 +18,7 @@ afterEach(() => {
   fs.rmSync(directory, { recursive: true });
 });
 
-function launch(...flags: readonly string[]): ReturnType<typeof run> {
+function runStatus(...flags: readonly string[]): ReturnType<typeof run> {
   return run('status', flags);
 }
 
@@ -38,7 +38,7 @@ function run(
   });
 }
 
-function build(): void {
+function writeFakeBuild(): void {
   fs.mkdirSync(path.join(directory, 'dist/app'), { recursive: true });
   fs.writeFileSync(
     path.join(directory, 'dist/app/main.js'),
@@ -47,7 +47,7 @@ function build(): void {
 }
 
 test('reports a missing build', () => {
-  expect(launch()).toMatchObject({
+  expect(runStatus()).toMatchObject({
     status: 1,
     stdout: '',
     stderr: 'dht: not built yet. Run "npm run build" or "npm start" first\n',
@@ -55,8 +55,8 @@ test('reports a missing build', () => {
 });
 
 test('reports an unsupported Node version and suggests npx', () => {
-  build();
-  const { status, stdout, stderr } = launch(
+  writeFakeBuild();
+  const { status, stdout, stderr } = runStatus(
     '--import',
     'data:text/javascript,Object.defineProperty(process,"versions",{value:{node:"20.20.2"}})',
   );
@@ -65,13 +65,13 @@ test('reports an unsupported Node version and suggests npx', () => {
 });
 
 test('runs CLI commands without re-executing', () => {
-  build();
-  const { pid, ...result } = launch();
+  writeFakeBuild();
+  const { pid, ...result } = runStatus();
   expect(result).toMatchObject({ status: 0, stdout: `status 16 ${pid}\n`, stderr: '' });
 });
 
-test('re-executes a node under the same PID with a small semi-space, unless the user set its size', () => {
-  build();
+test('`dht node` re-executes under the same PID with a small V8 semi-space, unless the user has set the size', () => {
+  writeFakeBuild();
   const { pid, ...result } = run('node', ['--no-warnings']);
   expect(result).toMatchObject({
     status: 0,

@@ -14,7 +14,7 @@ test.each([
   ['name', ''],
   ['name', '\0'],
   ['prefix', '\0bucket/'],
-] as const)('a forged cursor (%s %j) does not disclose reserved names', async (kind, text) => {
+] as const)('a forged cursor (%s %j) does not disclose internal keys, which start with NUL', async (kind, text) => {
   await gateway.send('PUT', '/files');
   for (const key of ['a', 'b']) await gateway.send('PUT', `/files/${key}`, { body: 'x' });
   // `rights` is the API's field name for permissions.

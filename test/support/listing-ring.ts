@@ -77,9 +77,6 @@ export class NameTable {
   }
 }
 
-/** These tests never load records. */
-const noRecords = { head: () => null, load: () => Promise.resolve(null) };
-
 export interface ListingNode {
   readonly id: NodeId;
   readonly names: NameTable;
@@ -88,8 +85,8 @@ export interface ListingNode {
 }
 
 /**
- * Called before each `list` request to a peer. It may change the nodes' state, and may drop, stall or reply to the
- * request.
+ * Fault injection hook, called before each `list` request to a peer. It may change the nodes' state. It returns `lose`
+ * to drop the request, `hang` to time it out, a reply to substitute, or undefined to deliver the request.
  */
 export type ListInterference = (to: NodeId, request: ListMessage) => 'lose' | 'hang' | PeerReply | undefined;
 
@@ -116,7 +113,12 @@ export class ListingRing {
         views,
         source: new ListSource(
           {
-            store: { ...noRecords, scanNames: (...args) => names.scanNames(...args), flushed: () => names.flushed() },
+            store: {
+              head: () => null,
+              load: () => Promise.resolve(null),
+              scanNames: (...args) => names.scanNames(...args),
+              flushed: () => names.flushed(),
+            },
             views,
             operations: new StoreOperations(SIM_METER, new ManualClock()),
           },
@@ -132,7 +134,7 @@ export class ListingRing {
     return node;
   }
 
-  /** Sets a register on one node only. */
+  /** Writes a key on one replica only. */
   write(id: NodeId, name: string, accepted: Ballot, kind: 'object' | 'tombstone', size = 0): void {
     this.node(id).names.set({ name, key: objectKey(name, this.#keyBits), accepted, version: accepted, kind, size });
   }

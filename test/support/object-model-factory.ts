@@ -16,8 +16,9 @@ import type { MemoryObjects } from './memory-objects.ts';
 /**
  * Creates one node's object store.
  *
- * @param clock - Pass a shared clock to test several nodes, whose cached bucket settings can be stale. The default is a
- *   clock that never advances, for a single node.
+ * @param registers - The in-memory key-value store.
+ * @param clock - Pass a shared clock to simulate several nodes, each with its own bucket settings cache. The default is
+ *   a clock that never advances, which suits a single node.
  */
 export function createTestObjectStore(
   registers: MemoryObjects,

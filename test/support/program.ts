@@ -6,7 +6,7 @@ import * as path from 'node:path';
 import { afterEach, beforeEach } from '@jest/globals';
 
 export const MAIN = path.resolve(import.meta.dirname, '../../src/app/main.ts');
-const DEADLINE_MS = 50_000;
+const WAIT_TIMEOUT_MS = 50_000;
 
 /** The working directory of the current test. */
 export let directory: string;
@@ -33,15 +33,15 @@ export class Program {
 
   /** @param maxOpenFiles - The file descriptor limit, or null to inherit it. */
   constructor(args: readonly string[], environment: Record<string, string> = {}, maxOpenFiles: number | null = null) {
-    const inherited = Object.fromEntries(
+    const inheritedEnvironment = Object.fromEntries(
       Object.entries(process.env).filter(([name]) => !name.startsWith('DHT_') && name !== 'NODE_OPTIONS'),
     );
     const command = [process.execPath, '--disable-warning=ExperimentalWarning', MAIN, ...args];
-    const limited =
+    const commandWithLimit =
       maxOpenFiles === null ? command : ['/bin/sh', '-c', `ulimit -n ${maxOpenFiles}; exec "$@"`, 'sh', ...command];
-    this.process = spawn(limited[0] as string, limited.slice(1), {
+    this.process = spawn(commandWithLimit[0] as string, commandWithLimit.slice(1), {
       cwd: directory,
-      env: { ...inherited, ...environment },
+      env: { ...inheritedEnvironment, ...environment },
     });
     this.process.stdout.on('data', (chunk: Buffer) => (this.output += chunk.toString()));
     this.process.stderr.on('data', (chunk: Buffer) => (this.errors += chunk.toString()));
@@ -66,10 +66,10 @@ export class Program {
   }
 }
 
-export async function until(condition: () => boolean | Promise<boolean>, explanation: () => string): Promise<void> {
-  const deadline = performance.now() + DEADLINE_MS;
+export async function until(condition: () => boolean | Promise<boolean>, describeFailure: () => string): Promise<void> {
+  const deadline = performance.now() + WAIT_TIMEOUT_MS;
   while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`Timed out after ${DEADLINE_MS} ms: ${explanation()}`);
+    if (performance.now() > deadline) throw new Error(`Timed out after ${WAIT_TIMEOUT_MS} ms: ${describeFailure()}`);
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
 }

@@ -12,14 +12,14 @@ export interface SizedObject {
 }
 
 /** Returns the object's replica set after all pending range movements have finished. */
-export function findFinalReplicas(ring: RingView, name: string): NodeId[] {
+export function findFinalReplicas(cluster: RingView, name: string): NodeId[] {
   const tokens = buildTokenRing(
-    ring.members
+    cluster.members
       .filter((m) => m.state !== 'leaving')
       .map((m) => ({ nodeId: m.nodeId as NodeId, tokens: m.tokens as Position[], zone: m.zone })),
   );
   // `M` is the admin API's (Chord) name for the number of key bits.
-  return buildPreferenceList(tokens, hasher(name, ring.M), ring.replicationFactor);
+  return buildPreferenceList(tokens, hasher(name, cluster.M), cluster.replicationFactor);
 }
 
 export function computeMinMovedBytes(before: RingView, after: RingView, objects: readonly SizedObject[]): number {
@@ -33,19 +33,19 @@ export function computeMinMovedBytes(before: RingView, after: RingView, objects:
 
 /**
  * Like `computeMinMovedBytes`, but allows for several membership changes between `before` and `after`. Each change
- * takes two epochs. If more have passed, the order of the changes is unknown, so this returns the result for the most
- * expensive order.
+ * advances the layout epoch by two. If there were several changes, their order is unknown, so this returns the result
+ * for the most expensive order.
  */
 export function computeWorstCaseMovedBytes(before: RingView, after: RingView, objects: readonly SizedObject[]): number {
   const idsBefore = new Set(before.members.map(({ nodeId }) => nodeId));
   const idsAfter = new Set(after.members.map(({ nodeId }) => nodeId));
-  const changed = [
+  const changedMembers = [
     ...before.members.filter(({ nodeId }) => !idsAfter.has(nodeId)),
     ...after.members.filter(({ nodeId }) => !idsBefore.has(nodeId)),
   ];
-  if (after.epoch - before.epoch <= 2 || changed.length < 2) return computeMinMovedBytes(before, after, objects);
+  if (after.epoch - before.epoch <= 2 || changedMembers.length < 2) return computeMinMovedBytes(before, after, objects);
   return Math.max(
-    ...changed.map((member) => {
+    ...changedMembers.map((member) => {
       const members = idsBefore.has(member.nodeId)
         ? before.members.filter(({ nodeId }) => nodeId !== member.nodeId)
         : [...before.members, member];

@@ -52,7 +52,7 @@ export interface S3Response {
   readonly code: string | null;
 }
 
-interface Layer {
+interface ExpressLayer {
   readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
 }
 
@@ -87,7 +87,7 @@ export class S3Gateway {
       { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: DAY_MS, dayMs: DAY_MS } },
     );
     const key = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
-    const access = new Authenticator(log, {
+    const authenticator = new Authenticator(log, {
       hosts: { own: [], allowed: [] },
       isOpen: () => false,
       gatewayTokens: () => [],
@@ -105,7 +105,7 @@ export class S3Gateway {
         clock,
         log,
         requestIds,
-        access,
+        access: authenticator,
         meter: new RecordingMeter(),
         hostBucket,
         service: () => service,
@@ -114,7 +114,7 @@ export class S3Gateway {
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
     );
-    const { stack } = (app as unknown as { readonly router: { readonly stack: readonly Layer[] } }).router;
+    const { stack } = (app as unknown as { readonly router: { readonly stack: readonly ExpressLayer[] } }).router;
     const routes = stack.flatMap(({ route }) =>
       Object.keys(route?.methods ?? {}).map((method) => `${method.toUpperCase()} ${route?.path ?? ''}`),
     );

@@ -1,4 +1,4 @@
-/** A real single-node process with a root key, stopped by program.ts after each test. */
+/** Starts a real node process with authentication enabled. program.ts stops the process after each test. */
 import { ANY_PORTS, Program, until } from './program.ts';
 import { sendRaw, type RawRequest, type RawResponse } from './raw-request.ts';
 import { signedHeaders } from './sign-request.ts';

@@ -34,7 +34,7 @@ export class StoreFixture {
   readonly clock = new SimClock(this.#events);
   /** The node under test. */
   readonly node = createTestObjectStore(this.registers, ALL_RULES, 'node', this.clock);
-  /** A second node, through which the helper methods act. It has its own cache of bucket settings. */
+  /** A second node, which the helper methods use. It has its own cache of bucket settings. */
   readonly peer = createTestObjectStore(this.registers, ALL_RULES, 'peer', this.clock);
 
   static async create(settings: Partial<BucketSettings> = {}): Promise<StoreFixture> {
@@ -65,7 +65,7 @@ export class StoreFixture {
     }
   }
 
-  /** Changes the bucket without waiting for the cache of `node` to expire. */
+  /** Updates the bucket settings through `peer`, so `node` may still have the old settings cached. */
   configure(settings: Partial<BucketSettings>): Promise<void> {
     return this.peer.buckets.update(BUCKET, () => settings);
   }
@@ -76,7 +76,7 @@ export class StoreFixture {
     await this.run(this.peer.buckets.create(BUCKET, { owner: 'bob', ...settings }, false));
   }
 
-  /** Returns an authorization on `node` that is bound to the current bucket. */
+  /** Returns an authorization issued by `node`. It becomes invalid if the bucket is deleted and re-created. */
   async authorize(key = 'a'): Promise<Authorization> {
     const request = { principal: adminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
     return must(
@@ -121,7 +121,7 @@ export class StoreFixture {
       : String(await readAllBytes(outcome.open({ offset: 0, length: outcome.size })));
   }
 
-  /** Returns the body of each version, or "marker", by key and newest first. */
+  /** Returns the body of each version ("marker" for a delete marker), sorted by key and then newest first. */
   async versions(): Promise<(string | null)[]> {
     const request = { bucket: BUCKET, prefix: '', delimiter: null, limit: 1000, after: null };
     const { versions } = await listVersions(this.registers, request);
@@ -145,10 +145,10 @@ export class StoreFixture {
 
   /** Runs `action` once, just before the first matching storage operation. */
   before(matches: (operation: string, name: string) => boolean, action: () => Promise<unknown>): void {
-    const none: Hook = () => Promise.resolve();
+    const noopHook: Hook = () => Promise.resolve();
     this.registers.before = async (operation, name) => {
       if (!matches(operation, name)) return;
-      this.registers.before = none;
+      this.registers.before = noopHook;
       await action();
     };
   }
@@ -194,7 +194,7 @@ export async function forEachInterleaving(setUp: () => Promise<Race>): Promise<v
     await work();
     if (steps === 0) throw new Error('The work performed no register operation.');
     if (steps <= step) return;
-    // Background work swallows errors, including those of `concurrent`.
+    // Await `concurrent` again to surface its errors, which a background task may have swallowed.
     await Promise.resolve(interleaved);
     await check();
   }

@@ -1,10 +1,16 @@
-/** Names /v1 operations for the audit log. Uses only the request line, so it works before authentication. */
+/**
+ * Maps /v1 requests to operation names for the audit log. Uses only the request line, so it works before
+ * authentication.
+ */
 import { splitName } from '../../model/objects/bucket.ts';
 import { percentDecode } from '../v1/objects/object-name.ts';
 
 type Fields = Readonly<Record<string, string>>;
 
-/** Named groups become fields of the entry. */
+/**
+ * Named capture groups become fields of the audit entry. In the public routes, `rights` means permissions and `ring`
+ * means the cluster.
+ */
 const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^GET \/v1\/objects\/(?<name>.*)$/s, 'GetObject'],
   [/^HEAD \/v1\/objects\/(?<name>.*)$/s, 'HeadObject'],

@@ -1,4 +1,4 @@
-/** Marks the requests that arrive on the console's port. The console forwards them to the other ports' apps. */
+/** Marks requests that arrive on the web console's port, which forwards them in-process to the gateway or admin API. */
 import type { IncomingMessage } from 'node:http';
 
 const consoleRequests = new WeakSet<IncomingMessage>();

@@ -24,7 +24,7 @@ const LOWERCASE = z.string().toLowerCase();
 const LENGTH = z.union([z.number().min(0), z.literal(Infinity), z.string().regex(/^\d+$/).transform(Number)]);
 const LENGTH_CONDITION = z.tuple([z.string(), LENGTH, LENGTH]).refine(([, min, max]) => min <= max);
 const MATCH_CONDITION = z.tuple([LOWERCASE.pipe(z.enum(['eq', 'starts-with'])), LOWERCASE.startsWith('$'), z.string()]);
-/** The entries of an object. z.record would silently drop a condition on "__proto__". */
+/** Validates `Object.entries(condition)`, because z.record would silently drop a condition on "__proto__". */
 const EXACT_CONDITIONS = z.array(z.tuple([LOWERCASE, z.string()])).min(1);
 const POLICY = z.object({
   expiration: z.string().regex(DATE).transform(Date.parse).pipe(z.number()),
@@ -42,7 +42,9 @@ export function parsePostPolicy(text: string): PostPolicy {
   }
 }
 
-/** Selects the schema up front. Failed branches of a z.union are slow, and this runs for anonymous clients. */
+/**
+ * Selects the schema by hand, because failed branches of a z.union are slow and anonymous clients can reach this code.
+ */
 function parseCondition(condition: unknown): readonly Condition[] {
   if (!Array.isArray(condition)) {
     const entries = typeof condition === 'object' ? Object.entries(condition ?? {}) : [];
@@ -56,7 +58,10 @@ function parseCondition(condition: unknown): readonly Condition[] {
   return [{ kind, field: field.slice(1), value }];
 }
 
-/** Browsers use the last type of a list, so "image/png,text/html" must not satisfy a condition on "image/". */
+/**
+ * Evaluates a starts-with condition. Every type in a Content-Type list must match: browsers use the last type, so
+ * "image/png,text/html" must not satisfy a condition on "image/".
+ */
 function startsWith(field: string, actual: string, prefix: string): boolean {
   if (field !== 'content-type' || prefix === '' || prefix.includes(',')) return actual.startsWith(prefix);
   const types = actual.split(',', MAX_CONTENT_TYPES + 1);

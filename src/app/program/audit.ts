@@ -7,7 +7,7 @@ import { openAuditOutput } from '../../platform/runtime/audit-output.ts';
 
 export interface Audit {
   readonly log: AuditLog;
-  /** Waits briefly for a slow reader to consume the buffered entries. */
+  /** Waits briefly for buffered entries to be written, in case the output is a slow pipe. */
   readonly flush: () => Promise<void>;
 }
 

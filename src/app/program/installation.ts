@@ -41,8 +41,8 @@ export async function loadInstallation(
 }
 
 /**
- * Exits if the node's cluster ID differs from the one in the Secret. Also reports members whose pods a scale-down
- * removed before they could leave the cluster.
+ * Exits the process if the node's cluster ID differs from the ID in the Secret. Also reports orphans: members whose
+ * pods were removed by a scale-down before they could leave the cluster.
  */
 export function monitorInstallation(installation: Installation, node: DhtNode, clock: NodeClock, log: Log): void {
   const check = (): void => {

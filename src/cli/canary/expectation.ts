@@ -1,5 +1,6 @@
 /**
- * Single-writer model of one object: tracks which versions a read may return when some writes have unknown outcomes.
+ * The canary's single-writer model of one object: tracks which versions a read may return when some writes have unknown
+ * outcomes.
  *
  * Every write is conditional on the version that it replaces, so a delayed write can apply only while that version is
  * current. The valid versions are those reachable from the last confirmed (acknowledged or read) version through
@@ -41,8 +42,8 @@ export interface Expectation {
 }
 
 /**
- * `anomalous`: not yet confirmed. `stale`: `reads` anomalous reads were followed by a valid one. `unexpected`: this
- * canary never wrote the version.
+ * Result of checking a read. `anomalous`: the version is invalid, but the anomaly thresholds are not yet reached.
+ * `stale`: a valid read ended a series of anomalous reads. `unexpected`: this canary never wrote the version.
  */
 export type ReadCheck =
   | { readonly kind: 'expected' }
@@ -105,7 +106,7 @@ export function checkRead(
   const { confirmed, pending, next, anomaly } = expectation;
   const validVersions = getValidVersions(expectation);
   if (version >= next) {
-    // The object is newer than the model: either the state was rolled back or there is a second writer.
+    // The object is newer than the model: either the canary's saved state was rolled back or there is a second writer.
     const advanced = { ...expectation, next: version + 1 };
     return {
       expectation: confirmVersion(advanced, pending, version),

@@ -17,13 +17,16 @@ export class FileSink implements DownloadSink {
 
   resume(): Promise<{ readonly etag: string; readonly file: OpenFile } | null> {
     return wrapSaveErrors(async () => {
-      const tag = await this.#target.findPartialTag();
-      if (tag === null) return null;
-      this.#partial = await this.#target.begin(tag);
+      const unquotedEtag = await this.#target.findPartialTag();
+      if (unquotedEtag === null) return null;
+      this.#partial = await this.#target.begin(unquotedEtag);
       this.#size = this.#partial.size;
       const file = await this.#partial.openExisting();
       const next = () => file.next().catch(throwSaveError);
-      return { etag: `"${tag}"`, file: { size: file.size, next, close: () => file.close().catch(throwSaveError) } };
+      return {
+        etag: `"${unquotedEtag}"`,
+        file: { size: file.size, next, close: () => file.close().catch(throwSaveError) },
+      };
     });
   }
 
@@ -31,11 +34,11 @@ export class FileSink implements DownloadSink {
     return wrapSaveErrors(async () => {
       await this.#partial?.abandon('drop');
       this.#partial = null;
-      const tag = /^"([^"]*)"$/.exec(etag)?.[1] ?? '';
-      let partial = await this.#target.begin(tag);
+      const unquotedEtag = /^"([^"]*)"$/.exec(etag)?.[1] ?? '';
+      let partial = await this.#target.begin(unquotedEtag);
       if (partial.size > 0) {
         await partial.abandon('drop');
-        partial = await this.#target.begin(tag);
+        partial = await this.#target.begin(unquotedEtag);
       }
       this.#partial = partial;
       this.#size = 0;
@@ -60,7 +63,7 @@ export class FileSink implements DownloadSink {
   }
 }
 
-/** Writes to a pipe or device. It cannot rewind, so restarting the download fails once any bytes were written. */
+/** Writes to a pipe or device. A stream cannot be rewound, so the download cannot restart after the first write. */
 export class StreamSink implements DownloadSink {
   readonly #write: (bytes: Buffer) => Promise<void>;
   #hasWritten = false;

@@ -5,7 +5,7 @@ import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { CommandFailure, EXIT, type ExitCode } from './exit-code.ts';
 
 export class HttpStatusError extends CommandFailure {
-  /** Null unless the body is a node's problem document. */
+  /** The parsed application/problem+json body, or null if the body has another format. */
   readonly problem: ProblemDocument | null;
   readonly response: HttpResponse;
 

@@ -4,7 +4,7 @@ import type { CommandContext } from './command-context.ts';
 export const CLEAR_LINE = '\r\x1b[2K';
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
-/** Prints `value` with `--json`, otherwise `lines` with control characters escaped. */
+/** Prints `value` as JSON if `--json` is set. Otherwise prints `lines`, with control characters escaped. */
 export function printResult({ flags, deps }: CommandContext, value: unknown, lines: readonly string[]): void {
   const text = flags.json ? [JSON.stringify(value)] : lines.map(escapeControlCharacters);
   deps.terminal.print(text.map((line) => `${line}\n`).join(''));

@@ -1,6 +1,6 @@
 /**
- * Side effects requested by the membership state machine. The driver executes them in order. Work that depends on a
- * write waits for the `persisted` event.
+ * Side effects requested by the membership state machine. Its driver executes them in order and reports each result as
+ * an event whose `tag` (a correlation ID) matches that of the effect.
  */
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
@@ -13,7 +13,7 @@ import type { LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
 import type { MembershipRequest } from './membership-event.ts';
 
 export type MembershipEffect =
-  /** Completed by one `reply` or `no-reply` event with the same tag. The target may be this node. */
+  /** Sends an RPC, possibly to this node. Completed by one `reply` or `no-reply` event. */
   | {
       readonly kind: 'send';
       readonly tag: number;
@@ -23,8 +23,9 @@ export type MembershipEffect =
     }
   | { readonly kind: 'reply'; readonly id: number; readonly reply: PeerReply }
   /**
-   * The next three are disk writes, each completed by a `persisted` event. `adopt` saves a layout and discards the
-   * given token ranges, the Paxos acceptor state and the streaming progress of the previous layout.
+   * The next three effects are disk writes, each completed by a `persisted` event. `adopt` saves a layout (the
+   * assignment of token ranges to nodes) and discards the given ranges, along with the previous layout's Paxos acceptor
+   * state and streaming progress. `save-slot` saves the Paxos acceptor state for the next layout.
    */
   | { readonly kind: 'adopt'; readonly tag: number; readonly layout: Layout; readonly discards: readonly TokenRange[] }
   | { readonly kind: 'save-slot'; readonly tag: number; readonly slot: LayoutSlot }
@@ -34,7 +35,7 @@ export type MembershipEffect =
    * responds with `abandon-rejected` instead.
    */
   | { readonly kind: 'abandon'; readonly tag: number; readonly clusterId: ClusterId }
-  /** Records the boot count and write-ahead log position that a peer reported (R16). */
+  /** Records a peer's boot count and write-ahead log position, to detect a later rollback of its disk (R16). */
   | { readonly kind: 'record-peer-position'; readonly peer: NodeId; readonly boot: number; readonly position: number }
   /** Requests authorization to bootstrap. Completed by `bootstrap-authorized` or `bootstrap-denied`. */
   | { readonly kind: 'authorize-bootstrap' }

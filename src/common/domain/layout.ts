@@ -37,8 +37,8 @@ export interface LayoutRange {
   /** The replica set after the rebalance. Equal to `old` if the range is not moving. */
   readonly new: readonly NodeId[];
   /**
-   * For each replica, the epoch in which it last gained this range. A replica's entry is removed after the replica has
-   * persisted that epoch.
+   * For each replica, the epoch in which it last gained this range, so that a node that skipped epochs can tell that
+   * its old data for the range is stale. The entry is removed once the replica has persisted that epoch.
    */
   readonly since: ReadonlyMap<NodeId, Epoch>;
 }

@@ -1,6 +1,6 @@
 /**
- * S3 CRC checksums. Implements CRC32C and CRC64NVME with slicing-by-8 tables, and combines part checksums for those two
- * and CRC32.
+ * S3 CRC checksums. Implements CRC32C and CRC64NVME with slicing-by-8 tables; CRC32 comes from zlib. For all three, the
+ * checksums of parts can be combined into the checksum of the whole object.
  * Source: [CRC catalogue] "CRC-32/ISCSI", "CRC-64/NVME".
  */
 import { crc32 } from './crc32.ts';
@@ -135,8 +135,11 @@ function makeTables(algorithm: CrcAlgorithm): Tables {
   return { high, low };
 }
 
-/** A polynomial over GF(2) whose highest bit is x^0. BigInt arithmetic would take seconds for 10,000 parts. */
-type Halves = readonly [high: number, low: number];
+/**
+ * A GF(2) polynomial as two 32-bit words; the most significant bit is the coefficient of x^0. BigInt arithmetic would
+ * take seconds for 10,000 parts.
+ */
+type Gf2Polynomial = readonly [high: number, low: number];
 
 /** Returns the checksum of the concatenated parts. `length` is in bytes. */
 export function combineCrcs(
@@ -144,17 +147,17 @@ export function combineCrcs(
   parts: readonly { readonly sum: Buffer; readonly length: number }[],
 ): Buffer {
   const byteCount = algorithm === 'CRC64NVME' ? 8 : 4;
-  const polynomial = toHalves(toBytes(POLYNOMIALS[algorithm], byteCount));
-  // Element i is x^(8 * 2^i), which appends 2^i zero bytes.
-  const factors: Halves[] = [];
-  let combined: Halves = [0, 0];
+  const polynomial = toGf2Polynomial(toBytes(POLYNOMIALS[algorithm], byteCount));
+  // Element i is x^(8 * 2^i). Multiplying a CRC by it is equivalent to appending 2^i zero bytes.
+  const factors: Gf2Polynomial[] = [];
+  let combined: Gf2Polynomial = [0, 0];
   for (const { sum, length } of parts) {
-    let factor: Halves = [1 << 23, 0];
+    let factor: Gf2Polynomial = [1 << 23, 0];
     for (let i = 0, rest = length; rest > 0; i++, rest = Math.floor(rest / 2)) {
       factor = factors[i] ??= i === 0 ? factor : multiply(factor, factor, polynomial);
       if (rest % 2 === 1) combined = multiply(combined, factor, polynomial);
     }
-    const [high, low] = toHalves(sum);
+    const [high, low] = toGf2Polynomial(sum);
     combined = [combined[0] ^ high, combined[1] ^ low];
   }
   const bytes = Buffer.alloc(8);
@@ -164,23 +167,23 @@ export function combineCrcs(
 }
 
 /** A 32-bit value takes the high half, so that x^0 is the same bit for both widths. */
-function toHalves(bytes: Buffer): Halves {
+function toGf2Polynomial(bytes: Buffer): Gf2Polynomial {
   const padded = Buffer.concat([bytes], 8);
   return [padded.readInt32BE(0), padded.readInt32BE(4)];
 }
 
-/** Returns a * b modulo the polynomial, which is 32 bits wide if its low half is zero. */
-function multiply(a: Halves, b: Halves, polynomial: Halves): Halves {
-  const isWide = polynomial[1] !== 0;
+/** Returns a * b modulo `polynomial`. A polynomial whose low half is zero is treated as 32 bits wide. */
+function multiply(a: Gf2Polynomial, b: Gf2Polynomial, polynomial: Gf2Polynomial): Gf2Polynomial {
+  const is64Bit = polynomial[1] !== 0;
   let [high, low] = b;
   let productHigh = 0;
   let productLow = 0;
-  for (let bit = 0; bit < (isWide ? 64 : 32); bit++) {
+  for (let bit = 0; bit < (is64Bit ? 64 : 32); bit++) {
     const mask = ((bit < 32 ? a[0] : a[1]) << (bit & 31)) >> 31;
     productHigh ^= high & mask;
     productLow ^= low & mask;
-    const overflow = -((isWide ? low : high) & 1);
-    if (isWide) low = ((low >>> 1) | (high << 31)) ^ (polynomial[1] & overflow);
+    const overflow = -((is64Bit ? low : high) & 1);
+    if (is64Bit) low = ((low >>> 1) | (high << 31)) ^ (polynomial[1] & overflow);
     high = (high >>> 1) ^ (polynomial[0] & overflow);
   }
   return [productHigh, productLow];

@@ -7,7 +7,7 @@ export class RateLimit {
   readonly #sleeper: Sleeper;
   readonly #maxWaitMs: number;
 
-  /** @param maxWaitMs - Caps a single wait. The remaining debt carries over to the next chunk. */
+  /** @param maxWaitMs - Caps a single wait. Any excess delay is carried over to the next chunk. */
   constructor(pacer: BytePacer, sleeper: Sleeper, maxWaitMs: number) {
     this.#pacer = pacer;
     this.#sleeper = sleeper;
@@ -19,7 +19,11 @@ export class RateLimit {
     return this.#pacer.rate;
   }
 
-  /** Adjusts the rate to the client slowdown (latency-monitor.ts). Call once per second. */
+  /**
+   * Adapts the rate to foreground load. Call once per second.
+   *
+   * @param slowdown - Client request latency relative to its baseline (see latency-monitor.ts).
+   */
   adjust(slowdown: number): void {
     this.#pacer.adjust(slowdown, this.#sleeper.clock.monotonicNow());
   }

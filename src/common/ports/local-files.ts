@@ -26,14 +26,14 @@ export interface FoundFile {
 export interface SkippedFile {
   readonly path: string;
   readonly skipped: string;
-  /** True if a copy of the directory is incomplete without this entry. */
+  /** True if skipping this entry makes a recursive upload incomplete. */
   readonly isMissing: boolean;
 }
 
 /** The target of a download. */
 export interface FileTarget {
   readonly path: string;
-  /** Returns the tag (the object version identifier) of a partial file from an earlier download, if any. */
+  /** Returns the tag (the object's unquoted ETag) of a partial file from an earlier download, if any. */
   findPartialTag(): Promise<string | null>;
   /** Opens or creates the partial file with this tag, and removes partial files with other tags. */
   begin(tag: string): Promise<PartFile>;
@@ -43,7 +43,7 @@ export interface FileTarget {
 export interface PartFile {
   /** Bytes already present when the file was opened. */
   readonly size: number;
-  /** Opens the already present bytes for reading. */
+  /** Opens the previously downloaded bytes for reading. */
   openExisting(): Promise<OpenFile>;
   append(bytes: Uint8Array): Promise<void>;
   /** Moves the data to the target. An existing target keeps its owner, permissions and hard links. */
@@ -78,9 +78,9 @@ export interface LocalFiles {
   /** Follows symbolic links. Rejects if the path is a directory. */
   destination(path: string): Promise<Destination>;
   /**
-   * Resolves a target under the current directory and creates its parents. Rejects if a segment or symbolic link
-   * escapes that directory. The returned path is relative. If two targets resolve to the same file, only one can
-   * finish.
+   * Resolves a download target under the current directory and creates its parent directories. Rejects if a segment or
+   * symbolic link escapes the current directory. The returned path is relative. If two targets resolve to the same
+   * file, only one of the downloads can succeed.
    */
   resolveTarget(segments: readonly string[]): Promise<FileTarget>;
   /** Creates the directory and any missing parents. */

@@ -2,7 +2,7 @@
 export interface Terminal {
   /** Writes to stdout. */
   print(content: string): void;
-  /** Writes a chunk to stdout and resolves when it can accept more. */
+  /** Writes a chunk to stdout and resolves when stdout can accept more data. */
   writeChunk(bytes: Uint8Array): Promise<void>;
   /** Writes messages and progress to stderr. */
   note(text: string): void;

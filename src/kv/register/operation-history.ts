@@ -27,7 +27,7 @@ export function appendOperations(history: OpResult[], ops: readonly OpResult[]):
   return history.length - initialLength;
 }
 
-/** Extends `ops` with older operations, taken from the history in `others` that reaches furthest back. */
+/** Returns `ops` extended with older operations from whichever history in `others` reaches furthest back. */
 export function findLongestHistory(
   ops: readonly OpResult[],
   others: readonly (readonly OpResult[])[],

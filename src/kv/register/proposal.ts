@@ -3,9 +3,11 @@
  * builds the new record.
  *
  * A record's `version` is the ballot of the round that proposes it. Its `ops` lists the last MAX_OP_HISTORY operations,
- * including deletes. Its `historyWatermark` is the highest ballot of a purged tombstone at the time the key was
- * created; a retry uses it to detect that history may have been purged (R9). Source: [CASPaxos] "Change functions";
- * protocol#registers, protocol#retries.
+ * including deletes, so that a retried write can detect that it was already applied. Its `historyWatermark` is the
+ * highest ballot of any tombstone purged before the key was created. A retry compares against this watermark to detect
+ * that its first attempt may have been purged (R9).
+ *
+ * Source: [CASPaxos] "Change functions"; protocol#registers, protocol#retries.
  */
 import { hash } from 'node:crypto';
 import { getBallotWallMs, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
@@ -22,7 +24,7 @@ import type { OnReplace, WriteCondition } from '../../common/domain/object-opera
 export interface PutIntent {
   readonly kind: 'put';
   readonly opId: OpId;
-  /** The ID under which a version 0.1 node may have applied the same write. */
+  /** The operation ID under which a node running release 0.1 may have applied the same write. */
   readonly opIdInVersion1?: OpId | undefined;
   readonly condition: WriteCondition;
   readonly body: RecordBody;
@@ -57,19 +59,19 @@ export function computeWriteFingerprint(write: PutWrite | Omit<DeleteIntent, OpI
 }
 
 export function isConditionMet(condition: WriteCondition, current: ObjectRecord | null): boolean {
-  const live = current?.kind === 'object' ? current : null;
+  const liveObject = current?.kind === 'object' ? current : null;
   switch (condition.kind) {
     case 'none':
       return true;
     case 'absent':
-      return live === null;
+      return liveObject === null;
     case 'present':
-      return live !== null;
+      return liveObject !== null;
     case 'version':
-      return live !== null && condition.versions.some((version) => equalBallots(version, live.version));
-    case 'unused':
+      return liveObject !== null && condition.versions.some((version) => equalBallots(version, liveObject.version));
+    case 'unused': // The key has no record, not even a tombstone.
       return current === null;
-    case 'judged':
+    case 'judged': // The stored name for a custom predicate.
       return condition.holds(current);
     default:
       return assertNever(condition);
@@ -88,8 +90,8 @@ export function buildRecord(
   ballot: Ballot,
   watermark: Ballot,
 ): ObjectRecord {
-  const live = base?.kind === 'object' ? base : null;
-  const kind = intent.kind === 'delete' ? 'deleted' : live === null ? 'created' : 'replaced';
+  const liveObject = base?.kind === 'object' ? base : null;
+  const kind = intent.kind === 'delete' ? 'deleted' : liveObject === null ? 'created' : 'replaced';
   const op: OpResult = { opId: intent.opId, version: ballot, kind };
   const ops = base === null ? [op] : [...base.ops.slice(1 - MAX_OP_HISTORY), op];
   const historyWatermark = base === null ? watermark : base.historyWatermark;
@@ -102,6 +104,6 @@ export function buildRecord(
     body: intent.body,
     contentType: intent.contentType,
     meta: intent.meta,
-    createdMs: live === null ? getBallotWallMs(ballot) : live.createdMs,
+    createdMs: liveObject === null ? getBallotWallMs(ballot) : liveObject.createdMs,
   };
 }

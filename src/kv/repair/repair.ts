@@ -1,10 +1,11 @@
 /**
  * Entry point of the repair subsystem, which keeps replicas consistent. Builds its components, owns their metrics and
- * routes their RPCs.
+ * routes their RPCs. A "register" is the Paxos state of one key.
  *
- * After a layout change, catch-up streams new token ranges and cleanup deletes old ones. Anti-entropy runs after an
- * outage and every 10 minutes. Key repair handles single keys reported by hints, reads and the missing-body scan.
- * Corruption repair restores corrupt data from other replicas. Tombstone GC purges old tombstones.
+ * After a layout change, `catchUp` streams the token ranges that this node gained, and `cleanup` deletes the ranges
+ * that it lost. Anti-entropy runs after an outage and every 10 minutes. Key repair handles single keys reported by
+ * hints, by reads and by the scan for missing object data. Corruption repair restores corrupt data from other replicas.
+ * Tombstone GC purges old tombstones.
  */
 import type { Transfers } from '../bodies/transfers.ts';
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -38,7 +39,7 @@ import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
 /** The register store, plus the operations needed to handle corruption and full disks. */
 export interface RepairStore extends RegisterStore, NodeStateStore {
   spaceView(): { readonly level: SpaceLevel };
-  /** Returns the object name of an accepted register, even if its record is unreadable. */
+  /** Returns the object name stored under `key`, even if its record is unreadable. */
   findName(key: ObjectKey): Promise<string | null>;
   /** Verifies the register's record and body on disk. */
   verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
@@ -67,7 +68,7 @@ export interface RepairDeps {
 }
 
 export interface RepairOptions {
-  /** Maximum entries per register page, at 92 bytes each. */
+  /** Maximum number of registers listed in one reply. Each entry takes 92 bytes. */
   readonly pageEntriesMax: number;
   /** Maximum keys per `records` request. */
   readonly recordKeysMax: number;
@@ -185,7 +186,7 @@ export class Repair {
     this.#metrics.recordReadRepair(isOk);
   };
 
-  /** Queues a key whose newest record this replica could not accept for lack of its body. */
+  /** Queues a repair for a key whose newest record this replica rejected because the object data had not arrived. */
   readonly onMissingBody = (name: string): void => {
     this.keys.addMissingBody(name);
   };

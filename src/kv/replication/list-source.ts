@@ -1,6 +1,7 @@
 /**
- * Replica side of a listing: returns this replica's keys in order, including tombstones. The coordinator counts the
- * replies toward quorums, so they are fenced by epoch and wait until all earlier changes are durable.
+ * Replica side of a listing: returns this replica's keys in order, including tombstones. The coordinator counts each
+ * reply toward a quorum, so a replica replies only if the request has its layout epoch, and only after all earlier
+ * writes are durable.
  *
  * Keys that this node no longer replicates are omitted, except that the last scanned key is returned to mark the scan
  * position. With a delimiter, only the first few keys of each common prefix are returned and the rest are skipped by a
@@ -40,17 +41,17 @@ export interface ListSourceDeps {
 
 export interface ListSourceOptions {
   readonly entriesMax: number;
-  /** Maximum registers scanned per reply. Higher values need fewer replies but block the event loop longer. */
+  /** Maximum keys scanned per reply. Higher values need fewer replies but block the event loop longer. */
   readonly scanLimit: number;
 }
 
 /**
- * Bounds on the extra keys scanned per batch in the hope of reaching the next common prefix without a seek. A scanned
- * key costs about 1 µs and a seek 3 µs. The count doubles after each batch that needed no seek, and resets after a
+ * Bounds on the read-ahead: extra keys scanned per batch to reach the next common prefix without a seek. A scanned key
+ * costs about 1 µs and a seek 3 µs. The read-ahead doubles after each batch that needed no seek, and resets after a
  * seek.
  */
-const MIN_EXTRA_SCAN = 1;
-const MAX_EXTRA_SCAN = 64;
+const MIN_READ_AHEAD = 1;
+const MAX_READ_AHEAD = 64;
 const LOAD_CONCURRENCY = 64;
 
 export class ListSource {
@@ -71,16 +72,16 @@ export class ListSource {
     const isReplicatedHere = ({ key }: NamedEntry): boolean =>
       findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).all.includes(view.self);
     const startedAt = operations.begin();
-    const page = this.#collect(request, isReplicatedHere);
+    const page = this.#collectPage(request, isReplicatedHere);
     await store.flushed();
     operations.end('list', startedAt, true);
     return { kind: 'list-reply', epoch: request.epoch, ...page };
   }
 
   /**
-   * Returns the records accepted at the given ballots, without their histories. Needs no epoch, because a ballot
-   * identifies one value. A replaced or unreadable record is returned as null, and the caller falls back to a quorum
-   * read.
+   * Returns the records accepted at the given Paxos ballots, without their operation histories. No epoch check is
+   * needed, because a ballot identifies one value. A replaced or unreadable record is returned as null, and the caller
+   * falls back to a quorum read.
    */
   async describe({ entries }: DescribeRequest): Promise<DescribeReply> {
     const { store, views } = this.#deps;
@@ -88,9 +89,9 @@ export class ListSource {
     if (layout === undefined) return { kind: 'describe-reply', records: [] };
     const load = async ({ name, accepted }: DescribeRequest['entries'][number]): Promise<ObjectRecord | null> => {
       const key = objectKey(name, layout.keyBits);
-      const head = store.head(key);
-      if (head === null || !equalBallots(head.accepted, accepted)) return null;
-      return (await store.load(key, head).catch(() => null))?.record ?? null;
+      const metadata = store.head(key);
+      if (metadata === null || !equalBallots(metadata.accepted, accepted)) return null;
+      return (await store.load(key, metadata).catch(() => null))?.record ?? null;
     };
     const records: (ObjectRecord | null)[] = [];
     let bytesLeft = MAX_DESCRIBE_REPLY_BYTES;
@@ -105,35 +106,35 @@ export class ListSource {
     return { kind: 'describe-reply', records };
   }
 
-  #collect(
+  #collectPage(
     { prefix, from, limit, grouping }: ListRequest,
     isReplicatedHere: (entry: NamedEntry) => boolean,
   ): Pick<ListReply, 'entries' | 'isLast'> {
     const entriesMax = Math.min(Math.max(limit, 1), this.#options.entriesMax);
     const entries: ListedEntry[] = [];
-    const group: { text: string | null; count: number } = { text: null, count: 0 };
+    const commonPrefix: { text: string | null; count: number } = { text: null, count: 0 };
     let bytesLeft = MAX_LIST_REPLY_BYTES;
     let scanBudget = this.#options.scanLimit;
     /** The last omitted entry, or null if an entry was returned after it. */
     let lastOmitted: NamedEntry | null = null;
-    let next: ListLowerBound = from;
-    let extraScan = MIN_EXTRA_SCAN;
+    let nextBound: ListLowerBound = from;
+    let readAhead = MIN_READ_AHEAD;
     for (;;) {
       const batch = this.#deps.store.scanNames(
         prefix,
-        next,
-        Math.min(scanBudget, grouping === null ? entriesMax - entries.length : grouping.namesMax + extraScan),
+        nextBound,
+        Math.min(scanBudget, grouping === null ? entriesMax - entries.length : grouping.namesMax + readAhead),
       );
-      let isSkippingGroup = false;
+      let isSkippingPrefix = false;
       for (const entry of batch.entries) {
         scanBudget -= 1;
-        next = { name: entry.name, isInclusive: false };
-        isSkippingGroup =
+        nextBound = { name: entry.name, isInclusive: false };
+        isSkippingPrefix =
           grouping !== null &&
-          group.text !== null &&
-          group.count >= grouping.namesMax &&
-          entry.name.startsWith(group.text);
-        if (isSkippingGroup) continue;
+          commonPrefix.text !== null &&
+          commonPrefix.count >= grouping.namesMax &&
+          entry.name.startsWith(commonPrefix.text);
+        if (isSkippingPrefix) continue;
         if (!isReplicatedHere(entry)) {
           lastOmitted = entry;
           continue;
@@ -145,13 +146,13 @@ export class ListSource {
         lastOmitted = null;
         if (entries.length === entriesMax) return { entries, isLast: batch.isLast && entry === batch.entries.at(-1) };
         const entryPrefix = findCommonPrefix(entry.name, prefix, grouping?.delimiter ?? null);
-        group.count = entryPrefix !== null && entryPrefix === group.text ? group.count + 1 : 1;
-        group.text = entryPrefix;
+        commonPrefix.count = entryPrefix !== null && entryPrefix === commonPrefix.text ? commonPrefix.count + 1 : 1;
+        commonPrefix.text = entryPrefix;
       }
-      extraScan = isSkippingGroup ? MIN_EXTRA_SCAN : Math.min(2 * extraScan, MAX_EXTRA_SCAN);
-      if (isSkippingGroup && group.text !== null && !batch.isLast)
-        next = getResumeBound({ kind: 'prefix', text: group.text });
-      if (batch.isLast || next === null) return { entries, isLast: true };
+      readAhead = isSkippingPrefix ? MIN_READ_AHEAD : Math.min(2 * readAhead, MAX_READ_AHEAD);
+      if (isSkippingPrefix && commonPrefix.text !== null && !batch.isLast)
+        nextBound = getResumeBound({ kind: 'prefix', text: commonPrefix.text });
+      if (batch.isLast || nextBound === null) return { entries, isLast: true };
       if (scanBudget <= 0) break;
     }
     if (lastOmitted !== null && measureListedEntry(lastOmitted) <= bytesLeft) entries.push(toListedEntry(lastOmitted));

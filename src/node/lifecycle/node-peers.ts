@@ -18,7 +18,7 @@ export interface NodePeersDeps {
   readonly meters: PeerMeters;
   readonly store: LocalStore;
   readonly handler: RequestHandler;
-  /** Returns null until the node is assembled. */
+  /** Returns this node's membership and replication component, or null while the node is starting. */
   readonly member: () => RingMember | null;
 }
 

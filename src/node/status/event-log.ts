@@ -1,9 +1,9 @@
 /**
- * Bounded buffer of recent cluster events, with subscriptions. An event ID combines the process incarnation with a
- * sequence number. A client can therefore resume from its last ID, and receives all buffered events after a node
- * restart.
+ * Bounded buffer of recent cluster events, with subscriptions. An event ID combines the node's incarnation (its boot
+ * count) with a sequence number. A client can resume from its last ID. If the node has restarted since, the client
+ * receives all buffered events.
  *
- * Listeners are called synchronously and must not throw. The caller must limit their number.
+ * Listeners are called synchronously and must not throw. The caller must limit the number of listeners.
  */
 import type { RingEvent, RingEventSource } from './node-service.ts';
 import type { RingChange } from './ring-events.ts';

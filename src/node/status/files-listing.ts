@@ -1,7 +1,7 @@
 /**
- * Lists the live objects on this node, under the field names of the Chord API. `files` are the objects for which this
- * node is the first live replica, and `backUpFiles` are the others. Pages follow index order. Object names are read
- * from the log, because the index stores only their hashes.
+ * Lists the objects stored on this node, under the public field names of the Chord API: `files` are the objects for
+ * which this node is the primary (the first replica that is up), and `backUpFiles` are those for which it is a
+ * secondary. Pages follow index order. Object names are read from the log, because the index stores only their hashes.
  *
  * Source: protocol#liveness.
  */
@@ -25,30 +25,30 @@ export async function listFilesPage(
   const { layout, self } = view;
   // The cursor holds an index into this node's token ranges, which are always visited in the same order.
   const entries: ScanEntry[] = [];
-  let next: ObjectKey | null = null;
-  let resume = parseCursor(cursor);
+  let lastKey: ObjectKey | null = null;
+  let resumePoint = parseCursor(cursor);
   for (const [i, range] of findRangesHeldBy(layout, self).entries()) {
-    if (i < resume.rangeIndex) continue;
-    let after = i === resume.rangeIndex ? resume.after : null;
+    if (i < resumePoint.rangeIndex) continue;
+    let after = i === resumePoint.rangeIndex ? resumePoint.after : null;
     for (;;) {
       const page = store.scan(range, after, limit - entries.length);
       entries.push(...page.entries);
       after = page.entries.at(-1)?.key ?? after;
       if (page.isLast) break;
       if (entries.length >= limit) {
-        next = after;
+        lastKey = after;
         break;
       }
     }
-    resume = { rangeIndex: i, after: next };
-    if (next !== null) break;
+    resumePoint = { rangeIndex: i, after: lastKey };
+    if (lastKey !== null) break;
     if (entries.length >= limit) {
-      resume = { rangeIndex: i + 1, after: null };
+      resumePoint = { rangeIndex: i + 1, after: null };
       break;
     }
   }
   const hasMore =
-    next !== null || (entries.length >= limit && resume.rangeIndex < findRangesHeldBy(layout, self).length);
+    lastKey !== null || (entries.length >= limit && resumePoint.rangeIndex < findRangesHeldBy(layout, self).length);
   const files: string[] = [];
   const backUpFiles: string[] = [];
   for (let offset = 0; offset < entries.length; offset += RECORD_LOAD_CONCURRENCY) {
@@ -60,11 +60,11 @@ export async function listFilesPage(
     );
     for (const object of objects) {
       if (object === null || isReservedName(object.name)) continue;
-      const isOwner = findOwner(view, getKeyPosition(object.key, layout.keyBits)) === self;
-      (isOwner ? files : backUpFiles).push(object.name);
+      const isPrimary = findOwner(view, getKeyPosition(object.key, layout.keyBits)) === self;
+      (isPrimary ? files : backUpFiles).push(object.name);
     }
   }
-  return { files, backUpFiles, cursor: hasMore ? `${resume.rangeIndex}.${resume.after ?? ''}` : null };
+  return { files, backUpFiles, cursor: hasMore ? `${resumePoint.rangeIndex}.${resumePoint.after ?? ''}` : null };
 }
 
 function parseCursor(cursor: string | null): { rangeIndex: number; after: ObjectKey | null } {

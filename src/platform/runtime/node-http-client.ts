@@ -28,11 +28,12 @@ export class NodeHttpClient implements HttpClient {
   }
 
   async send(request: HttpRequest): Promise<HttpResponse> {
-    return await this.#buffer(request.url, await this.download(request));
+    return await this.#bufferResponse(request.url, await this.download(request));
   }
 
   async upload({ source, size, ...request }: HttpUpload): Promise<HttpResponse> {
-    // undici sends the headers with the first chunk. Read it before connecting, or a slow source could time out.
+    // undici sends the headers with the first chunk. Read that chunk before connecting, so that a slow source cannot
+    // cause a header timeout.
     const firstChunk = await source.next();
     let sourceError: unknown = null;
     async function* readChunks(): AsyncGenerator<Uint8Array> {
@@ -51,7 +52,7 @@ export class NodeHttpClient implements HttpClient {
     }
     const headers = size === null ? request.headers : { ...request.headers, 'content-length': String(size) };
     try {
-      return await this.#buffer(request.url, await this.#request({ ...request, headers }, readChunks()));
+      return await this.#bufferResponse(request.url, await this.#request({ ...request, headers }, readChunks()));
     } catch (error) {
       throw sourceError ?? error;
     }
@@ -107,7 +108,7 @@ export class NodeHttpClient implements HttpClient {
     });
   }
 
-  async #buffer(url: string, { body, ...head }: HttpDownload): Promise<HttpResponse> {
+  async #bufferResponse(url: string, { body, ...statusAndHeaders }: HttpDownload): Promise<HttpResponse> {
     const { bytesMax } = this.#options;
     const chunks: Buffer[] = [];
     let size = 0;
@@ -119,7 +120,7 @@ export class NodeHttpClient implements HttpClient {
       }
       chunks.push(chunk);
     }
-    return { ...head, body: Buffer.concat(chunks) };
+    return { ...statusAndHeaders, body: Buffer.concat(chunks) };
   }
 
   #mayHaveArrived(error: NodeJS.ErrnoException): boolean {

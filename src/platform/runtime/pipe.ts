@@ -2,8 +2,8 @@ import { constants, openSync } from 'node:fs';
 import { Socket } from 'node:net';
 
 /**
- * Reads a pipe until EOF or until at least `length` bytes have arrived. It uses a socket because a thread blocked on
- * the pipe would prevent the process from exiting.
+ * Reads a pipe until EOF or until at least `length` bytes have arrived. Uses a nonblocking socket, because a file read
+ * would block a pool thread and prevent the process from exiting.
  */
 export async function readPipe(file: string, length: number): Promise<Buffer> {
   const chunks: Buffer[] = [];

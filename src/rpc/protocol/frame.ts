@@ -3,7 +3,7 @@
  * message's small fields, and a body that holds object data, layouts or long lists. The header fields, with sizes in
  * bytes, are:
  *
- * magic(2) ver(1) type(1) flags(2) reserved(2) reqId(8) epoch(8) deadlineMs(4) headLen(4) bodyLen(4) crc32(4)
+ * magic(2) ver(1) type(1) flags(2) reserved(2) reqId(8) epoch(8) timeoutMs(4) headLen(4) bodyLen(4) crc32(4)
  *
  * The CRC covers the whole frame, with the CRC field set to zero. The 16-bit TCP checksum misses some corruption, and
  * without TLS nothing else would detect it. `flags` and `reserved` are written as 0 and ignored on read.
@@ -27,7 +27,7 @@ const EMPTY = Buffer.alloc(0);
 export interface FrameLimits {
   readonly headBytesMax: number;
   readonly bodyBytesMax: number;
-  /** The receiver frees the body buffer explicitly, so it can be allocated from the chunk pool. */
+  /** Set if the receiver frees the body buffer explicitly, which allows the buffer to come from the chunk pool. */
   readonly freesBody?: true;
 }
 
@@ -38,9 +38,9 @@ export type FrameLimitTable = readonly (FrameLimits | undefined)[];
 export interface Envelope {
   /** Correlates a reply with its request; 0 in handshake frames. */
   readonly reqId: number;
-  /** The epoch of the sender's latest durable layout. */
+  /** The epoch (version) of the latest cluster layout that the sender has persisted. */
   readonly epoch: number;
-  /** Time remaining until the caller times out; 0 except in requests. */
+  /** Milliseconds remaining until the caller times out. Always 0 in frames other than requests. */
   readonly deadlineMs: number;
 }
 

@@ -2,10 +2,10 @@
  * Prefix-compressed block of object names in UTF-8 byte order. Each entry omits the prefix that it shares with the
  * previous name; the first name is stored in full.
  *
- *   block = (shared prefix length | 2 * suffix length + has key | suffix | key 20 ?)*
+ *   block = (shared prefix length | 2 * suffix length + key flag | suffix | optional 20-byte key)*
  *
- * Both numbers are varints: one byte below 128, two bytes up to 32,767. The key is stored only if it differs from the
- * hash of the name.
+ * Both numbers are varints: one byte below 128, two bytes up to 32,767. The key (the ring position) is stored only if
+ * it differs from the hash of the name.
  */
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 
@@ -155,8 +155,9 @@ export interface NamePosition {
 }
 
 /**
- * Searches a block without decompressing it. `matched` is the prefix length that the target shares with the previous
- * entry. An entry with a longer shared prefix sorts before the target, and one with a shorter prefix sorts after it.
+ * Searches a block without decompressing it. `matched` is the length of the prefix that `name` shares with the previous
+ * entry. If the next entry shares more than `matched` bytes with the previous entry, it sorts before `name`. If it
+ * shares fewer, it sorts after `name`.
  */
 export function findName(block: Buffer, name: Buffer): NamePosition {
   let matched = 0;
@@ -196,7 +197,10 @@ export function compareFirstName(block: Buffer, name: Buffer): number {
 
 const REPLACEMENT = Buffer.alloc(MAX_NAME_ENTRY_BYTES + MAX_HEADER_BYTES);
 
-/** Computes the splice that inserts an absent name: `bytes` replaces [from, to) and is valid until the next call. */
+/**
+ * Computes the splice that inserts a new name: `bytes` replaces block[from, to). The returned buffer is reused by the
+ * next call.
+ */
 export function encodeInsertion(
   block: Buffer,
   { at: offset, shared, sharedWithNext }: NamePosition,

@@ -24,44 +24,45 @@ function sortRange(arena: Buffer, starts: Uint32Array, from: number, to: number,
       byteAt(arena, starts[middle] ?? 0, depth),
       byteAt(arena, starts[high - 1] ?? 0, depth),
     );
-    let below = low;
-    let above = high;
-    for (let i = low; i < above;) {
+    let equalStart = low;
+    let equalEnd = high;
+    for (let i = low; i < equalEnd;) {
       const start = starts[i] ?? 0;
       const byte = byteAt(arena, start, depth);
       if (byte < pivot) {
-        starts[i++] = starts[below] ?? 0;
-        starts[below++] = start;
+        starts[i++] = starts[equalStart] ?? 0;
+        starts[equalStart++] = start;
       } else if (byte > pivot) {
-        starts[i] = starts[--above] ?? 0;
-        starts[above] = start;
+        starts[i] = starts[--equalEnd] ?? 0;
+        starts[equalEnd] = start;
       } else {
         i++;
       }
     }
     // Iterate on the largest partition and recurse on the others, which keeps the stack depth logarithmic.
-    const equalCount = pivot < 0 ? 0 : above - below;
-    const largest = Math.max(below - low, equalCount, high - above);
-    const isBelowNext = below - low === largest;
-    const isEqualNext = !isBelowNext && equalCount === largest;
-    if (!isBelowNext) sortRange(arena, starts, low, below, depth);
-    if (!isEqualNext && equalCount > 0) sortRange(arena, starts, below, above, depth + 1);
-    if (isBelowNext || isEqualNext) sortRange(arena, starts, above, high, depth);
-    if (isBelowNext) {
-      high = below;
-    } else if (isEqualNext) {
-      low = below;
-      high = above;
+    const equalCount = pivot < 0 ? 0 : equalEnd - equalStart;
+    const largest = Math.max(equalStart - low, equalCount, high - equalEnd);
+    const isLowerLargest = equalStart - low === largest;
+    const isEqualLargest = !isLowerLargest && equalCount === largest;
+    if (!isLowerLargest) sortRange(arena, starts, low, equalStart, depth);
+    if (!isEqualLargest && equalCount > 0) sortRange(arena, starts, equalStart, equalEnd, depth + 1);
+    if (isLowerLargest || isEqualLargest) sortRange(arena, starts, equalEnd, high, depth);
+    if (isLowerLargest) {
+      high = equalStart;
+    } else if (isEqualLargest) {
+      low = equalStart;
+      high = equalEnd;
       depth++;
     } else {
-      low = above;
+      low = equalEnd;
     }
   }
   for (let i = low + 1; i < high; i++) {
     const start = starts[i] ?? 0;
-    let at = i;
-    for (; at > low && compareNames(arena, starts[at - 1] ?? 0, start) > 0; at--) starts[at] = starts[at - 1] ?? 0;
-    starts[at] = start;
+    let insertIndex = i;
+    for (; insertIndex > low && compareNames(arena, starts[insertIndex - 1] ?? 0, start) > 0; insertIndex--)
+      starts[insertIndex] = starts[insertIndex - 1] ?? 0;
+    starts[insertIndex] = start;
   }
 }
 

@@ -1,9 +1,9 @@
 /**
- * Tracks the open segment files and maps log positions to them.
+ * Tracks the open segment files and maps log positions (byte offsets in the whole log) to them.
  *
- * Only unreferenced segments are removed (see log-maintenance.ts). Reads are reference counted, so a removed file stays
- * open until they complete. Each segment stores its own end position, so a position in a removed segment never resolves
- * to a neighbor.
+ * Only segments without live data are removed (see log-maintenance.ts). Reads are reference counted, so a removed file
+ * stays open until its reads complete. Each segment stores its own end position, so a position in a removed segment
+ * never resolves to an adjacent segment.
  *
  * Source: protocol#log.
  */

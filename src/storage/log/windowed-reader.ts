@@ -11,7 +11,7 @@ import { readWithRetry, catchUnreadable } from '../unreadable.ts';
 export const WINDOW_BYTES = 4 * 1024 * 1024;
 /** Granularity of media errors. */
 const SECTOR_BYTES = 4096;
-/** Each failed read can take seconds, so the rest of a window is skipped after this many. */
+/** A failed read can take seconds, so the rest of a window is treated as unreadable after this many bad sectors. */
 const MAX_BAD_SECTORS = 16;
 
 export class WindowedReader {

@@ -91,8 +91,8 @@ export class DiskMonitor {
     this.#nextCheckAt = this.#lastSyncAt;
     this.#lastProgressAt = this.#lastSyncAt;
     this.disk = new TimedDisk(deps.disk, {
-      time: (sync) => this.#time(sync),
-      track: (path, operation) => this.#track(path, operation),
+      time: (sync) => this.#timeSync(sync),
+      track: (path, operation) => this.#trackOperation(path, operation),
     });
     this.#timer = this.#scheduleNextCheck();
   }
@@ -126,7 +126,7 @@ export class DiskMonitor {
     await probe?.file?.close();
   }
 
-  #track<T>(path: string, operation: () => Promise<T>): Promise<T> {
+  #trackOperation<T>(path: string, operation: () => Promise<T>): Promise<T> {
     if (this.#pendingOperations.size === 0) this.#lastProgressAt = this.#deps.clock.monotonicNow();
     const slot = this.#pendingOperations.add({ path });
     this.#ensureCheckWithin(this.#options.stallMs);
@@ -139,7 +139,7 @@ export class DiskMonitor {
     return result;
   }
 
-  async #time(sync: () => Promise<void>): Promise<void> {
+  async #timeSync(sync: () => Promise<void>): Promise<void> {
     const { clock } = this.#deps;
     const pendingSync: PendingSync = { startedAt: clock.monotonicNow() };
     const slot = this.#pendingSyncs.add(pendingSync);
@@ -217,7 +217,7 @@ export class DiskMonitor {
     const probe = this.#probe;
     if (probe === null || probe.running !== null) return;
     // Time the whole probe, because the disk may hang before the fsync is reached.
-    probe.running = this.#time(() => this.#writeProbe(probe))
+    probe.running = this.#timeSync(() => this.#writeProbe(probe))
       .catch((error: unknown) => {
         if (!isTransientDiskError(error) && !this.#isStopped) this.#fail(error);
       })

@@ -24,18 +24,18 @@ export interface Pod {
   isTerminating: boolean;
   /** Killed deliberately, so any exit is expected. */
   isKilled: boolean;
-  /** A leave was requested, so the next exit with code 0 is expected. */
+  /** The node was told to leave the cluster, so its next exit with code 0 is expected. */
   isLeaving: boolean;
   /** Earliest time of the next start, on the `performance.now()` clock. */
   startAt: number;
   starts: number;
 }
 
-const TICK_MS = 50;
-const PROBE_MS = 200;
+const RECONCILE_INTERVAL_MS = 50;
+const PROBE_INTERVAL_MS = 200;
 const PROBE_TIMEOUT_MS = 1_000;
-/** Restart delay. Unlike the kubelet's, it does not back off. */
-const RESTART_MS = 300;
+/** Restart delay. It is constant, whereas a kubelet backs off exponentially. */
+const RESTART_DELAY_MS = 300;
 
 export class LocalStatefulSet {
   readonly pods: Pod[] = [];
@@ -48,7 +48,10 @@ export class LocalStatefulSet {
 
   constructor(options: StatefulSetOptions) {
     this.#options = options;
-    this.#loops = [this.#repeat(TICK_MS, () => this.#reconcile()), this.#repeat(PROBE_MS, () => this.#probe())];
+    this.#loops = [
+      this.#repeat(RECONCILE_INTERVAL_MS, () => this.#reconcile()),
+      this.#repeat(PROBE_INTERVAL_MS, () => this.#probe()),
+    ];
   }
 
   get replicas(): number {
@@ -69,7 +72,7 @@ export class LocalStatefulSet {
     const pods = ordinals.map((ordinal) => this.pod(ordinal));
     for (const pod of pods) {
       pod.isKilled = true;
-      pod.startAt = performance.now() + Math.max(RESTART_MS, downMs);
+      pod.startAt = performance.now() + Math.max(RESTART_DELAY_MS, downMs);
       pod.node.kill('SIGKILL');
     }
     await Promise.all(pods.map(({ node }) => node.exited));
@@ -161,7 +164,7 @@ export class LocalStatefulSet {
     void node.exited.then((code) => {
       if (node.process !== child) return;
       pod.isReady = false;
-      pod.startAt = Math.max(pod.startAt, performance.now() + RESTART_MS);
+      pod.startAt = Math.max(pod.startAt, performance.now() + RESTART_DELAY_MS);
       if (pod.isLeaving && code === 0) {
         pod.isLeaving = false;
         return;

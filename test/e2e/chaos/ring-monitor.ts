@@ -14,13 +14,13 @@ export class RingMonitor {
   /** Samples in which some node reported a token range without quorum. */
   unavailableSamples = 0;
   minReady: number;
-  readonly #ring: ChaosRing;
+  readonly #cluster: ChaosRing;
   readonly #loop: Promise<void>;
   #isRunning = true;
 
-  constructor(ring: ChaosRing) {
-    this.#ring = ring;
-    this.minReady = ring.replicas;
+  constructor(cluster: ChaosRing) {
+    this.#cluster = cluster;
+    this.minReady = cluster.replicas;
     this.#loop = this.#run();
   }
 
@@ -43,7 +43,7 @@ export class RingMonitor {
   }
 
   async #sample(): Promise<void> {
-    const { nodes } = this.#ring;
+    const { nodes } = this.#cluster;
     let isUnavailable = false;
     this.minReady = Math.min(this.minReady, nodes.filter(({ isReady }) => isReady).length);
     await Promise.all(

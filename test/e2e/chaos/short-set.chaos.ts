@@ -1,6 +1,6 @@
 /**
  * Runs the chaos scenarios marked `isShort` concurrently. Each runs in its own process, so that the network proxies of
- * different clusters do not share an event loop. Timing limits are not enforced, because the machine may be loaded.
+ * different clusters do not share an event loop. `--busy` disables timing limits, because the machine may be loaded.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -9,22 +9,24 @@ import path from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { SCENARIOS } from './catalog.ts';
 
-/** Each cluster is three nodes and a driver, all mostly idle. */
+/** Each scenario runs three nodes and a test driver, all mostly idle. */
 const CLUSTER_CONCURRENCY = Math.max(2, Math.min(3, availableParallelism() - 1));
 /** Longer than the driver's own timeouts, so that only a hung scenario is killed. */
 const SCENARIO_TIMEOUT_MS = 900_000;
 const TEST_TIMEOUT_MS = 1_800_000;
 const MAIN = path.join(import.meta.dirname, 'main.ts');
 
-interface Run {
+interface ScenarioRun {
   readonly code: number | null;
   readonly text: string;
 }
 
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-chaos-short-'));
-const short = SCENARIOS.filter(({ isShort }) => isShort).map(({ name, description }) => [name, description] as const);
+const shortScenarios = SCENARIOS.filter(({ isShort }) => isShort).map(
+  ({ name, description }) => [name, description] as const,
+);
 
-function spawnScenario(name: string): Promise<Run> {
+function spawnScenario(name: string): Promise<ScenarioRun> {
   return new Promise((resolve) => {
     const child = spawn(
       process.execPath,
@@ -43,8 +45,8 @@ function spawnScenario(name: string): Promise<Run> {
 }
 
 /** Starts all scenarios, with at most CLUSTER_CONCURRENCY running at a time. */
-function startAll(): ReadonlyMap<string, Promise<Run>> {
-  const runs = new Map(short.map(([name]) => [name, Promise.withResolvers<Run>()]));
+function startAll(): ReadonlyMap<string, Promise<ScenarioRun>> {
+  const runs = new Map(shortScenarios.map(([name]) => [name, Promise.withResolvers<ScenarioRun>()]));
   const waiting = [...runs];
   const worker = async (): Promise<void> => {
     for (let next = waiting.shift(); next !== undefined; next = waiting.shift())
@@ -60,7 +62,7 @@ afterAll(async () => {
   if (results.every(({ code }) => code === 0)) rmSync(directory, { recursive: true });
 }, TEST_TIMEOUT_MS);
 
-test.each(short)(
+test.each(shortScenarios)(
   '%s: %s',
   async (name) => {
     const run = await runs.get(name);

@@ -1,4 +1,4 @@
-/** Adapts the shared process launcher to `ExerciseRing`. */
+/** Runs the Chord test scenario (join, put, get, leave, crash) against real node processes. */
 import { execFile } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -11,23 +11,25 @@ const START_TIMEOUT_MS = 15_000;
 
 export class ProcessRing implements ExerciseRing {
   readonly names: readonly string[];
-  readonly #ring: RealRing;
+  readonly #cluster: RealRing;
 
-  private constructor(ring: RealRing) {
-    this.#ring = ring;
-    this.names = ring.nodes.map(({ name }) => name);
+  private constructor(cluster: RealRing) {
+    this.#cluster = cluster;
+    this.names = cluster.nodes.map(({ name }) => name);
   }
 
   static async open(): Promise<ProcessRing> {
-    const ring = await RealRing.create({ flags: ['--key-bits', `${KEY_BITS}`, '--tokens', '1', '--candidates', '1'] });
-    for (let i = 0; i < NODE_COUNT; i++) await ring.add();
-    return new ProcessRing(ring);
+    const cluster = await RealRing.create({
+      flags: ['--key-bits', `${KEY_BITS}`, '--tokens', '1', '--candidates', '1'],
+    });
+    for (let i = 0; i < NODE_COUNT; i++) await cluster.add();
+    return new ProcessRing(cluster);
   }
 
-  /** Waits for the admin port only, so that the steps can measure how long the join takes. */
+  /** Waits only until the admin port responds, so that the scenario can measure how long the join takes. */
   async start(name: string, seed: string | null): Promise<void> {
     const node = this.#getNode(name);
-    this.#ring.start(node, seed === null ? [] : ['--join', seed]);
+    this.#cluster.start(node, seed === null ? [] : ['--join', seed]);
     await until(async () => (await node.view().catch(() => null)) !== null, START_TIMEOUT_MS, `${name} responds`);
   }
 
@@ -74,7 +76,7 @@ export class ProcessRing implements ExerciseRing {
 
   /** Runs `dht get` against the first running node. */
   runGetCommand(file: string, target: string): Promise<{ readonly exitCode: number | null; readonly output: string }> {
-    const env = { ...process.env, DHT_URL: this.#ring.nodes.find(({ isRunning }) => isRunning)?.url };
+    const env = { ...process.env, DHT_URL: this.#cluster.nodes.find(({ isRunning }) => isRunning)?.url };
     return new Promise((resolve) => {
       const child = execFile(process.execPath, [MAIN, 'get', file, '-o', target], { env }, (_, stdout, stderr) => {
         resolve({ exitCode: child.exitCode, output: stdout + stderr });
@@ -84,22 +86,22 @@ export class ProcessRing implements ExerciseRing {
 
   /** Returns the last log lines of every node that was started. */
   tailLogs(): string {
-    return this.#ring.nodes
+    return this.#cluster.nodes
       .filter(({ logFile }) => existsSync(logFile))
       .map(({ name, logFile }) => `--- ${name}\n${readFileSync(logFile, 'utf8').split('\n').slice(-15).join('\n')}`)
       .join('\n');
   }
 
   resolveTempPath(name: string): string {
-    return path.join(this.#ring.directory, name);
+    return path.join(this.#cluster.directory, name);
   }
 
   close(): Promise<void> {
-    for (const node of this.#ring.nodes) node.kill('SIGKILL');
-    return this.#ring.stop();
+    for (const node of this.#cluster.nodes) node.kill('SIGKILL');
+    return this.#cluster.stop();
   }
 
   #getNode(name: string): RealNode {
-    return this.#ring.nodes[this.names.indexOf(name)] as RealNode;
+    return this.#cluster.nodes[this.names.indexOf(name)] as RealNode;
   }
 }

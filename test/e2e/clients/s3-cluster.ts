@@ -1,4 +1,4 @@
-/** A three-node cluster with a root key, plus a non-root user for S3 clients that can create buckets. */
+/** A three-node cluster for S3 client tests. The clients run as a non-root user who may create buckets. */
 import { mkdirSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';

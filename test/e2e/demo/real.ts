@@ -48,7 +48,7 @@ const { values: args } = parseToolArguments(USAGE, {
   },
 });
 
-const ring = await RealRing.create();
+const cluster = await RealRing.create();
 const stored = new Map<string, { readonly sha256: string; readonly version: string }>();
 let failureCount = 0;
 
@@ -59,7 +59,7 @@ function check(condition: boolean, expectation: string): void {
 }
 
 const formatMiB = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
-const listLiveNodes = (): RealNode[] => ring.nodes.filter(({ isRunning }) => isRunning);
+const listLiveNodes = (): RealNode[] => cluster.nodes.filter(({ isRunning }) => isRunning);
 
 function pickNode(index: number): RealNode {
   const nodes = listLiveNodes();
@@ -166,8 +166,8 @@ try {
   check(files.length >= Number(args.files), `${args.files} local files are available (found ${files.length})`);
   // The large object comes first, so that its transfer overlaps all the others.
   const sources = Number(args.huge) > 0 ? [generateHugeBody(Number(args.huge), Number(args.seed)), ...files] : files;
-  await ring.startStable(5);
-  const [seed, leaving] = ring.nodes as [RealNode, RealNode];
+  await cluster.startStable(5);
+  const [seed, leaving] = cluster.nodes as [RealNode, RealNode];
 
   console.log(`Storing ${sources.length} objects, ${formatMiB(sources.reduce((sum, { size }) => sum + size, 0))}`);
   await pMap(sources, put, { concurrency: CONCURRENCY });
@@ -177,8 +177,8 @@ try {
 
   console.log('Reading while a sixth node joins');
   const initialLayout = await seed.ring();
-  const receivedBefore = await sumReceivedBytes(ring.nodes);
-  await Promise.all([pMap(sources, checkContent, { concurrency: CONCURRENCY }), ring.startNew([seed])]);
+  const receivedBefore = await sumReceivedBytes(cluster.nodes);
+  await Promise.all([pMap(sources, checkContent, { concurrency: CONCURRENCY }), cluster.startNew([seed])]);
   await waitForRebalance(6);
   const expandedLayout = await seed.ring();
 
@@ -198,7 +198,7 @@ try {
   await checkListing();
   await pMap(sources, checkReplicas, { concurrency: REPLICA_CHECK_CONCURRENCY });
 } finally {
-  await ring.stop();
+  await cluster.stop();
 }
 console.log(failureCount === 0 ? 'All checks passed.' : `${failureCount} checks failed.`);
 process.exit(failureCount === 0 ? 0 : 1);

@@ -2,6 +2,8 @@
  * Fuzzes the peer frame and message decoders with inputs that random bytes would not reach: mutated valid streams,
  * malformed frames with valid checksums, and oversized counts and lengths. Decoding must terminate, must not throw, and
  * must not buffer more than its input (invariant I24).
+ *
+ * A frame consists of a fixed header, a "head" (the message's small fields) and a body.
  */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
@@ -13,11 +15,11 @@ import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../../src/common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../../src/common/encoding/record-encoding.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../src/rpc/protocol/codec.ts';
-import { FRAME_HEADER_BYTES, FrameDecoder, writeFrameHeader } from '../../../src/rpc/protocol/frame.ts';
+import { FRAME_HEADER_BYTES, FrameDecoder, writeFrameHeader, type Envelope } from '../../../src/rpc/protocol/frame.ts';
 import type { PeerMessage } from '../../../src/rpc/protocol/message.ts';
 import { anyMessage, messageByKind } from '../../unit/rpc/protocol/arbitrary-messages.ts';
 
-const ENVELOPE = { reqId: 1, epoch: 1, deadlineMs: 1 };
+const ENVELOPE: Envelope = { reqId: 1, epoch: 1, deadlineMs: 1 };
 
 function encodeFrame(message: PeerMessage): Buffer {
   const outcome = encodeMessage(message, ENVELOPE);
@@ -86,7 +88,7 @@ function applyMutation(bytes: Buffer, { kind, offset, bytes: extra }: Mutation):
 }
 
 describe('corrupt stream', () => {
-  test('yields the messages before the corruption and never a message that was not sent, for any chunking', () => {
+  test('for any chunking, decodes every message before the corruption and only messages that were sent', () => {
     fc.assert(
       fc.property(
         fc.array(anyMessage, { minLength: 1, maxLength: 5 }),
@@ -119,13 +121,13 @@ describe('frame with a valid checksum', () => {
         anyMessage,
         fc.array(anyMutation, { minLength: 1, maxLength: 3 }),
         fc.boolean(),
-        (message, mutations, isHead) => {
+        (message, mutations, shouldMutateHead) => {
           const bytes = encodeFrame(message);
           const type = bytes[3] ?? 0;
           const headBytes = bytes.readUInt32BE(28);
           let head = bytes.subarray(FRAME_HEADER_BYTES, FRAME_HEADER_BYTES + headBytes);
           let body = bytes.subarray(FRAME_HEADER_BYTES + headBytes);
-          if (isHead) head = mutations.reduce(applyMutation, head);
+          if (shouldMutateHead) head = mutations.reduce(applyMutation, head);
           else body = mutations.reduce(applyMutation, body);
           const framePrefix = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), head]);
           writeFrameHeader(framePrefix, body, type, ENVELOPE);
@@ -166,7 +168,7 @@ describe('frame with a valid checksum', () => {
 describe('storage format limits', () => {
   const oversizedBallot = { epoch: 2 ** 32, hlc: 1, nodeId: 'a'.repeat(32) as NodeId };
   const maxBallot = { ...oversizedBallot, epoch: 2 ** 32 - 1 };
-  const object = (version: Ballot, size: number): PeerMessage => ({
+  const buildAccept = (version: Ballot, size: number): PeerMessage => ({
     kind: 'accept',
     epoch: 1,
     name: 'a',
@@ -183,7 +185,7 @@ describe('storage format limits', () => {
       createdMs: 1,
     },
   });
-  const prepare = (ballot: Ballot): PeerMessage => ({
+  const buildPrepare = (ballot: Ballot): PeerMessage => ({
     kind: 'prepare',
     epoch: 1,
     name: 'a',
@@ -193,12 +195,12 @@ describe('storage format limits', () => {
   });
 
   test('accepts epochs up to 32 bits and bodies up to 5 TiB, and treats larger values as malformed', () => {
-    for (const message of [prepare(maxBallot), object(maxBallot, MAX_OBJECT_BYTES)])
+    for (const message of [buildPrepare(maxBallot), buildAccept(maxBallot, MAX_OBJECT_BYTES)])
       expect(decodeStream([encodeFrame(message)]).messages).toEqual([message]);
     for (const message of [
-      prepare(oversizedBallot),
-      object(oversizedBallot, 1),
-      object(maxBallot, MAX_OBJECT_BYTES + 1),
+      buildPrepare(oversizedBallot),
+      buildAccept(oversizedBallot, 1),
+      buildAccept(maxBallot, MAX_OBJECT_BYTES + 1),
     ])
       expect(decodeStream([encodeFrame(message)])).toEqual({ messages: [], frames: 1, isInvalid: false });
   });

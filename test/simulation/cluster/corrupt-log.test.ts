@@ -1,4 +1,4 @@
-/** A node with a corrupt log never votes under its old ID again, and never discards data that the cluster may need. */
+/** A node with a corrupt log must never rejoin Paxos under its old ID, nor discard data that the cluster may need. */
 import { describe, expect, test } from '@jest/globals';
 import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';

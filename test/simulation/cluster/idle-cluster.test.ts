@@ -1,9 +1,9 @@
-/** Limits timer wakeups in an idle cluster, because wakeups dominate its CPU usage. */
+/** Checks that an idle cluster has few timer wakeups, because wakeups dominate idle CPU usage. */
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { Scenario } from '../../support/scenario.ts';
 
-const SECONDS = 60;
+const DURATION_SECONDS = 60;
 /** Per node, in a three-node cluster. Covers four pings, their replies and background maintenance. */
 const MAX_WAKEUPS_PER_SECOND = 7;
 
@@ -13,14 +13,14 @@ test('each node of an idle cluster has fewer than seven timer wakeups per second
   const violations = await scenario.run(async () => {
     await scenario.bootstrap(['node:1', 'node:2', 'node:3']);
     const { clock } = scenario.sim;
-    const after = clock.after.bind(clock);
+    const scheduleTimer = clock.after.bind(clock);
     clock.after = (delayMs, fn) =>
-      after(delayMs, () => {
+      scheduleTimer(delayMs, () => {
         wakeups.add(clock.nowMs());
         fn();
       });
-    await scenario.sleep(SECONDS * 1000);
+    await scenario.sleep(DURATION_SECONDS * 1000);
   });
   expect(violations).toEqual([]);
-  expect(wakeups.size / SECONDS / 3).toBeLessThan(MAX_WAKEUPS_PER_SECOND);
+  expect(wakeups.size / DURATION_SECONDS / 3).toBeLessThan(MAX_WAKEUPS_PER_SECOND);
 });

@@ -1,4 +1,7 @@
-/** Regression scenarios, originally found by swarm testing, in which a crash interrupts a rebalance. */
+/**
+ * Regression scenarios, found by randomized simulation, in which a crash interrupts a rebalance. The layout phase
+ * `moving` means that a rebalance is in progress.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
@@ -7,13 +10,13 @@ import { runOnNodes } from './run-scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 /** Exceeds the timeout after which a rebalance to an unreachable joining node is aborted. */
-const ABORT_MS = 12_000;
+const REBALANCE_ABORT_WAIT_MS = 12_000;
 
 function getLayout(node: SimNode): Layout | null {
   return node.program()?.layout() ?? null;
 }
 
-function memberNames(node: SimNode): readonly string[] {
+function listMemberNames(node: SimNode): readonly string[] {
   return (getLayout(node)?.members ?? []).map(({ name }) => name).sort();
 }
 
@@ -21,34 +24,34 @@ describe('an interrupted rebalance', () => {
   test('a leaving node resumes leaving after a crash, then exits', async () => {
     await runOnNodes(4, async (scenario, nodes) => {
       const leavingNode = must(nodes[3], 'a node');
-      const other = must(nodes[0], 'a node');
-      await scenario.put(other, 'file', 'content');
+      const otherNode = must(nodes[0], 'a node');
+      await scenario.put(otherNode, 'file', 'content');
       await scenario.program(leavingNode).service.leave();
-      await scenario.until(() => getLayout(other)?.phase === 'moving', 'the rebalance starts');
+      await scenario.until(() => getLayout(otherNode)?.phase === 'moving', 'the rebalance starts');
       leavingNode.crash();
       leavingNode.start();
       await scenario.until(() => leavingNode.isGone() && !leavingNode.isUp(), 'the leaving node exits');
       await scenario.waitUntilQuiescent();
-      expect(memberNames(other)).toEqual(NODE_NAMES.slice(0, 3));
-      expect(await scenario.get(other, 'file')).toBe('content');
+      expect(listMemberNames(otherNode)).toEqual(NODE_NAMES.slice(0, 3));
+      expect(await scenario.get(otherNode, 'file')).toBe('content');
     });
   });
 
   test('a wiped node retries an aborted join and replaces its old identity', async () => {
     await runOnNodes(4, async (scenario, nodes) => {
-      const wiped = must(nodes[3], 'a node');
-      const other = must(nodes[0], 'a node');
-      const oldNodeId = scenario.program(wiped).service.view().nodeId;
-      wiped.wipe(NODE_NAMES.slice(0, 3));
-      wiped.start();
-      await scenario.until(() => getLayout(wiped)?.phase === 'moving', 'the rebalance starts');
-      wiped.crash();
-      await scenario.sleep(ABORT_MS);
-      expect(getLayout(other)?.members.map(({ nodeId }) => nodeId)).toContain(oldNodeId);
-      wiped.start();
+      const wipedNode = must(nodes[3], 'a node');
+      const otherNode = must(nodes[0], 'a node');
+      const oldNodeId = scenario.program(wipedNode).service.view().nodeId;
+      wipedNode.wipe(NODE_NAMES.slice(0, 3));
+      wipedNode.start();
+      await scenario.until(() => getLayout(wipedNode)?.phase === 'moving', 'the rebalance starts');
+      wipedNode.crash();
+      await scenario.sleep(REBALANCE_ABORT_WAIT_MS);
+      expect(getLayout(otherNode)?.members.map(({ nodeId }) => nodeId)).toContain(oldNodeId);
+      wipedNode.start();
       await scenario.waitUntilQuiescent();
-      expect(memberNames(other)).toEqual(NODE_NAMES);
-      expect(getLayout(other)?.members.map(({ nodeId }) => nodeId)).not.toContain(oldNodeId);
+      expect(listMemberNames(otherNode)).toEqual(NODE_NAMES);
+      expect(getLayout(otherNode)?.members.map(({ nodeId }) => nodeId)).not.toContain(oldNodeId);
     });
   });
 
@@ -61,7 +64,7 @@ describe('an interrupted rebalance', () => {
         code: 'DHT_ERR_CONFLICT',
       });
       await scenario.waitUntilQuiescent();
-      expect(memberNames(must(nodes[0], 'a node'))).toContain('node:5');
+      expect(listMemberNames(must(nodes[0], 'a node'))).toContain('node:5');
     });
   });
 

@@ -12,7 +12,7 @@ export interface DhtProgramOptions {
   readonly tuning: NodeTuning;
   /** Virtual milliseconds before a down member is automatically removed. */
   readonly outAfterMs: number;
-  /** Returns the protocol versions for each new process of the named node, using that process's `random`. */
+  /** Returns the peer protocol versions that the named node supports. Called on each process start. */
   readonly getVersions: (name: string, random: Random) => VersionSpan;
   /** Protocol rule flags. All are enabled, except in tests that inject a bug by disabling one. */
   readonly rules: Rules;
@@ -41,11 +41,11 @@ export function createDhtProgram(options: DhtProgramOptions): StartProgram {
         tuning: options.tuning,
       },
     );
-    void node.ended.then((end) => {
-      if (end.kind === 'failed') exit(`${end.kind}: ${end.detail}`);
-      else if (end.kind === 'identity-lost')
+    void node.ended.then((termination) => {
+      if (termination.kind === 'failed') exit(`${termination.kind}: ${termination.detail}`);
+      else if (termination.kind === 'identity-lost')
         void node.stop().then(() => {
-          exit(`${end.kind}: ${end.detail}`);
+          exit(`${termination.kind}: ${termination.detail}`);
         });
     });
     return {

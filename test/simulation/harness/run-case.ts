@@ -1,6 +1,7 @@
 /**
- * A serializable description of one run. A seed's meaning changes whenever the plan generator changes, whereas a case
- * lists its faults and client operations explicitly, so it can be shrunk, read, and kept as a regression test.
+ * A serializable description of one simulation run. A seed alone produces different faults whenever the fault plan
+ * generator changes. A case lists its faults and client operations explicitly, so it can be shrunk, read, and kept as a
+ * regression test.
  *
  * The seed still determines the cluster configuration, the content of each operation, and network and disk latencies.
  * `salt` varies the timing of the same case.
@@ -51,6 +52,6 @@ export function parseCase(text: string): RunCase {
     if (value[field] === undefined) throw new Error(`the case has no "${field}"`);
   }
   const runCase = value as RunCase;
-  // Older case files have no `disaster` field.
+  // Older case files have no `disaster` field (permanent loss of nodes, followed by a forced recovery).
   return { ...runCase, plan: { ...runCase.plan, disaster: (runCase.plan as Partial<FaultPlan>).disaster ?? null } };
 }

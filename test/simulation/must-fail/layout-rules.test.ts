@@ -5,21 +5,29 @@ import { findFirstViolation } from '../../support/seed-search.ts';
 
 const MAX_SEEDS = 1000;
 
-describe('the layout simulation finds a violation with a rule disabled:', () => {
+describe('the cluster layout simulation detects the injected bug:', () => {
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
     ['an accepted value is treated as decided', 'acceptedIsNotDecided', /fork/],
     ['a proposer ignores previously accepted values', 'adoptHighest', /fork/],
     ['a rebalance completes before any replica has caught up', 'rebalanceWaitsForCatchUp', /not linearizable|stuck/],
-    ['catch-up status is not reset when a layout is adopted', 'catchUpResetsOnNewEpoch', /not linearizable|stuck/],
+    [
+      'streaming progress is not reset when a new layout is adopted',
+      'catchUpResetsOnNewEpoch',
+      /not linearizable|stuck/,
+    ],
     ['a rebalance is not aborted when most of its new replicas are down', 'abortsWithoutMajority', /stuck/],
-    ['a leaving node exits before the next voters have the layout', 'leavingNodeAwaitsQuorum', /stuck/],
+    [
+      'a leaving node exits before a quorum of the new Paxos voters has stored the layout',
+      'leavingNodeAwaitsQuorum',
+      /stuck/,
+    ],
   ];
   test.each(cases)(
     '%s',
-    async (_title, rule, kind) => {
+    async (_title, rule, expectedViolation) => {
       const failure = await findFirstViolation(runLayouts, { ...ALL_RULES, [rule]: false }, MAX_SEEDS);
       console.log(`${rule} disabled: caught by seed ${failure?.seed}: ${failure?.violation?.slice(0, 100)}`);
-      expect(failure?.violation).toMatch(kind);
+      expect(failure?.violation).toMatch(expectedViolation);
     },
     120_000,
   );

@@ -1,6 +1,6 @@
 /**
- * Directed full-node scenarios that pass with all rules and fail with one rule disabled. This shows that the node
- * enforces the rule and that the checkers detect its absence.
+ * Scripted full-node scenarios that pass with all protocol rules enabled and fail with one rule disabled. This shows
+ * that the node enforces the rule and that the checkers detect its absence.
  */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
@@ -30,7 +30,13 @@ async function startThreeNodes(scenario: Scenario): Promise<readonly [SimNode, S
 }
 
 /** Writes through `a` so that `c` misses the write, then crashes `a` to discard the hint for `c`. */
-async function putWithout(scenario: Scenario, name: string, body: string, a: SimNode, c: SimNode): Promise<void> {
+async function putSkippingReplica(
+  scenario: Scenario,
+  name: string,
+  body: string,
+  a: SimNode,
+  c: SimNode,
+): Promise<void> {
   scenario.network.block(a.name, c.name);
   await scenario.put(a, name, body);
   scenario.network.resetConnections(c.name);
@@ -87,7 +93,7 @@ const retryAfterLostReplies: Script = async (scenario) => {
   await scenario.get(b, 'file');
 };
 
-/** A client retries a write after every replica has evicted it from the history of the last eight writes. */
+/** A client retries a write after every replica has evicted that write from the key's eight-entry operation history. */
 const lateRetry: Script = async (scenario) => {
   const nodes = await startThreeNodes(scenario);
   const [a, b, c] = nodes;
@@ -114,11 +120,11 @@ const joiningNodeCrashes: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   const joiningNode = 'node:4';
   const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
-  // Replicas are listed in preference order. The joining node will come first and displace the last one.
+  // Replicas are listed in preference order. The joining node will come first and displace the last replica.
   const [first, second] = scenario.findReplicas(name, a).map((replica) => scenario.getNode(replica));
-  const holder = must(first, 'the first replica');
+  const upToDateReplica = must(first, 'the first replica');
   const staleReplica = must(second, 'the second replica');
-  await putWithout(scenario, name, 'acknowledged', holder, staleReplica);
+  await putSkippingReplica(scenario, name, 'acknowledged', upToDateReplica, staleReplica);
   const d = scenario.add(joiningNode, NODE_NAMES, 1);
   await scenario.until(() => d.program()?.layout()?.phase === 'moving', 'the rebalance starts');
   // The joining node can still acknowledge the layout, but receives no data.
@@ -126,12 +132,12 @@ const joiningNodeCrashes: Script = async (scenario) => {
   await scenario.sleep(10 * TRANSIT_MS);
   d.crash();
   scenario.network.healAll();
-  await scenario.until(() => scenario.program(holder).layout()?.phase === 'stable', 'the rebalance completes');
-  scenario.partition(d, holder);
+  await scenario.until(() => scenario.program(upToDateReplica).layout()?.phase === 'stable', 'the rebalance completes');
+  scenario.partition(d, upToDateReplica);
   d.start();
   await scenario.until(() => d.program()?.service.view().state === 'serving', 'the joining node is serving');
-  expect(scenario.findReplicas(name, d)).toEqual([joiningNode, holder.name, staleReplica.name]);
-  scenario.partition(staleReplica, holder);
+  expect(scenario.findReplicas(name, d)).toEqual([joiningNode, upToDateReplica.name, staleReplica.name]);
+  scenario.partition(staleReplica, upToDateReplica);
   await scenario.get(staleReplica, name);
 };
 
@@ -164,15 +170,15 @@ const rangeLostAndRegained: Script = async (scenario) => {
     () => offlineNode.program()?.layout()?.epoch === epoch,
     'the restarted node has the latest layout',
   );
-  const head = scenario.program(offlineNode).store.head(objectKey(name, KEY_BITS));
-  if (head !== null && head.kind !== 'none')
-    scenario.sim.fail(`${offlineNode.name} kept a record of epoch ${head.accepted.epoch}`);
+  const summary = scenario.program(offlineNode).store.head(objectKey(name, KEY_BITS));
+  if (summary !== null && summary.kind !== 'none')
+    scenario.sim.fail(`${offlineNode.name} kept a record of epoch ${summary.accepted.epoch}`);
 };
 
-/** A replica that missed a body receives the record through a read's write-back. */
+/** A replica that missed an object's data receives the metadata record through a read's write-back. */
 const recordWithoutItsBody: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
-  await putWithout(scenario, 'file', 'only on two', a, c);
+  await putSkippingReplica(scenario, 'file', 'only on two', a, c);
   scenario.partition(a, b);
   expect(await scenario.get(a, 'file')).toBe('only on two');
   await scenario.checkBodies(c);
@@ -209,7 +215,7 @@ const prematureCleanup: Script = async (scenario) => {
   );
 };
 
-/** A node restored from an old snapshot has lost promises, so it must not vote under its old ID. */
+/** A node restored from an old snapshot has lost Paxos promises, so it must not vote under its old ID. */
 const oldSnapshotVotes: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   const snapshot = b.disk.takeSnapshot();
@@ -225,23 +231,23 @@ const oldSnapshotVotes: Script = async (scenario) => {
 };
 
 /**
- * Two of a key's three replicas are permanently lost. After recovery, a node partitioned from the third must not report
- * the key as absent.
+ * Two of a key's three replicas are permanently lost. After a forced recovery, a node that cannot reach the surviving
+ * replica must not report the key as absent.
  */
 const oneReplicaSurvives: Script = async (scenario) => {
   const nodes = await scenario.bootstrap([...NODE_NAMES, 'node:4', 'node:5']);
   const replicas = scenario.findReplicas('file', must(nodes[0], 'a node'));
-  const [holder, ...lost] = replicas.map((name) => scenario.getNode(name));
+  const [upToDateReplica, ...lostNodes] = replicas.map((name) => scenario.getNode(name));
   const reader = scenario.getNode(nodes.find(({ name }) => !replicas.includes(name))?.name);
   await scenario.put(reader, 'file', 'content');
-  for (const node of lost) node.lose();
+  for (const node of lostNodes) node.lose();
   await scenario.sleep(FAILURE_DETECTION_MS);
   expect(await scenario.program(reader).service.recover(true)).toMatchObject({ kind: 'recovered' });
-  scenario.partition(must(holder, 'the holder'), reader);
+  scenario.partition(must(upToDateReplica, 'the holder'), reader);
   await scenario.get(reader, 'file').catch((error: unknown) => {
     scenario.sim.note('reader', String(error));
   });
-  scenario.heal(must(holder, 'the holder'), reader);
+  scenario.heal(must(upToDateReplica, 'the holder'), reader);
   await scenario.waitUntilQuiescent();
   await scenario.get(reader, 'file');
 };
@@ -263,7 +269,12 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, script: Scrip
   ['a read does not write back the value that it returns', 'readWriteBack', readFromTwoQuorums, /not linearizable/],
   ['a retry is applied twice', 'idempotentRetry', retryAfterLostReplies, /not linearizable/],
   ['a late retry is applied twice', 'retryChecksHistoryCoverage', lateRetry, /not linearizable/],
-  ['only joining nodes catch up', 'retainedCatchUp', joiningNodeCrashes, /not linearizable/],
+  [
+    'only joining nodes stream data during a rebalance, so an existing replica stays stale',
+    'retainedCatchUp',
+    joiningNodeCrashes,
+    /not linearizable/,
+  ],
   [
     'stale registers are kept when a range is regained',
     'discardsStaleRanges',
@@ -291,7 +302,7 @@ const CASES: readonly (readonly [title: string, rule: keyof Rules, script: Scrip
   ['a replica accepts a record without its body', 'acceptNeedsBody', recordWithoutItsBody, /without holding its body/],
 ];
 
-describe('directed full-node scenarios', () => {
+describe('scripted full-node scenarios', () => {
   test.each(CASES)('fail only with the rule disabled: %s', async (_title, rule, script, violation) => {
     const withRule = new Scenario(ALL_RULES);
     expect(await withRule.run(() => script(withRule))).toEqual([]);

@@ -3,23 +3,23 @@ import { checkLinearizability, type HistoryEntry } from '../harness/checkers/lin
 import { OBJECT_MODEL, type ModelOp, type ModelResult } from '../harness/checkers/object-model.ts';
 
 type Entry = HistoryEntry<ModelOp, ModelResult>;
-const entry = (
+const createEntry = (
   invokeAt: number,
   returnAt: number | null,
   op: ModelOp,
   result: ModelResult | null,
   key = 'k',
 ): Entry => ({ client: 'c', key, op, invokeAt, returnAt, result });
-const put = (from: number, to: number | null, tag: string, isCreated = false, key = 'k'): Entry =>
-  entry(
+const put = (from: number, to: number | null, value: string, isCreated = false, key = 'k'): Entry =>
+  createEntry(
     from,
     to,
-    { kind: 'put', tag, condition: { kind: 'none' } },
+    { kind: 'put', tag: value, condition: { kind: 'none' } },
     to === null ? null : { kind: 'stored', isCreated },
     key,
   );
-const get = (from: number, to: number, tag: string | null, key = 'k'): Entry =>
-  entry(from, to, { kind: 'get' }, { kind: 'value', tag }, key);
+const get = (from: number, to: number, value: string | null, key = 'k'): Entry =>
+  createEntry(from, to, { kind: 'get' }, { kind: 'value', tag: value }, key);
 const check = (...history: readonly Entry[]): string => checkLinearizability(history, OBJECT_MODEL, 10_000).kind;
 
 describe('the linearizability checker', () => {
@@ -38,17 +38,17 @@ describe('the linearizability checker', () => {
     expect(check(...puts, get(11, 12, 'a'), get(13, 14, 'b'))).toBe('violation');
   });
   test('allows a write with an unknown outcome to apply late or never, but at most once', () => {
-    const unknown = put(2, null, 'b');
-    expect(check(put(0, 1, 'a', true), unknown, get(5, 6, 'a'))).toBe('linearizable');
-    expect(check(put(0, 1, 'a', true), unknown, get(5, 6, 'a'), get(7, 8, 'b'))).toBe('linearizable');
-    expect(check(put(0, 1, 'a', true), unknown, get(5, 6, 'b'), get(7, 8, 'a'))).toBe('violation');
+    const unknownPut = put(2, null, 'b');
+    expect(check(put(0, 1, 'a', true), unknownPut, get(5, 6, 'a'))).toBe('linearizable');
+    expect(check(put(0, 1, 'a', true), unknownPut, get(5, 6, 'a'), get(7, 8, 'b'))).toBe('linearizable');
+    expect(check(put(0, 1, 'a', true), unknownPut, get(5, 6, 'b'), get(7, 8, 'a'))).toBe('violation');
   });
   test('rejects a write that takes effect before its invocation', () => {
     expect(check(get(0, 1, 'a'), put(2, 3, 'a', true))).toBe('violation');
   });
   test('checks conditional writes against the current value', () => {
-    const cas = (tag: string, base: string, result: ModelResult): Entry =>
-      entry(4, 5, { kind: 'put', tag, condition: { kind: 'tag', tag: base } }, result);
+    const cas = (value: string, expectedValue: string, result: ModelResult): Entry =>
+      createEntry(4, 5, { kind: 'put', tag: value, condition: { kind: 'tag', tag: expectedValue } }, result);
     expect(check(put(0, 1, 'a', true), cas('b', 'a', { kind: 'stored', isCreated: false }))).toBe('linearizable');
     expect(check(put(0, 1, 'a', true), cas('b', 'z', { kind: 'stored', isCreated: false }))).toBe('violation');
     expect(check(put(0, 1, 'a', true), cas('b', 'a', { kind: 'precondition-failed' }))).toBe('violation');

@@ -1,4 +1,6 @@
-/** Exhaustively model checks small configurations (scopes) of the register and layout Paxos protocols. */
+/**
+ * Exhaustively model checks small configurations (scopes) of the per-key register and cluster layout Paxos protocols.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import { search } from '../harness/explorer/search.ts';

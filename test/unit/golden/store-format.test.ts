@@ -1,6 +1,6 @@
 /**
- * Golden test for storage format version 1. The fixture must stay readable, and the same changes must encode to the
- * same bytes. A format change needs a new version and fixture; never edit this one.
+ * Golden test for storage format version 1. The fixture must stay readable, and the same operations must encode to the
+ * same bytes. A format change needs a new version and a new fixture; never edit the existing fixture.
  */
 import { describe, expect, test } from '@jest/globals';
 import { readFileSync } from 'node:fs';
@@ -69,7 +69,7 @@ const makeLayout = (epoch: number): Layout => ({
 });
 
 /** Writes each type of log record, including inline and empty bodies. */
-async function writeEverything(store: LocalStore): Promise<void> {
+async function writeAllRecordTypes(store: LocalStore): Promise<void> {
   await store.savePromisedBootstrapNode(node(1));
   await store.adoptLayout(makeLayout(1), [tokenRange(100, 200)]);
   await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
@@ -114,8 +114,8 @@ describe('storage format version 1', () => {
       [keyAt(1), 'käse.txt', liveRecord(ballot(10), bodyId(1), 3)],
       [keyAt(2), 'gone', tombstone(ballot(11))],
     ] as const) {
-      const head = store.head(key);
-      expect(head === null ? null : await store.load(key, head)).toEqual({ name, record });
+      const summary = store.head(key);
+      expect(summary === null ? null : await store.load(key, summary)).toEqual({ name, record });
     }
     expect(await store.readBody(keyAt(1), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.from('one'), size: 3 });
     expect(store.hasBody(keyAt(3), bodyId(3))).toBe(true);
@@ -124,7 +124,7 @@ describe('storage format version 1', () => {
   test('writes bytes identical to the golden files', async () => {
     const disk = testSimDisk('golden');
     const store = await mustOpenStore(disk.boot());
-    await writeEverything(store);
+    await writeAllRecordTypes(store);
     await store.close();
     const written = Object.fromEntries(
       [...disk.snapshot()]
@@ -139,7 +139,7 @@ describe('storage format version 1', () => {
   });
 });
 
-test('version 2 adds the promise ceiling record', () => {
+test('version 2 adds the `ceiling` record, an upper bound on promised Paxos ballots', () => {
   const record = { kind: 'ceiling', ballot: toCeilingBallot({ epoch: 3, hlc: 5 }) } as const;
   const writer = new BinaryWriter(64);
   writeLogRecord(writer, record);

@@ -1,7 +1,9 @@
 /**
- * Model-based crash tests, at every operation of short workloads and at random points of long ones. Acknowledged
- * changes must survive, and a crash must never be reported as corruption. The corruption tests flip bits in
- * acknowledged data, which must be reported or truncated with the last batch, and never served.
+ * Model-based crash tests. A crash is injected at every disk operation of short workloads and at random points of long
+ * workloads. Acknowledged changes must survive, and a crash must never be reported as corruption.
+ *
+ * The corruption tests flip bits in acknowledged data. Corrupt data must never be served: the store must report it or,
+ * if it is in the last batch, truncate that batch.
  */
 import { describe, expect, test } from '@jest/globals';
 import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
@@ -32,7 +34,7 @@ import {
 import { testSimDisk, testRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
-const SMALL: Partial<LocalStoreOptions> = smallLogOptions(5000);
+const SMALL_LOG_OPTIONS: Partial<LocalStoreOptions> = smallLogOptions(5000);
 
 interface RegisterModel {
   promised: Ballot;
@@ -96,27 +98,29 @@ async function step(store: LocalStore, model: Model, n: number, random: Random):
 }
 
 /** Checks that the store contains everything in the model. It may also contain later, unacknowledged changes. */
-async function check(store: LocalStore, model: Model): Promise<void> {
+async function checkAgainstModel(store: LocalStore, model: Model): Promise<void> {
   expect(store.recoveredPosition).toBeGreaterThanOrEqual(model.position);
   expect(store.incarnation).toBeGreaterThan(model.boots);
   model.boots = store.incarnation;
   for (const [key, expected] of model.registers) {
-    const head = store.head(key);
-    expect(compareBallots(head?.promised ?? ZERO_BALLOT, expected.promised)).toBeGreaterThanOrEqual(0);
-    expect(compareBallots(head?.accepted ?? ZERO_BALLOT, expected.accepted)).toBeGreaterThanOrEqual(0);
-    if (head === null || head.kind === 'none') continue;
-    const loaded = await store.load(key, head);
-    expect(loaded?.record.version).toEqual(head.accepted);
-    if (head.bodyId !== null) {
-      const read = await store.readBody(key, head.bodyId, 0, 1e6);
-      expect(read?.bytes.equals(makeBody(Number(`0x${head.bodyId}`)))).toBe(true);
+    const summary = store.head(key);
+    expect(compareBallots(summary?.promised ?? ZERO_BALLOT, expected.promised)).toBeGreaterThanOrEqual(0);
+    expect(compareBallots(summary?.accepted ?? ZERO_BALLOT, expected.accepted)).toBeGreaterThanOrEqual(0);
+    if (summary === null || summary.kind === 'none') continue;
+    const loaded = await store.load(key, summary);
+    expect(loaded?.record.version).toEqual(summary.accepted);
+    if (summary.bodyId !== null) {
+      const read = await store.readBody(key, summary.bodyId, 0, 1e6);
+      expect(read?.bytes.equals(makeBody(Number(`0x${summary.bodyId}`)))).toBe(true);
     }
   }
   expect(compareBallots(store.watermark(makeKey(0)), model.watermark)).toBeGreaterThanOrEqual(0);
   expect(store.getPeerPosition(node(2))?.boot ?? 0).toBeGreaterThanOrEqual(model.peerBoot);
 }
 
-/** Runs one process lifetime, until it finishes or crashes. After a crash its promises never settle. */
+/**
+ * Runs the store from boot until the workload finishes or the disk crashes. After a crash, pending calls never settle.
+ */
 async function runLifetime(
   disk: SimDisk,
   model: Model,
@@ -127,8 +131,8 @@ async function runLifetime(
 ): Promise<void> {
   let isFinished = false;
   const lifetime = (async () => {
-    const store = await mustOpenStore(disk.boot(), SMALL);
-    await check(store, model);
+    const store = await mustOpenStore(disk.boot(), SMALL_LOG_OPTIONS);
+    await checkAgainstModel(store, model);
     for (let n = firstStep; n < firstStep + steps; n++) await step(store, model, n, random);
   })().finally(() => {
     isFinished = true;
@@ -188,7 +192,7 @@ describe('crashes', () => {
     }
   });
 
-  test('torn writes occur and are truncated once', async () => {
+  test('a torn write is truncated on the first restart and not reported on the next', async () => {
     const warnings: string[] = [];
     for (let seed = 0; seed < 250; seed++) {
       let crashAt = Infinity;
@@ -202,14 +206,16 @@ describe('crashes', () => {
       const model = new Model();
       crashAt = 25 + (seed % 50);
       await runLifetime(disk, model, testRandom(`torn ${seed}`), 1, 50, () => hasCrashed);
-      const store = await mustOpenStore(disk.boot(), SMALL, {
+      const store = await mustOpenStore(disk.boot(), SMALL_LOG_OPTIONS, {
         log: { ...silentLog, warn: (message) => warnings.push(message) },
       });
-      await check(store, model);
+      await checkAgainstModel(store, model);
       await store.close();
       const truncationCount = warnings.length;
       await (
-        await mustOpenStore(disk.boot(), SMALL, { log: { ...silentLog, warn: (message) => warnings.push(message) } })
+        await mustOpenStore(disk.boot(), SMALL_LOG_OPTIONS, {
+          log: { ...silentLog, warn: (message) => warnings.push(message) },
+        })
       ).close();
       expect(warnings.length).toBe(truncationCount);
     }
@@ -233,7 +239,7 @@ describe('corruption', () => {
     return { disk, ends };
   }
 
-  test('of any non-body byte before the last batch fails startup without modifying the disk', async () => {
+  test('corrupt metadata before the last batch fails startup without modifying the disk', async () => {
     const { disk: intact, ends } = await writeThreeBatches();
     const log = intact.snapshot().get(LOG) ?? Buffer.alloc(0);
     const bodies = [1, 2].map((n) => {
@@ -251,7 +257,7 @@ describe('corruption', () => {
     }
   });
 
-  test('of a body before the last batch loses only that body', async () => {
+  test('a corrupt body before the last batch loses only that body', async () => {
     const { disk: intact } = await writeThreeBatches();
     const offset = intact.snapshot().get(LOG)?.indexOf(makeBody(1)) ?? 0;
     for (const position of [offset, offset + 500, offset + makeBody(1).length - 1]) {
@@ -264,7 +270,7 @@ describe('corruption', () => {
     }
   });
 
-  test('of the last batch is truncated as a torn write, lowering the recovered position', async () => {
+  test('a corrupt last batch is truncated as a torn write, which lowers the recovered log position', async () => {
     const { ends } = await writeThreeBatches();
     for (const position of [ends[1] ?? 0, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, (ends[2] ?? 0) - 1]) {
       const { disk } = await writeThreeBatches();
@@ -278,17 +284,20 @@ describe('corruption', () => {
   test.each([
     ['intact', false],
     ['corrupt', true],
-  ])('is distinguished from a torn write if a headerless segment follows (last batch %s)', async (_, isCorrupt) => {
-    const { disk, ends } = await writeThreeBatches();
-    if (isCorrupt) disk.flipBit(LOG, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, 3);
-    const port = disk.boot();
-    await (await port.open(`${DIRECTORY}/log/000002.seg`, 'create')).close();
-    await port.syncDirectory(`${DIRECTORY}/log`);
-    // A segment is created only after the previous one is durable, so this cannot be a torn write.
-    expect((await openStore(disk.boot())).kind).toBe(isCorrupt ? 'corrupt' : 'opened');
-  });
+  ])(
+    'if a new, empty segment follows the last batch, startup fails only if that batch is corrupt (%s)',
+    async (_, isCorrupt) => {
+      const { disk, ends } = await writeThreeBatches();
+      if (isCorrupt) disk.flipBit(LOG, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, 3);
+      const port = disk.boot();
+      await (await port.open(`${DIRECTORY}/log/000002.seg`, 'create')).close();
+      await port.syncDirectory(`${DIRECTORY}/log`);
+      // A segment is created only after the previous one is durable, so this cannot be a torn write.
+      expect((await openStore(disk.boot())).kind).toBe(isCorrupt ? 'corrupt' : 'opened');
+    },
+  );
 
-  test('of the identity file fails startup', async () => {
+  test('a corrupt identity file fails startup', async () => {
     for (const position of [2, 30, 60, 100, 140]) {
       const { disk } = await writeThreeBatches();
       disk.flipBit(`${DIRECTORY}/node.json`, position, 0);
@@ -296,10 +305,12 @@ describe('corruption', () => {
     }
   });
 
-  test('at runtime is never served: a body is dropped and a record fails the read', async () => {
+  test('at runtime, a corrupt body is dropped and a corrupt record fails the read', async () => {
     const corruptions: string[] = [];
     const disk = testSimDisk('running');
-    const store = await mustOpenStore(disk.boot(), SMALL, { onCorruption: (detail) => corruptions.push(detail) });
+    const store = await mustOpenStore(disk.boot(), SMALL_LOG_OPTIONS, {
+      onCorruption: (detail) => corruptions.push(detail),
+    });
     const bytes = makeBody(1);
     await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes });
     const bodyEnd = store.durablePosition() + SEGMENT_HEADER_BYTES;
@@ -308,14 +319,14 @@ describe('corruption', () => {
     expect(await store.readBody(makeKey(1), bodyId(1), 0, 10)).toBeNull();
     expect(store.hasBody(makeKey(1), bodyId(1))).toBe(false);
     disk.flipBit(LOG, store.durablePosition() + SEGMENT_HEADER_BYTES - 5, 1);
-    const head = store.head(makeKey(1));
-    await expect(head === null ? null : store.load(makeKey(1), head)).rejects.toMatchObject({
+    const summary = store.head(makeKey(1));
+    await expect(summary === null ? null : store.load(makeKey(1), summary)).rejects.toMatchObject({
       code: 'DHT_ERR_DATA_DAMAGED',
     });
     expect(corruptions.length).toBe(2);
   });
 
-  test('is not reported for a torn tail whose body contains batches from another log', async () => {
+  test('a torn write is not reported as corruption, even if it contains batches from another log', async () => {
     const { disk, ends } = await writeThreeBatches();
     const copied = disk.snapshot().get(LOG)?.subarray(SEGMENT_HEADER_BYTES, ends[2]) ?? Buffer.alloc(0);
     const other = testSimDisk('other');
@@ -326,7 +337,7 @@ describe('corruption', () => {
     expect((await openStore(other.boot(), {}, { random: testRandom('another salt') })).kind).toBe('opened');
   });
 
-  test('is reported for an unknown record type instead of skipping it', async () => {
+  test('an unknown record type is reported as corruption instead of being skipped', async () => {
     const { disk } = await writeThreeBatches();
     const port = disk.boot();
     const file = await port.open(LOG, 'update');

@@ -28,7 +28,9 @@ interface AcceptedValue {
   readonly isObject: boolean;
 }
 
-/** Generates ring positions that share hash tree pages and leaves (buckets), and that straddle their boundaries. */
+/**
+ * Generates ring positions that fall in the same hash tree leaf (bucket) or inner node (page), or at their boundaries.
+ */
 const arbitraryPosition = (keyBits: number): fc.Arbitrary<number> => {
   const size = ringSize(keyBits);
   const positionsPerBucket = Math.max(1, size / 65_536);
@@ -143,7 +145,7 @@ describe('the hash tree', () => {
     );
   });
 
-  test('is zero for an empty range, and adjacent ranges combine to their union', () => {
+  test('has a zero digest for an empty range, and gives adjacent ranges the same digest as their union', () => {
     const { state } = buildState(
       48,
       [1, 5, 2 ** 40].map((position) => ({ key: keyAt(position), value: { accepted: ballot(7), isObject: true } })),

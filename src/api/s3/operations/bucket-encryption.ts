@@ -52,7 +52,7 @@ export const putBucketEncryption: ResourceHandler = async (request, authz, bucke
     keyName: isKms ? parseKmsKeyId(keyId) : null,
     isBucketKeyEnabled: rule.childText('BucketKeyEnabled') === 'true',
   };
-  // Fail now if there is no cluster secret. Otherwise every later PutObject would fail.
+  // Create a cipher only to verify that the cluster has an encryption secret. Without one, every PutObject would fail.
   await request.store.objects.newCipher(authz, encryption);
   await updateConfigurationOnAllNodes(request, bucket, () => ({ encryption }));
 };

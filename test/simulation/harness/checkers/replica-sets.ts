@@ -1,7 +1,7 @@
 /**
- * Checks that every token range has distinct replicas (I3). Outside a rebalance, they must all be members, and their
- * number must be the replication factor or the member count, whichever is smaller. `old` and `new` are a range's
- * replica sets before and after a rebalance.
+ * Checks that no token range lists the same replica twice (invariant I3). Outside a rebalance, every replica must also
+ * be a cluster member, and each range must have min(replication factor, member count) replicas. `old` and `new` are a
+ * range's replica sets before and after a rebalance.
  */
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 

@@ -1,10 +1,10 @@
 /**
- * Models client operations (actors) for the register model checker. A cell is the state of one actor. The production
- * state machines (WriteOperation, ReadTally) cannot be cloned, so a cell stores its inputs, and each step replays them
- * before applying the next one.
+ * Models client operations (actors) for the Paxos register model checker. An `ActorCell` is an immutable snapshot of
+ * one actor's state. The production state machines (WriteOperation, ReadTally) cannot be cloned, so a snapshot stores
+ * the inputs received so far, and each step replays them before applying the next input.
  *
- * To keep the state space small, two cells compare equal if they will behave identically from now on. The replies of a
- * completed phase are therefore ignored in the comparison, unless the operation can still retry.
+ * To keep the state space small, two snapshots compare equal if they will behave identically from now on. The replies
+ * of a completed phase are therefore ignored in the comparison, unless the operation can still retry.
  */
 import { assert, must } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
@@ -52,7 +52,7 @@ export interface ActorCell {
   readonly repliedMask: number;
   readonly replies: readonly { readonly replica: number; readonly text: string }[];
   readonly sent: readonly SentAccept[];
-  /** The replicas returned different values, so the read may start a Paxos round to write one back. */
+  /** The replicas returned different values, so the read may start a Paxos round to write back the newest value. */
   readonly isSplit: boolean;
   /** The operation's result if its ACCEPT reaches a quorum. */
   readonly expected: string;
@@ -61,7 +61,10 @@ export interface ActorCell {
   readonly inputs: readonly Input[];
 }
 
-/** A non-null `result` means the operation returns now. A `done` cell without one has an unknown outcome. */
+/**
+ * If `result` is non-null, the operation returns at this step. If the phase is `done` and `result` is null, the outcome
+ * is unknown.
+ */
 export interface ActorStep {
   readonly cell: ActorCell;
   readonly result: ModelResult | null;
@@ -130,54 +133,60 @@ export class ActorCells {
   }
 
   onPromise(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
-    const updated = this.#withInput(cell, { kind: 'promise', replica, observed });
-    const step = this.#replay(updated).last;
-    if (step.kind === 'wait') return { cell: updated, result: null };
-    if (step.kind === 'finished') return this.#finish(updated, step.result);
-    // The ballot is below that of a purged tombstone. The model checker cannot pick a higher one, so the actor stops.
+    const updatedCell = this.#withInput(cell, { kind: 'promise', replica, observed });
+    const step = this.#replay(updatedCell).last;
+    if (step.kind === 'wait') return { cell: updatedCell, result: null };
+    if (step.kind === 'finished') return this.#finish(updatedCell, step.result);
+    // The ballot is below that of a purged tombstone. The model has no higher ballot to retry with, so the actor stops.
     if (step.kind === 'retry')
       return { cell: { ...this.createInitial(cell.actor), phase: 'done', sent: cell.sent }, result: null };
     assert(step.kind === 'accept', 'rejections are never delivered in a search');
     const { record } = step;
     const ballot = this.ballotAt(cell.actor, cell.round - 1, cell.layout);
     const sent = [...cell.sent, { layout: cell.layout, value: { ballot, record } }];
-    const accepting = { ...updated, phase: 'accepting', sent } as const;
+    const acceptingCell = { ...updatedCell, phase: 'accepting', sent } as const;
     // The promises affect later behavior only if the operation can retry.
     const decidingReplies =
       cell.round < this.plan(cell).rounds.length
-        ? updated.replies
+        ? updatedCell.replies
             .map(({ text }) => text)
             .sort()
             .join(',')
         : '';
     const earlierReplies = decidingReplies === '' ? '' : `${cell.earlierReplies}/${decidingReplies}`;
     return {
-      cell: { ...accepting, repliedMask: 0, replies: [], earlierReplies, expected: this.#predictResult(updated) },
+      cell: {
+        ...acceptingCell,
+        repliedMask: 0,
+        replies: [],
+        earlierReplies,
+        expected: this.#predictResult(updatedCell),
+      },
       result: null,
     };
   }
 
   onAccepted(cell: ActorCell, replica: number): ActorStep {
-    const updated = this.#withInput(cell, { kind: 'accepted', replica });
-    const step = this.#replay(updated).last;
-    return step.kind === 'finished' ? this.#finish(updated, step.result) : { cell: updated, result: null };
+    const updatedCell = this.#withInput(cell, { kind: 'accepted', replica });
+    const step = this.#replay(updatedCell).last;
+    return step.kind === 'finished' ? this.#finish(updatedCell, step.result) : { cell: updatedCell, result: null };
   }
 
   /** Handles a reply to a single-round read. */
   read(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
-    const updated = this.#withInput(cell, { kind: 'read', replica, observed });
+    const updatedCell = this.#withInput(cell, { kind: 'read', replica, observed });
     const tally = new ReadTally(this.#getReplicaSets(cell.layout), this.#scope.rules);
-    for (const input of updated.inputs)
+    for (const input of updatedCell.inputs)
       if (input.kind === 'read') tally.add(replicaId(input.replica), input.observed.accepted);
     switch (tally.decision) {
       case 'agreed':
-        return { cell: this.#toDone(updated), result: { kind: 'value', tag: getVisibleTag(tally.highest) } };
+        return { cell: this.#toDoneState(updatedCell), result: { kind: 'value', tag: getVisibleTag(tally.highest) } };
       case 'split':
-        return { cell: { ...updated, isSplit: true }, result: null };
+        return { cell: { ...updatedCell, isSplit: true }, result: null };
       case 'wait':
-        return { cell: updated, result: null };
+        return { cell: updatedCell, result: null };
       case 'impossible':
-        return { cell: updated, result: null };
+        return { cell: updatedCell, result: null };
     }
   }
 
@@ -203,13 +212,13 @@ export class ActorCells {
     };
   }
 
-  /** Keeps only the in-flight messages. */
-  #toDone(cell: ActorCell): ActorCell {
+  /** Returns the `done` state, which retains only the in-flight ACCEPTs. */
+  #toDoneState(cell: ActorCell): ActorCell {
     return { ...this.createInitial(cell.actor), phase: 'done', sent: cell.sent };
   }
 
   #finish(cell: ActorCell, result: WriteResult): ActorStep {
-    return { cell: this.#toDone(cell), result: this.#toModelResult(cell, result) };
+    return { cell: this.#toDoneState(cell), result: this.#toModelResult(cell, result) };
   }
 
   /** Computes the result if the ACCEPT is chosen, using a throwaway state machine. */
@@ -266,12 +275,12 @@ export class ActorCells {
   }
 
   #buildIntent({ actor }: ActorCell): WriteIntent {
-    const { kind, condition: planned } = must(this.#scope.actors[actor], 'the plan');
+    const { kind, condition: plannedCondition } = must(this.#scope.actors[actor], 'the plan');
     if (kind === 'get') return { kind: 'identity' };
     const condition: WriteCondition =
-      planned === 'none' || planned === 'absent'
-        ? { kind: planned }
-        : { kind: 'version', versions: getMatchingVersions(this.#scope, planned) };
+      plannedCondition === 'none' || plannedCondition === 'absent'
+        ? { kind: plannedCondition }
+        : { kind: 'version', versions: getMatchingVersions(this.#scope, plannedCondition) };
     const opId = toActorOpId(actor);
     if (kind === 'delete') return { kind: 'delete', opId, condition };
     const body = {
@@ -304,7 +313,7 @@ export class ActorCells {
   }
 }
 
-/** Returns the tag that a client would read. */
+/** Returns the identifier of the value that a client would read, or null if the key is absent. */
 export function getVisibleTag(value: AcceptedValue | null): string | null {
   return value?.record.kind === 'object' ? value.record.body.sha256 : null;
 }

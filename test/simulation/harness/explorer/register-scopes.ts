@@ -1,7 +1,10 @@
 /**
- * Small configurations (scopes) for the register model checker. Tests run the small scopes, and `npm run sim:explore --
- * --large` adds the large ones. Any two rules in protocol#rules that interact should be covered by the same scope. Each
- * number passed to `put`, `remove` or `get` is the ballot timestamp of one attempt.
+ * Small configurations (scopes) for the Paxos register model checker. Tests run the small scopes; `npm run sim:explore`
+ * with `--large` adds the large ones. If two rules in protocol#rules interact, one scope should cover both.
+ *
+ * An actor is one client operation, built by `put`, `remove` or `get`. Each number passed to these is the ballot
+ * timestamp of one attempt. A write's first argument is its precondition: `first` requires the initial value, and an
+ * actor index requires the value that this actor wrote.
  */
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import {
@@ -43,7 +46,10 @@ export function remove(condition: PlannedCondition, ...timestamps: readonly numb
   return { kind: 'delete', condition, rounds: timestamps.map((hlc) => ({ hlc, node: 'c' })) };
 }
 
-/** Without a timestamp, this is a fast read, which returns only if a quorum agrees. With one, it may write back. */
+/**
+ * Without a timestamp, this is a fast read, which returns only if a quorum agrees. With a timestamp, the read may run a
+ * Paxos round to write back the value.
+ */
 export function get(...timestamps: readonly number[]): ActorPlan {
   return { kind: 'get', condition: 'none', rounds: timestamps.map((hlc) => ({ hlc, node: 'c' })) };
 }

@@ -1,7 +1,8 @@
 /**
  * Bootstrap stress run: three initial nodes discover each other under partitions and message loss for 20 seconds, while
- * up to two lose their disks. Two clusters must never exist on disk at the same time (I2). Bootstrapping again is safe
- * if the first cluster existed only on the lost disks, because it never acknowledged a write.
+ * up to two of them lose their disks. The disks must never hold two different cluster IDs at the same time (invariant
+ * I2). A second bootstrap is safe if the first cluster existed only on the lost disks, because that cluster never
+ * acknowledged a write.
  */
 import { between, chance, pick } from '../sim-random.ts';
 import { MembershipRing } from './membership-ring.ts';

@@ -60,15 +60,15 @@ export class MemoryNode {
     const gate = new ProcessGate(sim.clock);
     const clock = new ProcessClock(sim.clock, gate, this.skew);
     const random = sim.random.fork(`${this.name}, life ${this.#startCount++}`);
-    const syncs = random.fork('syncs');
+    const syncRandom = random.fork('syncs');
     const store = new MemoryStore(this.log, clock, {
       keyBits: ring.keyBits,
       bodies: tuning.bodies,
-      syncMs: () => 1 + syncs.below(syncMsMax),
+      syncMs: () => 1 + syncRandom.below(syncMsMax),
     });
     const { nodeId } = store;
     const names = { name: this.name, advertise: this.name };
-    const epochs = new Map<NodeId, Epoch>();
+    const peerEpochs = new Map<NodeId, Epoch>();
     const ignore = (): void => {};
     const core: NodeCore = buildCore(
       {
@@ -115,8 +115,8 @@ export class MemoryNode {
       clusterId: () => store.layout()?.clusterId ?? null,
       epoch: () => core.member.driver.current()?.layout.epoch ?? 0,
       onPeerSeen: (other, epoch) => {
-        if (epochs.get(other.nodeId) === epoch) return;
-        epochs.set(other.nodeId, epoch);
+        if (peerEpochs.get(other.nodeId) === epoch) return;
+        peerEpochs.set(other.nodeId, epoch);
         core.member.driver.onPeerSeen(other, epoch);
       },
     };

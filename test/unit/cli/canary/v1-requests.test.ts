@@ -40,42 +40,45 @@ describe('a response from a proxy', () => {
     [404, 'error', 'error', 'error'],
     [412, 'error', 'error', 'error'],
     [502, 'unavailable', 'unknown', 'unknown'],
-  ])('with status %d is not treated as object state', async (status, read, stored, removed) => {
-    const client = new TestClient([htmlResponse(status)]);
-    expect([(await client.read()).kind, (await client.put()).kind, (await client.remove()).kind]).toEqual([
-      read,
-      stored,
-      removed,
-    ]);
-  });
+  ])(
+    'with status %d is not mistaken for a response from the store',
+    async (status, expectedRead, expectedPut, expectedDelete) => {
+      const client = new TestClient([htmlResponse(status)]);
+      expect([(await client.read()).kind, (await client.put()).kind, (await client.remove()).kind]).toEqual([
+        expectedRead,
+        expectedPut,
+        expectedDelete,
+      ]);
+    },
+  );
 });
 
 describe('a write', () => {
-  const getKeyTimes = ({ adapters }: TestClient): readonly number[] =>
+  const getKeyTimestamps = ({ adapters }: TestClient): readonly number[] =>
     adapters.requests.map(({ headers }) =>
       Number.parseInt(headers['idempotency-key']?.replace('-', '').slice(0, 12) ?? '', 16),
     );
-  const keyAheadResponse = jsonResponse(
+  const futureTimestampResponse = jsonResponse(
     400,
     { code: 'DHT_ERR_KEY_TIME_AHEAD', outcome: 'not-applied' },
     { date: 'Thu, 01 Jan 1970 00:01:00 GMT' },
   );
 
-  test('has a unique idempotency key with the current time', async () => {
+  test('has a unique idempotency key that contains the current time', async () => {
     const clock = new NodeClock();
     clock.wallNow = () => 5 as WallMs;
     const client = new TestClient([jsonResponse(204, null)], clock);
     await client.remove();
     await client.remove();
-    expect(getKeyTimes(client)).toEqual([5, 5]);
+    expect(getKeyTimestamps(client)).toEqual([5, 5]);
     expect(new Set(client.adapters.requests.map(({ headers }) => headers['idempotency-key'])).size).toBe(2);
   });
 
   test("is retried once, using the node's clock, if its idempotency key has a future timestamp", async () => {
-    const client = new TestClient([keyAheadResponse, jsonResponse(204, null), keyAheadResponse]);
+    const client = new TestClient([futureTimestampResponse, jsonResponse(204, null), futureTimestampResponse]);
     expect(await client.remove()).toMatchObject({ kind: 'ok' });
     expect(await client.remove()).toMatchObject({ kind: 'error', reason: 'DHT_ERR_KEY_TIME_AHEAD' });
-    expect(getKeyTimes(client).map((ms) => ms < 70_000)).toEqual([false, true, true, true]);
+    expect(getKeyTimestamps(client).map((ms) => ms < 70_000)).toEqual([false, true, true, true]);
   });
 
   test('is resent without an idempotency key if the node rejects the key as too old', async () => {

@@ -16,6 +16,7 @@ beforeEach(() => {
 describe('argument forms', () => {
   const run = (line: string): Promise<number> => runCommandLine(line.split(' '), adapters.createDeps(), OPTIONS);
 
+  // `see` and `run` are the public names of the viewer and operator roles.
   test.each([
     ['user --role see --create-buckets add bob --role=run', { roles: ['see', 'run'], mayCreateBuckets: true }],
     ['key --expires 2030-01-01 add bob', { expires: '2030-01-01' }],
@@ -59,7 +60,7 @@ describe('retrying an upload from stdin', () => {
     return runCommandLine(['put', '-', '--name', 'a'], { ...deps, http }, OPTIONS);
   }
 
-  test('keeps the chunk that the rejected attempt was waiting for', async () => {
+  test('does not lose a chunk whose read was pending when the first attempt was rejected', async () => {
     const retryStarted = Promise.withResolvers<undefined>();
     adapters.input = (async function* () {
       yield Buffer.from('a');

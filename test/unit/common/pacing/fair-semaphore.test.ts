@@ -9,7 +9,7 @@ test('waiting clients are served round-robin', async () => {
   expect(order.join('')).toBe('aabaa');
 });
 
-test('failed work releases its weight, and oversized work runs alone', async () => {
+test('a failed task releases its permits, and a task that needs more than the capacity runs alone', async () => {
   const semaphore = new FairSemaphore(new NodeClock(), 2);
   const failed = semaphore.run('a', 1, () => Promise.reject(new Error('failed')));
   const oversized = semaphore.run('a', 3, () => Promise.resolve('done'));
@@ -26,7 +26,7 @@ test('a queue of CPU-bound work yields to the event loop', async () => {
   await all;
 });
 
-test('a client at its own capacity does not block other clients', async () => {
+test('a client at the per-client limit does not block other clients', async () => {
   const semaphore = new FairSemaphore(new NodeClock(), 3, 2);
   const started: string[] = [];
   const stalled = Promise.withResolvers<void>();

@@ -17,13 +17,13 @@ const SHA = hash('sha256', BODY, 'hex');
 const createCluster = (rules: Rules = ALL_RULES): ReplicaRing =>
   new ReplicaRing(4, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3)), rules);
 
-function record(hlc: number): LiveRecord {
+function buildRecord(hlc: number): LiveRecord {
   const base = live(ballot(hlc, 2));
   if (base.kind !== 'object') throw new Error(base.kind);
   return { ...base, body: { bodyId: BODY_ID, size: BODY.length, sha256: SHA, where: 'inline', chunkCrcs: [] } };
 }
 
-const prepare = (hlc: number, epoch = 2, body: Buffer | null = BODY): PrepareRequest => ({
+const buildPrepare = (hlc: number, epoch = 2, body: Buffer | null = BODY): PrepareRequest => ({
   kind: 'prepare',
   epoch,
   name: 'n',
@@ -32,12 +32,12 @@ const prepare = (hlc: number, epoch = 2, body: Buffer | null = BODY): PrepareReq
   body,
 });
 
-const accept = (cluster: ReplicaRing, hlc: number, epoch = 2): AcceptRequest => ({
+const buildAccept = (cluster: ReplicaRing, hlc: number, epoch = 2): AcceptRequest => ({
   kind: 'accept',
   epoch,
   name: 'n',
   ballot: ballot(hlc, epoch),
-  record: record(hlc),
+  record: buildRecord(hlc),
   holders: cluster.nodes.map((node) => node.id),
 });
 
@@ -56,14 +56,14 @@ beforeEach(() => {
   cluster = createCluster();
 });
 
-describe('replies wait for fsync', () => {
-  test('for promises, acceptances, rejections and reads', async () => {
+describe('fsync before reply', () => {
+  test('PREPARE, ACCEPT, rejection and read replies wait for fsync', async () => {
     const { replica, store } = cluster.node(0);
     store.hold();
     const pendingReplies = [
-      replica.prepare(prepare(5), 1_000),
-      replica.prepare(prepare(4), 1_000),
-      replica.accept(accept(cluster, 5), 100),
+      replica.prepare(buildPrepare(5), 1_000),
+      replica.prepare(buildPrepare(4), 1_000),
+      replica.accept(buildAccept(cluster, 5), 100),
     ];
     const read = replica.read({ kind: 'read', epoch: 2, name: 'n', wantBody: false }, 1_000);
     for (const reply of [...pendingReplies, read]) expect(await isSettled(reply)).toBe(false);
@@ -75,50 +75,50 @@ describe('replies wait for fsync', () => {
     ]);
     expect(await read).toMatchObject({ kind: 'read-reply', accepted: { ballot: ballot(5, 2) } });
   });
-  test('unless the rule is disabled', async () => {
+  test('replies do not wait if the replyAfterFsync rule is disabled', async () => {
     const { replica, store } = createCluster({ ...ALL_RULES, replyAfterFsync: false }).node(0);
     store.hold();
-    expect(await isSettled(replica.prepare(prepare(5), 1_000))).toBe(true);
+    expect(await isSettled(replica.prepare(buildPrepare(5), 1_000))).toBe(true);
   });
 });
 
-describe('the epoch fence', () => {
-  test('returns the layout to a sender with an older epoch, and only the epoch to one with a newer epoch', async () => {
+describe('layout epoch check', () => {
+  test("replies stale-epoch on a mismatch, and includes the layout only if the sender's epoch is older", async () => {
     const { replica, views } = createCluster().node(0);
-    expect(await replica.prepare(prepare(5, 1), 1_000)).toEqual({
+    expect(await replica.prepare(buildPrepare(5, 1), 1_000)).toEqual({
       kind: 'stale-epoch',
       epoch: 2,
       layout: views.view.layout,
     });
-    expect(await replica.prepare(prepare(5, 3), 1_000)).toEqual({ kind: 'stale-epoch', epoch: 2, layout: null });
+    expect(await replica.prepare(buildPrepare(5, 3), 1_000)).toEqual({ kind: 'stale-epoch', epoch: 2, layout: null });
   });
   test('rejects a request for a key that the node does not replicate', async () => {
-    expect(await createCluster().node(3).replica.prepare(prepare(5), 1_000)).toMatchObject({
+    expect(await createCluster().node(3).replica.prepare(buildPrepare(5), 1_000)).toMatchObject({
       kind: 'fault',
       code: 'DHT_ERR_CONFLICT',
     });
   });
   test('holds requests while a new layout is being persisted, then checks the epoch', async () => {
     const { replica, views } = cluster.node(0);
-    const { promise: barrier, resolve: open } = Promise.withResolvers<void>();
+    const { promise: barrier, resolve: releaseBarrier } = Promise.withResolvers<void>();
     views.closed = barrier;
-    const reply = replica.prepare(prepare(5), 1_000);
+    const reply = replica.prepare(buildPrepare(5), 1_000);
     expect(await isSettled(reply)).toBe(false);
     const ids = cluster.nodes.map((node) => node.id);
     await views.adopt(createSingleRangeLayout(3, ids, ids.slice(0, 3)));
     views.closed = null;
-    open();
+    releaseBarrier();
     expect(await reply).toMatchObject({ kind: 'stale-epoch', epoch: 3 });
   });
   test.each([
-    ['prepare', (cluster: ReplicaRing) => cluster.node(0).replica.prepare(prepare(5), 1_000)],
+    ['prepare', (cluster: ReplicaRing) => cluster.node(0).replica.prepare(buildPrepare(5), 1_000)],
     [
       'accept',
       (cluster: ReplicaRing) =>
         cluster
           .node(0)
           .replica.accept(
-            { ...accept(cluster, 5), record: { ...record(5), body: { ...record(5).body, size: 0 } } },
+            { ...buildAccept(cluster, 5), record: { ...buildRecord(5), body: { ...buildRecord(5).body, size: 0 } } },
             1_000,
           ),
     ],
@@ -135,13 +135,13 @@ describe('the epoch fence', () => {
       const cluster = createCluster();
       const { replica, store, views } = cluster.node(0);
       // Store the body first, so that only the layout change delays the ACCEPT.
-      await replica.prepare(prepare(4), 1_000);
-      const { promise: barrier, resolve: open } = Promise.withResolvers<void>();
+      await replica.prepare(buildPrepare(4), 1_000);
+      const { promise: barrier, resolve: releaseBarrier } = Promise.withResolvers<void>();
       views.closed = barrier;
       const reply = send(cluster);
       cluster.clock.nowMs += waitedMs;
       views.closed = null;
-      open();
+      releaseBarrier();
       expect((await reply).kind === 'fault').toBe(isExpired);
       if (isExpired) expect(store.head(KEY)).toMatchObject({ promised: ballot(4, 2) });
     }
@@ -151,23 +151,23 @@ describe('the epoch fence', () => {
     const { promise: first, resolve: openFirst } = Promise.withResolvers<void>();
     const { promise: second, resolve: openSecond } = Promise.withResolvers<void>();
     let checkCount = 0;
-    // The barrier is a promise while a layout is being persisted. Return null only once, as if another layout
-    // followed.
+    // `layoutBarrier` returns a promise while a layout is being persisted. The single null between the two promises
+    // simulates a second layout that arrives immediately after the first.
     const barriers = [first, first, null, second, second, null, null];
     jest
       .spyOn(views, 'layoutBarrier')
       .mockImplementation(() => barriers[Math.min(checkCount++, barriers.length - 1)] ?? null);
-    const reply = replica.prepare(prepare(5), 1_000);
+    const reply = replica.prepare(buildPrepare(5), 1_000);
     openFirst();
     expect(await isSettled(reply)).toBe(false);
     openSecond();
     expect(await reply).toMatchObject({ state: 'promised' });
   });
-  test('admits any epoch if the rule is disabled', async () => {
+  test('accepts any epoch if the epochFence rule is disabled', async () => {
     expect(
       await createCluster({ ...ALL_RULES, epochFence: false })
         .node(0)
-        .replica.prepare(prepare(5, 1), 1_000),
+        .replica.prepare(buildPrepare(5, 1), 1_000),
     ).toMatchObject({ state: 'promised' });
   });
 });
@@ -175,42 +175,46 @@ describe('the epoch fence', () => {
 describe('bodies', () => {
   test('ACCEPT fetches a missing body before accepting the record', async () => {
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
-    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
+    expect(await cluster.node(0).replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
     expect(cluster.node(0).store.hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('a repeated ACCEPT refetches a corrupt body before succeeding', async () => {
     const { replica, store } = cluster.node(0);
     await store.stage(KEY, BODY_ID, BODY);
-    await replica.accept(accept(cluster, 5), 1_000);
+    await replica.accept(buildAccept(cluster, 5), 1_000);
     store.corruptBody(BODY_ID, null);
-    expect(await replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+    expect(await replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
-    expect(await replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
+    expect(await replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
     expect(store.hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('ACCEPT fails and changes nothing if no replica has the body', async () => {
-    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+    expect(await cluster.node(0).replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({
+      state: 'body-missing',
+    });
     expect(cluster.node(0).store.head(KEY)).toBeNull();
   });
   test('a fetched body with the wrong digest is rejected', async () => {
     await cluster.node(1).store.stage(KEY, BODY_ID, Buffer.from('jello'));
-    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+    expect(await cluster.node(0).replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({
+      state: 'body-missing',
+    });
   });
   test('ACCEPT honors a promise made while the body was being fetched', async () => {
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
     cluster.interfere = (_from, _to, request) => {
-      if (request.kind === 'body-fetch') void cluster.node(0).replica.prepare(prepare(9, 2, null), 1_000);
+      if (request.kind === 'body-fetch') void cluster.node(0).replica.prepare(buildPrepare(9, 2, null), 1_000);
       return undefined;
     };
-    expect(await cluster.node(0).replica.accept(accept(cluster, 5), 1_000)).toMatchObject({
+    expect(await cluster.node(0).replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({
       state: 'rejected',
       promised: ballot(9, 2),
     });
   });
-  test('a rejected PREPARE still stages its body', async () => {
+  test('a rejected PREPARE still stores its body for a later ACCEPT', async () => {
     const { replica, store } = createCluster().node(0);
-    await replica.prepare(prepare(9, 2, null), 1_000);
-    expect(await replica.prepare(prepare(5), 1_000)).toMatchObject({ state: 'rejected', isStaged: true });
+    await replica.prepare(buildPrepare(9, 2, null), 1_000);
+    expect(await replica.prepare(buildPrepare(5), 1_000)).toMatchObject({ state: 'rejected', isStaged: true });
     expect(store.hasBody(KEY, BODY_ID)).toBe(true);
   });
   test('bodies are served in any epoch', async () => {
@@ -234,8 +238,8 @@ test('inspect reports the stored record and the digest of the stored bytes', asy
     sha256: null,
     promised: ZERO_BALLOT,
   });
-  await replica.prepare(prepare(5), 1_000);
-  await replica.accept(accept(cluster, 5), 100);
+  await replica.prepare(buildPrepare(5), 1_000);
+  await replica.accept(buildAccept(cluster, 5), 100);
   expect(await replica.inspect({ kind: 'inspect', name: 'n' }, 100)).toMatchObject({
     sha256: SHA,
     isDurable: true,

@@ -38,7 +38,7 @@ async function scrape(snapshots: readonly (ClusterHealthSnapshot | null)[]): Pro
   );
 }
 
-test('a node without a cluster omits dht_node_info and reports unsafe', async () => {
+test('before joining a cluster, omits dht_node_info and sets dht_ring_safe (fully replicated) to 0', async () => {
   const values = await scrape([
     null,
     buildSnapshot({ clusterId: null, isSafe: false, isRemovable: true, members: [] }),
@@ -47,7 +47,7 @@ test('a node without a cluster omits dht_node_info and reports unsafe', async ()
   expect([values['dht_ring_safe'], values['dht_node_safe_to_remove']]).toEqual(['0', '1']);
 });
 
-test('reports identity, health and removability', async () => {
+test('reports the node identity, cluster health, and whether the node is safe to remove', async () => {
   expect(await scrape([buildSnapshot({})])).toEqual({
     'dht_node_info{cluster_id="c1",node_id="n1",zone="a"}': '1',
     dht_ring_safe: '1',

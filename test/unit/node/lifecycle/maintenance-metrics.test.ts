@@ -14,7 +14,7 @@ const report: MaintenanceStats = {
   removedSegments: 7,
 };
 
-describe('log maintenance metrics', () => {
+describe('log compaction and checkpoint metrics', () => {
   test('counters add the delta since the previous scrape and gauges report current values', () => {
     const values = new Map<string, number>();
     let scrape = (): void => undefined;

@@ -11,7 +11,7 @@ describe('memory limit', () => {
     expect(getMemoryLimit(0, 16 * GIB)).toBe(16 * GIB);
   });
 
-  test('determines the index budget (half of it), unless a budget is configured', () => {
+  test('sets the index memory budget to half of the limit, unless a budget is configured', () => {
     expect(getIndexMemoryBudget(null, GIB)).toBe(GIB / 2);
     expect(getIndexMemoryBudget(700, GIB)).toBe(700 * 2 ** 20);
   });
