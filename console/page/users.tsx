@@ -12,9 +12,9 @@ import { formatCount, formatDate } from './formats.ts';
 import { showToast, showErrorToast } from './toast.tsx';
 import { ActionForm, CopyField, Dialog, Field, ErrorMessage, useRequest, getFormValue } from './widgets.tsx';
 
-/** The API calls these `rights`. */
+/** Bucket permissions. `rights` is the API's field name for them. */
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
-/** Labels, keyed by the role's API name. */
+/** Role labels. `see`, `run` and `own` are the API's names for the viewer, operator and admin roles. */
 const ROLES = {
   see: 'Viewer: view cluster status',
   run: 'Operator: manage the cluster',

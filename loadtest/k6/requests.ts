@@ -16,7 +16,10 @@ export interface ApiRequest {
 
 const COLLECTION = api === 's3' ? `/${bucket}` : '/v1/objects';
 
-/** The metadata header that stores a body's generation; see lib/payload.ts. */
+/**
+ * Builds the metadata header for the write's sequence number (`generation`), from which a reader derives the expected
+ * body.
+ */
 export function buildGenerationHeader(generation: number): Fields {
   return { [api === 's3' ? 'x-amz-meta-generation' : 'x-dht-meta-generation']: String(generation) };
 }

@@ -1,6 +1,7 @@
 /**
- * Classifies gateway responses. A failed write counts as not applied only if it was never sent, got a 4xx, or the
- * response reports "not-applied". Any other failure has an unknown outcome and is never counted as data loss.
+ * Classifies gateway responses. A failed write counts as not applied only if it was never sent, if the status is 4xx,
+ * or if the response body reports "not-applied". Any other failure has an unknown outcome and is never counted as data
+ * loss.
  */
 
 /** An HTTP response, independent of the client library. */
@@ -48,10 +49,13 @@ export function toWriteResult(response: HttpResponse): WriteResult {
   };
 }
 
-/** Classifies a GET response. Calls `body` only for a 200. */
+/**
+ * Classifies a GET response. `generation` is the write's sequence number, stored as object metadata. Calls `digestBody`
+ * only for a 200.
+ */
 export function toReadResult(
   response: HttpResponse,
-  body: () => { readonly size: number; readonly sha256: string },
+  digestBody: () => { readonly size: number; readonly sha256: string },
 ): ReadResult {
   if (response.status === 404) return { kind: 'absent' };
   if (response.status !== 200) return { kind: 'unavailable', detail: describeResponse(response) };
@@ -59,7 +63,7 @@ export function toReadResult(
     kind: 'found',
     version: getVersion(response) ?? '',
     generation: Number(response.header('x-amz-meta-generation') ?? response.header('x-dht-meta-generation') ?? NaN),
-    ...body(),
+    ...digestBody(),
   };
 }
 
@@ -82,8 +86,9 @@ export function describeResponse(response: HttpResponse): string {
 }
 
 /**
- * Compares two /v1 versions (`epoch-clock-node` in hex) or two S3 version IDs (the clock in hex); negative if `a` is
- * older. AWS treats version IDs as opaque, but ours increase for each key, which is how stale reads are detected.
+ * Compares two /v1 versions (`epoch-clock-node` in hex) or two S3 version IDs (the clock in hex). Returns a negative
+ * number if `a` is older. Unlike in AWS, version IDs increase with each write to a key, so the load test uses them to
+ * detect stale reads.
  */
 export function compareVersions(a: string, b: string): number {
   const [aEpoch = '', aClock = '0', aNode = ''] = a.split('-');

@@ -1,4 +1,7 @@
-/** Log-normally distributed body sizes from 1 KiB to 8 MiB, with a latency threshold per size class. */
+/**
+ * Writes and reads back objects with log-normally distributed sizes from 1 KiB to 8 MiB. Each size class has its own
+ * latency threshold.
+ */
 import exec from 'k6/execution';
 import { sampleLogNormalSize, SeededRandom, SIZE_CLASSES, getSizeClass } from '../lib/keys.ts';
 import { KeyChecker } from '../lib/key-checker.ts';
@@ -21,13 +24,13 @@ export const options = buildOptions(
       executor: 'constant-vus',
       vus: 1,
       duration: `${profile.warmupSeconds}s`,
-      exec: 'journey',
+      exec: 'writeAndVerify',
       gracefulStop: '0s',
     },
     main: {
       executor: 'ramping-vus',
       startVUs: 1,
-      exec: 'journey',
+      exec: 'writeAndVerify',
       gracefulStop: '30s',
       gracefulRampDown: '30s',
       ...afterWarmup(),
@@ -44,15 +47,15 @@ export const options = buildOptions(
 
 export const setup = (): SetupData => prepare(keys, 0);
 
-export async function journey(): Promise<void> {
+export async function writeAndVerify(): Promise<void> {
   random ??= new SeededRandom(seed * 1_000_003 + exec.vu.idInTest);
   const size = sampleLogNormalSize(random);
-  const generation = exec.vu.iterationInInstance + 1;
+  const writeSequence = exec.vu.iterationInInstance + 1;
   const key = keys.exclusive(exec.vu.idInTest, random.below(KEYS_PER_USER));
   const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isExclusive: true, initial: null });
   checkers.set(key, checker);
   exec.vu.metrics.tags['size'] = getSizeClass(size);
-  checker.recordWrite(generation, await store.put(key, generation, payload(key, generation, size)));
+  checker.recordWrite(writeSequence, await store.put(key, writeSequence, payload(key, writeSequence, size)));
   recorder.recordCheck(checker.checkRead(await store.get(key)));
   store.verifyAndPruneNoncurrent(key);
 }

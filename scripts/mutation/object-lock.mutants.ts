@@ -1,4 +1,7 @@
-/** Object Lock, and the checks that keep versions from being overwritten. */
+/**
+ * Mutants for Object Lock and for the checks that prevent versions from being overwritten. Each entry is [injected bug,
+ * original code, replacement]. `ending` is the stored name of the attribute that flags a version as being deleted.
+ */
 import { mutantsOf, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -6,7 +9,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/objects/object-lock.ts',
     ['test/unit/model/objects/object-lock.test.ts'],
     [
-      ['a legal hold does not protect', 'if (hasLegalHold(record)) return true;', ''],
+      ['a legal hold does not prevent deletion', 'if (hasLegalHold(record)) return true;', ''],
       ['a bypass overrides a legal hold', 'if (hasLegalHold(record))', 'if (hasLegalHold(record) && !isBypassed)'],
       ['retention ends early', 'retention.untilMs > nowMs', 'retention.untilMs > nowMs + 1'],
       ['a bypass overrides COMPLIANCE', "isBypassed && retention.mode === 'GOVERNANCE'", 'isBypassed'],
@@ -27,7 +30,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       ['the current version is not flagged before its deletion', 'isVersioned && !isDeleting(record)', 'false'],
       [
-        'an unflagged version loses its noncurrent copy',
+        'the noncurrent copy of a version is deleted although the version is not flagged for deletion',
         'if (isDeleting(current)) await this.#tombstoneNoncurrent',
         'await this.#tombstoneNoncurrent',
       ],
@@ -66,8 +69,8 @@ export const MUTANTS: readonly Mutant[] = [
         'condition: ifNoncurrentIsStale(record)',
         "condition: { kind: 'none' }",
       ],
-      ['an inherited deletion flag counts', "&& getAttribute(record, 'modified') !== null", ''],
-      ['an update makes an inherited deletion flag count', ", ending: isDeleting(record) ? 'yes' : null", ''],
+      ['a deletion flag inherited from another version is honored', "&& getAttribute(record, 'modified') !== null", ''],
+      ['a metadata update activates an inherited deletion flag', ", ending: isDeleting(record) ? 'yes' : null", ''],
       [
         'an unversioned write destroys a locked null version',
         '!isNull(record) || this.#isLocked(record)',
@@ -88,10 +91,10 @@ export const MUTANTS: readonly Mutant[] = [
         "if (bucket !== null && bucket.versioning !== 'off') return VERSIONING_CHANGED;",
         '',
       ],
-      ['a locked leftover version loses its ID', 'if (this.#isLocked(version)) return LOCKED;', ''],
+      ['a locked version in an unversioned bucket loses its ID', 'if (this.#isLocked(version)) return LOCKED;', ''],
       ['an unknown outcome is reported as not applied', "if (kind !== 'precondition-failed') return null;", ''],
-      ['a slow upload ignores new versioning', '? null : VERSIONING_CHANGED', '? null : null'],
-      ['a slow upload ignores a new bucket', '? null : BUCKET_CREATED', '? null : null'],
+      ['a slow upload ignores that versioning was enabled meanwhile', '? null : VERSIONING_CHANGED', '? null : null'],
+      ['a slow upload ignores that the bucket was created meanwhile', '? null : BUCKET_CREATED', '? null : null'],
       [
         'a slow upload ignores an unavailable bucket',
         'this.#recheckBucket(authz, request).catch(unavailable)',

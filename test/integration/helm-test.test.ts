@@ -37,7 +37,7 @@ afterAll(async () => {
   await cluster.stop();
 });
 
-async function run(
+async function runScript(
   script: string,
   args: readonly string[],
   environment: Readonly<Record<string, string>>,
@@ -55,28 +55,28 @@ async function run(
   return { isOk: code === 0, output };
 }
 
-test('object-test writes, reads and deletes an object using the first token in the file', async () => {
+test('object-test.mjs writes, reads and deletes an object using the first token in the file', async () => {
   const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('tls.crt') };
-  expect(await run('object-test.mjs', [node.url], environment)).toEqual({
+  expect(await runScript('object-test.mjs', [node.url], environment)).toEqual({
     isOk: true,
     output: expect.stringContaining('Object write, read and delete succeeded'),
   });
 });
 
-test('object-test fails if the gateway presents an untrusted certificate', async () => {
+test('object-test.mjs fails if the gateway presents an untrusted certificate', async () => {
   const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('other.crt') };
-  expect(await run('object-test.mjs', [node.url], environment)).toEqual({
+  expect(await runScript('object-test.mjs', [node.url], environment)).toEqual({
     isOk: false,
     output: expect.stringContaining('certificate'),
   });
 });
 
-test('ring-test checks the member count without a token', async () => {
-  expect(await run('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '1'], {})).toEqual({
+test("ring-test.mjs checks the cluster's member count without a token", async () => {
+  expect(await runScript('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '1'], {})).toEqual({
     isOk: true,
     output: expect.stringContaining('All 1 pods belong to one cluster'),
   });
-  expect(await run('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '2'], {})).toEqual({
+  expect(await runScript('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '2'], {})).toEqual({
     isOk: false,
     output: expect.stringContaining('1 pods, expected 2'),
   });

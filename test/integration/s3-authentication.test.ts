@@ -21,8 +21,8 @@ const send = (method: string, target: string, overrides: Partial<RawRequest> = {
 const presign = (method: string, path: string, query: Record<string, string> = {}, signedHost = host): string =>
   `${path}?${signedQuery(ROOT_KEY, { method, host: signedHost, path }, query)}`;
 const signV2 = (text: string): string => createHmac('sha1', ROOT_KEY.secret).update(text).digest('base64');
-const head = async (path: string) => await gateway.send('HEAD', path);
-const latin1 = (text: string): string => Buffer.from(text).toString('latin1');
+const headObject = async (path: string) => await gateway.send('HEAD', path);
+const toLatin1 = (text: string): string => Buffer.from(text).toString('latin1');
 
 describe('Signature Version 4', () => {
   test('a repeated header is signed and applied with its values joined by a comma', async () => {
@@ -30,16 +30,16 @@ describe('Signature Version 4', () => {
     const headers = signedHeaders(ROOT_KEY, { method: 'PUT', host, path: '/files/repeated', headers: signed });
     const splitHeaders = { ...headers, 'x-amz-meta-list': ['a', 'b'], 'content-type': ['text/plain', 'x'] };
     expect((await send('PUT', '/files/repeated', { headers: splitHeaders })).status).toBe(200);
-    expect((await head('/files/repeated')).headers).toMatchObject(signed);
+    expect((await headObject('/files/repeated')).headers).toMatchObject(signed);
   });
 
   test('metadata that ends in the byte 0xA0 is preserved in headers and in the query', async () => {
     const metadata = { 'x-amz-meta-title': 'voilà' };
     const headers = signedHeaders(ROOT_KEY, { method: 'PUT', host, path: '/files/header', headers: metadata });
-    await send('PUT', '/files/header', { headers: { ...headers, 'x-amz-meta-title': latin1('voilà') } });
+    await send('PUT', '/files/header', { headers: { ...headers, 'x-amz-meta-title': toLatin1('voilà') } });
     await send('PUT', presign('PUT', '/files/query', metadata));
     for (const path of ['/files/header', '/files/query'])
-      expect((await head(path)).headers['x-amz-meta-title']).toBe(latin1('voilà'));
+      expect((await headObject(path)).headers['x-amz-meta-title']).toBe(toLatin1('voilà'));
   });
 
   test('signed query parameters act as case-insensitive headers, and a header cannot override them', async () => {
@@ -47,7 +47,7 @@ describe('Signature Version 4', () => {
     expect((await send('PUT', url, { headers: { 'x-amz-meta-owner': 'mallory' } })).code).toBe('AccessDenied');
     expect((await send('PUT', url, { headers: { 'x-amz-meta-owner': 'alice' } })).status).toBe(200);
     expect((await send('PUT', url)).status).toBe(200);
-    expect((await head('/files/hoisted')).headers['x-amz-meta-owner']).toBe('alice');
+    expect((await headObject('/files/hoisted')).headers['x-amz-meta-owner']).toBe('alice');
     const duplicateUrl = presign('PUT', '/files/hoisted', { 'X-Amz-Meta-Owner': 'a', 'x-amz-meta-owner': 'b' });
     expect((await send('PUT', duplicateUrl)).code).toBe('InvalidArgument');
   });
@@ -69,7 +69,7 @@ describe('Signature Version 4', () => {
     expect([copy.code, (await gateway.send('GET', '/files/b')).code]).toEqual(['InvalidArgument', 'NoSuchKey']);
   });
 
-  test('re-encoding a target invalidates the signature if it changes the meaning', async () => {
+  test('re-encoding the URL invalidates the signature only if the decoded value changes', async () => {
     const url = presign('GET', '/files', { prefix: 'a b+%FF' });
     expect((await send('GET', url.replace('%20', '+'))).status).toBe(200);
     for (const [from, to] of [
@@ -81,13 +81,13 @@ describe('Signature Version 4', () => {
     expect((await send('GET', presign('GET', '/files/a%20b').replace('%20', '+'))).code).toBe('SignatureDoesNotMatch');
   });
 
-  test('the host of an absolute-form target is the one that must be signed', async () => {
+  test('an absolute-form request target overrides the Host header in the signature check', async () => {
     const url = presign('GET', '/payroll/a');
     expect((await send('GET', `http://${host}${url}`, { headers: { host: 'other' } })).status).toBe(200);
     expect((await send('GET', `http://other${url}`)).code).toBe('SignatureDoesNotMatch');
   });
 
-  test('/v1 verifies the payload hash and requires its own headers to be signed', async () => {
+  test('the /v1 API verifies the payload hash and requires x-dht-* headers to be signed', async () => {
     const request = { method: 'PUT', host, path: '/v1/users/bob', body: '{}' };
     const headers = signedHeaders(ROOT_KEY, request);
     expect((await send('PUT', request.path, { headers, body: '{"roles":["own"]}' })).status).toBe(400);
@@ -112,7 +112,7 @@ describe('Signature Version 2', () => {
   };
 
   test.each(['%61cl', 'retention', 'x-amz-copy-source=payroll/a', 'X-Amz-Signature=0&x-amz-acl=public-read'])(
-    'an Authorization header does not cover an added ?%s',
+    'appending ?%s to a request signed with an Authorization header is rejected',
     async (query) => {
       const date = new Date().toUTCString();
       const headers = { date, authorization: `AWS ${ROOT_KEY.id}:${signV2(`PUT\n\n\n${date}\n/files/v2`)}` };
@@ -126,7 +126,10 @@ describe('Signature Version 2', () => {
     const url = presignV2(target, 'PUT\n\nimage/png\nEXPIRES\nx-amz-meta-a:b  c\n', '/files/boto');
     expect((await send('PUT', url, { headers: { 'content-type': 'text/html' } })).code).toBe('SignatureDoesNotMatch');
     expect((await send('PUT', url, { headers: { 'content-type': 'image/png' } })).status).toBe(200);
-    expect((await head('/files/boto')).headers).toMatchObject({ 'content-type': 'image/png', 'x-amz-meta-a': 'b  c' });
+    expect((await headObject('/files/boto')).headers).toMatchObject({
+      'content-type': 'image/png',
+      'x-amz-meta-a': 'b  c',
+    });
   });
 
   test('two signed parameters cannot be merged into one', async () => {
@@ -142,7 +145,7 @@ describe('Signature Version 2', () => {
     expect((await send('GET', presignV2('/a?', 'GET\n\n\nEXPIRES\n', '/payroll/a/'), { headers })).status).toBe(403);
   });
 
-  test('is not accepted on /v1', async () => {
+  test('is rejected by the /v1 API', async () => {
     expect((await send('GET', presignV2('/v1/users?', 'GET\n\n\nEXPIRES\n', '/v1/users'))).status).toBe(401);
   });
 });
@@ -157,13 +160,13 @@ describe('virtual hosts', () => {
     expect((await gateway.send('GET', '/payroll/a')).text).toBe('confidential');
   });
 
-  test('a preflight request for a presigned key under v1/ is handled by the CORS rules', async () => {
+  test("a preflight request for an object key that starts with v1/ uses the bucket's CORS rules", async () => {
     const headers = { host: 'files.s3.test', origin: 'https://a.example', 'access-control-request-method': 'PUT' };
     const url = presign('PUT', '/v1/a', {}, headers.host);
     expect((await send('OPTIONS', url, { headers })).code).toBe('AccessForbidden');
   });
 
-  test('CompleteMultipartUpload returns a Location in the style of the request', async () => {
+  test("CompleteMultipartUpload returns a Location in the request's addressing style", async () => {
     const path = '/a%3Fb%23c';
     for (const [prefix, requestHost] of [
       ['', 'files.s3.test'],
@@ -200,7 +203,7 @@ describe('POST Object', () => {
     ];
     const response = await post(fields, "dir/$'?à");
     expect(response.head).toContain(`location: http://${host}/files/up/%24'%3F%C3%A0\r\n`);
-    expect((await head('/files/up/%24%27%3F%C3%A0')).headers['x-amz-meta-name']).toBe(latin1("$'?à"));
+    expect((await headObject('/files/up/%24%27%3F%C3%A0')).headers['x-amz-meta-name']).toBe(toLatin1("$'?à"));
     expect((await post([['key', '${filename}']], 'evil', [['starts-with', '$key', '$']])).code).toBe('AccessDenied');
   });
 
@@ -216,7 +219,7 @@ describe('POST Object', () => {
     ]);
     expect(response.head).toContain('x-amz-server-side-encryption: AES256');
     expect(response.head).toContain(`x-amz-checksum-sha1: ${sha1}`);
-    expect((await head('/files/confirmed')).headers['x-amz-meta-a']).toBe('1,2');
+    expect((await headObject('/files/confirmed')).headers['x-amz-meta-a']).toBe('1,2');
   });
 
   test.each<readonly [string, readonly Field[], string]>([
@@ -246,7 +249,7 @@ describe('POST Object', () => {
     ],
   ])('a form with %s is rejected', async (_label, fields, code) => {
     expect((await post([['key', 'rejected'], ...fields])).code).toBe(code);
-    expect((await head('/files/rejected')).status).toBe(404);
+    expect((await headObject('/files/rejected')).status).toBe(404);
   });
 
   test('an empty file name does not create an empty key', async () => {
@@ -254,7 +257,7 @@ describe('POST Object', () => {
   });
 
   test('starts-with applies to every type in a Content-Type list', async () => {
-    const withType = (type: string) =>
+    const postWithContentType = (type: string) =>
       post(
         [
           ['key', 'typed'],
@@ -263,18 +266,18 @@ describe('POST Object', () => {
         'f',
         [['starts-with', '$Content-Type', 'image/']],
       );
-    expect((await withType('image/png, image/gif')).status).toBe(204);
-    expect((await withType('image/png,text/html')).code).toBe('AccessDenied');
+    expect((await postWithContentType('image/png, image/gif')).status).toBe(204);
+    expect((await postWithContentType('image/png,text/html')).code).toBe('AccessDenied');
   });
 
-  test('a request signed in its header must match its payload hash', async () => {
+  test('a POST signed with an Authorization header must match its payload hash', async () => {
     const body = encodeForm([['key', 'hashed']]);
     const headers = {
       ...signedHeaders(ROOT_KEY, { method: 'POST', host, path: '/files', body }),
       'content-type': FORM_TYPE,
     };
     const swapped = await send('POST', '/files', { headers, body: encodeForm([['key', 'swapped']]) });
-    expect([swapped.code, (await head('/files/swapped')).status]).toEqual(['XAmzContentSHA256Mismatch', 404]);
+    expect([swapped.code, (await headObject('/files/swapped')).status]).toEqual(['XAmzContentSHA256Mismatch', 404]);
     expect((await send('POST', '/files', { headers, body })).status).toBe(204);
   });
 });

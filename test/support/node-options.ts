@@ -1,6 +1,9 @@
 import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
 
-/** Default options for tests that construct a `DhtNode` directly. */
+/**
+ * Default options for tests that construct a `DhtNode` directly. A null `outAfterMs` disables the automatic removal of
+ * down nodes.
+ */
 export const BASE_NODE_OPTIONS = {
   bootstrapExpect: 1,
   isAutoJoinDisabled: false,

@@ -1,6 +1,6 @@
 /**
- * Background load for fault tests. Writes and reads small objects through the gateway Service, retries like a real
- * client, and tracks the acknowledged writes.
+ * Background load for fault tests. Writes and reads small objects through the gateway's Kubernetes Service, retries
+ * like a real client, and tracks the acknowledged writes.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { Agent, request } from 'node:http';
@@ -33,7 +33,7 @@ export function setBearerToken(value: string): void {
 
 export const sha256Hex = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
-/** Sends one request on a new connection, so that the Service balances every attempt. */
+/** Sends one request on a new connection, so that the Service load-balances each attempt separately. */
 export function http(
   method: string,
   url: string,

@@ -32,7 +32,9 @@ const GRANT_HEADERS: readonly (readonly [header: string, permission: Permission]
   ['x-amz-grant-full-control', 'FULL_CONTROL'],
 ];
 
-/** The element that identifies a grantee, by xsi:type, and the matching name in a grant header. */
+/**
+ * For each grantee xsi:type, the XML element that identifies the grantee and the key (`kind`) used in grant headers.
+ */
 const GRANTEE_TYPES = [
   { type: 'CanonicalUser', element: 'ID', kind: 'id' },
   { type: 'AmazonCustomerByEmail', element: 'EmailAddress', kind: 'emailaddress' },
@@ -46,7 +48,7 @@ interface RequestedGrant {
   readonly permission: Permission;
 }
 
-/** An empty header counts as absent. */
+/** Returns whether the request has a non-empty x-amz-acl or x-amz-grant-* header. */
 export function hasAclHeaders(request: S3Request): boolean {
   return (request.header('x-amz-acl') ?? '') !== '' || parseGrantHeaders(request).length > 0;
 }
@@ -98,12 +100,12 @@ function parseGrantHeaders(request: S3Request): readonly RequestedGrant[] {
       .split(',')
       .filter((text) => text.trim() !== '')
       .map((text) => {
-        const at = text.indexOf('=');
-        const kind = text.slice(0, Math.max(at, 0)).trim().toLowerCase();
+        const separatorIndex = text.indexOf('=');
+        const kind = text.slice(0, Math.max(separatorIndex, 0)).trim().toLowerCase();
         return {
           kind,
           value: text
-            .slice(at + 1)
+            .slice(separatorIndex + 1)
             .trim()
             .replace(/^"(.*)"$/, '$1'),
           permission,
@@ -115,19 +117,21 @@ function parseGrantHeaders(request: S3Request): readonly RequestedGrant[] {
 function parseGrantElement(grant: XmlElement): RequestedGrant {
   const permission = PERMISSIONS.find((candidate) => candidate === grant.childText('Permission'));
   const grantee = grant.requireChild('Grantee');
-  const [granteeType, other] = GRANTEE_TYPES.filter(({ element }) => (grantee.childText(element) ?? '') !== '');
+  const [granteeType, extraGranteeType] = GRANTEE_TYPES.filter(
+    ({ element }) => (grantee.childText(element) ?? '') !== '',
+  );
   const declaredType = Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1];
   if (
     permission === undefined ||
     granteeType === undefined ||
-    other !== undefined ||
+    extraGranteeType !== undefined ||
     (declaredType ?? granteeType.type) !== granteeType.type
   )
     throw new S3Error('MalformedACLError', 'A Grant needs a valid Permission and one Grantee that matches its type.');
   return { kind: granteeType.kind, value: grantee.childText(granteeType.element) ?? '', permission };
 }
 
-/** @param knownIds - Accepted without a lookup. */
+/** @param knownIds - Canonical user IDs that are accepted without a lookup. */
 async function resolveGrants(
   request: S3Request,
   grants: readonly RequestedGrant[],

@@ -34,25 +34,28 @@ interface BodyRequest extends HeaderSource {
 type Rejection = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
 
 /**
- * Per-user limit on buffered XML and JSON bodies. They are read before authorization, so any user could exhaust memory.
+ * Per-user limit on buffered XML and JSON bodies. These are read before authorization, so without a limit any user
+ * could exhaust memory.
  */
 const MAX_USER_DOCUMENT_BYTES = 32 * 2 ** 20;
-/** Shorter documents are never rejected. The limit on concurrent requests bounds their memory. */
+/**
+ * Documents up to this size are exempt from the per-user limit. The limit on concurrent requests bounds their memory.
+ */
 const SMALL_DOCUMENT_BYTES = 64 * 1024;
-/** By canonical user ID. Anonymous clients share the key null. */
+/** Buffered bytes per canonical user ID. Anonymous clients share the key null. */
 const bufferedDocumentBytes = new Map<string | null, number>();
 
 export class UploadBody implements BodySource {
   readonly #request: BodyRequest;
-  readonly #raw: RequestBody;
+  readonly #rawBody: RequestBody;
   readonly #decoder: AwsChunkedDecoder | null;
   readonly #md5: Hash = createHash('md5');
   readonly #expectedMd5: string | null;
-  readonly #expected: ExpectedChecksum | null;
+  readonly #expectedChecksum: ExpectedChecksum | null;
   readonly #checksum: RunningChecksum | null;
   readonly #chunks: Buffer[] = [];
   /** Maps each chunk that the consumer holds to its backing buffer and that buffer's reference count. */
-  readonly #inUse = new Map<Buffer, { readonly raw: Buffer; count: number }>();
+  readonly #backingBuffers = new Map<Buffer, { readonly raw: Buffer; count: number }>();
   #etag = '';
   #checksumValue = '';
   #byteCount = 0;
@@ -68,8 +71,8 @@ export class UploadBody implements BodySource {
   constructor(request: BodyRequest, maxBytes: number, expected = parseExpectedChecksum(request, null)) {
     this.#request = request;
     const { exchange, identity, req } = request;
-    const chain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
-    this.#decoder = isAwsChunked(request) ? new AwsChunkedDecoder(chain) : null;
+    const signatureChain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
+    this.#decoder = isAwsChunked(request) ? new AwsChunkedDecoder(signatureChain) : null;
     this.size = getDecodedLength(request);
     if (this.size !== null && this.size > maxBytes)
       throw new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size.', {
@@ -78,9 +81,9 @@ export class UploadBody implements BodySource {
     if (expected?.isTrailing === true && this.#decoder === null)
       throw new S3Error('InvalidRequest', 'x-amz-trailer requires an aws-chunked body.');
     this.#expectedMd5 = parseContentMd5(request);
-    this.#expected = expected;
+    this.#expectedChecksum = expected;
     this.#checksum = expected === null ? null : startChecksum(expected.algorithm);
-    this.#raw = new RequestBody(req, exchange.res, {
+    this.#rawBody = new RequestBody(req, exchange.res, {
       // Allows for aws-chunked framing.
       maxBytes: 2 * maxBytes,
       onBytes: (bytes) => exchange.recordReceived(bytes.length),
@@ -102,7 +105,7 @@ export class UploadBody implements BodySource {
   /** The read or verification error, or null if none has occurred yet. */
   get error(): S3Error | null {
     if (this.#error !== null) return this.#error;
-    return this.#raw.failure === null ? null : new S3Error('IncompleteBody', 'The request body was truncated.');
+    return this.#rawBody.failure === null ? null : new S3Error('IncompleteBody', 'The request body was truncated.');
   }
 
   get isSmall(): boolean {
@@ -110,7 +113,7 @@ export class UploadBody implements BodySource {
   }
 
   /**
-   * Reads a whole inline-sized body. Returns null if the client disconnected.
+   * Buffers a body that is small enough to be stored inline with its metadata. Returns null if the client disconnected.
    *
    * @throws S3Error IncompleteBody or SignatureDoesNotMatch.
    */
@@ -132,7 +135,7 @@ export class UploadBody implements BodySource {
     for (;;) {
       const chunk = this.#chunks.shift();
       if (chunk !== undefined) return chunk;
-      const raw = await this.#raw.next();
+      const raw = await this.#rawBody.next();
       if (raw === null) return null;
       const chunks = this.#decoder === null ? [raw] : this.#decode(this.#decoder, raw);
       // If the buffer is mostly chunk framing, copy the data out. Otherwise a small chunk would pin a much larger
@@ -141,22 +144,22 @@ export class UploadBody implements BodySource {
       const backing = { raw, count: chunks.length };
       for (const decoded of chunks) {
         this.#updateDigests(decoded);
-        if (!isMostlyFraming) this.#inUse.set(decoded, backing);
+        if (!isMostlyFraming) this.#backingBuffers.set(decoded, backing);
         this.#chunks.push(isMostlyFraming ? compactBuffer(decoded) : decoded);
       }
-      if (isMostlyFraming) this.#raw.free(raw);
+      if (isMostlyFraming) this.#rawBody.free(raw);
     }
   }
 
   free(chunk: Buffer): void {
-    const backing = this.#inUse.get(chunk);
+    const backing = this.#backingBuffers.get(chunk);
     if (backing === undefined) return;
-    this.#inUse.delete(chunk);
-    if (--backing.count === 0) this.#raw.free(backing.raw);
+    this.#backingBuffers.delete(chunk);
+    if (--backing.count === 0) this.#rawBody.free(backing.raw);
   }
 
   release(): void {
-    this.#raw.release();
+    this.#rawBody.release();
   }
 
   /** Verifies the body after its last byte has been read. Returns null if it is valid. */
@@ -167,7 +170,7 @@ export class UploadBody implements BodySource {
 
   /** Returns the ETag and the requested checksum. Valid only after `verify`. */
   attributes(): Attributes {
-    const { algorithm } = this.#expected ?? { algorithm: null };
+    const { algorithm } = this.#expectedChecksum ?? { algorithm: null };
     const checksum =
       algorithm === null ? null : encodeChecksum({ algorithm, type: 'FULL_OBJECT', value: this.#checksumValue });
     return { etag: this.#etag, checksum };
@@ -212,13 +215,13 @@ export class UploadBody implements BodySource {
   }
 
   #verifyChecksum(): S3Error | null {
-    const expected = this.#expected;
-    const declared = expected?.isTrailing === true ? toChecksumHeaderName(expected.algorithm) : null;
+    const expected = this.#expectedChecksum;
+    const declaredTrailer = expected?.isTrailing === true ? toChecksumHeaderName(expected.algorithm) : null;
     const trailers = this.#decoder?.trailers ?? new Map<string, string>();
-    if ([...trailers.keys()].some((name) => name !== declared))
+    if ([...trailers.keys()].some((name) => name !== declaredTrailer))
       return new S3Error('MalformedTrailerError', 'The body has a trailer that x-amz-trailer does not declare.');
-    if (declared !== null && !trailers.has(declared))
-      return new S3Error('MalformedTrailerError', `The declared trailer ${declared} is missing.`);
+    if (declaredTrailer !== null && !trailers.has(declaredTrailer))
+      return new S3Error('MalformedTrailerError', `The declared trailer ${declaredTrailer} is missing.`);
     if (this.#checksum === null || expected === null) return null;
     this.#checksumValue = this.#checksum.digest().toString('base64');
     if ([expected.value, ...trailers.values()].some((value) => value !== null && value !== this.#checksumValue))
@@ -239,8 +242,9 @@ export async function readDocument(
   maxBytes: number,
   expected: ExpectedChecksum | null,
 ): Promise<Buffer> {
-  const tooLong = (): S3Error => new S3Error('MaxMessageLengthExceeded', `The body is longer than ${maxBytes} bytes.`);
-  if ((getDecodedLength(request) ?? 0) > maxBytes) throw tooLong();
+  const createTooLongError = (): S3Error =>
+    new S3Error('MaxMessageLengthExceeded', `The body is longer than ${maxBytes} bytes.`);
+  if ((getDecodedLength(request) ?? 0) > maxBytes) throw createTooLongError();
   const body = new UploadBody(request, maxBytes, expected);
   const chunks: Buffer[] = [];
   const user = getCanonicalId(request.identity.principal);
@@ -253,11 +257,13 @@ export async function readDocument(
       checkBufferedBytes(addBufferedBytes(user, chunk.length), length);
     }
   } catch (error) {
-    throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE' ? tooLong() : (body.error ?? error);
+    throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE'
+      ? createTooLongError()
+      : (body.error ?? error);
   } finally {
     body.release();
   }
-  if (length > maxBytes) throw tooLong();
+  if (length > maxBytes) throw createTooLongError();
   const bytes = Buffer.concat(chunks);
   body.verify(() => hash('sha256', bytes, 'hex'));
   if (body.error !== null) throw body.error;
@@ -265,10 +271,10 @@ export async function readDocument(
 }
 
 /**
- * Counts memory against the user's limit on buffered documents until `work` has settled and the response has been sent
- * or abandoned. A client that does not read a large response keeps it in memory.
+ * Counts `byteCount` against the user's limit on buffered documents until `work` has finished and the response has been
+ * sent or abandoned. A large response stays in memory until the client reads it.
  *
- * @param countedBytes - The share of `byteCount` that is the request body, which `readDocument` already counts.
+ * @param countedBytes - The part of `byteCount` that `readDocument` has already counted.
  * @throws S3Error SlowDown, without starting `work`.
  */
 export async function withDocumentMemory<T>(

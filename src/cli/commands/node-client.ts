@@ -45,20 +45,20 @@ export interface FileUpload {
   readonly contentType: string;
   /** Called once per attempt. */
   readonly open: () => Promise<OpenFile>;
-  /** Reports progress. The count is negative after a failed attempt. */
+  /** Reports the bytes sent since the last call. After a failed attempt, a negative count undoes its progress. */
   readonly onBytes: (bytes: number) => void;
 }
 
 /** Client for a node's gateway and admin APIs. All methods throw CommandFailure. */
 export class NodeClient {
   readonly #context: CommandContext;
-  readonly #keys: IdempotencyKeyGenerator;
+  readonly #idempotencyKeys: IdempotencyKeyGenerator;
   #token: Promise<string | null> | null = null;
   #hasWarnedSlow = false;
 
   constructor(context: CommandContext) {
     this.#context = context;
-    this.#keys = new IdempotencyKeyGenerator(context.deps);
+    this.#idempotencyKeys = new IdempotencyKeyGenerator(context.deps);
   }
 
   get #gatewayUrl(): string {
@@ -71,7 +71,7 @@ export class NodeClient {
     // If the source cannot be reopened for a retry, report the failure that caused the retry.
     const open = (): Promise<OpenFile> =>
       upload.open().catch((error: unknown) => {
-        // The retry loop reports an unknown outcome itself.
+        // If the previous attempt had an unknown outcome, the retry loop reports that.
         if (lastFailure === null || lastFailure.exitCode === EXIT.UNKNOWN) throw error;
         const { exitCode, message, code } = lastFailure;
         throw new CommandFailure(exitCode, `${message}; ${getErrorMessage(error)}`, code);
@@ -102,7 +102,7 @@ export class NodeClient {
       // The object does not exist. If an earlier attempt had an unknown outcome, assume that it deleted the object.
       return error.exitCode === EXIT.UNKNOWN;
     }
-    // Some web servers return 200 for any request.
+    // Accept only 204, because an unrelated web server at this URL may return 200 for any request.
     if (response.status !== 204) throw toStatusError(response, this.#gatewayUrl, true);
     return true;
   }
@@ -161,7 +161,8 @@ export class NodeClient {
   }
 
   #toObjectUrl(name: string): string {
-    // The node rejects these too, but a proxy may resolve the dots first. `rm -r` would then delete another object.
+    // The node also rejects dot segments, but a proxy may normalize them first, and `rm -r` would then delete the wrong
+    // object.
     if (hasDotSegment(name))
       throw new CommandFailure(EXIT.USAGE, 'keys with a "." or ".." segment require an S3 client or the console');
     return `${this.#gatewayUrl}/v1/objects/${encodeObjectPath(name)}`;
@@ -173,7 +174,7 @@ export class NodeClient {
 
   async #write(send: (headers: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
     const auth = await this.#getUserAuth();
-    return await writeWithRetries({ clock: this.#context.deps.clock, keys: this.#keys }, (key) =>
+    return await writeWithRetries({ clock: this.#context.deps.clock, keys: this.#idempotencyKeys }, (key) =>
       send(key === null ? auth : { ...auth, 'idempotency-key': key }),
     );
   }

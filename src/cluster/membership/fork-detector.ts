@@ -1,15 +1,14 @@
 /**
- * Handles a layout produced by a forced recovery (an operator's removal of unreachable members without a vote) in which
- * this node did not take part. There are three cases:
+ * Detects split brain (a fork) after a forced recovery, in which an operator removes unreachable members without a vote
+ * and marks them `lost`. A removed node that receives the recovered cluster layout handles three cases:
  *
- * - The removed members have no quorum. This node adopts the layout and rejoins, and uses its data only as a cache.
- * - The removed members still have a quorum for some token range, so the recovery ran on one side of a partition. Both
- *   sides may have acknowledged writes. This node keeps its layout and reports a fork.
- * - Both sides were recovered. Neither ever adopts the other's layout.
+ * - The removed members have no quorum. The node adopts the layout, rejoins, and treats its old data as a cache.
+ * - The removed members still have a quorum for some token range, so both sides of a partition may have acknowledged
+ *   writes. The node keeps its own layout and reports a fork.
+ * - Both sides ran a forced recovery. Neither side ever adopts the other's layout.
  *
  * Members of a recovered cluster also poll the addresses of the removed members, to detect forks and to send the
- * recovered layout to nodes that return.
- * Source: protocol L12; layout/lineage.ts.
+ * recovered layout to nodes that return. Source: protocol L12; layout/lineage.ts.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -50,13 +49,13 @@ export interface ClusterFork {
 export class ForkDetector {
   readonly #deps: ForkDetectorDeps;
   #fork: ClusterFork | null = null;
-  #seenAt: MonotonicMs | null = null;
-  #polledAt: MonotonicMs | null = null;
+  #forkSeenAt: MonotonicMs | null = null;
+  #lastPolledAt: MonotonicMs | null = null;
   #now: MonotonicMs | null = null;
   #pollIndex = 0;
   /** Check results for the members that are not in the recovered layout. */
   readonly #checks = new Map<NodeId, MemberCheck>();
-  #checkedAt: MonotonicMs | null = null;
+  #lastCheckedAt: MonotonicMs | null = null;
 
   constructor(deps: ForkDetectorDeps) {
     this.#deps = deps;
@@ -78,7 +77,7 @@ export class ForkDetector {
     );
     const others = current.members.filter(({ nodeId }) => nodeId !== self.nodeId && !recoveredIds.has(nodeId));
     this.#checkMembers(others, current);
-    const selectWithSelf = (condition: (check: MemberCheck | undefined) => boolean): ReadonlySet<NodeId> =>
+    const selectSelfAndMembers = (condition: (check: MemberCheck | undefined) => boolean): ReadonlySet<NodeId> =>
       new Set([
         self.nodeId,
         ...others.map(({ nodeId }) => nodeId).filter((nodeId) => condition(this.#checks.get(nodeId))),
@@ -86,7 +85,7 @@ export class ForkDetector {
     if (
       !hasQuorumWithout(
         current,
-        selectWithSelf((check) => (check?.failures ?? 0) < MAX_FAILED_CHECKS),
+        selectSelfAndMembers((check) => (check?.failures ?? 0) < MAX_FAILED_CHECKS),
         recoveredIds,
       )
     )
@@ -94,7 +93,7 @@ export class ForkDetector {
     if (
       hasQuorumWithout(
         current,
-        selectWithSelf((check) => check?.isPresent === true),
+        selectSelfAndMembers((check) => check?.isPresent === true),
         recoveredIds,
       )
     )
@@ -103,17 +102,18 @@ export class ForkDetector {
   }
 
   /**
-   * Queries members directly, because the failure detector pings only neighbors and presumes all other nodes are up.
+   * Queries the members directly, because the failure detector pings only ring neighbors. A member is on this node's
+   * side of the fork if its layout is an ancestor ('older') or a descendant ('follows') of `current`.
    */
   #checkMembers(others: readonly LayoutMember[], current: Layout): void {
     const { exchange, times } = this.#deps;
     if (
-      this.#checkedAt !== null &&
+      this.#lastCheckedAt !== null &&
       this.#now !== null &&
-      elapsedMs(this.#checkedAt, this.#now) < times.requestTimeoutMs
+      elapsedMs(this.#lastCheckedAt, this.#now) < times.requestTimeoutMs
     )
       return;
-    this.#checkedAt = this.#now;
+    this.#lastCheckedAt = this.#now;
     for (const member of others) {
       exchange.request<'layout-fetch'>(member, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
         const failures = this.#checks.get(member.nodeId)?.failures ?? 0;
@@ -126,7 +126,7 @@ export class ForkDetector {
 
   recordFork(incoming: Layout): void {
     const isNew = this.#fork?.epoch !== incoming.epoch;
-    this.#seenAt = this.#now;
+    this.#forkSeenAt = this.#now;
     this.#fork = {
       epoch: incoming.epoch,
       members: incoming.members.filter((member) => member.state !== 'lost').map((member) => member.name),
@@ -152,10 +152,14 @@ export class ForkDetector {
   tick(now: MonotonicMs): void {
     this.#now = now;
     const { forkPollMs } = this.#deps.times;
-    if (this.#fork !== null && this.#seenAt !== null && elapsedMs(this.#seenAt, now) > FORK_EXPIRY_POLLS * forkPollMs)
+    if (
+      this.#fork !== null &&
+      this.#forkSeenAt !== null &&
+      elapsedMs(this.#forkSeenAt, now) > FORK_EXPIRY_POLLS * forkPollMs
+    )
       this.#fork = null;
-    if (this.#polledAt !== null && elapsedMs(this.#polledAt, now) < forkPollMs) return;
-    this.#polledAt = now;
+    if (this.#lastPolledAt !== null && elapsedMs(this.#lastPolledAt, now) < forkPollMs) return;
+    this.#lastPolledAt = now;
     const { layout } = this.#deps.layoutState;
     if (layout === null || layout.recoveries.length === 0) return;
     const lostAddresses = new Set(layout.recoveries.flatMap((recovery) => recovery.lost));

@@ -72,7 +72,7 @@ interface NewerEpochPeer {
 export class Membership {
   readonly #options: MembershipOptions;
   readonly #exchange = new Exchange();
-  readonly #table: MemberTable;
+  readonly #memberTable: MemberTable;
   readonly #layoutState: LayoutState;
   readonly #failureDetector: FailureDetector;
   readonly #paxos: LayoutPaxosDriver;
@@ -95,7 +95,7 @@ export class Membership {
     const { self, boot, times } = options;
     const { random, durable, now, metrics = NOOP_MEMBERSHIP_METRICS } = deps;
     const exchange = this.#exchange;
-    this.#table = new MemberTable(self, times, metrics);
+    this.#memberTable = new MemberTable(self, times, metrics);
     this.#layoutState = new LayoutState(
       {
         self: self.nodeId,
@@ -114,20 +114,26 @@ export class Membership {
       now,
     );
     const layoutState = this.#layoutState;
-    const table = this.#table;
+    const table = this.#memberTable;
     const { rules } = options;
-    const shared = { self, exchange, layoutState, table, times, rules };
-    // The labels passed to random.fork() are seeds, so renaming one changes every simulated run.
-    const failureDetector = new FailureDetector({ ...shared, boot, metrics, random: random.fork('failure-watch') });
+    const commonDeps = { self, exchange, layoutState, table, times, rules };
+    // The labels passed to random.fork() only seed the generators. Renaming a label would change every simulated run.
+    const failureDetector = new FailureDetector({ ...commonDeps, boot, metrics, random: random.fork('failure-watch') });
     this.#failureDetector = failureDetector;
     const isUp = (nodeId: NodeId): boolean => failureDetector.isUp(nodeId);
     const isFenced: LayoutPaxosDriverDeps['isFenced'] = (at) => this.#recovery.isFenced(at);
-    this.#paxos = new LayoutPaxosDriver({ ...shared, self: self.nodeId, boot, isFenced, random: random.fork('chain') });
-    this.#recovery = new RecoveryCoordinator({ ...shared, isUp, random: random.fork('recover') });
-    this.#forkDetector = new ForkDetector(shared);
+    this.#paxos = new LayoutPaxosDriver({
+      ...commonDeps,
+      self: self.nodeId,
+      boot,
+      isFenced,
+      random: random.fork('chain'),
+    });
+    this.#recovery = new RecoveryCoordinator({ ...commonDeps, isUp, random: random.fork('recover') });
+    this.#forkDetector = new ForkDetector(commonDeps);
     this.#leader = new LayoutLeader(
       {
-        ...shared,
+        ...commonDeps,
         isUp,
         paxos: this.#paxos,
         unreachable: () => failureDetector.unreachable,
@@ -145,7 +151,7 @@ export class Membership {
       table,
       metrics,
     });
-    this.#leave = new Leave({ ...shared, failureDetector });
+    this.#leave = new Leave({ ...commonDeps, failureDetector });
     if (durable.layout !== null) {
       table.applyLayout(durable.layout, now);
       failureDetector.onLayoutChanged();
@@ -192,7 +198,8 @@ export class Membership {
   }
 
   /**
-   * Returns the largest increase in client latency that a ring neighbor reports: 0 at its baseline, 1 at twice that.
+   * Returns the largest relative increase in client latency that a ring neighbor reports. 0 means baseline latency, and
+   * 1 means twice the baseline.
    */
   getNeighborSlowdown(now: MonotonicMs): number {
     return this.#failureDetector.getNeighborSlowdown(now);
@@ -232,7 +239,7 @@ export class Membership {
 
   /** The downtime and automatic removal decision of each down member. */
   get downMembers(): ReadonlyMap<NodeId, DownMember & { readonly decision: RemovalDecision }> {
-    const { down } = this.#table;
+    const { down } = this.#memberTable;
     const decisions = [...this.#leader.removalDecisions];
     return new Map(
       decisions.flatMap(([nodeId, decision]) => {
@@ -247,7 +254,7 @@ export class Membership {
     return this.#forkDetector.fork;
   }
 
-  /** Local health score, from 0 (healthy) to 8. */
+  /** Lifeguard's local health multiplier, from 0 (healthy) to 8. */
   get awareness(): number {
     return this.#failureDetector.awareness;
   }
@@ -285,6 +292,7 @@ export class Membership {
         return this.#onPeerSeen(event, now);
       case 'layout-seen':
         return void this.#layoutState.offer(event.layout, null);
+      // 'caught' reports that a node has caught up on its new token ranges.
       case 'caught':
         return this.#leader.onLocalCaughtUp(event.epoch, event.rangeEnds, now);
       case 'health':
@@ -298,6 +306,7 @@ export class Membership {
         return this.#bootstrap.deny(event.detail);
       case 'bootstrap':
         return this.#join.bootstrapSingleNode(now);
+      // Orphans are members whose Kubernetes pods no longer exist.
       case 'orphans':
         return this.#leader.removeOrphans(event.names, now);
       case 'remove':
@@ -321,7 +330,7 @@ export class Membership {
     this.#join.tick(now);
     this.#leave.tick(now);
     this.#forkDetector.tick(now);
-    this.#fetchNewer();
+    this.#fetchNewerLayout();
     this.#leader.tick(now);
   }
 
@@ -350,7 +359,7 @@ export class Membership {
         this.#reply(id, this.#leader.serveLeave({ nodeId: from.nodeId, epoch }, request, now));
         return this.#leader.maybePropose(now);
       case 'notify':
-        this.#fetchFrom(request.successor);
+        this.#fetchLayoutFrom(request.successor);
         return this.#reply(id, { kind: 'notify-reply' });
       case 'layout-fetch':
         return this.#reply(id, { kind: 'layout-reply', layout });
@@ -373,8 +382,8 @@ export class Membership {
   }
 
   /**
-   * Adopts an announced layout and replies once it is durable. The reply includes the local layout only if that is
-   * newer.
+   * Adopts an announced layout and replies once that layout is durable. If the local layout is newer, the reply
+   * includes it.
    */
   #serveAnnounce(id: number, from: NodeId, incoming: Layout, now: MonotonicMs): void {
     this.#layoutState.offer(incoming, from);
@@ -394,26 +403,26 @@ export class Membership {
   #onPeerSeen({ peer, clusterId, epoch }: Extract<MembershipEvent, { kind: 'peer-seen' }>, now: MonotonicMs): void {
     const { layout } = this.#layoutState;
     if (layout === null || clusterId !== layout.clusterId || peer.nodeId === this.#options.self.nodeId) return;
-    if (this.#table.recordEpoch(peer.nodeId, epoch)) this.#leader.requestReplan(now);
+    if (this.#memberTable.recordEpoch(peer.nodeId, epoch)) this.#leader.requestReplan(now);
     const { nodeId, name, advertise } = peer;
     if (epoch > layout.epoch) this.#newerEpochPeers.set(nodeId, { target: { nodeId, name, advertise }, epoch });
   }
 
   /** Fetches a newer layout. Deferred to the next tick because the announcement usually arrives first. */
-  #fetchNewer(): void {
+  #fetchNewerLayout(): void {
     const { layout, isChanging } = this.#layoutState;
     if (layout === null || isChanging || this.#isFetching) return;
     for (const [nodeId, newer] of this.#newerEpochPeers) {
       this.#newerEpochPeers.delete(nodeId);
       if (newer.epoch <= layout.epoch) continue;
-      this.#fetchFrom(newer.target, () => {
+      this.#fetchLayoutFrom(newer.target, () => {
         this.#newerEpochPeers.set(nodeId, newer);
       });
       return;
     }
   }
 
-  #fetchFrom(target: NodeRef, onNoReply: () => void = () => undefined): void {
+  #fetchLayoutFrom(target: NodeRef, onNoReply: () => void = () => undefined): void {
     if (this.#isFetching || this.#layoutState.layout === null) return;
     this.#isFetching = true;
     this.#exchange.request<'layout-fetch'>(
@@ -431,10 +440,10 @@ export class Membership {
 
   #onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
     if (layout === null) {
-      this.#table.clear();
+      this.#memberTable.clear();
       this.#newerEpochPeers.clear();
     } else {
-      this.#table.applyLayout(layout, now);
+      this.#memberTable.applyLayout(layout, now);
       this.#exchange.emit({
         kind: 'log',
         level: 'info',

@@ -1,6 +1,6 @@
 /**
- * The owner of a ring position is the first reachable node in its preference list. During a rebalance, the list from
- * before the rebalance (`old`) applies, so ownership switches for the whole ring at once when the rebalance completes.
+ * The owner of a ring position is the first reachable node in its preference list. During a rebalance, the previous
+ * preference list (`old`) still applies. All positions therefore change owner together, when the rebalance completes.
  * Source: protocol#liveness, protocol#layouts; [Dynamo] "Execution of get () and put () operations" (coordinator).
  */
 import type { NodeId } from '../../common/domain/ids.ts';

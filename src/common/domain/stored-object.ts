@@ -34,8 +34,9 @@ interface RecordBase {
   /** The latest MAX_OP_HISTORY operations on this key, oldest first. */
   readonly ops: readonly OpResult[];
   /**
-   * The highest ballot of any purged tombstone that the replicas reported when the key was created. Operations up to
-   * this ballot may be missing from `ops`. Overwrites keep the value (R9).
+   * Operations with a ballot up to this value may be missing from `ops`, because tombstone GC has purged their history.
+   * Set when the key is created, to the highest purged ballot that any replica reported. Overwrites do not change it
+   * (R9).
    */
   readonly historyWatermark: Ballot;
 }

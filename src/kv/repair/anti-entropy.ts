@@ -1,14 +1,13 @@
 /**
- * Anti-entropy: compares this replica with every peer that shares a token range and pulls the records that it lacks. A
- * pass runs immediately after a restart, partition or process pause, and otherwise every `intervalMs`. Peers are
- * compared one at a time, in random order, and failed comparisons are retried with exponential backoff.
+ * Anti-entropy: compares this replica with every peer that shares a token range and pulls any missing records. A pass
+ * runs immediately after a restart, partition or process pause, and otherwise every `intervalMs`. Peers are compared
+ * one at a time, in random order, and failed comparisons are retried with exponential backoff.
  *
- * A comparison descends a Merkle tree. Its root has 256 children, called pages, whose leaves are hash buckets.
- * RangeSync then compares the keys in each differing hash bucket. Token ranges that are being rebalanced are skipped,
- * and a new cluster layout restarts the pass.
+ * A comparison descends a two-level Merkle tree. The root has 256 children, called pages, and each page has 256 hash
+ * buckets. RangeSync then compares the keys in each differing hash bucket. Token ranges that are being rebalanced are
+ * skipped, and a new cluster layout restarts the pass.
  *
- * It is safe to pull from a single peer instead of a quorum, because a lagging node still has all of its own Paxos
- * promises and accepted values.
+ * It is safe to pull from a single peer instead of a quorum, because a lagging node has not lost any Paxos state.
  *
  * Cost: about 100 bytes per identical peer; otherwise 2 KiB, plus 2 KiB per differing page and 1.5 KiB per differing
  * hash bucket. Source: [Dynamo07] "Handling permanent failures: Replica synchronization"; protocol#anti-entropy, R12.
@@ -57,7 +56,7 @@ export class AntiEntropy {
   readonly #pendingPeers = new Set<NodeId>();
   #epoch: Epoch = 0;
   /** Incremented to invalidate the pass in progress. */
-  #generation = 0;
+  #passId = 0;
   #timer: Timer | null = null;
   #retryMs: number;
   /** True after an outage, while this node may be missing writes. */
@@ -100,7 +99,7 @@ export class AntiEntropy {
   }
 
   #cancel(): void {
-    this.#generation += 1;
+    this.#passId += 1;
     this.#timer?.cancel();
     this.#timer = null;
   }
@@ -121,20 +120,20 @@ export class AntiEntropy {
       if (nodeId !== view?.self && view !== null && findSharedRanges(view.layout, view.self, nodeId).length > 0)
         this.#pendingPeers.add(nodeId);
     }
-    this.#comparePendingPeers(this.#generation).catch((error: unknown) => {
+    this.#comparePendingPeers(this.#passId).catch((error: unknown) => {
       // A store failure terminates the node, so there is nothing more to do here.
       if (!(error instanceof DhtError)) throw error;
     });
   }
 
-  async #comparePendingPeers(generation: number): Promise<void> {
+  async #comparePendingPeers(passId: number): Promise<void> {
     const { clock, random, onRun, onPass, log } = this.#deps;
     const remainingPeers = [...this.#pendingPeers];
     while (remainingPeers.length > 0) {
       const [peer] = remainingPeers.splice(random.below(remainingPeers.length), 1) as [NodeId];
       const startedAt = clock.monotonicNow();
       const outcome = await this.#compare(peer);
-      if (generation !== this.#generation) return;
+      if (passId !== this.#passId) return;
       if (outcome === 'superseded') break;
       onRun(outcome === 'done' ? 'ok' : 'failed', elapsedMs(startedAt, clock.monotonicNow()) / 1000);
       if (outcome === 'done') this.#pendingPeers.delete(peer);
@@ -153,7 +152,7 @@ export class AntiEntropy {
   }
 
   #retryPendingPeers(): void {
-    this.#comparePendingPeers(this.#generation).catch((error: unknown) => {
+    this.#comparePendingPeers(this.#passId).catch((error: unknown) => {
       if (!(error instanceof DhtError)) throw error;
     });
   }

@@ -1,14 +1,14 @@
 /**
- * Splits a token range that wraps around zero into two that do not. Within each result, ring order matches the byte
- * order of keys, so a cursor needs only a plain comparison.
+ * Splits a token range (from, to] that wraps around zero into two non-wrapping ranges. Keys in a non-wrapping range
+ * sort in ring order, so a scan cursor can use a plain byte comparison.
  */
 import { ringSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
 
 export function splitWrappingRange(range: TokenRange, keyBits: number): readonly TokenRange[] {
-  const last = (ringSize(keyBits) - 1) as Position;
-  if (range.from < range.to || range.from === last) return [range];
+  const maxPosition = (ringSize(keyBits) - 1) as Position;
+  if (range.from < range.to || range.from === maxPosition) return [range];
   return [
-    { from: range.from, to: last },
-    { from: last, to: range.to },
+    { from: range.from, to: maxPosition },
+    { from: maxPosition, to: range.to },
   ];
 }

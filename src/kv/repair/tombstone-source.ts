@@ -1,10 +1,11 @@
 /**
- * Replica side of tombstone GC: compares tombstones on request and purges them. The replica rechecks its own state and
- * epoch in the same step as the purge instead of trusting the requester. Replies wait for fsync (R1).
+ * Replica side of tombstone GC: compares tombstones on request and purges them. The replica does not trust the
+ * requester: it rechecks its own state and layout epoch atomically with the purge. Replies wait for fsync (R1).
  *
- * A tombstone must also have reached half the minimum age by this node's clock. This tolerates normal skew, but
- * prevents one node with a fast clock from purging a tombstone while clients are still retrying. Source: protocol R13;
- * register/tombstone-purge.ts.
+ * The replica also requires that half of the minimum tombstone age has elapsed by its own clock. This tolerates normal
+ * skew, but prevents a requester with a fast clock from purging a tombstone while clients are still retrying.
+ *
+ * Source: protocol R13; register/tombstone-purge.ts. The `rules` flags are always true, except in tests.
  */
 import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -50,9 +51,9 @@ export class TombstoneSource {
   async compare({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const stale = checkEpochFence(views, epoch, rules);
-    if (stale !== null) return stale;
-    // The requester's clock is probably ahead. An empty reply makes it skip these tombstones for now.
+    const staleEpochReply = checkEpochFence(views, epoch, rules);
+    if (staleEpochReply !== null) return staleEpochReply;
+    // The requester's clock is probably ahead. After an empty reply, the requester skips these tombstones for now.
     if (!entries.every(({ key, ballot }) => this.#isOldEnough(key, ballot)))
       return { kind: 'tombstones-reply', epoch, isEqual: [] };
     const isEqual = entries.map(
@@ -66,8 +67,8 @@ export class TombstoneSource {
   async purge({ epoch, entries }: PurgeRequest): Promise<PurgeReply | StaleEpochReply> {
     const { store, views, rules, onPurged } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const stale = checkEpochFence(views, epoch, rules);
-    if (stale !== null) return stale;
+    const staleEpochReply = checkEpochFence(views, epoch, rules);
+    if (staleEpochReply !== null) return staleEpochReply;
     const purgeable = entries.filter(
       ({ key, ballot }) =>
         this.#isStableReplica(key) &&
@@ -82,7 +83,7 @@ export class TombstoneSource {
     return { kind: 'erase-reply', epoch, purgedCount };
   }
 
-  /** Test only: purges without rechecking the register, in violation of R13. */
+  /** Test only: injects a bug by purging without rechecking the key's Paxos state (violates R13). */
   async #purgeUnchecked(entries: PurgeRequest['entries']): Promise<void> {
     const { store, views } = this.#deps;
     const keyBits = views.current()?.layout.keyBits ?? 0;
@@ -95,12 +96,12 @@ export class TombstoneSource {
   }
 
   #isOldEnough(key: ObjectKey, ballot: Ballot): boolean {
-    const head = this.#deps.store.head(key);
+    const indexEntry = this.#deps.store.head(key);
     const now = this.#deps.clock.wallNow();
     const { ageMs, minSinceAcceptMs } = this.#minAges;
     return (
-      head?.kind !== 'tombstone' ||
-      (now - getBallotWallMs(head.version) >= MIN_AGE_FRACTION * ageMs &&
+      indexEntry?.kind !== 'tombstone' ||
+      (now - getBallotWallMs(indexEntry.version) >= MIN_AGE_FRACTION * ageMs &&
         now - getBallotWallMs(ballot) >= MIN_AGE_FRACTION * minSinceAcceptMs)
     );
   }
@@ -114,10 +115,10 @@ export class TombstoneSource {
 
   #getAcceptorState(key: ObjectKey): AcceptorState {
     const { store } = this.#deps;
-    const head = store.head(key);
+    const indexEntry = store.head(key);
     return {
-      promised: head?.promised ?? ZERO_BALLOT,
-      accepted: head?.accepted ?? ZERO_BALLOT,
+      promised: indexEntry?.promised ?? ZERO_BALLOT,
+      accepted: indexEntry?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(key),
     };
   }

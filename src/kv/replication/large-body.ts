@@ -1,9 +1,9 @@
 /**
- * Reads large bodies for clients. A replica that holds the body is located before the response starts, and the body is
- * then streamed from the nearest one. Replicas verify each chunk's checksum before sending it.
+ * Reads large object bodies for clients. Before the response starts, the coordinator locates a replica that stores the
+ * body (a holder), and then streams from the nearest holder. Replicas verify each chunk's checksum before sending it.
  *
- * If no replica has the body, the object was replaced after its record was read, and the caller must read the record
- * again. Source: protocol#reads, R8.
+ * If no replica has the body, the object was replaced after its metadata was read, and the caller must read the
+ * metadata again. Source: protocol#reads, R8.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
@@ -59,8 +59,8 @@ export function openStored(
 }
 
 /**
- * Finds a replica that has the body and returns `holders` with that replica first, or null if none is found. The probe
- * also keeps a replaced body readable for a short time.
+ * Finds a replica that has the body and returns `holders` with that replica first, or null if none is found. If the
+ * object was just overwritten, the probe also briefly delays the deletion of the old body.
  */
 export function locateBody(
   context: OperationContext,

@@ -1,6 +1,6 @@
 /**
- * Resolves an epoch mismatch between a coordinator and a replica by giving the newer layout to the node that is behind.
- * The operation then continues under its original deadline. Source: protocol R3.
+ * Resolves a mismatch between the cluster layout versions (epochs) of a coordinator and a replica, by giving the newer
+ * layout to the node that is behind. The operation then continues under its original deadline. Source: protocol R3.
  */
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
@@ -8,12 +8,12 @@ import type { StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { OperationContext } from './operation-context.ts';
 
 /**
- * `superseded`: this node now has a newer layout; restart the round. `peer-updated`: the replica received this node's
- * layout; resend the request. `failed`: neither.
+ * `superseded`: this node now has a newer layout and must restart the Paxos round. `peer-updated`: the replica adopted
+ * this node's layout, so the request can be resent. `failed`: neither node was updated.
  */
 export type ExchangeOutcome = 'superseded' | 'peer-updated' | 'failed';
 
-/** Exchanges layouts with a replica that rejected a request sent in `epoch`. Never rejects. */
+/** Exchanges layouts with a replica that rejected a request sent in `epoch`. Never throws. */
 export async function exchangeLayouts(
   context: OperationContext,
   epoch: Epoch,

@@ -1,10 +1,9 @@
 /**
  * Token bucket that limits this node's retries, which would otherwise add load when the replicas are already
- * overloaded. Tokens accrue over time and with each successful operation, and each retry takes one.
+ * overloaded. Tokens accrue over time and with each successful operation. Each retry takes one token.
  *
- * If no token is left, the retry is delayed by at most `waitMsMax`. It never fails, because the client would then
- * retry, which costs more. In the worst case, each operation therefore retries once every `waitMsMax`. Source:
- * protocol#overload.
+ * If the bucket is empty, the retry is delayed by at most `waitMsMax`. The retry is not rejected, because a retry by
+ * the client would cost more. Source: protocol#overload.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 

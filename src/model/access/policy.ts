@@ -19,16 +19,20 @@ export type PolicyResult = 'allow' | 'deny' | 'none' | 'unknown';
 export interface PolicyRequest {
   readonly principal: Principal;
   readonly action: Action;
-  /** The request's main action, if `action` is a secondary one. It determines which condition keys apply. */
+  /**
+   * The request's main action, if `action` is an additional one that the request requires. Condition keys are selected
+   * by the main action.
+   */
   readonly primaryAction?: Action;
   readonly bucket: string;
   readonly key: string | null;
   readonly conditionValues: ConditionValues;
   /**
-   * If true, conditions with unknown values do not cause a denial. The caller must authorize again once they are known.
+   * If true, conditions with unknown values do not cause a denial. The caller must authorize again once the values are
+   * known.
    */
   readonly isProvisional?: boolean;
-  /** Limits the total cost of the evaluations that share it, in addition to the limit on each. */
+  /** A CPU budget shared by several evaluations. MAX_EVALUATION_STEPS still applies to each evaluation. */
   readonly sharedBudget?: Budget | undefined;
 }
 
@@ -68,7 +72,7 @@ class Evaluation implements MatchContext {
   readonly #action: string;
   readonly #resource: string;
   readonly #values = new Map<string, readonly string[] | undefined>();
-  #unknownReads = 0;
+  #unknownValueCount = 0;
 
   constructor(request: PolicyRequest, budget: Budget) {
     this.budget = budget;
@@ -92,10 +96,10 @@ class Evaluation implements MatchContext {
     ];
     let isKnown = true;
     for (const test of tests) {
-      const unknownReads = this.#unknownReads;
-      const holds = test();
-      if (this.#unknownReads > unknownReads) isKnown = false;
-      else if (!holds) return false;
+      const previousUnknownCount = this.#unknownValueCount;
+      const isSatisfied = test();
+      if (this.#unknownValueCount > previousUnknownCount) isKnown = false;
+      else if (!isSatisfied) return false;
     }
     return isKnown ? true : undefined;
   }
@@ -106,12 +110,15 @@ class Evaluation implements MatchContext {
   #getValues(key: string): readonly string[] {
     if (!this.#values.has(key)) this.#values.set(key, getRequestValues(this.#request, key));
     const values = this.#values.get(key);
-    if (values === undefined) this.#unknownReads++;
+    if (values === undefined) this.#unknownValueCount++;
     return values ?? [];
   }
 }
 
-/** A key that does not apply to the action has no value, so an ignored header or parameter cannot satisfy it. */
+/**
+ * Returns the values of a condition key, or undefined if they are not known yet. A key that does not apply to the
+ * action has no values, so a client cannot satisfy a condition with a header that the operation ignores.
+ */
 function getRequestValues(request: PolicyRequest, key: string): readonly string[] | undefined {
   const { principal, action, primaryAction, conditionValues } = request;
   const name = getPrincipalName(principal);
@@ -127,11 +134,11 @@ export function isPublicPolicy(policy: Policy): boolean {
   for (const { isDeny, principals, conditions } of policy) {
     if (isDeny || !principals.includes('*')) continue;
     // Negated, IfExists and ForAllValues conditions also match requests that omit the key.
-    const limits = conditions.filter(
+    const restrictiveConditions = conditions.filter(
       (candidate) => !candidate.isNegated && !candidate.isIfExists && candidate.setOperator !== 'ForAllValues',
     );
-    if (limits.some(isLimitedToFixedUsers)) continue;
-    const ranges = limits.map(findNarrowRanges).find((found) => found !== null);
+    if (restrictiveConditions.some(isLimitedToFixedUsers)) continue;
+    const ranges = restrictiveConditions.map(findNarrowRanges).find((found) => found !== null);
     if (ranges === undefined) return true;
     for (const { family, prefixLength } of ranges)
       if (family === 'ipv4') ipv4Addresses += 2 ** (ADDRESS_BITS.ipv4 - prefixLength);

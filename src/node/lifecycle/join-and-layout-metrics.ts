@@ -19,11 +19,11 @@ export class JoinAndLayoutMetrics {
   readonly #attempts: Counter;
   readonly #joinSeconds: Histogram;
   readonly #lastChange: Gauge;
-  #hasServed = false;
+  #hasRecordedJoinDuration = false;
   #getExpectedMembers: () => number | null = () => null;
 
-  /** @param source - Returns the current layout and this node's ID, or null if there is no layout yet. */
-  constructor(meter: Meter, clock: Clock, source: () => { readonly layout: Layout; readonly self: NodeId } | null) {
+  /** @param getLayout - Returns the current layout and this node's ID, or null if there is no layout yet. */
+  constructor(meter: Meter, clock: Clock, getLayout: () => { readonly layout: Layout; readonly self: NodeId } | null) {
     this.#clock = clock;
     this.#startedAt = clock.monotonicNow();
     this.#attempts = meter.counter({
@@ -53,7 +53,7 @@ export class JoinAndLayoutMetrics {
     let cached: { readonly layout: Layout; readonly checksum: number } | null = null;
     meter.onScrape(() => {
       expected.set(this.#getExpectedMembers() ?? 0);
-      const current = source();
+      const current = getLayout();
       if (current === null) {
         checksum.set(0);
         tokens.set(0);
@@ -66,9 +66,9 @@ export class JoinAndLayoutMetrics {
     });
   }
 
-  /** Sets the source of the orchestrator's desired member count, which returns null if unknown. */
-  setExpectedMembers(members: () => number | null): void {
-    this.#getExpectedMembers = members;
+  /** @param getCount - Returns the StatefulSet's desired replica count, or null if unknown. */
+  setExpectedMembers(getCount: () => number | null): void {
+    this.#getExpectedMembers = getCount;
   }
 
   recordJoinAttempt(result: JoinAttempt): void {
@@ -81,8 +81,8 @@ export class JoinAndLayoutMetrics {
 
   /** Records the join duration on the first call. Later calls have no effect. */
   recordServing(): void {
-    if (this.#hasServed) return;
-    this.#hasServed = true;
+    if (this.#hasRecordedJoinDuration) return;
+    this.#hasRecordedJoinDuration = true;
     this.#joinSeconds.observe(elapsedMs(this.#startedAt, this.#clock.monotonicNow()) / 1000);
   }
 }

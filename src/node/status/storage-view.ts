@@ -25,6 +25,10 @@ const INDEX_FULL_MESSAGE =
   'The key index is nearly out of memory. Writes to new keys fail with 507 if too many of their replicas are ' +
   'affected; reads, overwrites and deletes still work. Raise --index-memory, add a node, or delete objects.';
 
+/**
+ * In the result, `level: 'ample'` means enough free space, and `ballastBytes` is the size of a reserve file that is
+ * deleted to free space when the volume fills up.
+ */
 export function buildStorageView(
   space: SpaceView,
   index: IndexMemory,
@@ -51,7 +55,7 @@ export function buildStorageView(
     ...(lastRejection === null ? [] : [`A recent write ran out of space: ${lastRejection}.`]),
     ...(index.isFull ? [INDEX_FULL_MESSAGE] : []),
     ...(isSlow ? [SLOW_MESSAGE] : []),
-    // `unhealed` is the API's field name for corrupt objects not yet repaired.
+    // `unhealed` is the API's field name for the number of corrupt objects not yet repaired.
     ...(scrub.unhealed > 0
       ? [`${scrub.unhealed} corrupt objects are being repaired from other replicas. Check the volume.`]
       : []),

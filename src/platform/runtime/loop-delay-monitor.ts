@@ -11,7 +11,9 @@ export class LoopDelayMonitor {
   readonly #sampleMs: number;
   readonly #histogram: ReturnType<typeof monitorEventLoopDelay>;
 
-  /** @param sampleMs - Sampling interval. Each sample wakes the process; shorter delays may be missed. */
+  /**
+   * @param sampleMs - Sampling interval. Each sample wakes the process. Delays shorter than the interval may be missed.
+   */
   constructor(sampleMs: number) {
     this.#sampleMs = sampleMs;
     this.#histogram = monitorEventLoopDelay({ resolution: sampleMs });
@@ -20,7 +22,7 @@ export class LoopDelayMonitor {
 
   /** Returns the delays since the previous call and resets the histogram. */
   take(): LoopDelays {
-    const delays = { medianMs: this.#percentileMs(50), p99Ms: this.#percentileMs(99) };
+    const delays = { medianMs: this.#getPercentileMs(50), p99Ms: this.#getPercentileMs(99) };
     this.#histogram.reset();
     return delays;
   }
@@ -29,7 +31,7 @@ export class LoopDelayMonitor {
     this.#histogram.disable();
   }
 
-  #percentileMs(percentile: number): number {
+  #getPercentileMs(percentile: number): number {
     const histogram = this.#histogram;
     return histogram.count === 0 ? 0 : Math.max(0, histogram.percentile(percentile) / 1e6 - this.#sampleMs);
   }

@@ -1,4 +1,4 @@
-/** Reads the files that settings refer to. Errors name the corresponding flag. */
+/** Reads the files that settings refer to, such as TLS keys. Error messages include the setting's command-line flag. */
 import { stat } from 'node:fs/promises';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
@@ -14,7 +14,7 @@ export interface SettingFile {
 export class SettingFiles {
   readonly #files: Pick<LocalFiles, 'read'>;
   readonly #entries: readonly SettingFile[];
-  /** Caches pipe contents, because a pipe can be read only once and files are reread to detect changes. */
+  /** Contents of named pipes. Files are reread to detect changes, but a pipe can be read only once. */
   readonly #pipeCache = new Map<string, Buffer>();
 
   constructor(files: Pick<LocalFiles, 'read'>, entries: readonly SettingFile[]) {

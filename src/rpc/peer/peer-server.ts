@@ -1,7 +1,7 @@
 /**
- * The server side of the peer protocol. At the connection limit, it closes the oldest connection that has not sent
- * HELLO. If there is none, it closes the oldest connection from a node outside the cluster, or else the new connection.
- * It never evicts an established connection from a cluster member.
+ * The server side of the peer protocol. At the connection limit, the server closes the oldest connection that has not
+ * sent HELLO, or failing that the oldest connection from a non-member, or failing that the new connection. An
+ * established connection from a cluster member is never evicted.
  */
 import type { ByteNetwork, ByteStream, Listener } from '../../common/ports/byte-network.ts';
 import type { Timer } from '../../common/ports/clock.ts';
@@ -19,14 +19,14 @@ export class PeerServer {
   readonly #deps: PeerServerDeps;
   readonly #options: PeerOptions;
   /** Open connections, oldest first. */
-  readonly #open = new Set<ServerConnection>();
+  readonly #openConnections = new Set<ServerConnection>();
   /** The open connections, plus closed ones whose stream has not been released yet. */
-  readonly #connections = new Set<ServerConnection>();
+  readonly #allConnections = new Set<ServerConnection>();
   #listener: Listener | null = null;
-  #sweepTimer: Timer | null = null;
-  #stopping: { readonly promise: Promise<void>; readonly resolve: () => void } | null = null;
-  /** Warnings in the current sweep interval. Only the first is logged. */
-  #warnings = 0;
+  #timeoutCheckTimer: Timer | null = null;
+  #shutdown: { readonly promise: Promise<void>; readonly resolve: () => void } | null = null;
+  /** Warnings since the last periodic timeout check. Only the first is logged. */
+  #warningCount = 0;
 
   constructor(deps: PeerServerDeps, options: PeerOptions) {
     this.#deps = deps;
@@ -47,40 +47,40 @@ export class PeerServer {
       },
     );
     this.#listener = listener;
-    if (this.#stopping === null) this.#scheduleSweep();
+    if (this.#shutdown === null) this.#scheduleTimeoutCheck();
     else await listener.close();
     return listener.port;
   }
 
   /** Stops listening and closes all connections. Resolves when every stream has been released. */
   async stop(): Promise<void> {
-    if (this.#stopping === null) {
-      this.#stopping = Promise.withResolvers<void>();
-      this.#sweepTimer?.cancel();
-      for (const connection of [...this.#connections])
+    if (this.#shutdown === null) {
+      this.#shutdown = Promise.withResolvers<void>();
+      this.#timeoutCheckTimer?.cancel();
+      for (const connection of [...this.#allConnections])
         connection.close({ kind: 'ended', code: null, detail: 'the node is stopping' });
-      if (this.#connections.size === 0) this.#stopping.resolve();
+      if (this.#allConnections.size === 0) this.#shutdown.resolve();
     }
-    await Promise.all([this.#listener?.close(), this.#stopping.promise]);
+    await Promise.all([this.#listener?.close(), this.#shutdown.promise]);
   }
 
   #accept(stream: ByteStream): void {
     const connection = new ServerConnection(this.#deps, this.#options, stream, {
       onClosed: (closedConnection, reason) => {
-        this.#open.delete(closedConnection);
+        this.#openConnections.delete(closedConnection);
         this.#reportClose(closedConnection, reason);
       },
       onReleased: (releasedConnection) => {
-        this.#connections.delete(releasedConnection);
-        if (this.#connections.size === 0) this.#stopping?.resolve();
+        this.#allConnections.delete(releasedConnection);
+        if (this.#allConnections.size === 0) this.#shutdown?.resolve();
       },
     });
-    this.#connections.add(connection);
-    this.#open.add(connection);
+    this.#allConnections.add(connection);
+    this.#openConnections.add(connection);
     connection.start();
-    if (this.#stopping !== null) {
+    if (this.#shutdown !== null) {
       connection.close({ kind: 'ended', code: null, detail: 'the node is stopping' });
-    } else if (this.#open.size > this.#options.acceptedConnectionsMax) {
+    } else if (this.#openConnections.size > this.#options.acceptedConnectionsMax) {
       this.#deps.meters.connectionFailures.add('limit', 1);
       this.#selectForEviction(connection).close({ kind: 'ended', code: null, detail: 'too many connections' });
     }
@@ -88,7 +88,7 @@ export class PeerServer {
 
   #selectForEviction(newest: ServerConnection): ServerConnection {
     let nonMember: ServerConnection | null = null;
-    for (const connection of this.#open) {
+    for (const connection of this.#openConnections) {
       if (connection === newest) continue;
       const { peer } = connection;
       if (peer === null) return connection;
@@ -108,15 +108,15 @@ export class PeerServer {
   }
 
   #warn(fields: LogFields): void {
-    if (this.#warnings++ === 0) this.#deps.log.warn('Rejected peer connection', fields);
+    if (this.#warningCount++ === 0) this.#deps.log.warn('Rejected peer connection', fields);
   }
 
-  #scheduleSweep(): void {
-    this.#sweepTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
-      this.#warnings = 0;
+  #scheduleTimeoutCheck(): void {
+    this.#timeoutCheckTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
+      this.#warningCount = 0;
       const now = this.#deps.clock.monotonicNow();
-      for (const connection of [...this.#connections]) connection.sweep(now);
-      this.#scheduleSweep();
+      for (const connection of [...this.#allConnections]) connection.sweep(now);
+      this.#scheduleTimeoutCheck();
     });
   }
 }

@@ -1,6 +1,9 @@
 /**
  * Messages of the per-key Paxos protocol: PREPARE, ACCEPT and READ. These are on the hot path of every put and get, so
- * their codecs are hand-written. They avoid intermediate objects and do not copy the inline body.
+ * their codecs are hand-written to avoid intermediate objects and copies of the body.
+ *
+ * In all messages, `name` is the object key, `epoch` is the cluster layout version, and `watermark` is the highest
+ * ballot that tombstone GC has purged in the key's token range.
  */
 import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
@@ -52,8 +55,9 @@ export interface AcceptReply {
   readonly kind: 'accept-reply';
   readonly epoch: Epoch;
   /**
-   * `body-missing`: not accepted, because no holder supplied the body. `body-pulling`: not accepted yet, because a
-   * large body is still downloading. The proposer should retry; `pulledBytes` reports the progress.
+   * `body-missing`: not accepted, because none of the `holders` supplied the body. `body-pulling`: not accepted yet,
+   * because the replica is still downloading a large body. In that case the proposer should retry, and `pulledBytes`
+   * reports the progress.
    */
   readonly state: 'accepted' | 'rejected' | 'body-missing' | 'body-pulling';
   readonly pulledBytes: number;
@@ -77,7 +81,7 @@ export interface ReadReply {
   readonly body: Buffer | null;
 }
 
-/** Maximum keys per `ballots` request, chosen so that the reply fits in a frame head. */
+/** Maximum keys per `ballots` request, chosen so that the reply fits in the header section of a frame. */
 export const MAX_BALLOT_KEYS = 1024;
 
 const prepareState = field.oneOf(['promised', 'rejected']);
@@ -90,27 +94,27 @@ export const REGISTER_MESSAGES = defineMessages({
     minVersion: 3,
     replies: ['prepare-reply', 'stale-epoch'],
     bodyBytesMax: MAX_INLINE_BODY_BYTES,
-    write: (w, m: PrepareRequest) => {
-      w.u64(m.epoch);
-      w.text(m.name);
-      w.ballot(m.ballot);
-      w.bool(m.staged !== null);
-      if (m.staged === null) return field.NO_BODY;
-      w.hex(m.staged.bodyId, 16);
-      w.hex(m.staged.sha256, 32);
-      return m.body ?? field.NO_BODY;
+    write: (writer, message: PrepareRequest) => {
+      writer.u64(message.epoch);
+      writer.text(message.name);
+      writer.ballot(message.ballot);
+      writer.bool(message.staged !== null);
+      if (message.staged === null) return field.NO_BODY;
+      writer.hex(message.staged.bodyId, 16);
+      writer.hex(message.staged.sha256, 32);
+      return message.body ?? field.NO_BODY;
     },
-    read: (r, body): PrepareRequest => {
-      const epoch = r.u64();
-      const name = field.name.read(r);
-      const ballot = r.ballot();
-      if (r.bool())
+    read: (reader, body): PrepareRequest => {
+      const epoch = reader.u64();
+      const name = field.name.read(reader);
+      const ballot = reader.ballot();
+      if (reader.bool())
         return {
           kind: 'prepare',
           epoch,
           name,
           ballot,
-          staged: { bodyId: r.hex(16) as BodyId, sha256: r.hex(32) },
+          staged: { bodyId: reader.hex(16) as BodyId, sha256: reader.hex(32) },
           body,
         };
       if (body.length > 0) throw new DecodeError('PREPARE has a body but no staging information');
@@ -120,23 +124,23 @@ export const REGISTER_MESSAGES = defineMessages({
   'prepare-reply': {
     type: 0x41,
     minVersion: 3,
-    write: (w, m: PrepareReply) => {
-      w.u64(m.epoch);
-      prepareState.write(w, m.state);
-      w.ballot(m.promised);
-      w.optional(m.accepted, field.accepted.write);
-      w.ballot(m.watermark);
-      w.bool(m.isStaged);
+    write: (writer, message: PrepareReply) => {
+      writer.u64(message.epoch);
+      prepareState.write(writer, message.state);
+      writer.ballot(message.promised);
+      writer.optional(message.accepted, field.accepted.write);
+      writer.ballot(message.watermark);
+      writer.bool(message.isStaged);
       return field.NO_BODY;
     },
-    read: (r): PrepareReply => ({
+    read: (reader): PrepareReply => ({
       kind: 'prepare-reply',
-      epoch: r.u64(),
-      state: prepareState.read(r),
-      promised: r.ballot(),
-      accepted: r.optional(field.accepted.read),
-      watermark: r.ballot(),
-      isStaged: r.bool(),
+      epoch: reader.u64(),
+      state: prepareState.read(reader),
+      promised: reader.ballot(),
+      accepted: reader.optional(field.accepted.read),
+      watermark: reader.ballot(),
+      isStaged: reader.bool(),
     }),
   },
   accept: {
@@ -144,38 +148,38 @@ export const REGISTER_MESSAGES = defineMessages({
     channel: 'data',
     minVersion: 3,
     replies: ['accept-reply', 'stale-epoch'],
-    write: (w, m: AcceptRequest) => {
-      w.u64(m.epoch);
-      w.text(m.name);
-      w.ballot(m.ballot);
-      writeRecord(w, m.record);
-      w.list(m.holders, field.nodeId.write);
+    write: (writer, message: AcceptRequest) => {
+      writer.u64(message.epoch);
+      writer.text(message.name);
+      writer.ballot(message.ballot);
+      writeRecord(writer, message.record);
+      writer.list(message.holders, field.nodeId.write);
       return field.NO_BODY;
     },
-    read: (r): AcceptRequest => ({
+    read: (reader): AcceptRequest => ({
       kind: 'accept',
-      epoch: r.u64(),
-      name: field.name.read(r),
-      ballot: r.ballot(),
-      record: readRecord(r),
-      holders: r.list(MAX_MEMBERS, 16, field.nodeId.read),
+      epoch: reader.u64(),
+      name: field.name.read(reader),
+      ballot: reader.ballot(),
+      record: readRecord(reader),
+      holders: reader.list(MAX_MEMBERS, 16, field.nodeId.read),
     }),
   },
   'accept-reply': {
     type: 0x43,
     minVersion: 3,
-    write: (w, m: AcceptReply) => {
-      w.u64(m.epoch);
-      acceptState.write(w, m.state);
-      w.ballot(m.promised);
-      if (m.state === 'body-pulling') w.u64(m.pulledBytes);
+    write: (writer, message: AcceptReply) => {
+      writer.u64(message.epoch);
+      acceptState.write(writer, message.state);
+      writer.ballot(message.promised);
+      if (message.state === 'body-pulling') writer.u64(message.pulledBytes);
       return field.NO_BODY;
     },
-    read: (r): AcceptReply => {
-      const epoch = r.u64();
-      const state = acceptState.read(r);
-      const promised = r.ballot();
-      return { kind: 'accept-reply', epoch, state, pulledBytes: state === 'body-pulling' ? r.u64() : 0, promised };
+    read: (reader): AcceptReply => {
+      const epoch = reader.u64();
+      const state = acceptState.read(reader);
+      const promised = reader.ballot();
+      return { kind: 'accept-reply', epoch, state, pulledBytes: state === 'body-pulling' ? reader.u64() : 0, promised };
     },
   },
   read: {
@@ -183,32 +187,37 @@ export const REGISTER_MESSAGES = defineMessages({
     channel: 'data',
     minVersion: 3,
     replies: ['read-reply', 'stale-epoch'],
-    write: (w, m: ReadRequest) => {
-      w.u64(m.epoch);
-      w.text(m.name);
-      w.bool(m.wantBody);
+    write: (writer, message: ReadRequest) => {
+      writer.u64(message.epoch);
+      writer.text(message.name);
+      writer.bool(message.wantBody);
       return field.NO_BODY;
     },
-    read: (r): ReadRequest => ({ kind: 'read', epoch: r.u64(), name: field.name.read(r), wantBody: r.bool() }),
+    read: (reader): ReadRequest => ({
+      kind: 'read',
+      epoch: reader.u64(),
+      name: field.name.read(reader),
+      wantBody: reader.bool(),
+    }),
   },
   'read-reply': {
     type: 0x45,
     minVersion: 3,
     bodyBytesMax: MAX_INLINE_BODY_BYTES,
-    write: (w, m: ReadReply) => {
-      w.u64(m.epoch);
-      w.ballot(m.promised);
-      w.optional(m.accepted, field.accepted.write);
-      w.ballot(m.watermark);
-      return field.optionalBody.write(w, m.body);
+    write: (writer, message: ReadReply) => {
+      writer.u64(message.epoch);
+      writer.ballot(message.promised);
+      writer.optional(message.accepted, field.accepted.write);
+      writer.ballot(message.watermark);
+      return field.optionalBody.write(writer, message.body);
     },
-    read: (r, body): ReadReply => ({
+    read: (reader, body): ReadReply => ({
       kind: 'read-reply',
-      epoch: r.u64(),
-      promised: r.ballot(),
-      accepted: r.optional(field.accepted.read),
-      watermark: r.ballot(),
-      body: field.optionalBody.read(r, body),
+      epoch: reader.u64(),
+      promised: reader.ballot(),
+      accepted: reader.optional(field.accepted.read),
+      watermark: reader.ballot(),
+      body: field.optionalBody.read(reader, body),
     }),
   },
   /** Requests the accepted ballots for a batch of keys. Most reads need the full record from only one replica. */
@@ -231,7 +240,9 @@ export const REGISTER_MESSAGES = defineMessages({
       accepted: field.list(field.optional(field.ballot), MAX_BALLOT_KEYS, 1),
     },
   },
-  /** Reply to a register or transfer request from another epoch (R3). Includes the replica's layout if it is newer. */
+  /**
+   * Rejects a request that was sent in a different epoch (R3). Includes the replica's layout if that layout is newer.
+   */
   'stale-epoch': {
     type: 0x46,
     minVersion: 3,

@@ -1,4 +1,7 @@
-/** Messages for anti-entropy (digest comparison) and hinted handoff. */
+/**
+ * Messages for anti-entropy and hinted handoff. Anti-entropy compares a two-level Merkle tree: the root has 256
+ * children, called pages, and each page has 256 leaves.
+ */
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
@@ -13,8 +16,8 @@ const hint = field.struct({ key: field.key, accepted: field.ballot });
 
 export const REPAIR_MESSAGES = defineMessages({
   /**
-   * Requests the digests of the accepted records in the token ranges that both nodes replicate (R12). The layout of
-   * `epoch` determines these ranges.
+   * Requests the digests of the records in the token ranges that both nodes replicate in cluster layout version `epoch`
+   * (R12).
    */
   digests: {
     type: 0x70,
@@ -23,12 +26,9 @@ export const REPAIR_MESSAGES = defineMessages({
     replies: ['digests-reply', 'stale-epoch'],
     fields: {
       epoch: field.u64,
-      /** XOR of the sender's digests. If the receiver's root matches, it returns no digests. */
+      /** XOR of the sender's page digests. If the receiver has the same root, the reply contains no digests. */
       root: field.hex(8),
-      /**
-       * The Merkle tree pages (children of the root) whose leaf digests are requested. Null requests the digests of the
-       * pages themselves.
-       */
+      /** The pages whose leaf digests are requested. Null requests the digests of the pages themselves. */
       pages: field.optional(field.list(field.u8, PAGE_COUNT, 1)),
     },
   },

@@ -1,4 +1,4 @@
-/** Classifies file system errors and maps them to DhtError codes. Also has helpers that tolerate a missing file. */
+/** Classifies file system errors and maps them to DhtError codes. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 

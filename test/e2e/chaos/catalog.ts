@@ -1,4 +1,4 @@
-/** All fixed scenarios, ordered by number. */
+/** All scripted (non-random) chaos scenarios, ordered by number. */
 import type { Scenario } from './scenario.ts';
 import { CRASH_SCENARIOS, REPEATED_KILLS } from './scenarios-failures.ts';
 import { FAULT_SCENARIOS } from './scenarios-faults.ts';
@@ -16,9 +16,9 @@ export const SCENARIOS: readonly Scenario[] = [
 ].sort((a, b) => a.number - b.number);
 
 /**
- * Lists the scenarios of the local driver.
+ * Lists the chaos scenarios that run against local processes instead of Kubernetes.
  *
- * @param minutes - The duration of `random`.
+ * @param minutes - The duration of the randomized scenario.
  */
 export const listLocalScenarios = (minutes: number): readonly Scenario[] => [
   ...SCENARIOS,
@@ -26,6 +26,9 @@ export const listLocalScenarios = (minutes: number): readonly Scenario[] => [
 ];
 
 /** Finds a scenario by name or number. */
-export function findScenario(text: string, minutes: number): Scenario | null {
-  return listLocalScenarios(minutes).find(({ name, number }) => name === text || String(number) === text) ?? null;
+export function findScenario(nameOrNumber: string, minutes: number): Scenario | null {
+  return (
+    listLocalScenarios(minutes).find(({ name, number }) => name === nameOrNumber || String(number) === nameOrNumber) ??
+    null
+  );
 }

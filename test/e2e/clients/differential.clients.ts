@@ -1,6 +1,6 @@
 /**
  * Sends the same random request sequences to a real MinIO server and to a three-node cluster, and compares the
- * responses. DIFFERENTIAL_SEEDS=FIRST-LAST selects the sequences; a seed always produces the same one.
+ * responses. Each seed determines one sequence. Set DIFFERENTIAL_SEEDS=FIRST-LAST to select the seeds.
  */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { reservePorts } from '../../support/real-ring.ts';
@@ -49,7 +49,7 @@ afterAll(async () => {
   await runningCluster?.stop();
 });
 
-test.concurrent.each(SEEDS)('seed %i differs from MinIO only as intended', async (seed) => {
+test.concurrent.each(SEEDS)('seed %i: responses match MinIO, except for known differences', async (seed) => {
   const bucket = `seed-${seed}`;
   let successes = 0;
   for await (const comparison of compare(new Workload(seed, bucket), REQUESTS_PER_SEED, ...createEndpoints(bucket))) {

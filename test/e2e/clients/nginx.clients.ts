@@ -75,7 +75,7 @@ test('keys are not normalized', async () => {
   for (const key of keys) expect((await send('GET', `/proxied/${key}`)).body.toString()).toBe(key);
 });
 
-test('HEAD returns large metadata, and header names with underscores and dots', async () => {
+test('HEAD returns large metadata and preserves underscores and dots in header names', async () => {
   const metadata = { 'x-amz-meta-a_b': '1', 'x-amz-meta-a.b': '2', 'x-amz-meta-long': 'x'.repeat(1900) };
   const headers = { ...metadata, 'content-disposition': 'y'.repeat(2000), 'cache-control': 'z'.repeat(2000) };
   expect((await send('PUT', '/proxied/metadata', 'body', headers)).status).toBe(200);

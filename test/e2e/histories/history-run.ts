@@ -1,4 +1,7 @@
-/** Runs the recorded workload on a local chaos cluster under overlapping faults. The chaos oracle checks the result. */
+/**
+ * Runs a workload on a local cluster under overlapping faults, records the operation history, and checks that history
+ * for consistency violations.
+ */
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LocalNemesis } from '../chaos/local-nemesis.ts';
@@ -26,11 +29,11 @@ export interface HistoryRunResult extends OracleResult {
 }
 
 const HEALTHY_TIMEOUT_MS = 120_000;
-/** Shorter than the default timeout, with which clients would spend most of each fault blocked on one request. */
+/** Shorter than the default timeout, so that clients do not spend most of each fault blocked on a single request. */
 const S3_IDLE_TIMEOUT_MS = 5_000;
 
 export async function runHistory(options: HistoryRunOptions): Promise<HistoryRunResult> {
-  const ring = await LocalRing.create({ replicas: options.nodes, environment: options.environment });
+  const cluster = await LocalRing.create({ replicas: options.nodes, environment: options.environment });
   let faultCount = 0;
   const scenario: Scenario = {
     number: 0,
@@ -39,7 +42,7 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
     replicas: options.nodes,
     needs: [],
     steps: async (_, context) => {
-      const nemesis = new LocalNemesis(ring, context.random, (event) => {
+      const nemesis = new LocalNemesis(cluster, context.random, (event) => {
         context.note(event);
       });
       const faults = nemesis.run();
@@ -55,8 +58,8 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
   };
   let keepsData = options.keepsDataOnFailure;
   try {
-    await ring.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
-    const outcome = await runScenario(ring, scenario, {
+    await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
+    const outcome = await runScenario(cluster, scenario, {
       ...options,
       directory: path.dirname(options.file),
       historyFile: options.file,
@@ -67,7 +70,7 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
     keepsData &&= outcome.violations.length > 0;
     return { ...outcome, faultCount };
   } finally {
-    const directory = await ring.stop(keepsData);
+    const directory = await cluster.stop(keepsData);
     if (keepsData) options.print(`Node data and logs: ${directory}`);
   }
 }

@@ -1,4 +1,6 @@
-/** Runs k6 against a real three-node cluster, which must pass, and against faulty stores, which must fail. */
+/**
+ * Runs the k6 scenarios. They must pass against a real three-node cluster and fail against a store with injected bugs.
+ */
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,15 +11,15 @@ import { startLocalTarget } from '../../../loadtest/runner/local-target.ts';
 import type { Target } from '../../../loadtest/runner/target.ts';
 import { FaultyStore, type Fault } from './faulty-store.ts';
 
-const MAIN = path.resolve(import.meta.dirname, '../../../loadtest/runner/main.ts');
+const RUNNER_SCRIPT = path.resolve(import.meta.dirname, '../../../loadtest/runner/main.ts');
 
-interface Run {
+interface RunResult {
   readonly status: number | null;
   readonly text: string;
 }
 
-async function runLoadTest(args: readonly string[], token = ''): Promise<Run> {
-  const child = spawn(process.execPath, [MAIN, '--profile', 'smoke', ...args], {
+async function runLoadTest(args: readonly string[], token = ''): Promise<RunResult> {
+  const child = spawn(process.execPath, [RUNNER_SCRIPT, '--profile', 'smoke', ...args], {
     stdio: ['ignore', 'pipe', 'pipe'],
     env: { ...process.env, TOKEN: token },
   });
@@ -56,7 +58,7 @@ describe('on a real cluster', () => {
 });
 
 describe('on a faulty store', () => {
-  async function runAgainst(fault: Fault, ...args: readonly string[]): Promise<Run> {
+  async function runAgainst(fault: Fault, ...args: readonly string[]): Promise<RunResult> {
     const store = await FaultyStore.start(fault);
     try {
       return await runLoadTest([...args, '--url', store.url, '--no-verify']);
@@ -72,14 +74,14 @@ describe('on a faulty store', () => {
     ['loses-multipart', 'smoke', 'FAILED  lost_objects'],
     ['corrupts', 'smoke', 'FAILED  corrupt_objects'],
     ['stale', 'read-your-writes', 'FAILED  stale_reads'],
-  ])('with fault %s, %s reports "%s"', async (fault, args, line) => {
+  ])('with injected fault "%s", scenario "%s" prints "%s"', async (fault, args, line) => {
     expect(await runAgainst(fault, ...args.split(' '))).toEqual({
       status: fault === 'none' ? 0 : 1,
       text: expect.stringContaining(line),
     });
   });
 
-  test('verify reports an acknowledged object that has since disappeared', async () => {
+  test('the verify scenario reports an acknowledged object that has since disappeared', async () => {
     const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-loadtest-'));
     try {
       const keysFile = path.join(directory, 'acknowledged.json');

@@ -102,8 +102,8 @@ function printReport(results: readonly Result[]): number {
       console.log(`expected ${name}: ${expected?.reason ?? ''}`);
     } else if (skipped !== undefined) {
       counts.skipped++;
-      const extent = testResults.some(({ status }) => status === 'PASS') ? ' (some cases; the others passed)' : '';
-      console.log(`skipped  ${name}: ${skipped.alert ?? ''}${extent}`);
+      const partialNote = testResults.some(({ status }) => status === 'PASS') ? ' (some cases; the others passed)' : '';
+      console.log(`skipped  ${name}: ${skipped.alert ?? ''}${partialNote}`);
     } else counts.passed++;
   }
   const { passed, expected, unexpected, skipped } = counts;

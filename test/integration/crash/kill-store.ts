@@ -1,4 +1,4 @@
-/** Store configuration for the SIGKILL test: the real disk, with small segments and frequent checkpoints. */
+/** Opens the store for the SIGKILL crash test, on the real disk, with small log segments and frequent checkpoints. */
 import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { mustOpenStore } from '../../unit/storage/store-fixture.ts';
@@ -6,8 +6,8 @@ import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 
 export const KILL_KEYS = 300;
 
-export function makeKillBody(n: number): Buffer {
-  return Buffer.alloc(100 + (n % 900), n & 255);
+export function makeKillBody(sequence: number): Buffer {
+  return Buffer.alloc(100 + (sequence % 900), sequence & 255);
 }
 
 export function openKillStore(directory: string): Promise<LocalStore> {

@@ -34,76 +34,76 @@ const waitForRepair = (scenario: Scenario, node: SimNode): Promise<void> =>
   scenario.until(() => getScrubStats(scenario, node).unhealed === 0, 'the replica is repaired');
 
 describe('corruption on one replica', () => {
-  test('an inline body is detected by the scrub and repaired by write-back', async () => {
-    await runOnThreeNodes(async (scenario, [a, b, c]) => {
-      await scenario.put(a, 'file', SMALL_BODY);
+  test('the scrub detects and repairs a corrupt small object that is stored inline in the log', async () => {
+    await runOnThreeNodes(async (scenario, [nodeA, nodeB, nodeC]) => {
+      await scenario.put(nodeA, 'file', SMALL_BODY);
       await scenario.sleep(1_000);
-      expect(injectCorruption(c, SMALL_BODY)).toBeGreaterThan(0);
-      await scenario.until(() => getScrubStats(scenario, c).corrupt === 1, 'the scrub detects the corruption');
-      await waitForRepair(scenario, c);
-      await scenario.checkBodies(c);
-      b.crash();
-      expect(await scenario.get(c, 'file')).toBe(SMALL_BODY);
-      b.start();
+      expect(injectCorruption(nodeC, SMALL_BODY)).toBeGreaterThan(0);
+      await scenario.until(() => getScrubStats(scenario, nodeC).corrupt === 1, 'the scrub detects the corruption');
+      await waitForRepair(scenario, nodeC);
+      await scenario.checkBodies(nodeC);
+      nodeB.crash();
+      expect(await scenario.get(nodeC, 'file')).toBe(SMALL_BODY);
+      nodeB.start();
       await scenario.waitUntilQuiescent();
     });
   });
 
-  test('a corrupt record is not served and is repaired', async () => {
-    await runOnThreeNodes(async (scenario, [a, , c]) => {
+  test('a corrupt metadata record is never served and is repaired', async () => {
+    await runOnThreeNodes(async (scenario, [nodeA, , nodeC]) => {
       const name = 'a name that is easy to find';
-      await scenario.put(a, name, SMALL_BODY);
+      await scenario.put(nodeA, name, SMALL_BODY);
       await scenario.sleep(1_000);
-      expect(injectCorruption(c, name)).toBeGreaterThan(0);
-      await waitForDetection(scenario, c);
-      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
-      await waitForRepair(scenario, c);
-      a.crash();
-      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
-      a.start();
+      expect(injectCorruption(nodeC, name)).toBeGreaterThan(0);
+      await waitForDetection(scenario, nodeC);
+      expect(await scenario.get(nodeC, name)).toBe(SMALL_BODY);
+      await waitForRepair(scenario, nodeC);
+      nodeA.crash();
+      expect(await scenario.get(nodeC, name)).toBe(SMALL_BODY);
+      nodeA.start();
       await scenario.waitUntilQuiescent();
     });
   });
 
   test('a restart after repair does not replay the corrupt part of the log', async () => {
-    await runOnThreeNodes(async (scenario, [a, , c]) => {
+    await runOnThreeNodes(async (scenario, [nodeA, , nodeC]) => {
       const name = 'a name that is easy to find';
-      await scenario.put(a, name, SMALL_BODY);
+      await scenario.put(nodeA, name, SMALL_BODY);
       await scenario.sleep(1_000);
-      const nodeId = scenario.program(c).service.view().nodeId;
-      expect(injectCorruption(c, name)).toBeGreaterThan(0);
-      await waitForDetection(scenario, c);
-      await waitForRepair(scenario, c);
+      const nodeId = scenario.program(nodeC).service.view().nodeId;
+      expect(injectCorruption(nodeC, name)).toBeGreaterThan(0);
+      await waitForDetection(scenario, nodeC);
+      await waitForRepair(scenario, nodeC);
       await scenario.sleep(1_000);
-      c.kill();
-      c.start();
+      nodeC.kill();
+      nodeC.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.program(c).service.view().nodeId).toBe(nodeId);
-      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
+      expect(scenario.program(nodeC).service.view().nodeId).toBe(nodeId);
+      expect(await scenario.get(nodeC, name)).toBe(SMALL_BODY);
     });
   });
 
   test('a corrupt body file is quarantined and fetched from another replica', async () => {
-    await runOnThreeNodes(async (scenario, [a, , c]) => {
+    await runOnThreeNodes(async (scenario, [nodeA, , nodeC]) => {
       const marker = 'here is the middle of a large body';
       const body = Buffer.alloc(300 * 1024, 'x');
       body.write(marker, 200 * 1024);
       const source = new TestSource(body, body.length);
-      const outcome = await scenario.program(a).service.objects.putStream(buildStreamingPut('large', source));
+      const outcome = await scenario.program(nodeA).service.objects.putStream(buildStreamingPut('large', source));
       expect(outcome.kind).toBe('stored');
       await scenario.sleep(2_000);
-      expect(injectCorruption(c, marker)).toBe(1);
-      await waitForDetection(scenario, c);
-      await waitForRepair(scenario, c);
-      const paths = [...c.disk.snapshot().keys()];
+      expect(injectCorruption(nodeC, marker)).toBe(1);
+      await waitForDetection(scenario, nodeC);
+      await waitForRepair(scenario, nodeC);
+      const paths = [...nodeC.disk.snapshot().keys()];
       expect(paths.filter((path) => path.includes('/quarantine/')).length).toBe(1);
       expect(
         must(
-          [...c.disk.snapshot()].find(([path]) => path.includes('/bodies/')),
+          [...nodeC.disk.snapshot()].find(([path]) => path.includes('/bodies/')),
           'the file',
         )[1].includes(marker),
       ).toBe(true);
-      await scenario.checkBodies(c);
+      await scenario.checkBodies(nodeC);
     });
   });
 });

@@ -1,4 +1,4 @@
-/** Disaster recovery after permanent quorum loss. Any object held by a surviving node must be readable afterward. */
+/** Disaster recovery after permanent quorum loss. Any object stored on a surviving node must be readable afterward. */
 import { describe, expect, test } from '@jest/globals';
 import { must } from '../../../src/common/domain/assert.ts';
 import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
@@ -24,67 +24,67 @@ function hasObject(scenario: Scenario, node: SimNode, name: string): boolean {
 describe('recovery after permanent quorum loss', () => {
   test('one of two nodes lost: the survivor serves all objects and admits new nodes', async () => {
     await runOnNodes(2, async (scenario, [survivor, lost]) => {
-      const [a, b] = [must(survivor, 'a node'), must(lost, 'a node')];
-      for (const name of OBJECT_KEYS) await scenario.put(a, name, `body of ${name}`);
-      expect(scenario.program(a).service.ring().warnings.join()).toContain(
+      const [nodeA, nodeB] = [must(survivor, 'a node'), must(lost, 'a node')];
+      for (const name of OBJECT_KEYS) await scenario.put(nodeA, name, `body of ${name}`);
+      expect(scenario.program(nodeA).service.ring().warnings.join()).toContain(
         'one node failure makes its data unavailable',
       );
-      b.lose();
+      nodeB.lose();
       await scenario.sleep(FAILURE_DETECTION_MS);
-      const rejection = await recover(scenario, a, false);
+      const rejection = await recover(scenario, nodeA, false);
       expect(rejection).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
       expect(rejection.kind === 'failed' ? rejection.detail : '').toContain('Members to remove permanently: node:2.');
-      expect(await recover(scenario, a)).toMatchObject({ kind: 'recovered' });
+      expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'recovered' });
       await scenario.waitUntilQuiescent();
-      const ring = scenario.program(a).service.ring();
-      expect(ring.warnings.join()).toContain('recovered with possible data loss');
-      expect(ring.recoveries).toMatchObject([{ by: 'node:1', lost: ['node:2'] }]);
-      for (const name of OBJECT_KEYS) expect(await scenario.get(a, name)).toBe(`body of ${name}`);
-      const c = scenario.add('node:3', ['node:1'], 1);
+      const clusterStatus = scenario.program(nodeA).service.ring();
+      expect(clusterStatus.warnings.join()).toContain('recovered with possible data loss');
+      expect(clusterStatus.recoveries).toMatchObject([{ by: 'node:1', lost: ['node:2'] }]);
+      for (const name of OBJECT_KEYS) expect(await scenario.get(nodeA, name)).toBe(`body of ${name}`);
+      const nodeC = scenario.add('node:3', ['node:1'], 1);
       await scenario.waitUntilQuiescent();
-      a.crash();
-      a.start();
+      nodeA.crash();
+      nodeA.start();
       await scenario.waitUntilQuiescent();
-      for (const name of OBJECT_KEYS) expect(await scenario.get(c, name)).toBe(`body of ${name}`);
-      expect(await scenario.put(c, 'new', 'content')).toBe('stored');
+      for (const name of OBJECT_KEYS) expect(await scenario.get(nodeC, name)).toBe(`body of ${name}`);
+      expect(await scenario.put(nodeC, 'new', 'content')).toBe('stored');
     });
   });
 
   test('one of two nodes lost: recovery succeeds after the survivor restarts', async () => {
     await runOnNodes(2, async (scenario, [survivor, lost]) => {
-      const [a, b] = [must(survivor, 'a node'), must(lost, 'a node')];
-      for (const name of OBJECT_KEYS) await scenario.put(a, name, `body of ${name}`);
-      b.lose();
-      a.crash();
-      a.start();
-      await scenario.until(() => a.program() !== null, 'the survivor starts');
-      expect(await recover(scenario, a)).toMatchObject({ kind: 'failed' });
+      const [nodeA, nodeB] = [must(survivor, 'a node'), must(lost, 'a node')];
+      for (const name of OBJECT_KEYS) await scenario.put(nodeA, name, `body of ${name}`);
+      nodeB.lose();
+      nodeA.crash();
+      nodeA.start();
+      await scenario.until(() => nodeA.program() !== null, 'the survivor starts');
+      expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'failed' });
       await scenario.sleep(FAILURE_DETECTION_MS);
-      expect(await recover(scenario, a)).toMatchObject({ kind: 'recovered' });
+      expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'recovered' });
       await scenario.waitUntilQuiescent();
-      for (const name of OBJECT_KEYS) expect(await scenario.get(a, name)).toBe(`body of ${name}`);
+      for (const name of OBJECT_KEYS) expect(await scenario.get(nodeA, name)).toBe(`body of ${name}`);
     });
   });
 
   test('two of three nodes lost: every object on the survivor is readable', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
-      const [a, b, c] = [must(nodes[0], 'a node'), must(nodes[1], 'a node'), must(nodes[2], 'a node')];
-      // Node c will survive with every object. Node b misses the second half of them.
-      for (const name of OBJECT_KEYS.slice(0, 12)) await scenario.put(a, name, `body of ${name}`);
-      scenario.partition(a, b);
-      for (const name of OBJECT_KEYS.slice(12)) await scenario.put(a, name, `body of ${name}`);
-      a.lose();
-      b.lose();
+      const [nodeA, nodeB, nodeC] = [must(nodes[0], 'a node'), must(nodes[1], 'a node'), must(nodes[2], 'a node')];
+      // nodeC will survive with every object. nodeB misses the second half of them.
+      for (const name of OBJECT_KEYS.slice(0, 12)) await scenario.put(nodeA, name, `body of ${name}`);
+      scenario.partition(nodeA, nodeB);
+      for (const name of OBJECT_KEYS.slice(12)) await scenario.put(nodeA, name, `body of ${name}`);
+      nodeA.lose();
+      nodeB.lose();
       await scenario.sleep(FAILURE_DETECTION_MS);
-      expect(await recover(scenario, c)).toMatchObject({ kind: 'recovered' });
+      expect(await recover(scenario, nodeC)).toMatchObject({ kind: 'recovered' });
       await scenario.waitUntilQuiescent();
-      for (const name of OBJECT_KEYS) expect(await scenario.get(c, name)).toBe(`body of ${name}`);
+      for (const name of OBJECT_KEYS) expect(await scenario.get(nodeC, name)).toBe(`body of ${name}`);
     });
   });
 
-  test('two of five nodes lost: the newest surviving record wins, and a returning node discards its data', async () => {
+  test('two of five nodes lost: the newest surviving write wins, and a returning node drops its data', async () => {
     await runOnNodes(5, async (scenario, nodes) => {
-      const [first, second] = [must(nodes[3], 'a node'), must(nodes[4], 'a node')];
+      const [firstLostNode, secondLostNode] = [must(nodes[3], 'a node'), must(nodes[4], 'a node')];
       const survivors = nodes.slice(0, 3);
       const coordinator = must(survivors[0], 'a node');
       for (const name of OBJECT_KEYS) await scenario.put(coordinator, name, `old body of ${name}`);
@@ -100,7 +100,7 @@ describe('recovery after permanent quorum loss', () => {
         )
           writtenKeys.push(name);
       }
-      for (const node of [first, second]) node.crash();
+      for (const node of [firstLostNode, secondLostNode]) node.crash();
       const survivingWrites = writtenKeys.filter((name) => survivors.some((node) => hasObject(scenario, node, name)));
       for (const node of survivors.slice(1)) scenario.heal(coordinator, node);
       await scenario.sleep(FAILURE_DETECTION_MS);
@@ -114,24 +114,26 @@ describe('recovery after permanent quorum loss', () => {
       );
       expect(survivingWrites.length).toBeGreaterThan(0);
       for (const name of survivingWrites) expect(await scenario.get(coordinator, name)).toBe(`new body of ${name}`);
-      first.start();
+      firstLostNode.start();
       await scenario.until(
-        () => first.program()?.layout()?.members.length === 4 && first.program()?.layout()?.phase === 'stable',
+        () =>
+          firstLostNode.program()?.layout()?.members.length === 4 &&
+          firstLostNode.program()?.layout()?.phase === 'stable',
         'the first lost node rejoins',
       );
-      second.start();
+      secondLostNode.start();
       await scenario.waitUntilQuiescent();
-      for (const name of survivingWrites) expect(await scenario.get(second, name)).toBe(`new body of ${name}`);
+      for (const name of survivingWrites) expect(await scenario.get(secondLostNode, name)).toBe(`new body of ${name}`);
     });
   });
 
-  test('is rejected while the voters and every token range have a quorum', async () => {
+  test('recovery is rejected while cluster metadata and every token range still have a quorum', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
-      const a = must(nodes[0], 'a node');
-      expect(await recover(scenario, a)).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
+      const nodeA = must(nodes[0], 'a node');
+      expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
       must(nodes[2], 'a node').crash();
       await scenario.sleep(FAILURE_DETECTION_MS);
-      const outcome = await recover(scenario, a);
+      const outcome = await recover(scenario, nodeA);
       expect(outcome.kind === 'failed' ? outcome.detail : '').toContain('nothing to recover');
     });
   });

@@ -18,6 +18,7 @@ test.each([true, false])('removes a member without data loss (member up: %j)', a
         'the member is marked down',
       );
     }
+    // `refusal` is the API's field name for the reason that a change would be rejected.
     expect(await service.preview({ kind: 'remove', name: removedNode.name })).toMatchObject({ refusal: null });
     expect(await service.remove(removedNode.name)).toEqual({ kind: 'leaving' });
     await scenario.until(
@@ -32,27 +33,27 @@ test.each([true, false])('removes a member without data loss (member up: %j)', a
   });
 });
 
-test('a joined node reports its streaming throughput, including large objects', async () => {
-  await runOnNodes(2, async (scenario, [first]) => {
-    if (first === undefined) throw new Error('no node');
-    const { service } = scenario.program(first);
-    let remaining = 96;
+test('a newly joined node reports its streaming throughput, including large objects', async () => {
+  await runOnNodes(2, async (scenario, [firstNode]) => {
+    if (firstNode === undefined) throw new Error('no node');
+    const { service } = scenario.program(firstNode);
+    let remainingChunks = 96;
     const outcome = await service.objects.putStream(
       buildStreamingPut('large', {
-        next: () => Promise.resolve(remaining-- > 0 ? Buffer.alloc(128 * 1024, remaining) : null),
+        next: () => Promise.resolve(remainingChunks-- > 0 ? Buffer.alloc(128 * 1024, remainingChunks) : null),
       }),
     );
     expect(outcome.kind).toBe('stored');
-    const hasMeasuredThroughput = async (): Promise<readonly boolean[]> =>
+    const getHasThroughputByMember = async (): Promise<readonly boolean[]> =>
       (await service.capacity()).members.map(({ capacity }) => (capacity?.copyBytesPerSecond ?? 0) > 0);
-    expect(await hasMeasuredThroughput()).toEqual([false, false]);
+    expect(await getHasThroughputByMember()).toEqual([false, false]);
     scenario.add('node:3', ['node:1'], 1);
     await scenario.until(
       () => service.ring().members.length === 3 && service.ring().phase === 'stable',
       'the node has joined',
     );
     await scenario.waitUntilQuiescent();
-    expect(await hasMeasuredThroughput()).toContain(true);
+    expect(await getHasThroughputByMember()).toContain(true);
     // `isPaceMeasured` is the API's field name for whether the streaming rate was measured rather than assumed.
     expect(await service.preview({ kind: 'add', name: 'node:4' })).toMatchObject({ isPaceMeasured: true });
   });

@@ -1,13 +1,8 @@
 /**
  * A simulated machine running one node. Its name, disk and wall clock persist across restarts. Each process gets its
- * own adapters (clock, disk, network, random, log), all tied to one ProcessGate.
+ * own adapters (clock, disk, network, random, log). One ProcessGate pauses or cancels all of their callbacks.
  *
- *            start                 opened
- *   down -------------> starting ----------> up <------> paused
- *    ^                      |                 |  |
- *    |    crash, exit       |                 |  | leave completed
- *    +----------------------+-----------------+  v
- *                                               gone (permanently)
+ * The states are down, starting, up, paused, and gone (permanently left the cluster or destroyed).
  */
 import { assert } from '../../../src/common/domain/assert.ts';
 import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
@@ -62,11 +57,11 @@ export interface NodeProgram {
   readonly store: RegisterStore;
   /** The frequently polled subset of the node's view, which is cheaper to compute. */
   status(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;
-  /** The active layout, or null if there is none or it is changing. */
+  /** The active cluster layout, or null if there is none or it is changing. */
   layout(): Layout | null;
   /** Durable log position in bytes (R16). */
   logPosition(): number;
-  /** Increases with every store change, durable or not. */
+  /** A counter that increases with every store change, durable or not. */
   changes(): number;
   stop(): Promise<void>;
 }
@@ -110,13 +105,12 @@ const AREA_PATHS: Readonly<Record<FileArea, string>> = {
 const LOG_CORRUPTION_OFFSET = 64 + 48 + 12;
 
 interface NodeProcess {
-  /** Number of disk faults before this process started. The process may exit only if a further fault occurs. */
+  /** Number of disk faults before this process started. An exit is expected only after a further fault. */
   readonly faultsBefore: number;
   readonly gate: ProcessGate;
   readonly exited: Promise<void>;
   readonly onExit: () => void;
   program: NodeProgram | null;
-  /** Whether client requests are accepted. False during shutdown. */
   isOpen: boolean;
 }
 
@@ -126,26 +120,26 @@ export class SimNode {
   readonly skew: WallSkew = { skewMs: 0 };
   readonly #deps: SimNodeDeps;
   #config: SimNodeConfig;
-  readonly #healthy: { readonly syncLatency: LatencyRange; readonly otherLatency: LatencyRange };
+  readonly #defaultLatencies: { readonly syncLatency: LatencyRange; readonly otherLatency: LatencyRange };
   #process: NodeProcess | null = null;
   #startCount = 0;
   #isGone = false;
   #isPaused = false;
   /**
-   * The node ID whose disk was rolled back by a snapshot restore or corruption. On detecting this, the node abandons
-   * that identity and exits.
+   * The node's ID when its disk was rolled back by a snapshot restore or corruption. When the node detects the
+   * rollback, it abandons that ID and exits.
    */
   #rolledBackId: string | null = null;
   #lastNodeId: string | null = null;
   /** Durable log position when the last process ended. */
-  #durableBefore = 0;
+  #previousLogPosition = 0;
   #mayExit = false;
 
   constructor(deps: SimNodeDeps, nodeConfig: SimNodeConfig) {
     this.#deps = deps;
     this.#config = nodeConfig;
     this.disk = deps.disk;
-    this.#healthy = {
+    this.#defaultLatencies = {
       syncLatency: { ...deps.latencies.syncLatency },
       otherLatency: { ...deps.latencies.otherLatency },
     };
@@ -236,8 +230,8 @@ export class SimNode {
         process.program = program;
         // Recovery truncates a corrupt final log batch as if it were a torn write, so only peers can detect the loss.
         const { nodeId } = program.status();
-        const isShorter = nodeId === this.#lastNodeId && program.logPosition() < this.#durableBefore;
-        if (isShorter && this.disk.hasCorruptFile(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
+        const isLogTruncated = nodeId === this.#lastNodeId && program.logPosition() < this.#previousLogPosition;
+        if (isLogTruncated && this.disk.hasCorruptFile(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
         this.#lastNodeId = nodeId;
         void this.#checkBodies(process, program);
       },
@@ -273,11 +267,11 @@ export class SimNode {
   }
 
   /** Crashes or kills the process right after the next matching disk operation. */
-  crashAfter(operation: FileOperation, area: FileArea, end: 'crash' | 'kill'): void {
+  crashAfter(operation: FileOperation, area: FileArea, exitKind: 'crash' | 'kill'): void {
     const { sim } = this.#deps;
     const run = (): void => {
       sim.clock.after(0, () => {
-        if (end === 'crash') this.crash();
+        if (exitKind === 'crash') this.crash();
         else this.kill();
       });
     };
@@ -285,8 +279,8 @@ export class SimNode {
   }
 
   /**
-   * Crashes the node and wipes its disk. It rejoins through `seeds`, because its original settings might bootstrap a
-   * second cluster.
+   * Crashes the node and wipes its disk. The node rejoins through `seeds`, because its original settings might
+   * bootstrap a second cluster.
    */
   wipe(seeds: readonly string[]): void {
     this.crash();
@@ -345,7 +339,7 @@ export class SimNode {
     this.#mayExit = areExpected;
   }
 
-  /** Resizes the volume so that this fraction is used (1 is full). Null restores the original capacity. */
+  /** Resizes the volume so that `usedFraction` of it is used (1 is full). Null restores the original capacity. */
   fillVolume(usedFraction: number | null): void {
     this.#deps.sim.note(
       this.name,
@@ -356,13 +350,16 @@ export class SimNode {
     this.disk.setUsedFraction(usedFraction);
   }
 
-  /** Sets the sync latency, and a quarter of it for other operations. Null restores the defaults. */
+  /**
+   * Sets the fsync latency to `syncMs` and the latency of other operations to a quarter of that. Null restores the
+   * defaults.
+   */
   slowDisk(syncMs: number | null): void {
     const { syncLatency, otherLatency } = this.#deps.latencies;
-    Object.assign(syncLatency, syncMs === null ? this.#healthy.syncLatency : { minMs: syncMs, maxMs: syncMs });
+    Object.assign(syncLatency, syncMs === null ? this.#defaultLatencies.syncLatency : { minMs: syncMs, maxMs: syncMs });
     Object.assign(
       otherLatency,
-      syncMs === null ? this.#healthy.otherLatency : { minMs: syncMs / 4, maxMs: syncMs / 4 },
+      syncMs === null ? this.#defaultLatencies.otherLatency : { minMs: syncMs / 4, maxMs: syncMs / 4 },
     );
   }
 
@@ -417,7 +414,7 @@ export class SimNode {
   #terminate(): void {
     const process = this.#process;
     if (process === null) return;
-    this.#durableBefore = process.program?.logPosition() ?? this.#durableBefore;
+    this.#previousLogPosition = process.program?.logPosition() ?? this.#previousLogPosition;
     this.#process = null;
     this.#isPaused = false;
     process.gate.kill();

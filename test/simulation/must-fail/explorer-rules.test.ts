@@ -1,6 +1,8 @@
 /**
  * Disables one protocol rule at a time. The model checker must then find a violation in a small configuration (scope)
  * that otherwise has none. R and L numbers refer to protocol#rules.
+ *
+ * Each actor is one client operation. Its arguments are its precondition and the ballot timestamps of its attempts.
  */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
@@ -94,11 +96,11 @@ describe('the register model checker finds a violation with a rule disabled:', (
     (_title, rule, scope) => {
       const baseline = search(new RegisterSpace(scope), MAX_STATES);
       expect([baseline.violation, baseline.isComplete]).toEqual([null, true]);
-      const faulty = search(new RegisterSpace({ ...scope, rules: { ...ALL_RULES, [rule]: false } }), MAX_STATES);
-      expect(faulty.violation).not.toBeNull();
+      const faultyRun = search(new RegisterSpace({ ...scope, rules: { ...ALL_RULES, [rule]: false } }), MAX_STATES);
+      expect(faultyRun.violation).not.toBeNull();
       console.log(
-        `${rule} disabled: caught after ${faulty.states} of ${baseline.states} states, in ` +
-          `${faulty.violation?.trace.length} steps: ${faulty.violation?.message}`,
+        `${rule} disabled: caught after ${faultyRun.states} of ${baseline.states} states, in ` +
+          `${faultyRun.violation?.trace.length} steps: ${faultyRun.violation?.message}`,
       );
     },
     60_000,
@@ -106,11 +108,13 @@ describe('the register model checker finds a violation with a rule disabled:', (
 });
 
 /**
- * The full scope is too large to search, so the search starts after a fixed prefix. One replica accepts v0 and the
- * other two promise a higher ballot. One of those two loses its promise in a crash and the other accepts v1. The
- * replica set then changes.
+ * The full scope is too large to search, so the search starts after a fixed sequence of steps:
+ *
+ * - One replica accepts value v0, and the other two promise a higher ballot.
+ * - The second replica loses its promise in a crash, and the third accepts value v1.
+ * - The replica set changes.
  */
-describe('the register model checker finds a violation in catch-up with R1 disabled', () => {
+describe('the register model checker finds a violation during a rebalance if promises are not durable (R1)', () => {
   const scope: RegisterScope = {
     ...MOVEMENT_SCOPE,
     hasCrashes: true,
@@ -131,13 +135,13 @@ describe('the register model checker finds a violation in catch-up with R1 disab
     const baseline = search(startAfter(new RegisterSpace(scope), tracePrefix), MAX_STATES);
     expect([baseline.violation, baseline.isComplete]).toEqual([null, true]);
     const rules = { ...ALL_RULES, enforcesPromiseCeiling: false };
-    const faulty = search(startAfter(new RegisterSpace({ ...scope, rules }), tracePrefix), MAX_STATES);
-    expect(faulty.violation?.message).toMatch('would return v1');
+    const faultyRun = search(startAfter(new RegisterSpace({ ...scope, rules }), tracePrefix), MAX_STATES);
+    expect(faultyRun.violation?.message).toMatch('would return v1');
   });
 });
 
-/** R11 must be disabled too: when catch-up transfers promises, this scope has no violation even without R2. */
-test('the register model checker finds a violation when ballots omit the epoch (R2) and R11 is disabled', () => {
+/** With R11 (a rebalance transfers promises to new replicas) enabled, this scope has no violation even without R2. */
+test('the register model checker finds a violation if ballots omit the epoch and rebalances drop promises', () => {
   const rules = { ...ALL_RULES, catchUpKeepsPromises: false };
   const scope: RegisterScope = {
     ...MOVEMENT_SCOPE,
@@ -145,9 +149,9 @@ test('the register model checker finds a violation when ballots omit the epoch (
     actors: [put('first', 20), put('none', 10)],
     isEpochInBallot: false,
   };
-  const faulty = search(new RegisterSpace(scope), 1_000_000);
-  console.log(`R2 disabled: caught after ${faulty.states} states: ${faulty.violation?.message}`);
-  expect(faulty.violation?.message).toMatch('would return');
+  const faultyRun = search(new RegisterSpace(scope), 1_000_000);
+  console.log(`R2 disabled: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`);
+  expect(faultyRun.violation?.message).toMatch('would return');
 }, 60_000);
 
 const [CHANGE_SCOPE, , COMPLETION_SCOPE, , LEAVE_SCOPE] = SMALL_LAYOUT_PAXOS_SCOPES as readonly [
@@ -173,7 +177,7 @@ const LAYOUT_PAXOS_CASES: readonly (readonly [
   ['L2, an accepted value is treated as decided', { acceptedIsNotDecided: false }, CHANGE_SCOPE, /never chosen/],
   ['L2, a proposer ignores previously accepted values', { adoptHighest: false }, CHANGE_SCOPE, /fork/],
   [
-    'L9, a leaving node exits before the next voters have the layout',
+    'L9, a leaving node exits before the new voters have the layout',
     { leavingNodeAwaitsQuorum: false },
     LEAVE_SCOPE,
     /stuck/,
@@ -183,25 +187,27 @@ const LAYOUT_PAXOS_CASES: readonly (readonly [
 describe('the layout Paxos model checker finds a violation with a rule disabled:', () => {
   test.each(LAYOUT_PAXOS_CASES)(
     '%s',
-    (_title, change, scope, violation) => {
-      const faulty = search(
-        new LayoutPaxosSpace({ ...scope, rules: { ...ALL_LAYOUT_PAXOS_RULES, ...change } }),
+    (_title, overrides, scope, violation) => {
+      const faultyRun = search(
+        new LayoutPaxosSpace({ ...scope, rules: { ...ALL_LAYOUT_PAXOS_RULES, ...overrides } }),
         MAX_STATES,
       );
-      console.log(`${JSON.stringify(change)}: caught after ${faulty.states} states: ${faulty.violation?.message}`);
-      expect(faulty.violation?.message).toMatch(violation);
+      console.log(
+        `${JSON.stringify(overrides)}: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`,
+      );
+      expect(faultyRun.violation?.message).toMatch(violation);
     },
     60_000,
   );
 });
 
-describe('the model checker finds a violation if the epoch at which a node gained a range is wrong (L10):', () => {
+describe('the model checker finds a violation if `since`, the epoch at which a node gained a range, is wrong:', () => {
   test.each([{ since: 'ignored' }, { since: 'stable' }, { since: 'per-range' }] as const)(
     '%p',
-    (change) => {
-      const faulty = search(new SinceSpace({ ...SINCE_SCOPE, ...change }), MAX_STATES);
-      console.log(`since ${change.since}: caught after ${faulty.states} states: ${faulty.violation?.message}`);
-      expect(faulty.violation?.message).toMatch(/discards valid data|keeps stale data/);
+    (overrides) => {
+      const faultyRun = search(new SinceSpace({ ...SINCE_SCOPE, ...overrides }), MAX_STATES);
+      console.log(`since ${overrides.since}: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`);
+      expect(faultyRun.violation?.message).toMatch(/discards valid data|keeps stale data/);
     },
     60_000,
   );

@@ -9,7 +9,7 @@ import { findFirstViolation } from '../../support/seed-search.ts';
 
 const MAX_SEEDS = 200;
 
-describe('the S3 simulation finds a violation with a rule disabled:', () => {
+describe('the S3 simulation detects each injected bug (a disabled safety rule):', () => {
   const cases: readonly (readonly [string, keyof Rules])[] = [
     ['the bucket is not rechecked after a write', 'writeConfirmsBucket'],
     ['a multipart upload is both completed and aborted', 'multipartFinalizedOnce'],
@@ -26,11 +26,11 @@ describe('the S3 simulation finds a violation with a rule disabled:', () => {
   );
 });
 
-const WRITE = { contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
+const PUT_DEFAULTS = { contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
 
 /**
- * A writer reads the current version and saves it as noncurrent after another client has deleted it. Returns the names
- * of the remaining noncurrent versions.
+ * Races an overwrite with a delete: the writer reads the current version, another client deletes that version, and the
+ * writer then saves it as noncurrent. Returns the storage keys of the remaining noncurrent versions.
  */
 async function overwriteDuringDelete(rules: Rules): Promise<readonly string[]> {
   const registers = new MemoryObjects();
@@ -40,7 +40,7 @@ async function overwriteDuringDelete(rules: Rules): Promise<readonly string[]> {
   ];
   const authorization = authorizeOwner('kept', 'a');
   await store.buckets.create('kept', { owner: 'alice', versioning: 'enabled' }, false);
-  const outcome = await store.objects.put(authorization, { ...WRITE, body: Buffer.from('deleted') });
+  const outcome = await store.objects.put(authorization, { ...PUT_DEFAULTS, body: Buffer.from('deleted') });
   const version = outcome.kind === 'stored' ? (outcome.versionId ?? '') : '';
   registers.before = async (operation, name) => {
     if (operation !== 'put' || !name.startsWith(VERSION_PREFIX)) return;
@@ -49,7 +49,7 @@ async function overwriteDuringDelete(rules: Rules): Promise<readonly string[]> {
       kind: 'deleted',
     });
   };
-  await store.objects.put(authorization, { ...WRITE, body: Buffer.from('new') });
+  await store.objects.put(authorization, { ...PUT_DEFAULTS, body: Buffer.from('new') });
   return registers.names().filter((name) => name.startsWith(VERSION_PREFIX));
 }
 
@@ -57,13 +57,13 @@ describe('a deleted version that a concurrent write saves as noncurrent', () => 
   test('is resurrected if the delete leaves no tombstone', async () => {
     expect(await overwriteDuringDelete({ ...ALL_RULES, versionDeleteLeavesTombstone: false })).toHaveLength(1);
   });
-  test('stays deleted with the rule enabled', async () => {
+  test('stays deleted if the delete leaves a tombstone', async () => {
     expect(await overwriteDuringDelete(ALL_RULES)).toEqual([]);
   });
 });
 
-/** Deletes the current version, then deletes the remaining version while it is being promoted to current. */
-async function deleteBoth(rules: Rules): Promise<readonly string[]> {
+/** Deletes the current version, then deletes the older version while that one is being promoted to current. */
+async function deleteDuringPromotion(rules: Rules): Promise<readonly string[]> {
   const registers = new MemoryObjects();
   const [store, otherStore] = [
     createTestObjectStore(registers, rules),
@@ -73,7 +73,7 @@ async function deleteBoth(rules: Rules): Promise<readonly string[]> {
   await store.buckets.create('kept', { owner: 'alice', versioning: 'enabled' }, false);
   const ids: string[] = [];
   for (const text of ['first', 'second']) {
-    const outcome = await store.objects.put(authorization, { ...WRITE, body: Buffer.from(text) });
+    const outcome = await store.objects.put(authorization, { ...PUT_DEFAULTS, body: Buffer.from(text) });
     ids.push(outcome.kind === 'stored' ? (outcome.versionId ?? '') : '');
   }
   const [first = '', second = ''] = ids;
@@ -88,9 +88,9 @@ async function deleteBoth(rules: Rules): Promise<readonly string[]> {
 
 describe('a version deleted while it is being promoted to current', () => {
   test('is resurrected if the promotion does not first mark the version as being promoted', async () => {
-    expect(await deleteBoth({ ...ALL_RULES, marksVersionBeforePromotion: false })).toEqual(['kept/a']);
+    expect(await deleteDuringPromotion({ ...ALL_RULES, marksVersionBeforePromotion: false })).toEqual(['kept/a']);
   });
-  test('stays deleted with the rule enabled', async () => {
-    expect(await deleteBoth(ALL_RULES)).toEqual([]);
+  test('stays deleted if the promotion first marks the version', async () => {
+    expect(await deleteDuringPromotion(ALL_RULES)).toEqual([]);
   });
 });

@@ -19,35 +19,36 @@ const environment: Environment = {
   chartVersion: null,
   machine: null,
 };
-const trend = (p99: number, thresholds: K6Metric['thresholds'] = {}): K6Metric => ({
+const createTrend = (p99: number, thresholds: K6Metric['thresholds'] = {}): K6Metric => ({
   type: 'trend',
   contains: 'time',
   values: { avg: 1, med: 1, 'p(95)': 1, 'p(99)': p99, max: p99, count: 10 },
   thresholds,
 });
-const counter = (count: number, thresholds: K6Metric['thresholds'] = {}): K6Metric => ({
+const createCounter = (count: number, thresholds: K6Metric['thresholds'] = {}): K6Metric => ({
   type: 'counter',
   contains: 'default',
   values: { count, rate: 1 },
   thresholds,
 });
 const createSummary = (metrics: K6Summary['metrics']): K6Summary => ({ metrics, state: { testRunDurationMs: 4000 } });
+// `beganAt`, `limits`, `what` (description) and `isKept` (threshold met) are field names in the JSON report.
 const options = { scenario: 'steady', profile: 'ci', seed: 1, beganAt: '2026-01-01T00:00:00Z', environment };
 
 test('a run passes only if every threshold is met', () => {
-  const passingRun = createSummary({ lost_objects: counter(0, { 'count==0': { ok: true } }) });
-  const failingRun = createSummary({ lost_objects: counter(1, { 'count==0': { ok: false } }) });
+  const passingRun = createSummary({ lost_objects: createCounter(0, { 'count==0': { ok: true } }) });
+  const failingRun = createSummary({ lost_objects: createCounter(1, { 'count==0': { ok: false } }) });
   expect(buildReport(passingRun, options).isPassed).toBe(true);
   expect(buildReport(failingRun, options).isPassed).toBe(false);
   expect(formatReport(buildReport(failingRun, options))).toContain('FAILED  lost_objects count==0');
   expect(buildReport(passingRun, { ...options, comparisons: [{ what: 'x', isKept: false }] }).isPassed).toBe(false);
 });
 
-test('abort-only and display-only thresholds do not affect the result', () => {
+test('thresholds that only stop the run or only add a metric to the report do not affect the result', () => {
   const abortedRun = createSummary({
-    'http_req_duration{step:1}': trend(3000, { 'p(99)<=2000': { ok: false } }),
-    stale_reads: counter(0, { 'count==0': { ok: true } }),
-    'http_reqs{a:b}': counter(1, { 'count>=0': { ok: true } }),
+    'http_req_duration{step:1}': createTrend(3000, { 'p(99)<=2000': { ok: false } }),
+    stale_reads: createCounter(0, { 'count==0': { ok: true } }),
+    'http_reqs{a:b}': createCounter(1, { 'count>=0': { ok: true } }),
   });
   const report = buildReport(abortedRun, { ...options, isAbortOnly: (metric) => metric.includes('{step:') });
   expect(report.isPassed).toBe(true);
@@ -55,9 +56,9 @@ test('abort-only and display-only thresholds do not affect the result', () => {
 });
 
 describe('the saturation point (knee)', () => {
-  const step = (rate: number, count: number, p99: number, failed: number): K6Summary['metrics'] => ({
-    [`http_reqs{step:${rate}}`]: counter(count),
-    [`http_req_duration{step:${rate}}`]: trend(p99),
+  const createStepMetrics = (rate: number, count: number, p99: number, failed: number): K6Summary['metrics'] => ({
+    [`http_reqs{step:${rate}}`]: createCounter(count),
+    [`http_req_duration{step:${rate}}`]: createTrend(p99),
     [`http_req_failed{step:${rate}}`]: { type: 'rate', contains: 'default', values: { rate: failed } },
   });
   const computeSteps = (metrics: K6Summary['metrics']): ReturnType<typeof computeRampSteps> =>
@@ -69,12 +70,12 @@ describe('the saturation point (knee)', () => {
       failedShareMax: 0.05,
     });
 
-  test('is the last step that sustained its rate within the latency threshold', () => {
+  test('is the last ramp step that sustained its request rate within the latency threshold', () => {
     const steps = computeSteps({
-      ...step(10, 100, 5, 0),
-      ...step(20, 199, 9, 0),
-      ...step(40, 300, 900, 0),
-      ...step(80, 0, 0, 0),
+      ...createStepMetrics(10, 100, 5, 0),
+      ...createStepMetrics(20, 199, 9, 0),
+      ...createStepMetrics(40, 300, 900, 0),
+      ...createStepMetrics(80, 0, 0, 0),
     });
     expect(steps.map(({ rate, isPassed }) => [rate, isPassed])).toEqual([
       [10, true],
@@ -86,21 +87,32 @@ describe('the saturation point (knee)', () => {
 
   test('precedes the first slow or failed step, even if a later step passed', () => {
     expect(
-      findKnee(computeSteps({ ...step(10, 100, 5, 0), ...step(20, 200, 2500, 0), ...step(40, 400, 9, 0) }))?.rate,
+      findKnee(
+        computeSteps({
+          ...createStepMetrics(10, 100, 5, 0),
+          ...createStepMetrics(20, 200, 2500, 0),
+          ...createStepMetrics(40, 400, 9, 0),
+        }),
+      )?.rate,
     ).toBe(10);
-    expect(findKnee(computeSteps({ ...step(10, 100, 5, 0), ...step(20, 200, 5, 0.06) }))?.rate).toBe(10);
-    expect(findKnee(computeSteps(step(10, 50, 5, 0)))).toBeNull();
+    expect(
+      findKnee(computeSteps({ ...createStepMetrics(10, 100, 5, 0), ...createStepMetrics(20, 200, 5, 0.06) }))?.rate,
+    ).toBe(10);
+    expect(findKnee(computeSteps(createStepMetrics(10, 50, 5, 0)))).toBeNull();
   });
 });
 
-test('a latency comparison passes below the ratio or below the absolute floor', () => {
+test('a comparison passes if the p99 is within the allowed ratio of the baseline or below a fixed floor', () => {
   const compare = (base: number, other: number): boolean =>
-    compareP99(createSummary({ 'http_req_duration{a:1}': trend(base), 'http_req_duration{a:2}': trend(other) }), {
-      base: 'a:1',
-      other: 'a:2',
-      ratio: 2,
-      floor: 50,
-    }).isKept;
+    compareP99(
+      createSummary({ 'http_req_duration{a:1}': createTrend(base), 'http_req_duration{a:2}': createTrend(other) }),
+      {
+        base: 'a:1',
+        other: 'a:2',
+        ratio: 2,
+        floor: 50,
+      },
+    ).isKept;
   expect(compare(100, 199)).toBe(true);
   expect(compare(100, 201)).toBe(false);
   expect(compare(1, 49)).toBe(true);

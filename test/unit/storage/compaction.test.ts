@@ -13,21 +13,21 @@ import { testRandom, testSimDisk, waitTicks, tick } from './test-disk.ts';
 
 const CHECKPOINT_BYTES = 20_000;
 const OPTIONS: Partial<LocalStoreOptions> = smallLogOptions(CHECKPOINT_BYTES, 8192);
-const KEYS = 150;
-const SIZE = 400;
+const KEY_COUNT = 150;
+const BODY_BYTES = 400;
 const OVERWRITES = 20;
 
 const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
-const makeBody = (n: number): Buffer => Buffer.alloc(SIZE, n & 255);
+const makeBody = (n: number): Buffer => Buffer.alloc(BODY_BYTES, n & 255);
 
 async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-  await store.accept(key, `name of ${key}`, ballot(n), liveRecord(ballot(n), bodyId(n), SIZE));
+  await store.accept(key, `name of ${key}`, ballot(n), liveRecord(ballot(n), bodyId(n), BODY_BYTES));
 }
 
 const listSegments = (disk: SimDisk): string[] =>
   [...disk.snapshot().keys()].filter((path) => path.endsWith('.seg')).sort();
-const logBytes = (disk: SimDisk): number =>
+const getLogBytes = (disk: SimDisk): number =>
   listSegments(disk).reduce((sum, path) => sum + (disk.snapshot().get(path)?.length ?? 0), 0);
 
 describe('compaction', () => {
@@ -38,14 +38,14 @@ describe('compaction', () => {
       const store = await mustOpenStore(disk.boot(), OPTIONS);
       const random = testRandom('short');
       let peakBytes = 0;
-      for (let n = 0; n < OVERWRITES * KEYS; n++) {
-        await put(store, makeKey(order === 'random order' ? random.below(KEYS) : n % KEYS), n + 1);
-        if (n % KEYS === 0) peakBytes = Math.max(peakBytes, logBytes(disk));
+      for (let n = 0; n < OVERWRITES * KEY_COUNT; n++) {
+        await put(store, makeKey(order === 'random order' ? random.below(KEY_COUNT) : n % KEY_COUNT), n + 1);
+        if (n % KEY_COUNT === 0) peakBytes = Math.max(peakBytes, getLogBytes(disk));
       }
       await waitTicks(20);
       const { liveBytes, compactedSegments, removedSegments, copiedBytes } = store.maintenanceStats();
-      expect(liveBytes).toBeGreaterThan(KEYS * SIZE);
-      expect(logBytes(disk)).toBeLessThan(2 * liveBytes + 3 * CHECKPOINT_BYTES);
+      expect(liveBytes).toBeGreaterThan(KEY_COUNT * BODY_BYTES);
+      expect(getLogBytes(disk)).toBeLessThan(2 * liveBytes + 3 * CHECKPOINT_BYTES);
       expect(peakBytes).toBeLessThan(2 * liveBytes + 4 * CHECKPOINT_BYTES);
       expect(removedSegments).toBeGreaterThan(50);
       // Compaction copies no more than it reclaims.
@@ -58,21 +58,21 @@ describe('compaction', () => {
     },
   );
 
-  test('preserves staged bodies', async () => {
+  test('preserves staged (uploaded but uncommitted) bodies', async () => {
     const disk = testSimDisk('staged');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
     await store.stage(makeKey(9999), bodyId(77_777), makeBody(7));
-    for (let n = 0; n < 10 * KEYS; n++) await put(store, makeKey(n % KEYS), n + 1);
+    for (let n = 0; n < 10 * KEY_COUNT; n++) await put(store, makeKey(n % KEY_COUNT), n + 1);
     await waitTicks(20);
     expect(listSegments(disk)[0]).not.toBe(`${DIRECTORY}/log/000001.seg`);
-    expect((await store.readBody(makeKey(9999), bodyId(77_777), 0, SIZE))?.bytes).toEqual(makeBody(7));
-    await store.accept(makeKey(9999), 'late', ballot(1), liveRecord(ballot(1), bodyId(77_777), SIZE));
+    expect((await store.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
+    await store.accept(makeKey(9999), 'late', ballot(1), liveRecord(ballot(1), bodyId(77_777), BODY_BYTES));
     await store.close();
     const reopened = await mustOpenStore(disk.boot(), OPTIONS);
-    expect((await reopened.readBody(makeKey(9999), bodyId(77_777), 0, SIZE))?.bytes).toEqual(makeBody(7));
+    expect((await reopened.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
   });
 
-  test('never undoes a concurrent promise, accept or cleanup', async () => {
+  test('never undoes a concurrent Paxos promise, accept or key removal', async () => {
     for (let seed = 0; seed < 4; seed++) {
       const disk = testSimDisk(`races ${seed}`);
       const random = testRandom(`races ${seed}`);
@@ -80,7 +80,7 @@ describe('compaction', () => {
       const promised = new Map<ObjectKey, number>();
       const accepted = new Map<ObjectKey, number>();
       for (let n = 1; n < 1500; n++) {
-        const key = makeKey(random.below(KEYS));
+        const key = makeKey(random.below(KEY_COUNT));
         const roll = random.below(10);
         if (roll < 2) {
           void store.promise(key, `name of ${key}`, ballot(n), null);
@@ -103,9 +103,9 @@ describe('compaction', () => {
       await waitTicks(10);
       expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
       const check = (candidate: LocalStore): void => {
-        for (let k = 0; k < KEYS; k++) {
-          const head = candidate.head(makeKey(k));
-          expect([head?.promised.hlc ?? 0, head?.accepted.hlc ?? 0]).toEqual([
+        for (let k = 0; k < KEY_COUNT; k++) {
+          const indexEntry = candidate.head(makeKey(k));
+          expect([indexEntry?.promised.hlc ?? 0, indexEntry?.accepted.hlc ?? 0]).toEqual([
             promised.get(makeKey(k)) ?? 0,
             accepted.get(makeKey(k)) ?? 0,
           ]);
@@ -120,17 +120,17 @@ describe('compaction', () => {
     }
   });
 
-  test('a lookup made before compaction loads the moved record, or null if the record was overwritten', async () => {
+  test('an index entry read before compaction still loads its record, unless the record was overwritten', async () => {
     const disk = testSimDisk('readers');
     const store = await mustOpenStore(disk.boot(), OPTIONS);
-    for (let n = 0; n < KEYS; n++) await put(store, makeKey(n), n + 1);
-    const kept = store.head(makeKey(1));
-    const replaced = store.head(makeKey(2));
-    for (let n = KEYS; n < 12 * KEYS; n++) await put(store, makeKey(2 + (n % (KEYS - 2))), n + 1);
+    for (let n = 0; n < KEY_COUNT; n++) await put(store, makeKey(n), n + 1);
+    const unchangedEntry = store.head(makeKey(1));
+    const overwrittenEntry = store.head(makeKey(2));
+    for (let n = KEY_COUNT; n < 12 * KEY_COUNT; n++) await put(store, makeKey(2 + (n % (KEY_COUNT - 2))), n + 1);
     await waitTicks(20);
-    if (kept === null || replaced === null) throw new Error('no head');
-    expect((await store.load(makeKey(1), kept))?.record.version).toEqual(ballot(2));
-    expect(await store.load(makeKey(2), replaced)).toBeNull();
+    if (unchangedEntry === null || overwrittenEntry === null) throw new Error('no index entry');
+    expect((await store.load(makeKey(1), unchangedEntry))?.record.version).toEqual(ballot(2));
+    expect(await store.load(makeKey(2), overwrittenEntry)).toBeNull();
   });
 
   test('reports corrupt data without copying it, and keeps the segment of a corrupt record', async () => {
@@ -139,22 +139,22 @@ describe('compaction', () => {
     const store = await mustOpenStore(disk.boot(), OPTIONS, { onCorruption: (_, key) => corruptKeys.push(key) });
     for (let n = 0; n < 3; n++) await put(store, makeKey(1000 + n), n + 1);
     await store.flushed();
-    const first = `${DIRECTORY}/log/000001.seg`;
-    const stored = disk.snapshot().get(first) ?? Buffer.alloc(0);
+    const firstSegment = `${DIRECTORY}/log/000001.seg`;
+    const stored = disk.snapshot().get(firstSegment) ?? Buffer.alloc(0);
     // Corrupt the body of the first object and the record of the second.
-    disk.flipBit(first, stored.indexOf(makeBody(1)) + 5, 1);
-    const at = (store.head(makeKey(1001))?.recordAt as { position: number }).position;
-    disk.flipBit(first, SEGMENT_HEADER_BYTES + at + 40, 1);
-    for (let n = 10; n < 10 * KEYS; n++) await put(store, makeKey(n % KEYS), n + 1);
+    disk.flipBit(firstSegment, stored.indexOf(makeBody(1)) + 5, 1);
+    const recordOffset = (store.head(makeKey(1001))?.recordAt as { position: number }).position;
+    disk.flipBit(firstSegment, SEGMENT_HEADER_BYTES + recordOffset + 40, 1);
+    for (let n = 10; n < 10 * KEY_COUNT; n++) await put(store, makeKey(n % KEY_COUNT), n + 1);
     await waitTicks(20);
     // The keys are reported so that repair starts immediately instead of waiting for scrub.
     expect(new Set(corruptKeys)).toEqual(new Set([makeKey(1000), makeKey(1001)]));
     expect(corruptKeys).toHaveLength(2);
     expect(store.hasBody(makeKey(1000), bodyId(1))).toBe(false);
-    expect(listSegments(disk)[0]).toBe(first);
-    const head = store.head(makeKey(1001));
-    if (head === null) throw new Error('no head');
-    await expect(store.load(makeKey(1001), head)).rejects.toThrow();
-    expect((await store.readBody(makeKey(1002), bodyId(3), 0, SIZE))?.bytes).toEqual(makeBody(3));
+    expect(listSegments(disk)[0]).toBe(firstSegment);
+    const indexEntry = store.head(makeKey(1001));
+    if (indexEntry === null) throw new Error('no index entry');
+    await expect(store.load(makeKey(1001), indexEntry)).rejects.toThrow();
+    expect((await store.readBody(makeKey(1002), bodyId(3), 0, BODY_BYTES))?.bytes).toEqual(makeBody(3));
   });
 });

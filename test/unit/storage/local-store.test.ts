@@ -64,15 +64,15 @@ describe('registers', () => {
     await put(store);
     for (const isRestarted of [false, true]) {
       if (isRestarted) store = await restart(store, disk);
-      const head = store.head(key);
-      expect(head).toMatchObject({
+      const indexEntry = store.head(key);
+      expect(indexEntry).toMatchObject({
         promised: ballot(1),
         accepted: ballot(1),
         kind: 'object',
         bodyId: bodyId(1),
         size: body.length,
       });
-      expect(head === null ? null : await store.load(key, head)).toEqual({
+      expect(indexEntry === null ? null : await store.load(key, indexEntry)).toEqual({
         name: 'name 1',
         record: liveRecord(ballot(1), bodyId(1), body.length),
       });
@@ -85,8 +85,8 @@ describe('registers', () => {
   test('reads from disk when caching is disabled', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot(), { recordCacheBytes: 0, bodyCacheBytes: 0 });
     await put(store);
-    const head = store.head(key);
-    expect(head === null ? null : (await store.load(key, head))?.name).toBe('name 1');
+    const indexEntry = store.head(key);
+    expect(indexEntry === null ? null : (await store.load(key, indexEntry))?.name).toBe('name 1');
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
@@ -118,7 +118,7 @@ describe('registers', () => {
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
-  test('a record accepted without its body has no body until it is staged', async () => {
+  test('a record accepted without its body reports the body as missing until it is staged', async () => {
     const store = await mustOpenStore(testSimDisk('1').boot());
     await store.accept(key, 'n', ballot(1), liveRecord(ballot(1), bodyId(1), body.length));
     expect(store.hasBody(key, bodyId(1))).toBe(false);
@@ -133,7 +133,7 @@ describe('registers', () => {
     expect(store.head(key)?.promised).toEqual(ballot(5));
   });
 
-  test('staged bodies survive a restart and expire after their TTL', async () => {
+  test('staged (uncommitted) bodies survive a restart and expire after their TTL', async () => {
     const clock = testClock();
     let store = await mustOpenStore(disk.boot());
     await store.stage(key, bodyId(1), body);
@@ -173,7 +173,7 @@ describe('registers', () => {
     expect(store.head(key)?.promised).toEqual(ballot(1));
   });
 
-  test('rejects bodies above the batch limit as overload, without side effects', async () => {
+  test('rejects writes that exceed the log batch limit with DHT_ERR_OVERLOADED, without side effects', async () => {
     let store = await mustOpenStore(disk.boot());
     const bytes = Buffer.alloc(MAX_INLINE_BODY_BYTES);
     const count = MAX_LOG_BATCH_BYTES / MAX_INLINE_BODY_BYTES + 10;
@@ -194,7 +194,7 @@ describe('registers', () => {
     expect(store.head(keyAt(5000))?.promised).toEqual(ballot(1));
   });
 
-  test('purges only matching tombstones and durably raises the watermark of their hash buckets', async () => {
+  test('purges only matching tombstones and persists the highest purged ballot as the watermark', async () => {
     let store = await mustOpenStore(disk.boot());
     for (const [i, record] of [tombstone(ballot(1)), tombstone(ballot(2)), tombstone(ballot(3))].entries()) {
       await store.accept(keyAt(i * 2 ** 32), `n${i}`, record.version, record);
@@ -241,7 +241,7 @@ describe('registers', () => {
     expect(second).toEqual({ entries: [{ key: keyAt(4), accepted: ballot(4), version: ballot(4) }], next: null });
   });
 
-  test('`release` drops a key only if its accepted ballot is unchanged', async () => {
+  test('drops a key only if its accepted ballot is unchanged', async () => {
     let store = await mustOpenStore(disk.boot());
     await put(store, keyAt(1), 1);
     await put(store, keyAt(2), 2);
@@ -301,7 +301,7 @@ describe('token ranges', () => {
     expect(store.getRangeWatermark(tokenRange(0x000300000000, 0x000300000001))).toEqual(ballot(9));
   });
 
-  test('adopting a layout drops the keys and watermarks of discarded ranges but keeps their bodies', async () => {
+  test('adopting a cluster layout drops the keys and watermarks of discarded ranges, but not the bodies', async () => {
     let store = await mustOpenStore(disk.boot());
     const inside = keyAt(0x0002_0000_0005);
     const outside = keyAt(0x0003_8000_0000);
@@ -325,15 +325,18 @@ describe('token ranges', () => {
 
 describe('node state', () => {
   test('survives a restart, which increments the boot number', async () => {
-    const before = await mustOpenStore(disk.boot());
-    await before.savePromisedBootstrapNode(node(4));
-    await before.adoptLayout(makeSingleNodeLayout(1), []);
-    await before.saveSlot({ promised: ballot(5), accepted: { ballot: ballot(5), value: makeSingleNodeLayout(2) } });
-    before.recordPeerPosition(node(2), 3, 1000);
-    before.recordPeerPosition(node(2), 2, 9000);
-    await before.saveCaughtUpRanges(1, new Set([5 as Position]));
-    await before.saveCaughtUpRanges(0, new Set([6 as Position]));
-    const store = await restart(before, disk);
+    const storeBeforeRestart = await mustOpenStore(disk.boot());
+    await storeBeforeRestart.savePromisedBootstrapNode(node(4));
+    await storeBeforeRestart.adoptLayout(makeSingleNodeLayout(1), []);
+    await storeBeforeRestart.saveSlot({
+      promised: ballot(5),
+      accepted: { ballot: ballot(5), value: makeSingleNodeLayout(2) },
+    });
+    storeBeforeRestart.recordPeerPosition(node(2), 3, 1000);
+    storeBeforeRestart.recordPeerPosition(node(2), 2, 9000);
+    await storeBeforeRestart.saveCaughtUpRanges(1, new Set([5 as Position]));
+    await storeBeforeRestart.saveCaughtUpRanges(0, new Set([6 as Position]));
+    const store = await restart(storeBeforeRestart, disk);
     expect(store.promisedBootstrapNode()).toBe(node(4));
     expect(store.layout()).toEqual(makeSingleNodeLayout(1));
     expect(store.slot()).toEqual({
@@ -342,9 +345,9 @@ describe('node state', () => {
     });
     expect(store.getPeerPosition(node(2))).toEqual({ boot: 3, position: 1000 });
     expect(store.caughtUpRanges()).toEqual(new Set([5]));
-    expect(store.nodeId).toBe(before.nodeId);
-    expect([before.incarnation, store.incarnation]).toEqual([1, 2]);
-    expect(store.recoveredPosition).toBe(before.durablePosition());
+    expect(store.nodeId).toBe(storeBeforeRestart.nodeId);
+    expect([storeBeforeRestart.incarnation, store.incarnation]).toEqual([1, 2]);
+    expect(store.recoveredPosition).toBe(storeBeforeRestart.durablePosition());
   });
 
   test('abandonLayout clears the layout only for a matching cluster ID', async () => {
@@ -359,17 +362,21 @@ describe('node state', () => {
 
 describe('opening a store', () => {
   test('rejects a directory that is in use or has a different node name or number of key bits', async () => {
-    const port = disk.boot();
-    const store = await mustOpenStore(port);
-    expect(await openStore(port)).toEqual({ kind: 'in-use' });
+    const diskHandle = disk.boot();
+    const store = await mustOpenStore(diskHandle);
+    expect(await openStore(diskHandle)).toEqual({ kind: 'in-use' });
     await store.close();
-    expect(await openStore(port, { name: 'other:1' })).toEqual({
+    expect(await openStore(diskHandle, { name: 'other:1' })).toEqual({
       kind: 'foreign',
       name: '127.0.0.1:7001',
       keyBits: 48,
     });
-    expect(await openStore(port, { keyBits: 16 })).toEqual({ kind: 'foreign', name: '127.0.0.1:7001', keyBits: 48 });
-    expect((await openStore(port)).kind).toBe('opened');
+    expect(await openStore(diskHandle, { keyBits: 16 })).toEqual({
+      kind: 'foreign',
+      name: '127.0.0.1:7001',
+      keyBits: 48,
+    });
+    expect((await openStore(diskHandle)).kind).toBe('opened');
   });
 
   test('a wiped disk gets a new node ID', async () => {
@@ -379,17 +386,17 @@ describe('opening a store', () => {
     expect((await mustOpenStore(disk.boot(), {}, { random: testRandom('other') })).nodeId).not.toBe(store.nodeId);
   });
 
-  test('fails if the identity is missing but the log exists', async () => {
+  test('fails if the identity file is missing but the log exists', async () => {
     const store = await mustOpenStore(disk.boot());
     await put(store);
     await store.close();
-    const port = disk.boot();
-    await port.remove(`${DIRECTORY}/node.json`);
-    expect(await openStore(port)).toMatchObject({ kind: 'corrupt', file: `${DIRECTORY}/node.json` });
+    const diskHandle = disk.boot();
+    await diskHandle.remove(`${DIRECTORY}/node.json`);
+    expect(await openStore(diskHandle)).toMatchObject({ kind: 'corrupt', file: `${DIRECTORY}/node.json` });
   });
 
   test.each(['immediately', 'after another restart'])(
-    'fails if the log is missing but the identity exists: %s',
+    'fails if the log is missing but the identity file exists: %s',
     async (when) => {
       const disk = testSimDisk('1');
       let store = await mustOpenStore(disk.boot());
@@ -399,23 +406,27 @@ describe('opening a store', () => {
         store = await mustOpenStore(disk.boot());
         await store.close();
       }
-      const port = disk.boot();
+      const diskHandle = disk.boot();
       for (const path of [...disk.snapshot().keys()].filter((path) => path.startsWith(`${DIRECTORY}/log/`)))
-        await port.remove(path);
-      await port.syncDirectory(`${DIRECTORY}/log`);
-      expect(await openStore(port)).toMatchObject({ kind: 'corrupt', file: `${DIRECTORY}/log`, nodeId: store.nodeId });
+        await diskHandle.remove(path);
+      await diskHandle.syncDirectory(`${DIRECTORY}/log`);
+      expect(await openStore(diskHandle)).toMatchObject({
+        kind: 'corrupt',
+        file: `${DIRECTORY}/log`,
+        nodeId: store.nodeId,
+      });
     },
   );
 
-  test('opens an identity from an older release without hasLog, and sets it', async () => {
+  test('accepts an identity file from an older release and sets its `hasLog` flag', async () => {
     const store = await mustOpenStore(disk.boot());
     await put(store);
     await store.close();
-    const port = disk.boot();
-    const result = await readIdentity(port, DIRECTORY);
+    const diskHandle = disk.boot();
+    const result = await readIdentity(diskHandle, DIRECTORY);
     if (result.kind !== 'identity') throw new Error(result.kind);
     expect(result.identity.hasLog).toBe(true);
-    await writeIdentity(port, DIRECTORY, { ...result.identity, hasLog: false });
+    await writeIdentity(diskHandle, DIRECTORY, { ...result.identity, hasLog: false });
     const reopened = await mustOpenStore(disk.boot());
     expect(reopened.head(key)?.kind).toBe('object');
     await reopened.close();
@@ -426,17 +437,17 @@ describe('opening a store', () => {
 
   test.each([false, true])(
     'each empty disk gets a distinct node ID unless `reuseIdAfterWipe` is set (set: %j)',
-    async (isRuleDisabled) => {
+    async (reusesId) => {
       const ids = [1, 2].map(async (disk) => {
         const store = await mustOpenStore(
           testSimDisk('1').boot(),
-          { reuseIdAfterWipe: isRuleDisabled },
+          { reuseIdAfterWipe: reusesId },
           { random: testRandom(`${disk}`) },
         );
         await store.close();
         return store.nodeId;
       });
-      expect(new Set(await Promise.all(ids)).size).toBe(isRuleDisabled ? 1 : 2);
+      expect(new Set(await Promise.all(ids)).size).toBe(reusesId ? 1 : 2);
     },
   );
 
@@ -454,19 +465,19 @@ describe('opening a store', () => {
     const store = await mustOpenStore(disk.boot(), { segmentBytes: 200 });
     for (const n of [1, 2, 3]) await put(store, keyAt(n), n);
     await store.close();
-    const port = disk.boot();
-    await port.remove(`${DIRECTORY}/log/000002.seg`);
-    expect(await openStore(port)).toMatchObject({ kind: 'corrupt', detail: 'segment 2 is missing' });
+    const diskHandle = disk.boot();
+    await diskHandle.remove(`${DIRECTORY}/log/000002.seg`);
+    expect(await openStore(diskHandle)).toMatchObject({ kind: 'corrupt', detail: 'segment 2 is missing' });
   });
 
   test('rejects a directory in a newer format', async () => {
-    const port = disk.boot();
-    await (await mustOpenStore(port)).close();
-    const file = await port.open(`${DIRECTORY}/node.json`, 'update');
+    const diskHandle = disk.boot();
+    await (await mustOpenStore(diskHandle)).close();
+    const file = await diskHandle.open(`${DIRECTORY}/node.json`, 'update');
     await file.write(0, [Buffer.from('{"format":3}\n')]);
     await file.truncate(13);
     await file.close();
-    expect(await openStore(port)).toEqual({ kind: 'newer', version: 3 });
+    expect(await openStore(diskHandle)).toEqual({ kind: 'newer', version: 3 });
   });
 });
 

@@ -1,4 +1,7 @@
-/** Two processes share a data directory without a working lock, as on a network volume. */
+/**
+ * Tests detection of two processes that share a data directory because file locking does not work, as on some network
+ * volumes.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import type { Disk } from '../../../src/common/ports/disk.ts';
@@ -18,7 +21,7 @@ beforeEach(() => {
   failures = [];
 });
 
-const start = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
+const startStore = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
   mustOpenStore(disk, options, { clock, onFailure: (error) => void failures.push(error) });
 const waitForCheck = async (): Promise<void> => {
   clock.advance(CHECK_INTERVAL_MS);
@@ -27,10 +30,10 @@ const waitForCheck = async (): Promise<void> => {
 const IN_USE_ERROR = { code: 'DHT_ERR_DATA_DIR_IN_USE' };
 
 test('the first process fails when a second one starts, and the second keeps running', async () => {
-  const first = await start();
+  const first = await startStore();
   await waitForCheck();
   expect(failures).toEqual([]);
-  const second = await start();
+  const second = await startStore();
   await waitForCheck();
   expect(failures).toMatchObject([IN_USE_ERROR]);
   await waitForCheck();
@@ -39,10 +42,10 @@ test('the first process fails when a second one starts, and the second keeps run
   await first.close();
 });
 
-test('a process creates no segment after another has taken over the directory', async () => {
-  const first = await start({ segmentBytes: 200 });
+test('a process creates no log segment after another process has taken over the directory', async () => {
+  const first = await startStore({ segmentBytes: 200 });
   await first.promise(keyAt(1), 'a', ballot(1), null);
-  await start();
+  await startStore();
   const writes = [2, 3, 4, 5].map(async (n) => {
     for (let hlc = 1; hlc < 5; hlc++) await first.promise(keyAt(n), 'a', ballot(hlc), null);
   });

@@ -1,6 +1,6 @@
 /**
- * Running out of file descriptors or memory at any operation must not be treated as a disk failure or lose acknowledged
- * changes.
+ * Running out of file descriptors or memory during any disk operation must not count as a disk failure, and must not
+ * lose acknowledged writes.
  */
 import { createHash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
@@ -12,10 +12,10 @@ import { smallLogOptions, ballot, bodyId, keyAt, liveRecord, mustOpenStore } fro
 import { testClock, testSimDisk, type TestClock, tick } from './test-disk.ts';
 
 const EXHAUSTION_CODE = 'DHT_ERR_OVERLOADED';
-const CHUNK = 1024;
+const CHUNK_BYTES = 1024;
 const OPTIONS: Partial<LocalStoreOptions> = {
   ...smallLogOptions(8192),
-  bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK, lagBytesMax: 4096 },
+  bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES, lagBytesMax: 4096 },
 };
 const OPERATIONS: readonly SimDiskOperation[] = [
   'open',
@@ -44,11 +44,11 @@ async function runWithClock<T>(clock: TestClock, work: Promise<T>): Promise<T> {
   return settled;
 }
 
-const smallBody = (n: number): Buffer => Buffer.alloc(300, n);
-const largeBody = (n: number): Buffer => Buffer.alloc(3 * CHUNK, n);
+const createSmallBody = (n: number): Buffer => Buffer.alloc(300, n);
+const createLargeBody = (n: number): Buffer => Buffer.alloc(3 * CHUNK_BYTES, n);
 
 async function putSmall(store: LocalStore, n: number): Promise<void> {
-  await store.promise(keyAt(n), `small ${n}`, ballot(n), { bodyId: bodyId(n), bytes: smallBody(n) });
+  await store.promise(keyAt(n), `small ${n}`, ballot(n), { bodyId: bodyId(n), bytes: createSmallBody(n) });
   await store.accept(keyAt(n), `small ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), 300));
 }
 
@@ -56,28 +56,33 @@ async function putLarge(store: LocalStore, n: number): Promise<void> {
   const writer = await store.openBody(keyAt(n), bodyId(n), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
   try {
-    for (let offset = 0; offset < 3 * CHUNK; offset += CHUNK)
-      await writer.append(largeBody(n).subarray(offset, offset + CHUNK));
-    await writer.finish({ size: 3 * CHUNK, sha256: createHash('sha256').update(largeBody(n)).digest('hex') });
+    for (let offset = 0; offset < 3 * CHUNK_BYTES; offset += CHUNK_BYTES)
+      await writer.append(createLargeBody(n).subarray(offset, offset + CHUNK_BYTES));
+    await writer.finish({
+      size: 3 * CHUNK_BYTES,
+      sha256: createHash('sha256').update(createLargeBody(n)).digest('hex'),
+    });
   } catch (error) {
     await writer.abort('drop');
     throw error;
   }
-  const record = liveRecord(ballot(n), bodyId(n), 3 * CHUNK);
+  const record = liveRecord(ballot(n), bodyId(n), 3 * CHUNK_BYTES);
   await store.accept(keyAt(n), `large ${n}`, ballot(n), { ...record, body: { ...record.body, where: 'file' } });
 }
 
 test.each(OPERATIONS)(
-  'resource exhaustion at any %s is not fatal and loses no acknowledged change',
+  'resource exhaustion during a disk "%s" is not fatal and loses no acknowledged write',
   async (operation) => {
-    for (const skip of [0, 1, 2, 4, 7]) {
+    for (const successesBeforeFault of [0, 1, 2, 4, 7]) {
       const clock = testClock();
-      const disk = testSimDisk(`${operation} ${skip}`);
+      const disk = testSimDisk(`${operation} ${successesBeforeFault}`);
       const failures: unknown[] = [];
       const store = await mustOpenStore(disk.boot(), OPTIONS, { clock, onFailure: (error) => failures.push(error) });
       const stored = new Map<number, Buffer>();
       for (let n = 1; n <= 20; n++) {
-        if (n === 5) for (const extraSkip of [0, 0, 0]) disk.failNext(operation, EXHAUSTION_CODE, skip + extraSkip);
+        if (n === 5)
+          for (const extraSkip of [0, 0, 0])
+            disk.failNext(operation, EXHAUSTION_CODE, successesBeforeFault + extraSkip);
         const isLarge = n % 5 === 0;
         const isStored = await runWithClock(clock, isLarge ? putLarge(store, n) : putSmall(store, n)).then(
           () => true,
@@ -86,9 +91,9 @@ test.each(OPERATIONS)(
             return false;
           },
         );
-        // The log retries until it succeeds, but a large body may be rejected.
+        // Log writes are retried until they succeed, but a large body may be rejected.
         if (!isLarge) expect(isStored).toBe(true);
-        if (isStored) stored.set(n, isLarge ? largeBody(n) : smallBody(n));
+        if (isStored) stored.set(n, isLarge ? createLargeBody(n) : createSmallBody(n));
       }
       await runWithClock(clock, store.close());
       disk.clearFaults();
@@ -102,15 +107,15 @@ test.each(OPERATIONS)(
   },
 );
 
-test('resource exhaustion during an idle probe is not a disk failure', async () => {
+test('resource exhaustion during a health probe of an idle disk is not a disk failure', async () => {
   const clock = testClock();
   const disk = testSimDisk('probe');
-  const port = disk.boot();
-  await port.makeDirectory('/data');
+  const diskHandle = disk.boot();
+  await diskHandle.makeDirectory('/data');
   const failures: unknown[] = [];
   const monitor = new DiskMonitor(
     {
-      disk: port,
+      disk: diskHandle,
       clock,
       onSync: () => undefined,
       onFailure: (error) => failures.push(error),

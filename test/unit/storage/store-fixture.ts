@@ -35,6 +35,7 @@ export const storeOptions: LocalStoreOptions = {
   indexBytesMax: Infinity,
   maintenance: { checkpointBytes: Infinity, minLiveFraction: 0.5, bytesPerSecond: Infinity },
   bodies: BODY_LIMITS,
+  // The ballast is a reserve file that is deleted to free space when the disk fills up.
   space: {
     sampleMs: 1000,
     ballastBytes: 0,
@@ -43,6 +44,7 @@ export const storeOptions: LocalStoreOptions = {
     ballastDelayMs: 1000,
     retryMs: 100,
   },
+  // These flags inject bugs.
   resolveBeforeSync: false,
   unlinkBeforeSync: false,
   reuseIdAfterWipe: false,
@@ -78,14 +80,14 @@ export async function mustOpenStore(
   return outcome.store;
 }
 
-const hex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
+const toHex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
 
-export const node = (n: number): NodeId => hex(n, 32) as NodeId;
-export const bodyId = (n: number): BodyId => hex(n, 32) as BodyId;
+export const node = (n: number): NodeId => toHex(n, 32) as NodeId;
+export const bodyId = (n: number): BodyId => toHex(n, 32) as BodyId;
 export const ballot = (hlc: number, epoch = 1, nodeNumber = 1): Ballot => ({ epoch, hlc, nodeId: node(nodeNumber) });
-/** Builds a key at a ring position. `tail` distinguishes keys at the same position. */
-export const keyAt = (position: number, tail = 0, keyBits = 48): ObjectKey =>
-  (hex(alignPosition(position, keyBits), 12) + hex(tail, 28)) as ObjectKey;
+/** Builds a key at a hash ring position. `suffix` distinguishes keys at the same position. */
+export const keyAt = (position: number, suffix = 0, keyBits = 48): ObjectKey =>
+  (toHex(alignPosition(position, keyBits), 12) + toHex(suffix, 28)) as ObjectKey;
 export const tokenRange = (from: number, to: number): TokenRange => ({ from: from as Position, to: to as Position });
 
 export function liveRecord(version: Ballot, id: BodyId, size: number): LiveRecord {
@@ -93,8 +95,8 @@ export function liveRecord(version: Ballot, id: BodyId, size: number): LiveRecor
     kind: 'object',
     version,
     historyWatermark: ZERO_BALLOT,
-    ops: [{ opId: hex(version.hlc, 32) as OpId, version, kind: 'created' }],
-    body: { bodyId: id, size, sha256: hex(size, 64), where: 'inline', chunkCrcs: [] },
+    ops: [{ opId: toHex(version.hlc, 32) as OpId, version, kind: 'created' }],
+    body: { bodyId: id, size, sha256: toHex(size, 64), where: 'inline', chunkCrcs: [] },
     contentType: 'text/plain',
     meta: [['colour', 'blue']],
     createdMs: 1_700_000_000_000,
@@ -105,13 +107,16 @@ export function tombstone(version: Ballot): TombstoneRecord {
   return { kind: 'tombstone', version, historyWatermark: ZERO_BALLOT, ops: [] };
 }
 
-/** Builds a stable layout with node 1 as its only member. `since` is the epoch from which that node holds its range. */
-export function makeSingleNodeLayout(epoch: number, since: number | null = epoch, zone = ''): Layout {
+/**
+ * Builds a stable cluster layout with node 1 as its only member. `ownedSinceEpoch` is the epoch in which the node
+ * gained its token range.
+ */
+export function makeSingleNodeLayout(epoch: number, ownedSinceEpoch: number | null = epoch, zone = ''): Layout {
   const [nodeId, end] = [node(1), 100 as Position];
   return buildLayout(
     [buildMember(nodeId, '127.0.0.1:7001', [end], { advertise: 'a.example:7001', zone })],
     [nodeId],
-    [{ end, old: [], new: [nodeId], since: new Map(since === null ? [] : [[nodeId, since]]) }],
+    [{ end, old: [], new: [nodeId], since: new Map(ownedSinceEpoch === null ? [] : [[nodeId, ownedSinceEpoch]]) }],
     { clusterId: nodeId as string as ClusterId, epoch },
   );
 }

@@ -39,7 +39,7 @@ export async function listObjects(
 
 type Page = Extract<ListOutcome, { kind: 'page' }>;
 
-/** Removes the entries of buckets that the caller may not list from a page that spans several buckets. */
+/** Filters a page that spans several buckets, keeping only the buckets that the caller may list. */
 async function filterUnauthorized(
   store: ObjectModel,
   caller: Omit<AccessQuery, 'action'>,
@@ -48,8 +48,12 @@ async function filterUnauthorized(
 ): Promise<Page> {
   if (prefix.includes('/')) return page;
   // The cursor also reveals an object key, possibly one that is not on the page.
-  const end = page.cursor === null ? null : parseCursor(page.cursor);
-  const names = [...page.objects.map(({ name }) => name), ...page.commonPrefixes, ...(end === null ? [] : [end.text])];
+  const cursorPosition = page.cursor === null ? null : parseCursor(page.cursor);
+  const names = [
+    ...page.objects.map(({ name }) => name),
+    ...page.commonPrefixes,
+    ...(cursorPosition === null ? [] : [cursorPosition.text]),
+  ];
   const hiddenBuckets = await store.authorizer.findUnlistable(caller, names);
   const isVisible = (name: string): boolean => !hiddenBuckets.has(getBucketPrefix(name));
   return {
@@ -57,9 +61,9 @@ async function filterUnauthorized(
     objects: page.objects.filter(({ name }) => isVisible(name)),
     commonPrefixes: page.commonPrefixes.filter(isVisible),
     cursor:
-      end === null || isVisible(end.text)
+      cursorPosition === null || isVisible(cursorPosition.text)
         ? page.cursor
-        : encodeCursor({ kind: 'prefix', text: getBucketPrefix(end.text) }),
+        : encodeCursor({ kind: 'prefix', text: getBucketPrefix(cursorPosition.text) }),
   };
 }
 

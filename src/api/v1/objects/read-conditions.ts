@@ -1,12 +1,12 @@
 /**
- * Evaluates the preconditions of a GET or HEAD in RFC order: If-Match or else If-Unmodified-Since, then If-None-Match
- * or else If-Modified-Since, then If-Range. An object's version is the Paxos ballot of its write, which includes a
- * timestamp.
+ * Evaluates the preconditions of a GET or HEAD in RFC order: If-Match (or If-Unmodified-Since), If-None-Match (or
+ * If-Modified-Since), and If-Range. An object's version is the Paxos ballot of its write, which includes a timestamp.
  *
- * Two versions can be written in the same second. A date in If-Range therefore never matches, and the Last-Modified of
- * a recent version is backdated by one second, so that If-Modified-Since cannot validate a stale cached copy.
- * Last-Modified is never in the future, even with clock skew. Source: [RFC 9110] "Precedence of Preconditions",
- * "Last-Modified", "Weak versus Strong", "If-Range".
+ * HTTP dates cannot distinguish two versions written in the same second, so a date in If-Range never matches. For the
+ * same reason, the Last-Modified of a recent version is backdated by one second, which prevents If-Modified-Since from
+ * validating a stale cached copy. Last-Modified is never in the future, even with clock skew.
+ *
+ * Source: [RFC 9110] "Precedence of Preconditions", "Last-Modified", "Weak versus Strong", "If-Range".
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { getBallotWallMs, equalBallots, type Ballot } from '../../../common/domain/ballot.ts';
@@ -24,7 +24,7 @@ export type PreconditionResult =
  * Last-Modified is backdated until a version is this old. By then no other write can get a timestamp in the same
  * second.
  */
-const SETTLED_MS = 60_000;
+const BACKDATE_WINDOW_MS = 60_000;
 const PROCEED: PreconditionResult = { kind: 'proceed' };
 
 export function evaluatePreconditions(
@@ -36,7 +36,7 @@ export function evaluatePreconditions(
   if (ifMatch !== undefined) {
     const tags = parseEntityTags(ifMatch);
     if (tags === null) return { kind: 'invalid', detail: INVALID_IF_MATCH_MESSAGE };
-    if (tags.kind === 'versions' && !includes(tags.versions, version)) return { kind: 'failed' };
+    if (tags.kind === 'versions' && !includesVersion(tags.versions, version)) return { kind: 'failed' };
   } else if (isModifiedAfter(version, headers['if-unmodified-since'], nowMs) === true) {
     return { kind: 'failed' };
   }
@@ -46,7 +46,8 @@ export function evaluatePreconditions(
   // A malformed If-None-Match matches nothing, which only costs a full response.
   const tags = parseEntityTags(ifNoneMatch);
   const isMatch =
-    tags !== null && (tags.kind === 'any' || includes(tags.versions, version) || includes(tags.weakVersions, version));
+    tags !== null &&
+    (tags.kind === 'any' || includesVersion(tags.versions, version) || includesVersion(tags.weakVersions, version));
   return isMatch ? { kind: 'not-modified' } : PROCEED;
 }
 
@@ -55,15 +56,15 @@ export function matchesIfRange(headers: IncomingHttpHeaders, version: Ballot): b
   const ifRange = headers['if-range'];
   if (ifRange === undefined) return true;
   const tags = parseEntityTags(String(ifRange));
-  return tags?.kind === 'versions' && includes(tags.versions, version);
+  return tags?.kind === 'versions' && includesVersion(tags.versions, version);
 }
 
 export function formatLastModified(version: Ballot, nowMs: number): string {
   const ms = getBallotWallMs(version);
-  return formatHttpDate(nowMs - ms >= SETTLED_MS ? ms : Math.min(ms, nowMs) - 1000);
+  return formatHttpDate(nowMs - ms >= BACKDATE_WINDOW_MS ? ms : Math.min(ms, nowMs) - 1000);
 }
 
-function includes(versions: readonly Ballot[], version: Ballot): boolean {
+function includesVersion(versions: readonly Ballot[], version: Ballot): boolean {
   return versions.some((candidate) => equalBallots(candidate, version));
 }
 

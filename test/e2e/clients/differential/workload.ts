@@ -1,7 +1,7 @@
 /**
- * Generates a reproducible sequence of S3 requests for one bucket. It avoids requests after which
- * the two servers would intentionally hold different data, and keys that MinIO cannot store ("a//b", "..", both "a"
- * and "a/b").
+ * Generates a reproducible sequence of S3 requests for one bucket, for differential testing against MinIO. It avoids
+ * requests that the two servers are known to apply differently, and keys that MinIO cannot store ("a//b", "..", both
+ * "a" and "a/b").
  */
 import { hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
@@ -27,7 +27,7 @@ interface Upload {
 }
 
 const escapeXml = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
-const tag = (name: string, content: string | number): string => `<${name}>${content}</${name}>`;
+const toXml = (name: string, content: string | number): string => `<${name}>${content}</${name}>`;
 
 export class Workload {
   readonly #seed: number;
@@ -61,17 +61,26 @@ export class Workload {
     if (isLocked) this.#versioning = 'Enabled';
     if (this.#mode === 'versioned') yield this.#putVersioning('Enabled');
     const generators = [
-      ...[this.#put, this.#put, this.#put, this.#get, this.#get, this.#get, this.#copy, this.#delete],
       ...[
-        this.#deleteObjects,
-        this.#tagging,
-        this.#list,
-        this.#list,
-        this.#multipart,
-        this.#multipart,
-        this.#multipart,
+        this.#generatePut,
+        this.#generatePut,
+        this.#generatePut,
+        this.#generateGet,
+        this.#generateGet,
+        this.#generateGet,
+        this.#generateCopy,
+        this.#generateDelete,
       ],
-      ...(isLocked ? [this.#lock, this.#lock, this.#delete] : []),
+      ...[
+        this.#generateDeleteObjects,
+        this.#generateTagging,
+        this.#generateList,
+        this.#generateList,
+        this.#generateMultipart,
+        this.#generateMultipart,
+        this.#generateMultipart,
+      ],
+      ...(isLocked ? [this.#generateLock, this.#generateLock, this.#generateDelete] : []),
     ];
     for (let i = 1; i <= count; i++) {
       if (this.#mode === 'switching' && i % Math.ceil(count / 3.5) === 0)
@@ -100,8 +109,8 @@ export class Workload {
   }
 
   /**
-   * For a missing key, MinIO adds no delete marker and ignores If-Match on PutObject, whereas AWS adds the marker and
-   * honors If-Match.
+   * Checks with HeadObject that the request's required keys exist. Requests on a missing key are skipped, because
+   * MinIO, unlike AWS, then adds no delete marker and ignores If-Match on PutObject.
    */
   *#hasRequiredKeys({ requiredKeys = [] }: Request): Generator<Request, boolean> {
     for (const key of requiredKeys) {
@@ -120,7 +129,7 @@ export class Workload {
   }
 
   /** Returns the fields with probability 1/`oneIn`, otherwise an empty object. */
-  #maybe(oneIn: number, fields: Fields): Fields {
+  #pickOptional(oneIn: number, fields: Fields): Fields {
     return this.#randomInt(oneIn) === 0 ? fields : {};
   }
 
@@ -141,15 +150,15 @@ export class Workload {
 
   #pickReadConditions(key: string, prefix = ''): Fields {
     const name = this.#pick(['if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since']);
-    return this.#maybe(4, { [prefix + name]: name.endsWith('match') ? this.#pickEtag(key) : PAST_DATE });
+    return this.#pickOptional(4, { [prefix + name]: name.endsWith('match') ? this.#pickEtag(key) : PAST_DATE });
   }
 
   #pickMetadata(): Fields {
     return {
       'content-type': this.#pick(['text/plain', 'image/png; a=b']),
-      ...this.#maybe(2, { 'x-amz-meta-a_b': `value ${this.#randomInt(100)}` }),
-      ...this.#maybe(4, { 'cache-control': 'max-age=60', 'content-language': 'de' }),
-      ...this.#maybe(3, { 'x-amz-tagging': this.#pick(['a=1', 'a=&b=x%20y']) }),
+      ...this.#pickOptional(2, { 'x-amz-meta-a_b': `value ${this.#randomInt(100)}` }),
+      ...this.#pickOptional(4, { 'cache-control': 'max-age=60', 'content-language': 'de' }),
+      ...this.#pickOptional(3, { 'x-amz-tagging': this.#pick(['a=1', 'a=&b=x%20y']) }),
     };
   }
 
@@ -163,13 +172,14 @@ export class Workload {
 
   #putVersioning(status: string): Request {
     this.#versioning = status;
-    // AWS uses the versioning state at upload completion, MinIO the state at creation, so abandon open uploads.
+    // Abandon open uploads: AWS applies the versioning state at upload completion, but MinIO applies the state at
+    // creation.
     this.#uploads = [];
-    const body = tag('VersioningConfiguration', tag('Status', status));
+    const body = toXml('VersioningConfiguration', toXml('Status', status));
     return { operation: 'PutBucketVersioning', method: 'PUT', query: { versioning: '' }, body };
   }
 
-  readonly #put = (): Request => {
+  readonly #generatePut = (): Request => {
     const key = this.#pick(this.#keys);
     const body = this.#randomBody();
     const checksum = Buffer.alloc(4);
@@ -189,7 +199,7 @@ export class Workload {
         { 'if-match': this.#pickEtag(key) },
         { 'x-amz-checksum-crc32': checksum.toString('base64') },
       ]),
-      ...(this.#mode === 'locked' && body.length > 0 && this.#maybe(3, retention)),
+      ...(this.#mode === 'locked' && body.length > 0 && this.#pickOptional(3, retention)),
     };
     return {
       operation: 'PutObject',
@@ -201,73 +211,77 @@ export class Workload {
     };
   };
 
-  readonly #get = (): Request => {
+  readonly #generateGet = (): Request => {
     const { key, query } = this.#pickTarget();
-    const headers = { ...this.#pickReadConditions(key), ...this.#maybe(3, { range: `bytes=${this.#pick(RANGES)}` }) };
+    const headers = {
+      ...this.#pickReadConditions(key),
+      ...this.#pickOptional(3, { range: `bytes=${this.#pick(RANGES)}` }),
+    };
     const isHead = this.#randomInt(3) === 0;
     return { operation: isHead ? 'HeadObject' : 'GetObject', method: isHead ? 'HEAD' : 'GET', key, query, headers };
   };
 
-  readonly #copy = (): Request => {
+  readonly #generateCopy = (): Request => {
     const source = this.#pickTarget();
     const headers = {
       ...this.#pickCopySource(source),
-      ...this.#maybe(2, {
+      ...this.#pickOptional(2, {
         'x-amz-metadata-directive': 'REPLACE',
         'content-type': 'text/html',
         'x-amz-meta-c': 'd',
       }),
-      ...this.#maybe(4, { 'x-amz-tagging-directive': 'REPLACE', 'x-amz-tagging': 'copied=yes' }),
+      ...this.#pickOptional(4, { 'x-amz-tagging-directive': 'REPLACE', 'x-amz-tagging': 'copied=yes' }),
     };
     const key = this.#pick(this.#keys);
     // Copying a multipart object onto itself gives it a new ETag on AWS, but not on MinIO.
-    if (key === source.key && this.#multipartKeys.has(key)) return this.#get();
-    // With versioning suspended, a self-copy writes the null version on AWS; MinIO updates the current one in place.
-    if (key === source.key && this.#versioning === 'Suspended') return this.#get();
+    if (key === source.key && this.#multipartKeys.has(key)) return this.#generateGet();
+    // With versioning suspended, a self-copy writes the null version on AWS, but updates the current version on MinIO.
+    if (key === source.key && this.#versioning === 'Suspended') return this.#generateGet();
     return { operation: 'CopyObject', method: 'PUT', key, headers };
   };
 
-  readonly #delete = (): Request => {
-    const headers = this.#mode === 'locked' ? this.#maybe(2, { 'x-amz-bypass-governance-retention': 'true' }) : {};
+  readonly #generateDelete = (): Request => {
+    const headers =
+      this.#mode === 'locked' ? this.#pickOptional(2, { 'x-amz-bypass-governance-retention': 'true' }) : {};
     const { key, query } = this.#pickTarget();
     const requiredKeys = this.isVersioned && query['versionId'] === undefined ? [key] : [];
     return { operation: 'DeleteObject', method: 'DELETE', key, query, headers, requiredKeys };
   };
 
-  readonly #deleteObjects = (): Request => {
+  readonly #generateDeleteObjects = (): Request => {
     const targets = new Map(
       [this.#pickTarget(), this.#pickTarget()].map(({ key, query }) => [key, query['versionId']]),
     );
     const objects = [...targets].map(([key, id]) =>
-      tag('Object', tag('Key', escapeXml(key)) + (id === undefined ? '' : tag('VersionId', id))),
+      toXml('Object', toXml('Key', escapeXml(key)) + (id === undefined ? '' : toXml('VersionId', id))),
     );
     const requiredKeys = [...targets.keys()].filter((key) => this.isVersioned && targets.get(key) === undefined);
-    const body = tag('Delete', objects.join(''));
+    const body = toXml('Delete', objects.join(''));
     return { operation: 'DeleteObjects', method: 'POST', query: { delete: '' }, body, requiredKeys };
   };
 
-  readonly #tagging = (): Request => {
+  readonly #generateTagging = (): Request => {
     const { key, query } = this.#pickTarget();
-    const tags = tag('Tag', tag('Key', this.#pick(['k', 'a b'])) + tag('Value', this.#pick(['', 'v+/='])));
+    const tags = toXml('Tag', toXml('Key', this.#pick(['k', 'a b'])) + toXml('Value', this.#pick(['', 'v+/='])));
     const request = this.#pick<Request>([
       { operation: 'GetObjectTagging', method: 'GET' },
       { operation: 'GetObjectTagging', method: 'GET' },
-      { operation: 'PutObjectTagging', method: 'PUT', body: tag('Tagging', tag('TagSet', tags)) },
+      { operation: 'PutObjectTagging', method: 'PUT', body: toXml('Tagging', toXml('TagSet', tags)) },
       { operation: 'DeleteObjectTagging', method: 'DELETE' },
     ]);
     return { ...request, key, query: { ...query, tagging: '' } };
   };
 
-  readonly #list = (): Request => {
+  readonly #generateList = (): Request => {
     const marker = this.#pick(KEYS);
     const prefix = this.#pick(PREFIXES);
-    const maybeMarker = (name: string): Fields => (prefix === '' ? this.#maybe(3, { [name]: marker }) : {});
+    const pickMarker = (name: string): Fields => (prefix === '' ? this.#pickOptional(3, { [name]: marker }) : {});
     const [operation, query] = this.#pick<[string, Fields]>([
-      ['ListObjects', maybeMarker('marker')],
-      ['ListObjectsV2', { 'list-type': '2', ...maybeMarker('start-after') }],
+      ['ListObjects', pickMarker('marker')],
+      ['ListObjectsV2', { 'list-type': '2', ...pickMarker('start-after') }],
       ['ListObjectVersions', { versions: '' }],
     ]);
-    const maxKeys = this.#maybe(2, { 'max-keys': String(1 + this.#randomInt(3)) });
+    const maxKeys = this.#pickOptional(2, { 'max-keys': String(1 + this.#randomInt(3)) });
     // MinIO cannot paginate with a delimiter other than "/": it repeats pages forever.
     const options = this.#pick([
       maxKeys,
@@ -279,7 +293,7 @@ export class Workload {
     return { operation, method: 'GET', query: { ...query, ...options, prefix } };
   };
 
-  readonly #multipart = (): Request => {
+  readonly #generateMultipart = (): Request => {
     if (this.#uploads.length === 0 || (this.#uploads.length < 3 && this.#randomInt(8) === 0)) {
       const key = this.#pick(this.#keys);
       return {
@@ -299,7 +313,10 @@ export class Workload {
       return { operation: 'UploadPart', method: 'PUT', key, query: partQuery, body };
     }
     if (choice === 4) {
-      const headers = { ...this.#pickCopySource(), ...this.#maybe(2, { 'x-amz-copy-source-range': 'bytes=2-9' }) };
+      const headers = {
+        ...this.#pickCopySource(),
+        ...this.#pickOptional(2, { 'x-amz-copy-source-range': 'bytes=2-9' }),
+      };
       return { operation: 'UploadPartCopy', method: 'PUT', key, query: partQuery, headers };
     }
     // MinIO lists uploads only for a prefix that is a whole key.
@@ -310,29 +327,31 @@ export class Workload {
         operation: 'ListParts',
         method: 'GET',
         key,
-        query: { uploadId, ...this.#maybe(2, { 'max-parts': '1' }) },
+        query: { uploadId, ...this.#pickOptional(2, { 'max-parts': '1' }) },
       };
     if (choice === 7) return { operation: 'AbortMultipartUpload', method: 'DELETE', key, query: { uploadId } };
     const sorted = [...parts].toSorted(([a], [b]) => a - b);
     const listedParts = this.#pick([sorted, sorted, sorted.slice(-1), sorted.toReversed(), [[1, WRONG_ETAG] as const]]);
-    const elements = listedParts.map(([number, etag]) => tag('Part', tag('PartNumber', number) + tag('ETag', etag)));
-    const body = tag('CompleteMultipartUpload', elements.join(''));
+    const elements = listedParts.map(([number, etag]) =>
+      toXml('Part', toXml('PartNumber', number) + toXml('ETag', etag)),
+    );
+    const body = toXml('CompleteMultipartUpload', elements.join(''));
     return { operation: 'CompleteMultipartUpload', method: 'POST', key, query: { uploadId }, body };
   };
 
-  readonly #lock = (): Request => {
+  readonly #generateLock = (): Request => {
     const { key, query } = this.#pickTarget();
     const retention =
-      tag('Mode', this.#pick(['GOVERNANCE', 'COMPLIANCE'])) + tag('RetainUntilDate', this.#pick(RETAIN_UNTIL));
-    const legalHold = tag('LegalHold', tag('Status', this.#pick(['ON', 'OFF'])));
-    const headers = this.#maybe(2, { 'x-amz-bypass-governance-retention': 'true' });
+      toXml('Mode', this.#pick(['GOVERNANCE', 'COMPLIANCE'])) + toXml('RetainUntilDate', this.#pick(RETAIN_UNTIL));
+    const legalHold = toXml('LegalHold', toXml('Status', this.#pick(['ON', 'OFF'])));
+    const headers = this.#pickOptional(2, { 'x-amz-bypass-governance-retention': 'true' });
     const request = this.#pick<Request>([
       {
         operation: 'PutObjectRetention',
         method: 'PUT',
         query: { retention: '' },
         headers,
-        body: tag('Retention', retention),
+        body: toXml('Retention', retention),
       },
       { operation: 'GetObjectRetention', method: 'GET', query: { retention: '' } },
       { operation: 'PutObjectLegalHold', method: 'PUT', query: { 'legal-hold': '' }, body: legalHold },

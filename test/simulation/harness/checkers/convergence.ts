@@ -1,9 +1,10 @@
 /**
- * Checks that, after faults stop, all replicas of a key converge and no repair work remains (I20). Runs before any
- * read, because read repair would hide divergence.
+ * Checks that, after faults stop, all replicas of a key converge and no repair work remains (invariant I20). Runs
+ * before any read, because read repair would hide divergence.
  *
- * Each replica purges a tombstone by its own clock, so with clock skew one replica may keep it for hours. A replica
- * whose watermark (its highest purged ballot) is at or above the tombstone counts as having purged it.
+ * Each replica purges tombstones by its own clock, so under clock skew one replica may keep a tombstone for hours. A
+ * replica counts as having purged a tombstone if its watermark (highest purged ballot) is at or above the tombstone's
+ * ballot.
  */
 import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
@@ -19,29 +20,29 @@ interface ReplicaState {
 }
 
 /**
- * @param programs - All nodes of a quiescent cluster.
+ * @param nodes - All running nodes of a quiescent cluster.
  * @param hadClockFault - Whether any wall clock was skewed during the run.
- * @returns The divergence, or null.
+ * @returns A description of the divergence, or null if the replicas have converged.
  */
 export function checkConvergence(
   names: readonly string[],
-  programs: readonly NodeProgram[],
+  nodes: readonly NodeProgram[],
   hadClockFault: boolean,
 ): string | null {
-  const layout = programs[0]?.layout() ?? null;
+  const layout = nodes[0]?.layout() ?? null;
   if (layout === null) return 'no layout';
   for (const name of names) {
     const key = objectKey(name, layout.keyBits);
     const replicas = findReplicaSets(layout, hasher(name, layout.keyBits)).new.map(String);
-    const states = programs
-      .filter((program) => replicas.includes(program.status().nodeId))
+    const states = nodes
+      .filter((node) => replicas.includes(node.status().nodeId))
       .map(({ service, store }): ReplicaState => {
-        const head = store.head(key);
+        const summary = store.head(key);
         const { host, port } = service.view();
         return {
           address: `${host}:${port}`,
-          accepted: head === null || head.kind === 'none' ? null : head.accepted,
-          isTombstone: head?.kind === 'tombstone',
+          accepted: summary === null || summary.kind === 'none' ? null : summary.accepted,
+          isTombstone: summary?.kind === 'tombstone',
           watermark: store.watermark(key),
         };
       });
@@ -50,7 +51,7 @@ export function checkConvergence(
       return `the replicas of "${name}" differ: ${details.join(', ')}`;
     }
   }
-  for (const { service } of programs) {
+  for (const { service } of nodes) {
     const { repair } = service.ring();
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     if (repair.underReplicatedObjects === 0 && repair.comparisonsLeft === 0 && repair.hintsQueued === 0) continue;

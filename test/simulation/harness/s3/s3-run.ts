@@ -1,7 +1,7 @@
 /**
- * Randomized simulation of the S3 object layer (src/model/objects) over in-memory registers, with several nodes,
- * arbitrary interleavings, lost replies, late writes, and crashes at any step. Each key's history must be linearizable,
- * and garbage collection must eventually remove every orphaned register.
+ * Randomized simulation of the S3 object layer (src/model/objects) over an in-memory key-value store, whose entries are
+ * called registers. It covers several nodes, arbitrary interleavings, lost replies, late writes, and crashes at any
+ * step. Each key's history must be linearizable, and garbage collection must eventually remove every orphaned register.
  */
 import { encodeCursor } from '../../../../src/common/domain/list-cursor.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
@@ -21,15 +21,15 @@ import { S3_MODEL } from './version-model.ts';
 
 const NODES = 3;
 const HOUR_MS = 3600_000;
-/** The grace period is longer than any operation but much shorter than a run. */
+/** The GC grace period is longer than any operation but much shorter than a run. */
 const FAST_GC: Omit<PartGcOptions, 'waitingMax'> = { graceMs: 3_000, scanIntervalMs: 700 };
 const SLOW_GC: Omit<PartGcOptions, 'waitingMax'> = { graceMs: HOUR_MS, scanIntervalMs: 3 * HOUR_MS };
 /** Virtual milliseconds until all garbage is collected. Unreferenced parts are kept for a day. */
 const GC_COMPLETE_MS = 40 * HOUR_MS;
 const MAX_SEARCH_STEPS = 2_000_000;
 
-/** Probabilities per register operation. */
-interface StepFaults {
+/** Fault probabilities per register operation. */
+interface FaultRates {
   readonly rejectRate: number;
   readonly unknownRate: number;
 }
@@ -53,9 +53,9 @@ export class S3Run {
   readonly #workload: S3Workload;
   readonly #random: SimRandom;
   #processes: Process[] = [];
-  #faults: StepFaults = { rejectRate: 0, unknownRate: 0 };
+  #faults: FaultRates = { rejectRate: 0, unknownRate: 0 };
   #startCount = 0;
-  #crashes = 0;
+  #crashCount = 0;
 
   constructor(sim: Simulation, rules: Rules) {
     this.#sim = sim;
@@ -74,12 +74,12 @@ export class S3Run {
   }
 
   counts(): ReadonlyMap<string, number> {
-    return new Map([['crashes', this.#crashes], ...this.#workload.counts]);
+    return new Map([['crashes', this.#crashCount], ...this.#workload.counts]);
   }
 
   async main(): Promise<void> {
     const { clock } = this.#sim;
-    this.#processes = Array.from({ length: NODES }, () => this.#start(FAST_GC));
+    this.#processes = Array.from({ length: NODES }, () => this.#startProcess(FAST_GC));
     await this.#workload.prepare();
     this.#faults = {
       rejectRate: pick(this.#random, [0, 0.01, 0.05]),
@@ -94,7 +94,7 @@ export class S3Run {
     ]);
     this.#faults = { rejectRate: 0, unknownRate: 0 };
     for (const process of this.#processes) this.#kill(process);
-    this.#processes = Array.from({ length: NODES }, () => this.#start(SLOW_GC));
+    this.#processes = Array.from({ length: NODES }, () => this.#startProcess(SLOW_GC));
     // Wait until no CompleteMultipartUpload can still be in flight.
     await clock.sleep(100_000);
     await this.#workload.inspectAll();
@@ -108,13 +108,13 @@ export class S3Run {
     if (violation !== null) this.#sim.fail(violation);
   }
 
-  async #crashPeriodically(everyMs: number, isWorkloadDone: () => boolean): Promise<void> {
-    while (everyMs !== Infinity && !isWorkloadDone()) {
-      await this.#sim.clock.sleep(between(this.#random, 0, 2 * everyMs));
+  async #crashPeriodically(meanIntervalMs: number, isWorkloadDone: () => boolean): Promise<void> {
+    while (meanIntervalMs !== Infinity && !isWorkloadDone()) {
+      await this.#sim.clock.sleep(between(this.#random, 0, 2 * meanIntervalMs));
       const victim = pick(this.#random, this.#processes);
       this.#kill(victim);
-      this.#crashes++;
-      this.#processes = this.#processes.map((process) => (process === victim ? this.#start(FAST_GC) : process));
+      this.#crashCount++;
+      this.#processes = this.#processes.map((process) => (process === victim ? this.#startProcess(FAST_GC) : process));
     }
   }
 
@@ -124,7 +124,7 @@ export class S3Run {
     onExit();
   }
 
-  #start(gcOptions: Omit<PartGcOptions, 'waitingMax'>): Process {
+  #startProcess(gcOptions: Omit<PartGcOptions, 'waitingMax'>): Process {
     const { clock } = this.#sim;
     const name = `process ${++this.#startCount}`;
     const gate = new ProcessGate(clock);
@@ -159,10 +159,10 @@ export class S3Run {
           gate.deliver(resolve);
         });
       });
-    const read = async <T>(run: () => Promise<T>, failed: T): Promise<T> => {
+    const read = async <T>(run: () => Promise<T>, failureOutcome: T): Promise<T> => {
       await delay();
       registers.nowMs = clock.wallNow();
-      const outcome = chance(random, this.#faults.rejectRate) ? failed : await run();
+      const outcome = chance(random, this.#faults.rejectRate) ? failureOutcome : await run();
       await delay();
       return outcome;
     };
@@ -213,7 +213,7 @@ export class S3Run {
   }
 }
 
-/** Returns the linearizability violation in the history, or null. */
+/** Returns a description of the linearizability violation in the history, or null if there is none. */
 export function checkS3History(history: S3History): string | null {
   const check = checkLinearizability(history, S3_MODEL, MAX_SEARCH_STEPS);
   if (check.kind === 'linearizable') return null;

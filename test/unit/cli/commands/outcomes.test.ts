@@ -29,9 +29,9 @@ const CREATED = json(201, {
   replicationFactor: 3,
   owner: 'n:1',
 });
-const UNKNOWN = json(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true });
+const OUTCOME_UNKNOWN = json(503, { code: 'DHT_ERR_OUTCOME_UNKNOWN', outcome: 'unknown', retryable: true });
 const NOT_APPLIED = json(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied', retryable: true });
-const FULL = json(507, { code: 'DHT_ERR_DISK_FULL', outcome: 'not-applied', retryable: false });
+const DISK_FULL = json(507, { code: 'DHT_ERR_DISK_FULL', outcome: 'not-applied', retryable: false });
 const CONNECTION_RESET = new NoResponseError('no response from http://x (socket hang up)', true);
 const CONNECTION_REFUSED = new NoResponseError('no response from http://x (connect ECONNREFUSED)', false);
 const getIdempotencyKeys = (): readonly (string | undefined)[] =>
@@ -108,28 +108,31 @@ describe('an unexpected response', () => {
 
 describe('a write', () => {
   test.each<readonly [string, readonly (FakeResponse | Error)[], number]>([
-    ['unknown, then not applied', [UNKNOWN, NOT_APPLIED], EXIT.UNKNOWN],
-    ['unknown, then a permanent rejection', [UNKNOWN, FULL], EXIT.UNKNOWN],
-    ['unknown, then connection refused', [UNKNOWN, CONNECTION_REFUSED], EXIT.UNKNOWN],
+    ['unknown, then not applied', [OUTCOME_UNKNOWN, NOT_APPLIED], EXIT.UNKNOWN],
+    ['unknown, then a permanent rejection', [OUTCOME_UNKNOWN, DISK_FULL], EXIT.UNKNOWN],
+    ['unknown, then connection refused', [OUTCOME_UNKNOWN, CONNECTION_REFUSED], EXIT.UNKNOWN],
     ['a broken connection, then not applied', [CONNECTION_RESET, NOT_APPLIED], EXIT.UNKNOWN],
     ['a proxy timeout, then not applied', [htmlResponse(504), NOT_APPLIED], EXIT.UNKNOWN],
-    ['not applied, then unknown', [NOT_APPLIED, UNKNOWN], EXIT.UNKNOWN],
+    ['not applied, then unknown', [NOT_APPLIED, OUTCOME_UNKNOWN], EXIT.UNKNOWN],
     ['never applied', [NOT_APPLIED], EXIT.UNAVAILABLE],
     ['connection refused', [CONNECTION_REFUSED], EXIT.UNAVAILABLE],
-    ['unknown, then stored', [UNKNOWN, CREATED], EXIT.OK],
+    ['unknown, then stored', [OUTCOME_UNKNOWN, CREATED], EXIT.OK],
     ['a broken connection, then stored', [CONNECTION_RESET, CREATED], EXIT.OK],
-  ])('reuses its idempotency key and reports the overall outcome: %s', async (_scenario, responses, exitCode) => {
-    adapters.responses = [...responses];
-    expect(await run('put', 'a')).toBe(exitCode);
-    expect(new Set(getIdempotencyKeys()).size).toBe(1);
-    adapters.responses = responses.map((response) => (response === CREATED ? { ...CREATED, status: 204 } : response));
-    expect(await run('rm', 'a')).toBe(exitCode);
-  });
+  ])(
+    'reuses its idempotency key and exits with the right code when its attempts end as: %s',
+    async (_scenario, responses, exitCode) => {
+      adapters.responses = [...responses];
+      expect(await run('put', 'a')).toBe(exitCode);
+      expect(new Set(getIdempotencyKeys()).size).toBe(1);
+      adapters.responses = responses.map((response) => (response === CREATED ? { ...CREATED, status: 204 } : response));
+      expect(await run('rm', 'a')).toBe(exitCode);
+    },
+  );
 
-  test('remains unknown if the file is deleted before the retry', async () => {
+  test('reports an unknown outcome if the input file is deleted before the retry', async () => {
     adapters.handler = () => {
       adapters.inputFiles.delete('a');
-      return UNKNOWN;
+      return OUTCOME_UNKNOWN;
     };
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(adapters.stderr).toMatch(/no such file.*an earlier attempt may have been applied/);
@@ -156,7 +159,7 @@ describe('a write', () => {
 });
 
 describe('an idempotency key with a future timestamp', () => {
-  const KEY_AHEAD: FakeResponse = jsonResponse(
+  const FUTURE_KEY_RESPONSE: FakeResponse = jsonResponse(
     400,
     { code: 'DHT_ERR_KEY_TIME_AHEAD', outcome: 'not-applied', retryable: false },
     { date: 'Thu, 01 Jan 1970 00:01:00 GMT' },
@@ -164,26 +167,26 @@ describe('an idempotency key with a future timestamp', () => {
   const getKeySeconds = (key: string | undefined): number =>
     Math.floor(Number.parseInt(key?.replace('-', '').slice(0, 12) ?? '', 16) / 1000);
 
-  test("is regenerated from the node's time, as are later keys", async () => {
+  test("is regenerated from the node's clock, which is also used for later keys", async () => {
     for (const name of ['b', 'c']) adapters.inputFiles.set(name, Buffer.from('x'));
     const deps = {
       ...adapters.createDeps(),
       clock: { ...adapters.createDeps().clock, wallNow: () => Date.UTC(2100, 0, 1) as WallMs },
     };
     adapters.handler = ({ headers }) =>
-      getKeySeconds(headers['idempotency-key']) > 65 ? KEY_AHEAD : { ...CREATED, status: 204 };
+      getKeySeconds(headers['idempotency-key']) > 65 ? FUTURE_KEY_RESPONSE : { ...CREATED, status: 204 };
     expect(await runCommandLine(['rm', 'a', 'b', 'c'], deps, PROGRAM_OPTIONS)).toBe(EXIT.OK);
     expect(getIdempotencyKeys().map(getKeySeconds)).toEqual([Date.UTC(2100, 0, 1) / 1000, 60, 60, 60]);
   });
 
   test('is kept after an attempt with an unknown outcome', async () => {
-    adapters.responses = [UNKNOWN, KEY_AHEAD];
+    adapters.responses = [OUTCOME_UNKNOWN, FUTURE_KEY_RESPONSE];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(new Set(getIdempotencyKeys()).size).toBe(1);
   });
 
   test('causes the write to fail if the response has no Date header or the new key is also rejected', async () => {
-    for (const response of [KEY_AHEAD, { ...KEY_AHEAD, headers: new Map<string, string>() }]) {
+    for (const response of [FUTURE_KEY_RESPONSE, { ...FUTURE_KEY_RESPONSE, headers: new Map<string, string>() }]) {
       adapters.responses = [response];
       expect(await run('put', 'a')).toBe(EXIT.ERROR);
     }
@@ -192,22 +195,26 @@ describe('an idempotency key with a future timestamp', () => {
 });
 
 describe('an idempotency key that the node rejects as too old', () => {
-  const KEY_REJECTED = jsonResponse(409, { code: 'DHT_ERR_EARLIER_TRY_UNKNOWN', outcome: 'unknown', retryable: false });
+  const EXPIRED_KEY_RESPONSE = jsonResponse(409, {
+    code: 'DHT_ERR_EARLIER_TRY_UNKNOWN',
+    outcome: 'unknown',
+    retryable: false,
+  });
 
   test('is omitted on retry if there was no earlier attempt', async () => {
-    adapters.handler = ({ headers }) => (headers['idempotency-key'] === undefined ? CREATED : KEY_REJECTED);
+    adapters.handler = ({ headers }) => (headers['idempotency-key'] === undefined ? CREATED : EXPIRED_KEY_RESPONSE);
     expect(await run('put', 'a')).toBe(EXIT.OK);
     expect(adapters.requests).toHaveLength(2);
   });
 
   test('is kept after an attempt with an unknown outcome', async () => {
-    adapters.responses = [UNKNOWN, KEY_REJECTED];
+    adapters.responses = [OUTCOME_UNKNOWN, EXPIRED_KEY_RESPONSE];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(new Set(getIdempotencyKeys()).size).toBe(1);
   });
 
-  test('is dropped, so a later unknown outcome is not retried', async () => {
-    adapters.responses = [KEY_REJECTED, UNKNOWN];
+  test('is omitted on retry, and the write is not retried again after an unknown outcome', async () => {
+    adapters.responses = [EXPIRED_KEY_RESPONSE, OUTCOME_UNKNOWN];
     expect(await run('put', 'a')).toBe(EXIT.UNKNOWN);
     expect(adapters.requests).toHaveLength(2);
   });

@@ -8,15 +8,15 @@ import { buildStableLayout, toSortableNodeId } from '../ring/ring-fixture.ts';
 import { buildMember } from '../../../support/builders.ts';
 
 const [self, other, third] = ['a:1', 'b:1', 'c:1'].map((name, i) => buildMember(toSortableNodeId(name), name, [i]));
-const at = (ms: number): MonotonicMs => ms as MonotonicMs;
+const toMonotonicMs = (ms: number): MonotonicMs => ms as MonotonicMs;
 
 function createTable(): MemberTable {
-  const members = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 });
-  members.applyLayout(buildStableLayout([self, other, third] as never), at(0));
-  return members;
+  const table = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 });
+  table.applyLayout(buildStableLayout([self, other, third] as never), toMonotonicMs(0));
+  return table;
 }
 
-const gossipEntry = (state: GossipEntry['state'], incarnation: number, downForMs: number): GossipEntry => ({
+const createGossipEntry = (state: GossipEntry['state'], incarnation: number, downForMs: number): GossipEntry => ({
   ...(other as never as GossipEntry),
   state,
   incarnation,
@@ -24,44 +24,44 @@ const gossipEntry = (state: GossipEntry['state'], incarnation: number, downForMs
   accusers: [toSortableNodeId('c:1')],
 });
 
-function runTicks(members: MemberTable, fromMs: number, toMs: number): void {
-  for (let ms = fromMs; ms <= toMs; ms += 50) members.accumulateDowntime(at(ms));
+function runTicks(table: MemberTable, fromMs: number, toMs: number): void {
+  for (let ms = fromMs; ms <= toMs; ms += 50) table.accumulateDowntime(toMonotonicMs(ms));
 }
 
 describe('member downtime', () => {
   test('starts from the gossiped value and advances on each tick', () => {
-    const members = createTable();
-    members.accumulateDowntime(at(0));
-    members.merge(gossipEntry('down', 7, 30_000), at(0));
-    runTicks(members, 50, 5_000);
-    expect(members.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 35_000, observedForMs: 5_000 });
-    members.merge(gossipEntry('down', 7, 40_000), at(5_000));
-    expect(members.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 40_000, observedForMs: 5_000 });
+    const table = createTable();
+    table.accumulateDowntime(toMonotonicMs(0));
+    table.merge(createGossipEntry('down', 7, 30_000), toMonotonicMs(0));
+    runTicks(table, 50, 5_000);
+    expect(table.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 35_000, observedForMs: 5_000 });
+    table.merge(createGossipEntry('down', 7, 40_000), toMonotonicMs(5_000));
+    expect(table.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 40_000, observedForMs: 5_000 });
   });
 
   test('excludes time during which the local node was suspended', () => {
-    const members = createTable();
-    members.accumulateDowntime(at(0));
-    members.merge(gossipEntry('down', 7, 0), at(0));
-    runTicks(members, 50, 1_000);
-    members.accumulateDowntime(at(3_600_000));
-    expect(members.down.get(toSortableNodeId('b:1'))?.downForMs).toBe(2_000);
+    const table = createTable();
+    table.accumulateDowntime(toMonotonicMs(0));
+    table.merge(createGossipEntry('down', 7, 0), toMonotonicMs(0));
+    runTicks(table, 50, 1_000);
+    table.accumulateDowntime(toMonotonicMs(3_600_000));
+    expect(table.down.get(toSortableNodeId('b:1'))?.downForMs).toBe(2_000);
   });
 
   test('resets on a new incarnation and ignores gossip about older ones', () => {
-    const members = createTable();
-    members.merge(gossipEntry('down', 7, 500_000), at(0));
-    members.merge(gossipEntry('alive', 8, 0), at(10));
-    expect(members.down.size).toBe(0);
-    members.merge(gossipEntry('down', 7, 600_000), at(20));
-    expect(members.down.size).toBe(0);
-    members.merge(gossipEntry('down', 8, 100), at(30));
-    expect(members.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 100, observedForMs: 0 });
+    const table = createTable();
+    table.merge(createGossipEntry('down', 7, 500_000), toMonotonicMs(0));
+    table.merge(createGossipEntry('alive', 8, 0), toMonotonicMs(10));
+    expect(table.down.size).toBe(0);
+    table.merge(createGossipEntry('down', 7, 600_000), toMonotonicMs(20));
+    expect(table.down.size).toBe(0);
+    table.merge(createGossipEntry('down', 8, 100), toMonotonicMs(30));
+    expect(table.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 100, observedForMs: 0 });
   });
 });
 
 describe('failure detector counters', () => {
-  const BOOT = 2 ** 20;
+  const INCARNATIONS_PER_BOOT = 2 ** 20;
 
   function createCountingTable(): {
     readonly members: MemberTable;
@@ -80,35 +80,35 @@ describe('failure detector counters', () => {
         counts.down += 1;
       },
     };
-    const members = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 }, metrics);
-    members.applyLayout(buildStableLayout([self, other, third] as never), at(0));
-    members.merge(gossipEntry('alive', BOOT, 0), at(0));
-    return { members, counts };
+    const table = new MemberTable(self as never, { suspicionBaseMs: 4_000, restartGraceMs: 60_000 }, metrics);
+    table.applyLayout(buildStableLayout([self, other, third] as never), toMonotonicMs(0));
+    table.merge(createGossipEntry('alive', INCARNATIONS_PER_BOOT, 0), toMonotonicMs(0));
+    return { members: table, counts };
   }
 
-  test('count a suspicion once, regardless of the number of accusers', () => {
-    const { members, counts } = createCountingTable();
-    members.suspect(toSortableNodeId('b:1'), at(10));
-    members.merge(gossipEntry('suspect', BOOT, 0), at(20));
+  test('count a suspicion once, regardless of how many members report it', () => {
+    const { members: table, counts } = createCountingTable();
+    table.suspect(toSortableNodeId('b:1'), toMonotonicMs(10));
+    table.merge(createGossipEntry('suspect', INCARNATIONS_PER_BOOT, 0), toMonotonicMs(20));
     expect(counts).toEqual({ suspected: 1, refuted: 0, down: 0 });
   });
 
   test('count a refutation by the suspected process, even after it was marked down', () => {
-    const { members, counts } = createCountingTable();
-    members.merge(gossipEntry('suspect', BOOT, 0), at(10));
-    members.merge(gossipEntry('alive', BOOT + 1, 0), at(20));
+    const { members: table, counts } = createCountingTable();
+    table.merge(createGossipEntry('suspect', INCARNATIONS_PER_BOOT, 0), toMonotonicMs(10));
+    table.merge(createGossipEntry('alive', INCARNATIONS_PER_BOOT + 1, 0), toMonotonicMs(20));
     expect(counts).toEqual({ suspected: 1, refuted: 1, down: 0 });
-    members.merge(gossipEntry('down', BOOT + 1, 0), at(30));
-    members.merge(gossipEntry('alive', BOOT + 2, 0), at(40));
+    table.merge(createGossipEntry('down', INCARNATIONS_PER_BOOT + 1, 0), toMonotonicMs(30));
+    table.merge(createGossipEntry('alive', INCARNATIONS_PER_BOOT + 2, 0), toMonotonicMs(40));
     expect(counts).toEqual({ suspected: 1, refuted: 2, down: 1 });
   });
 
   test('do not count a restart or a leave as a refutation', () => {
-    const { members, counts } = createCountingTable();
-    members.merge(gossipEntry('down', BOOT, 0), at(10));
-    members.merge(gossipEntry('alive', 2 * BOOT, 0), at(20));
-    members.merge(gossipEntry('suspect', 2 * BOOT, 0), at(30));
-    members.merge(gossipEntry('left', 2 * BOOT, 0), at(40));
+    const { members: table, counts } = createCountingTable();
+    table.merge(createGossipEntry('down', INCARNATIONS_PER_BOOT, 0), toMonotonicMs(10));
+    table.merge(createGossipEntry('alive', 2 * INCARNATIONS_PER_BOOT, 0), toMonotonicMs(20));
+    table.merge(createGossipEntry('suspect', 2 * INCARNATIONS_PER_BOOT, 0), toMonotonicMs(30));
+    table.merge(createGossipEntry('left', 2 * INCARNATIONS_PER_BOOT, 0), toMonotonicMs(40));
     expect(counts).toEqual({ suspected: 1, refuted: 0, down: 1 });
   });
 });

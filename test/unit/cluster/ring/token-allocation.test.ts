@@ -14,7 +14,7 @@ interface NodeSpec {
   readonly zone?: string;
 }
 
-function grow(specs: readonly NodeSpec[], options = DEFAULTS): LayoutMember[] {
+function addNodesInOrder(specs: readonly NodeSpec[], options = DEFAULTS): LayoutMember[] {
   const members: LayoutMember[] = [];
   for (const { name, weight = 1, zone = '' } of specs) {
     const joiningNode = { nodeId: toHashedNodeId(name), name, advertise: name, zone, weight };
@@ -23,7 +23,10 @@ function grow(specs: readonly NodeSpec[], options = DEFAULTS): LayoutMember[] {
   return members;
 }
 
-/** Returns the highest ratio of a member's stored share (all replicas) to its weighted fair share. */
+/**
+ * Returns the highest ratio of actual to ideal load among the members. Actual load (`heldShare`) counts all replicas,
+ * and ideal load is proportional to weight.
+ */
 function computeMaxLoadRatio(members: readonly LayoutMember[]): number {
   const weightSum = members.reduce((sum, member) => sum + member.weight, 0);
   const replicaCount = Math.min(3, members.length);
@@ -35,7 +38,7 @@ function computeMaxLoadRatio(members: readonly LayoutMember[]): number {
   );
 }
 
-const names = (count: number, name: (i: number) => string): NodeSpec[] =>
+const createNodeSpecs = (count: number, name: (i: number) => string): NodeSpec[] =>
   Array.from({ length: count }, (_, i) => ({ name: name(i) }));
 
 const NAME_SETS: readonly (readonly [string, (i: number) => string])[] = [
@@ -49,15 +52,15 @@ describe('token allocation', () => {
   test.each(NAME_SETS)(
     'no member stores over 1.10 times the mean as the ring grows to 30 nodes: %s',
     (_label, name) => {
-      const members = grow(names(30, name));
+      const members = addNodesInOrder(createNodeSpecs(30, name));
       for (let count = 4; count <= 30; count++)
         expect(computeMaxLoadRatio(members.slice(0, count))).toBeLessThanOrEqual(1.1);
     },
   );
 
   test('respects node weights', () => {
-    const members = grow([
-      ...names(8, (i) => `n${i}:1`),
+    const members = addNodesInOrder([
+      ...createNodeSpecs(8, (i) => `n${i}:1`),
       { name: 'big:1', weight: 2 },
       { name: 'small:1', weight: 0.5 },
     ]);
@@ -65,12 +68,12 @@ describe('token allocation', () => {
   });
 
   test('balances zone-aware replica sets', () => {
-    const members = grow(Array.from({ length: 9 }, (_, i) => ({ name: `n${i}:1`, zone: `z${i % 3}` })));
+    const members = addNodesInOrder(Array.from({ length: 9 }, (_, i) => ({ name: `n${i}:1`, zone: `z${i % 3}` })));
     expect(computeMaxLoadRatio(members)).toBeLessThanOrEqual(1.1);
   });
 
   test('the first token is the hash of the node address, and all tokens are distinct', () => {
-    const members = grow(names(10, (i) => `localhost:${7400 + i}`));
+    const members = addNodesInOrder(createNodeSpecs(10, (i) => `localhost:${7400 + i}`));
     for (const member of members) expect(member.tokens[0]).toBe(nodeKey(parseAddress(member.name) as NodeAddress, 48));
     const tokens = members.flatMap((member) => member.tokens);
     expect(tokens).toHaveLength(160);
@@ -78,8 +81,8 @@ describe('token allocation', () => {
   });
 
   test('with one token per node, the token is the hash of the node address (its Chord key)', () => {
-    const [a, b] = grow(
-      names(2, (i) => `localhost:${5000 + i}`),
+    const [a, b] = addNodesInOrder(
+      createNodeSpecs(2, (i) => `localhost:${5000 + i}`),
       { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
     );
     expect(a?.tokens).toEqual([nodeKey({ host: 'localhost', port: 5000 }, 16)]);
@@ -87,7 +90,7 @@ describe('token allocation', () => {
   });
 
   test('is independent of member order', () => {
-    const members = grow(names(6, (i) => `n${i}:1`));
+    const members = addNodesInOrder(createNodeSpecs(6, (i) => `n${i}:1`));
     const joiningNode = { nodeId: toHashedNodeId('x:1'), name: 'x:1', zone: '', weight: 1 };
     expect(allocateTokens(joiningNode, [...members].reverse(), DEFAULTS)).toEqual(
       allocateTokens(joiningNode, members, DEFAULTS),
@@ -95,19 +98,21 @@ describe('token allocation', () => {
   });
 
   test('allocates fewer tokens, without collisions, if the ring has too few positions', () => {
-    const members = grow(
-      names(30, (i) => `n${i}:1`),
+    const members = addNodesInOrder(
+      createNodeSpecs(30, (i) => `n${i}:1`),
       { ...DEFAULTS, keyBits: 8 },
     );
-    const keys = members.map((member) => member.tokens[0]);
+    const firstTokens = members.map((member) => member.tokens[0]);
     const extraTokens = members.flatMap((member) => member.tokens.slice(1));
     expect(new Set(extraTokens).size).toBe(extraTokens.length);
     expect(extraTokens.length).toBeLessThan(30 * 15);
     for (const member of members) {
-      // Additional tokens avoid occupied positions, but the first token of a later node may still collide with one.
-      const earlierKeys = keys.slice(0, members.indexOf(member) + 1);
+      // Only a node's additional tokens avoid occupied positions. Its first token is a fixed hash and may collide.
+      const earlierFirstTokens = firstTokens.slice(0, members.indexOf(member) + 1);
       expect(
-        without([...member.tokens], keys[members.indexOf(member)]).some((token) => earlierKeys.includes(token)),
+        without([...member.tokens], firstTokens[members.indexOf(member)]).some((token) =>
+          earlierFirstTokens.includes(token),
+        ),
       ).toBe(false);
     }
   });

@@ -4,7 +4,7 @@ import { expect, test } from '@jest/globals';
 import { checksum, combineChecksum } from '../../../../src/common/encoding/checksum.ts';
 
 test.each([0, 1, 100, 32_767, 32_768, 32_769, 100_003, 262_144, 1_048_576])(
-  'the combined checksum of a header and a %i-byte body equals that of their concatenation',
+  'combineChecksum of a header and a %i-byte body equals the CRC32 of their concatenation',
   (length) => {
     for (const headerBytes of [0, 1, 97]) {
       const [header, body] = [Buffer.alloc(headerBytes, 7), randomFillSync(Buffer.alloc(length))];

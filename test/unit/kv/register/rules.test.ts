@@ -11,7 +11,7 @@ import { decideRetry } from '../../../../src/kv/register/retry-decision.ts';
 import { decideCopy } from '../../../../src/kv/register/copy-decision.ts';
 import { ballot, live, nodeId, opId, tombstone } from '../../../support/register-replica.ts';
 
-const state = (
+const buildAcceptorState = (
   promised: number,
   accepted: number,
   watermark = 0,
@@ -27,24 +27,24 @@ describe('acceptor', () => {
     [5, 5, 'reject'],
     [6, 5, 'reject'],
   ])('promised %d, PREPARE %d: %s', (promised, requestedHlc, decision) => {
-    expect(decidePrepare(state(promised, 0), ballot(requestedHlc), ALL_RULES)).toBe(decision);
+    expect(decidePrepare(buildAcceptorState(promised, 0), ballot(requestedHlc), ALL_RULES)).toBe(decision);
   });
   test.each([
-    ['at the promise', state(5, 0), 5, true, 'accept'],
-    ['below the promise', state(6, 0), 5, true, 'reject'],
-    ['above the promise', state(4, 3), 5, true, 'accept'],
-    ['at the watermark, without a local value', state(5, 0, 5), 5, true, 'reject'],
-    ['at the promise but below the watermark', state(6, 0, 7), 6, true, 'reject'],
-    ['below the watermark, with a local value', state(5, 3, 9), 5, true, 'accept'],
-    ['without the body', state(5, 0), 5, false, 'fetch-body'],
-    ['without the body, below the promise', state(6, 0), 5, false, 'reject'],
-    ['repeated', state(5, 5), 5, true, 'repeat'],
-    ['repeated after its body was corrupted', state(5, 5), 5, false, 'fetch-body'],
-  ])('ACCEPT %s', (_title, acceptorState, requestedHlc, isHeld, decision) => {
-    expect(decideAccept(acceptorState, ballot(requestedHlc), isHeld, ALL_RULES)).toBe(decision);
+    ['at the promise', buildAcceptorState(5, 0), 5, true, 'accept'],
+    ['below the promise', buildAcceptorState(6, 0), 5, true, 'reject'],
+    ['above the promise', buildAcceptorState(4, 3), 5, true, 'accept'],
+    ['at the tombstone GC watermark, without a local value', buildAcceptorState(5, 0, 5), 5, true, 'reject'],
+    ['at the promise but below the watermark', buildAcceptorState(6, 0, 7), 6, true, 'reject'],
+    ['below the watermark, with a local value', buildAcceptorState(5, 3, 9), 5, true, 'accept'],
+    ['without the body', buildAcceptorState(5, 0), 5, false, 'fetch-body'],
+    ['without the body, below the promise', buildAcceptorState(6, 0), 5, false, 'reject'],
+    ['repeated', buildAcceptorState(5, 5), 5, true, 'repeat'],
+    ['repeated after its body was corrupted', buildAcceptorState(5, 5), 5, false, 'fetch-body'],
+  ])('ACCEPT %s', (_title, acceptorState, requestedHlc, hasBody, decision) => {
+    expect(decideAccept(acceptorState, ballot(requestedHlc), hasBody, ALL_RULES)).toBe(decision);
   });
-  test('a newer epoch outranks any timestamp', () => {
-    expect(decidePrepare({ ...state(1_000_000, 0) }, ballot(1, 2), ALL_RULES)).toBe('promise');
+  test('a ballot from a newer layout epoch outranks any timestamp', () => {
+    expect(decidePrepare({ ...buildAcceptorState(1_000_000, 0) }, ballot(1, 2), ALL_RULES)).toBe('promise');
   });
 });
 
@@ -56,7 +56,7 @@ describe('copy', () => {
     [6, 5, 5, 'already-higher'],
     [6, 6, 5, 'already-higher'],
   ])('promised %d, accepted %d, offered %d: %s', (promised, accepted, offered, decision) => {
-    expect(decideCopy(state(promised, accepted, 99), ballot(offered), ALL_RULES)).toBe(decision);
+    expect(decideCopy(buildAcceptorState(promised, accepted, 99), ballot(offered), ALL_RULES)).toBe(decision);
   });
 });
 
@@ -87,7 +87,7 @@ describe('records', () => {
     contentType: '',
     meta: [],
   };
-  test('keeps the most recent operations, even across deletes', () => {
+  test('keeps the most recent operations in its history, even across deletes', () => {
     let record: ObjectRecord | null = null;
     for (let i = 1; i <= 12; i++) {
       const op = opId(i.toString(16));
@@ -102,7 +102,7 @@ describe('records', () => {
     expect(findOp(record, opId('5'))).toMatchObject({ kind: 'created', version: ballot(5) });
     expect(findOp(record, opId('4'))).toBeNull();
   });
-  test('sets the history watermark when the key is created and inherits it afterward', () => {
+  test('records the tombstone GC watermark when the key is created and keeps it on overwrite', () => {
     const first = buildRecord(intent, null, ballot(5), ballot(3));
     expect(first.historyWatermark).toEqual(ballot(3));
     expect(buildRecord(intent, first, ballot(8), ballot(7)).historyWatermark).toEqual(ballot(3));
@@ -120,7 +120,7 @@ describe('retry', () => {
   const ownOpId = opId('1');
   const otherOpIds = (count: number): ReturnType<typeof opId>[] =>
     Array.from({ length: count }, (_, i) => opId((i + 2).toString(16)));
-  const sent = { firstBallot: ballot(10), baseVersion: ballot(5) };
+  const firstAttempt = { firstBallot: ballot(10), baseVersion: ballot(5) };
   /** Builds a record with one operation per ballot, starting at `oldest`. */
   const buildHistory = (ids: readonly ReturnType<typeof opId>[], oldest: number): ObjectRecord => {
     const record = live(ballot(oldest + ids.length - 1), ids);
@@ -133,7 +133,7 @@ describe('retry', () => {
   test.each<readonly [string, ObjectRecord | null, Ballot, string]>([
     ['applied if the operation is in the history', live(ballot(20), [opId('3'), ownOpId]), ZERO_BALLOT, 'applied'],
     [
-      'applied if the operation is in a history that began after the first ACCEPT',
+      'applied if the operation is in the history, even after an intervening tombstone GC',
       withWatermark(live(ballot(20), [ownOpId]), ballot(11)),
       ZERO_BALLOT,
       'applied',
@@ -145,7 +145,12 @@ describe('retry', () => {
       'unknown',
     ],
     ['unknown if the key is absent and the watermark has reached the first ACCEPT', null, ballot(10), 'unknown'],
-    ['not applied if the base version is unchanged', live(ballot(5), otherOpIds(8)), ZERO_BALLOT, 'not-applied'],
+    [
+      'not applied if the version is unchanged since the first attempt',
+      live(ballot(5), otherOpIds(8)),
+      ZERO_BALLOT,
+      'not-applied',
+    ],
     [
       'not applied if the version changed and the history is complete',
       live(ballot(20), otherOpIds(7)),
@@ -153,35 +158,40 @@ describe('retry', () => {
       'not-applied',
     ],
     [
-      'unknown if a full history starts after the first ACCEPT',
+      'unknown if the history is at capacity and starts after the first ACCEPT',
       buildHistory(otherOpIds(8), 11),
       ZERO_BALLOT,
       'unknown',
     ],
-    ['unknown if a full history starts at the first ACCEPT', buildHistory(otherOpIds(8), 10), ZERO_BALLOT, 'unknown'],
     [
-      'not applied if a full history starts before the first ACCEPT',
+      'unknown if the history is at capacity and starts at the first ACCEPT',
+      buildHistory(otherOpIds(8), 10),
+      ZERO_BALLOT,
+      'unknown',
+    ],
+    [
+      'not applied if the history is at capacity but starts before the first ACCEPT',
       buildHistory(otherOpIds(8), 9),
       ZERO_BALLOT,
       'not-applied',
     ],
     [
-      'applied if the operation is in a full history',
+      'applied if the history is at capacity and contains the operation',
       buildHistory([...otherOpIds(7), ownOpId], 9),
       ZERO_BALLOT,
       'applied',
     ],
     [
-      'unknown if a full history starts earlier but was purged after the first ACCEPT',
+      'unknown if tombstone GC ran after the first ACCEPT, even if the history starts earlier',
       withWatermark(buildHistory(otherOpIds(8), 9), ballot(10)),
       ZERO_BALLOT,
       'unknown',
     ],
   ])('%s', (_title, current, watermark, kind) => {
-    expect(decideRetry(ownOpId, sent, current, current?.ops ?? [], watermark, ALL_RULES).kind).toBe(kind);
+    expect(decideRetry(ownOpId, firstAttempt, current, current?.ops ?? [], watermark, ALL_RULES).kind).toBe(kind);
   });
   test('not applied if the key is still absent', () => {
-    expect(decideRetry(ownOpId, { ...sent, baseVersion: null }, null, [], ballot(9), ALL_RULES).kind).toBe(
+    expect(decideRetry(ownOpId, { ...firstAttempt, baseVersion: null }, null, [], ballot(9), ALL_RULES).kind).toBe(
       'not-applied',
     );
   });
@@ -216,7 +226,7 @@ describe('read', () => {
     ballot: ballot(hlc),
     record: live(ballot(version)),
   });
-  test('is settled by a quorum with the same accepted ballot', () => {
+  test('completes when a quorum has the same accepted ballot', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     expect(tally.add(nodeId('a'), at(5))).toBe('wait');
     expect(tally.add(nodeId('b'), at(5))).toBe('agreed');
@@ -229,7 +239,7 @@ describe('read', () => {
     expect(tally.add(nodeId('c'), at(8, 5))).toBe('agreed');
     expect(tally.highest?.ballot).toEqual(ballot(8));
   });
-  test('is not settled by a majority if another replica has a higher ballot', () => {
+  test('does not complete with a majority if another replica has a higher ballot', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     tally.add(nodeId('a'), at(8));
     tally.add(nodeId('b'), at(5));
@@ -241,7 +251,7 @@ describe('read', () => {
     expect(tally.add(nodeId('b'), null)).toBe('agreed');
     expect(tally.highest).toBeNull();
   });
-  test('is impossible without a majority', () => {
+  test('fails once a majority of replicas has failed', () => {
     const tally = new ReadTally(sets, ALL_RULES);
     tally.fail(nodeId('a'));
     expect(tally.fail(nodeId('b'))).toBe('impossible');

@@ -72,7 +72,7 @@ describe('put and get', () => {
       cluster.countSent('body-fetch'),
     ]).toEqual([1, 1, 3, 0]);
   });
-  test('the receipt lists the replicas that acknowledged the write', async () => {
+  test('the result lists the replicas that acknowledged the write', async () => {
     cluster.interfere = isolate(cluster.node(2).id);
     const outcome = await put(cluster, cluster.node(0), 'hello');
     if (outcome.kind !== 'stored') throw new Error(outcome.kind);
@@ -119,25 +119,25 @@ describe('put and get', () => {
         expect([ms >= atLeastMs, ms <= atMostMs]).toEqual([true, true]);
     }
   });
-  test('a proposed write waits for the full deadline', async () => {
+  test('a write that has sent ACCEPT waits for the full deadline', async () => {
     cluster.interfere = (from, to, request) =>
       from !== to && (request.kind === 'accept' || cluster.countSent('accept') > 0) ? 'lose-request' : undefined;
     expect((await put(cluster, cluster.node(0), 'x')).kind).toBe('unknown');
     expect(cluster.clock.nowMs).toBeGreaterThan(29_000);
   });
-  test('a write is abandoned when the client disconnects, unless it was already proposed', async () => {
+  test('a write is abandoned when the client disconnects, unless ACCEPT was already sent', async () => {
     for (const [lost, isApplied] of [
       ['prepare', false],
       ['accept', true],
     ] as const) {
       const cluster = createCluster();
-      let isAwaited = true;
+      let isClientWaiting = true;
       cluster.interfere = (from, to, request) => (from !== to && request.kind === lost ? 'lose-request' : undefined);
       const outcome = cluster
         .node(0)
-        .coordinator.put(buildPut('n', 'x', { opId: opId('a'), isAwaited: () => isAwaited }));
+        .coordinator.put(buildPut('n', 'x', { opId: opId('a'), isAwaited: () => isClientWaiting }));
       await flushMicrotasks();
-      isAwaited = false;
+      isClientWaiting = false;
       cluster.interfere = () => undefined;
       expect(await cluster.clock.until(outcome)).toMatchObject(
         isApplied ? { kind: 'stored' } : { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' },
@@ -150,7 +150,7 @@ describe('put and get', () => {
     [8, 'unknown'],
     [30, 'unknown'],
   ] as const)(
-    'a delayed attempt is not reapplied after the same write succeeded elsewhere and %i others followed',
+    'a delayed write is not reapplied after its retry succeeded and %i more writes followed',
     async (laterWrites, kind) => {
       const cluster = createCluster();
       cluster.interfere = (from, to, request) =>
@@ -168,7 +168,7 @@ describe('put and get', () => {
       cluster.interfere = () => undefined;
       expect((await cluster.clock.until(delayedAttempt)).kind).toBe(kind);
       expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`other ${laterWrites - 1}`);
-      // The operation has left the history, so resending it is a new write.
+      // The operation ID has been evicted from the key's history, so resending it counts as a new write.
       expect((await cluster.clock.until(putWithOpId(0, 'early', 'a'))).kind).toBe('stored');
     },
   );
@@ -250,7 +250,7 @@ describe('conditions and deletes', () => {
 });
 
 describe('write metrics', () => {
-  test('count full, quorum, not-applied and unknown results', async () => {
+  test('count writes by result: all replicas, quorum only, not applied or unknown', async () => {
     const { coordinator } = cluster.node(0);
     const request = buildPut('name', 'x');
     await cluster.clock.until(coordinator.put(request));
@@ -303,7 +303,7 @@ describe('retries', () => {
 });
 
 describe('unknown outcomes', () => {
-  test('a write whose acknowledgments are lost is unknown and is resolved in the background', async () => {
+  test('a write with lost acknowledgments reports an unknown outcome and completes in the background', async () => {
     cluster.interfere = (from, to, request) =>
       request.kind === 'accept' && from !== to
         ? 'lose-reply'
@@ -408,11 +408,11 @@ describe('reads', () => {
   test('skip a replica with a corrupt body', async () => {
     await put(cluster, cluster.node(0), 'good');
     await flushMicrotasks();
-    const head = cluster.node(0).store.head(objectKey('n', 48));
-    if (head === null || head.bodyId === null) throw new Error('no body');
-    cluster.node(0).store.corruptBody(head.bodyId, Buffer.from('evil'));
+    const summary = cluster.node(0).store.head(objectKey('n', 48));
+    if (summary === null || summary.bodyId === null) throw new Error('no body');
+    cluster.node(0).store.corruptBody(summary.bodyId, Buffer.from('evil'));
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
-    cluster.node(1).store.corruptBody(head.bodyId, null);
+    cluster.node(1).store.corruptBody(summary.bodyId, null);
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
   });
   test('hedge the body fetch if a replica hangs after returning the record', async () => {
@@ -420,7 +420,8 @@ describe('reads', () => {
     await flushMicrotasks();
     const hungNodes = new Set<NodeId>();
     cluster.interfere = (_from, to, request) => {
-      // Hang the replica that receives the READ for the body, then the first one that receives a body fetch.
+      // Hang two replicas: the one that receives the READ with `wantBody`, and the first one that receives a body
+      // fetch.
       if ((request.kind === 'read' && request.wantBody) || (request.kind === 'body-fetch' && hungNodes.size === 1))
         hungNodes.add(to);
       return hungNodes.has(to) ? 'hang' : undefined;
@@ -440,9 +441,9 @@ describe('reads', () => {
   test('with consistency=one never return a corrupt body', async () => {
     await put(cluster, cluster.node(0), 'good');
     await flushMicrotasks();
-    const head = cluster.node(0).store.head(objectKey('n', 48));
-    if (head === null || head.bodyId === null) throw new Error('no body');
-    cluster.node(0).store.corruptBody(head.bodyId, Buffer.from('evil'));
+    const summary = cluster.node(0).store.head(objectKey('n', 48));
+    if (summary === null || summary.bodyId === null) throw new Error('no body');
+    cluster.node(0).store.corruptBody(summary.bodyId, Buffer.from('evil'));
     expect(getBodyText(await get(cluster, cluster.node(0), 'one'))).toBe('good');
   });
 });
@@ -463,7 +464,7 @@ describe('epochs', () => {
     expect(getBodyText(await get(cluster, cluster.node(2)))).toBe('x');
     expect(cluster.node(3).views.view.layout.epoch).toBe(2);
   });
-  test('a write to a moving token range needs a majority of both replica sets', async () => {
+  test('a write during a rebalance needs a majority of both the old and the new replica set', async () => {
     const cluster = new ReplicaRing(6, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3), ids.slice(3)));
     cluster.interfere = isolate(cluster.node(4).id, cluster.node(5).id);
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'not-applied' });

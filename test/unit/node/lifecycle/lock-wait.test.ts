@@ -5,7 +5,7 @@ import { testClock, testRandom } from '../../storage/test-disk.ts';
 
 const OPTIONS = { waitMs: 1_000, retryMs: 250 };
 
-/** Locks a directory as another process would, then starts opening it. */
+/** Locks a directory as another process would, then starts an attempt to open it, which waits for the lock. */
 async function setUpLockedDirectory() {
   const clock = testClock();
   const latency = { minMs: 0, maxMs: 0 };

@@ -4,7 +4,7 @@ import { parseOrdinal } from '../../../../src/platform/kubernetes/ordinal.ts';
 import type { DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
 
 const THREE_REPLICAS: DesiredNodes = { kind: 'known', uid: 'u', replicas: 3, firstOrdinal: 0, isDeleting: false };
-const member = (ordinal: number, downMs: number | null): OrphanCheckInput['members'][number] => ({
+const createMember = (ordinal: number, downMs: number | null): OrphanCheckInput['members'][number] => ({
   host: `dht-${ordinal}`,
   name: `dht-${ordinal}:7400`,
   downMs,
@@ -15,21 +15,27 @@ const createInput = (overrides: Partial<OrphanCheckInput> = {}): OrphanCheckInpu
   latestRead: THREE_REPLICAS,
   previousRead: THREE_REPLICAS,
   uidAtStart: 'u',
-  members: [member(0, 900_000), member(2, null), member(3, 900_000), member(4, 1_000), member(5, null)],
+  members: [
+    createMember(0, 900_000),
+    createMember(2, null),
+    createMember(3, 900_000),
+    createMember(4, 1_000),
+    createMember(5, null),
+  ],
   ...overrides,
 });
 
-test('only a member beyond the replica count that has been down long enough is an orphan', () => {
+test('a member is orphaned by a scale-down if its ordinal is out of range and it has been down long enough', () => {
   expect(findOrphanMembers(createInput())).toEqual(['dht-3:7400']);
 });
 
 describe('no member is an orphan if', () => {
   test.each<[string, Partial<OrphanCheckInput>]>([
-    ['there was only one read', { previousRead: null }],
-    ['the previous read had more replicas', { previousRead: { ...THREE_REPLICAS, replicas: 5 } }],
-    ['the latest read has more replicas', { latestRead: { ...THREE_REPLICAS, replicas: 5 } }],
+    ['the StatefulSet has been read only once', { previousRead: null }],
+    ['the StatefulSet had more replicas at the previous read', { previousRead: { ...THREE_REPLICAS, replicas: 5 } }],
+    ['the StatefulSet has more replicas at the latest read', { latestRead: { ...THREE_REPLICAS, replicas: 5 } }],
     ['the StatefulSet was deleted', { latestRead: { kind: 'gone' } }],
-    ['the API did not respond', { latestRead: { kind: 'unknown', detail: '' } }],
+    ['the Kubernetes API did not respond', { latestRead: { kind: 'unknown', detail: '' } }],
     ['the StatefulSet is being deleted', { latestRead: { ...THREE_REPLICAS, isDeleting: true } }],
     [
       'the StatefulSet is scaled to zero',

@@ -1,17 +1,17 @@
-/** Tests log formatting, and that a full or stalled output only drops lines. */
+/** Tests log formatting, and that a full or stalled output drops lines instead of blocking or throwing. */
 import { describe, expect, test } from '@jest/globals';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { createLogger } from '../../../../src/platform/runtime/logger.ts';
 import { createLineWriter, createBufferedLineWriter } from '../../../../src/platform/runtime/log-output.ts';
 
-const logTo = (lines: string[], format: 'json' | 'text'): Log =>
+const createTestLogger = (lines: string[], format: 'json' | 'text'): Log =>
   createLogger((line) => lines.push(line), { level: 'info', format, fields: { node: 'a:1' } });
 
 test('writes one JSON or text line per entry, escapes control characters and filters by level', () => {
   const lines: string[] = [];
-  logTo(lines, 'json').child({ peer: 'b' }).info('Event', { name: 'x\ny' });
-  logTo(lines, 'text').error('Event', { name: 'x\ny\x1b', count: 2 });
-  logTo(lines, 'json').debug('Filtered');
+  createTestLogger(lines, 'json').child({ peer: 'b' }).info('Event', { name: 'x\ny' });
+  createTestLogger(lines, 'text').error('Event', { name: 'x\ny\x1b', count: 2 });
+  createTestLogger(lines, 'json').debug('Filtered');
   expect(JSON.parse(lines[0] ?? '')).toMatchObject({
     level: 'info',
     message: 'Event',
@@ -28,7 +28,7 @@ describe('a field with a reserved name', () => {
 
   test('is prefixed in JSON format', () => {
     const lines: string[] = [];
-    logTo(lines, 'json').error('Event', fields);
+    createTestLogger(lines, 'json').error('Event', fields);
     const { time, ...line } = JSON.parse(lines[0] ?? '') as Record<string, unknown>;
     expect(Date.parse(String(time))).toBeGreaterThan(0);
     expect(line).toEqual({
@@ -45,13 +45,13 @@ describe('a field with a reserved name', () => {
 
   test('is prefixed in text format', () => {
     const lines: string[] = [];
-    logTo(lines, 'text').error('Event', { level: 'low' });
+    createTestLogger(lines, 'text').error('Event', { level: 'low' });
     expect(lines[0]).toMatch(/^\S+ ERROR Event node=a:1 fields\.level=low\n$/);
   });
 
   test("does not override a child logger's fields", () => {
     const lines: string[] = [];
-    logTo(lines, 'json').child({ level: 'one', peer: 'c' }).warn('Event', { level: 'two', peer: 'd' });
+    createTestLogger(lines, 'json').child({ level: 'one', peer: 'c' }).warn('Event', { level: 'two', peer: 'd' });
     expect(JSON.parse(lines[0] ?? '')).toMatchObject({
       level: 'warn',
       peer: 'c',
@@ -62,7 +62,7 @@ describe('a field with a reserved name', () => {
   });
 });
 
-describe('a full output', () => {
+describe('an output that is out of disk space', () => {
   test('drops lines, keeps later lines intact and reports the count', () => {
     let written = '';
     let freeBytes = 20;
