@@ -34,7 +34,7 @@ export interface DashboardSpec {
   readonly rows: readonly Row[];
 }
 
-export function dashboard({ uid, title, description, rows }: DashboardSpec): Dashboard {
+export function buildDashboard({ uid, title, description, rows }: DashboardSpec): Dashboard {
   const builder = new DashboardBuilder(title)
     .uid(uid)
     .description(description)

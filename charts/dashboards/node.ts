@@ -1,13 +1,13 @@
 /** The `dht / Node` dashboard: per-node storage, process and pod metrics. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
-import { dashboard, type Row } from './dashboard.ts';
+import { buildDashboard, type Row } from './dashboard.ts';
 import { barGauge, heatmap, timeSeries, stat } from './panels.ts';
 import { buckets, increase, increaseOverRange, selector, onlyNodes, quantile, query, rate } from './queries.ts';
 
 const DATA_PVCS = 'namespace=~"$namespace",persistentvolumeclaim=~"data-($job)-[0-9]+"';
 
 export function buildNodeDashboard(): Dashboard {
-  return dashboard({
+  return buildDashboard({
     uid: 'dht-node',
     title: 'dht / Node',
     description: 'Storage, process and pod metrics for each node. Select instances above to compare them.',

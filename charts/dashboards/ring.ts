@@ -1,11 +1,11 @@
 /** The `dht / Ring` dashboard: membership, peer RPC, repair and rebalancing. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
-import { dashboard, type Row } from './dashboard.ts';
+import { buildDashboard, type Row } from './dashboard.ts';
 import { barGauge, timeSeries, EXPECT_ONE, stat, stateTimeline } from './panels.ts';
 import { increase, selector, quantile, query, rate, stateNumber } from './queries.ts';
 
 export function buildRingDashboard(): Dashboard {
-  return dashboard({
+  return buildDashboard({
     uid: 'dht-ring',
     title: 'dht / Ring',
     description: 'Membership, failure detection, peer RPC, repair and rebalancing.',

@@ -56,7 +56,7 @@ export function ObjectDetails({
     onChange();
   };
   return (
-    <Dialog title={getBaseName(key)} onClose={onClose} side>
+    <Dialog title={getBaseName(key)} onClose={onClose} isSidePanel>
       <ErrorMessage text={headResponse.error} />
       {headResponse.value !== null && (
         <Preview path={path} entry={entry} type={headResponse.value.get('content-type') ?? ''} />

@@ -43,7 +43,7 @@ export function UploadTray({ uploads }: { readonly uploads: UploadQueue }): JSX.
           </button>
         )}
         {doneCount > 0 && (
-          <button type="button" class="plain" onClick={() => uploads.clear()}>
+          <button type="button" class="plain" onClick={() => uploads.clearCompleted()}>
             {isComplete ? 'Close' : 'Clear'}
           </button>
         )}
@@ -63,7 +63,7 @@ export function UploadTray({ uploads }: { readonly uploads: UploadQueue }): JSX.
 }
 
 function Row({ upload, uploads }: { readonly upload: Upload; readonly uploads: UploadQueue }): JSX.Element {
-  const { state, file, sentBytes, detail, key } = upload;
+  const { state, file, sentBytes, statusMessage: detail, key } = upload;
   const name = getBaseName(key);
   const progress =
     state === 'done'

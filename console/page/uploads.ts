@@ -32,7 +32,7 @@ export class Upload {
   readonly file: File;
   state: UploadState = 'waiting';
   /** Error or retry message for display. */
-  detail = '';
+  statusMessage = '';
   mayOverwrite = false;
   /** Multipart upload ID. Null for a single PUT, or before the multipart upload is created. */
   uploadId: string | null = null;
@@ -94,7 +94,7 @@ export class UploadQueue {
     this.#schedule();
   }
 
-  clear(): void {
+  clearCompleted(): void {
     this.items = this.items.filter(({ state }) => state !== 'done');
     this.onChange();
   }
@@ -126,7 +126,7 @@ export class UploadQueue {
       if (!signal.aborted) {
         const isConflict = error instanceof ApiError && error.status === 412;
         upload.state = isConflict ? 'conflict' : 'failed';
-        upload.detail = isConflict ? 'An object with this key already exists.' : formatError(error);
+        upload.statusMessage = isConflict ? 'An object with this key already exists.' : formatError(error);
         upload.controller.abort();
       }
     }
@@ -220,13 +220,13 @@ export class UploadQueue {
       try {
         signal.throwIfAborted();
         const result = await attempt();
-        upload.detail = '';
+        upload.statusMessage = '';
         return result;
       } catch (error) {
         const waitMs = RETRY_DELAYS_MS[failures];
         const isTransient = error instanceof ApiError && (error.status === 0 || error.status >= 500);
         if (signal.aborted || !isTransient || waitMs === undefined) throw error;
-        upload.detail = `${error.message} Retrying…`;
+        upload.statusMessage = `${error.message} Retrying…`;
         this.onChange();
         await new Promise((resolve) => {
           setTimeout(resolve, waitMs);

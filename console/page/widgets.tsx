@@ -27,13 +27,13 @@ export function Dialog({
   title,
   onClose,
   children,
-  side = false,
+  isSidePanel: side = false,
 }: {
   readonly title: string;
   readonly onClose: () => void;
   readonly children: ComponentChildren;
   /** Renders as a full-height side panel. */
-  readonly side?: boolean;
+  readonly isSidePanel?: boolean;
 }): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => {

@@ -8,7 +8,7 @@ import exec from 'k6/execution';
 import { SeededRandom, type KeySpace } from '../lib/keys.ts';
 import { KeyChecker, type CheckResult } from '../lib/key-checker.ts';
 import { createIdempotencyKey } from '../lib/idempotency-key.ts';
-import { payload } from '../lib/payload.ts';
+import { generatePayload } from '../lib/payload.ts';
 import { api, profile, seed } from './config.ts';
 import { recorder, outageMs } from './metrics.ts';
 import { expectedDigest, GatewayStore } from './store.ts';
@@ -72,9 +72,9 @@ export class MixedLoad {
   }
 
   #chooseKey(isRead: boolean): number {
-    const recentKey = this.#recentKeys[this.random.below(Math.max(1, this.#recentKeys.length))];
+    const recentKey = this.#recentKeys[this.random.nextInt(Math.max(1, this.#recentKeys.length))];
     if (isRead && recentKey !== undefined && this.random.next() < RECENT_READ_FRACTION) return recentKey;
-    const index = this.random.below(profile.keys);
+    const index = this.random.nextInt(profile.keys);
     this.#recentKeys.unshift(index);
     if (this.#recentKeys.length > RECENT_KEY_COUNT) this.#recentKeys.pop();
     return index;
@@ -89,7 +89,7 @@ export class MixedLoad {
 
   async #write(index: number, generation: number, headers: Readonly<Record<string, string>> = {}): Promise<boolean> {
     const checker = this.#getChecker(index);
-    const body = payload(checker.key, generation, profile.bodyBytes);
+    const body = generatePayload(checker.key, generation, profile.bodyBytes);
     const response = await this.store.put(checker.key, generation, body, headers);
     checker.recordWrite(generation, response);
     if (response.kind !== 'acknowledged') return false;
@@ -105,7 +105,10 @@ export class MixedLoad {
     if (existing !== undefined) return existing;
     const [oldest] = this.#checkers.keys();
     if (oldest !== undefined && this.#checkers.size >= MAX_TRACKED_KEYS) this.#checkers.delete(oldest);
-    const checker = new KeyChecker(this.#keys.shared(index), expectedDigest, { isExclusive: false, initial: 0 });
+    const checker = new KeyChecker(this.#keys.getPreloadedKey(index), expectedDigest, {
+      isExclusive: false,
+      initial: 0,
+    });
     this.#checkers.set(index, checker);
     return checker;
   }

@@ -3,14 +3,14 @@ import { api, bucket, credentials } from './config.ts';
 import { buildCanonicalQuery, signRequest, uriEncode } from './sigv4.ts';
 
 export type Method = 'PUT' | 'GET' | 'DELETE' | 'HEAD' | 'POST';
-export type Fields = Readonly<Record<string, string>>;
+export type StringMap = Readonly<Record<string, string>>;
 
 export interface ApiRequest {
   readonly method: Method;
   /** The empty key addresses the bucket (S3) or the collection (/v1). */
   readonly key: string;
-  readonly query?: Fields;
-  readonly headers?: Fields;
+  readonly query?: StringMap;
+  readonly headers?: StringMap;
   readonly body?: ArrayBuffer | string | null;
 }
 
@@ -20,7 +20,7 @@ const COLLECTION = api === 's3' ? `/${bucket}` : '/v1/objects';
  * Builds the metadata header for the write's sequence number (`generation`), from which a reader derives the expected
  * body.
  */
-export function buildGenerationHeader(generation: number): Fields {
+export function buildGenerationHeader(generation: number): StringMap {
   return { [api === 's3' ? 'x-amz-meta-generation' : 'x-dht-meta-generation']: String(generation) };
 }
 
@@ -41,6 +41,6 @@ export function buildRequest(
   return { url, headers: signRequest({ method, origin, path, query, headers, body }, credentials) };
 }
 
-export function buildBearerHeader(): Fields {
+export function buildBearerHeader(): StringMap {
   return credentials === null ? {} : { authorization: `Bearer ${credentials.secretKey}` };
 }

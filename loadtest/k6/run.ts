@@ -8,7 +8,7 @@ import type { Options, Scenario } from 'k6/options';
 import { describeResponse, getVersion, type HttpResponse } from '../lib/responses.ts';
 import { SeededRandom, type KeySpace } from '../lib/keys.ts';
 import { mergeThresholds, type Thresholds } from '../lib/thresholds.ts';
-import { payload } from '../lib/payload.ts';
+import { generatePayload } from '../lib/payload.ts';
 import { PREPARED_LINE } from '../lib/log-lines.ts';
 import { createIdempotencyKey } from '../lib/idempotency-key.ts';
 import type { ScenarioName } from '../lib/profile.ts';
@@ -66,7 +66,7 @@ export function afterWarmup(seconds = 0): { readonly startTime: string } {
 }
 
 /** Returns an open-model scenario: requests start at a constant rate regardless of response times. */
-export function constantRate(rate: number, seconds: number, execName = 'request'): Scenario {
+export function buildConstantRateScenario(rate: number, seconds: number, execName = 'request'): Scenario {
   return {
     executor: 'constant-arrival-rate',
     rate,
@@ -80,21 +80,21 @@ export function constantRate(rate: number, seconds: number, execName = 'request'
 }
 
 /** Returns an unmeasured phase that warms up connections, caches and the JIT compiler. */
-export function warmup(rate: number, execName = 'request'): Record<string, Scenario> {
-  return { warmup: { ...constantRate(rate, profile.warmupSeconds, execName), gracefulStop: '0s' } };
+export function buildWarmupPhase(rate: number, execName = 'request'): Record<string, Scenario> {
+  return { warmup: { ...buildConstantRateScenario(rate, profile.warmupSeconds, execName), gracefulStop: '0s' } };
 }
 
 /**
  * Waits for every gateway, preloads `count` keys that all virtual users share, and describes the environment. Preloaded
  * keys have generation 0 (the generation is a per-key write counter that determines the body).
  */
-export function prepare(keys: KeySpace, count: number, size: number = profile.bodyBytes): SetupData {
+export function setUpRun(keys: KeySpace, count: number, size: number = profile.bodyBytes): SetupData {
   for (const url of baseUrls) waitUntilReady(url);
   const versions = baseUrls.map(fetchVersion).filter((version) => version !== null);
   const replicationFactor = api === 'v1' ? fetchReplicationFactor(`${keys.prefix}probe`) : null;
   for (let first = 0; first < count; first += PRELOAD_BATCH_SIZE) {
     preloadKeys(
-      Array.from({ length: Math.min(PRELOAD_BATCH_SIZE, count - first) }, (_, i) => keys.shared(first + i)),
+      Array.from({ length: Math.min(PRELOAD_BATCH_SIZE, count - first) }, (_, i) => keys.getPreloadedKey(first + i)),
       size,
     );
   }
@@ -177,7 +177,7 @@ function fetchVersion(url: string): string | null {
 }
 
 function fetchReplicationFactor(key: string): number | null {
-  const request = { method: 'PUT', key, body: payload(key, 0, 16), headers: buildGenerationHeader(0) } as const;
+  const request = { method: 'PUT', key, body: generatePayload(key, 0, 16), headers: buildGenerationHeader(0) } as const;
   const match = /"replicationFactor":\s*(\d+)/.exec(call(baseUrls[0] ?? '', request).text());
   return match === null ? null : Number(match[1]);
 }
@@ -192,7 +192,7 @@ function preloadKeys(names: readonly string[], size: number): void {
     if (attempt > 1) sleep(0.2);
     const responses = http.batch(
       remaining.map((name, i) => {
-        const body = payload(name, 0, size);
+        const body = generatePayload(name, 0, size);
         const putHeaders = {
           ...buildGenerationHeader(0),
           ...(api === 'v1' && { 'idempotency-key': idempotencyKeys.get(name) ?? '' }),

@@ -22,7 +22,7 @@ import {
 import type { StoreClient } from '../lib/journeys.ts';
 import { checkVersionRead, type ExpectedDigest, type WrittenVersion } from '../lib/key-checker.ts';
 import { formatAckedLine, formatRejectedLine, formatRemovedLine } from '../lib/log-lines.ts';
-import { payload, hashText } from '../lib/payload.ts';
+import { generatePayload, hashText } from '../lib/payload.ts';
 import { api, baseUrls, shouldLogAcks, profile } from './config.ts';
 import {
   ackedPuts,
@@ -33,7 +33,7 @@ import {
   unknownWrites,
   versionReads,
 } from './metrics.ts';
-import { buildRequest, buildGenerationHeader, getRouteName, type Fields, type Method } from './requests.ts';
+import { buildRequest, buildGenerationHeader, getRouteName, type StringMap, type Method } from './requests.ts';
 
 /** The minimum size of every part but the last. */
 const PART_BYTES = 5 * 1024 * 1024;
@@ -63,7 +63,7 @@ let lastDigest = { key: '', generation: 0, size: 0, sha256: '' };
 export const expectedDigest: ExpectedDigest = (key, generation, size) => {
   const cached = lastDigest;
   if (cached.key !== key || cached.generation !== generation || cached.size !== size)
-    lastDigest = { key, generation, size, sha256: sha256(payload(key, generation, size)) };
+    lastDigest = { key, generation, size, sha256: sha256(generatePayload(key, generation, size)) };
   return lastDigest.sha256;
 };
 
@@ -83,7 +83,7 @@ export class GatewayStore implements StoreClient {
     this.#timeoutMs = timeoutMs;
   }
 
-  put(name: string, generation: number, body: ArrayBuffer, extraHeaders: Fields = {}): Promise<WriteResult> {
+  put(name: string, generation: number, body: ArrayBuffer, extraHeaders: StringMap = {}): Promise<WriteResult> {
     const headers = { ...extraHeaders, ...buildGenerationHeader(generation) };
     const isMultipart =
       api === 's3' && (body.byteLength > PART_BYTES || (hashText(name) + generation) % MULTIPART_EVERY === 0);
@@ -147,8 +147,8 @@ export class GatewayStore implements StoreClient {
     method: Method,
     name: string,
     body: ArrayBuffer | string | null,
-    headers: Fields = {},
-    { query = {}, responseType = 'text' }: { readonly query?: Fields; readonly responseType?: ResponseType } = {},
+    headers: StringMap = {},
+    { query = {}, responseType = 'text' }: { readonly query?: StringMap; readonly responseType?: ResponseType } = {},
   ): Response {
     const params: Params = {
       tags: { op: operation, name: getRouteName(name) },
@@ -166,12 +166,12 @@ export class GatewayStore implements StoreClient {
     }
   }
 
-  #putMultipart(name: string, body: ArrayBuffer, headers: Fields): WriteResult {
+  #putMultipart(name: string, body: ArrayBuffer, headers: StringMap): WriteResult {
     const call = (
       method: Method,
-      query: Fields,
+      query: StringMap,
       content: ArrayBuffer | string | null,
-      requestHeaders: Fields = {},
+      requestHeaders: StringMap = {},
     ): HttpResponse =>
       this.#recordResponse('multipart', this.send('multipart', method, name, content, requestHeaders, { query }));
     const created = call('POST', { uploads: '' }, null, headers);
@@ -195,7 +195,7 @@ export class GatewayStore implements StoreClient {
     return toWriteResult(completed);
   }
 
-  #read(operation: Operation, name: string, query: Fields): ReadResult {
+  #read(operation: Operation, name: string, query: StringMap): ReadResult {
     const response = this.send(operation, 'GET', name, null, {}, { query, responseType: 'binary' });
     return toReadResult(this.#recordResponse(operation, response), () => {
       const bytes = response.body as ArrayBuffer;

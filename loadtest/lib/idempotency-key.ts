@@ -5,7 +5,8 @@
 import type { SeededRandom } from './keys.ts';
 
 export function createIdempotencyKey(startMs: number, random: SeededRandom): string {
-  const digits = (count: number): string => Array.from({ length: count }, () => random.below(16).toString(16)).join('');
+  const digits = (count: number): string =>
+    Array.from({ length: count }, () => random.nextInt(16).toString(16)).join('');
   const time = startMs.toString(16).padStart(12, '0');
   return `${time.slice(0, 8)}-${time.slice(8)}-7${digits(3)}-8${digits(3)}-${digits(12)}`;
 }

@@ -4,7 +4,7 @@
  */
 import type { ReadResult, WriteResult } from './responses.ts';
 import { KeyChecker, type ExpectedDigest, type CheckResult } from './key-checker.ts';
-import { payload } from './payload.ts';
+import { generatePayload } from './payload.ts';
 
 export interface StoreClient {
   put(name: string, generation: number, body: ArrayBuffer): Promise<WriteResult>;
@@ -31,7 +31,7 @@ export async function runSmokeJourney(
   size: number,
 ): Promise<void> {
   const checker = new KeyChecker(key, digest, { isExclusive: true, initial: null });
-  checker.recordWrite(1, await client.put(key, 1, payload(key, 1, size)));
+  checker.recordWrite(1, await client.put(key, 1, generatePayload(key, 1, size)));
   recorder.recordCheck(checker.checkRead(await client.get(key)));
   checker.recordWrite('absent', await client.remove(key));
   recorder.recordCheck(checker.checkRead(await client.get(key)));
@@ -48,7 +48,7 @@ export async function runReadYourWritesJourney(
 ): Promise<void> {
   const { key } = checker;
   for (const generation of [2 * round + 1, 2 * round + 2]) {
-    checker.recordWrite(generation, await client.put(key, generation, payload(key, generation, size)));
+    checker.recordWrite(generation, await client.put(key, generation, generatePayload(key, generation, size)));
     await readBack(client, recorder, checker);
   }
   checker.recordWrite('absent', await client.remove(key));

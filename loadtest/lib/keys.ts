@@ -9,12 +9,12 @@ export class KeySpace {
   }
 
   /** Returns a preloaded key, which is never deleted. */
-  shared(index: number): string {
+  getPreloadedKey(index: number): string {
     return `${this.prefix}k${index}`;
   }
 
   /** Returns a key that only this virtual user writes. */
-  exclusive(user: number, index: number): string {
+  getExclusiveKey(user: number, index: number): string {
     return `${this.prefix}u${user}/${index}`;
   }
 }
@@ -35,12 +35,12 @@ export class SeededRandom {
     return ((t ^ (t >>> 14)) >>> 0) / 4294967296;
   }
 
-  below(count: number): number {
+  nextInt(count: number): number {
     return Math.floor(this.next() * count);
   }
 
   /** Returns a standard normal sample. Source: Box-Muller transform. */
-  normal(): number {
+  nextGaussian(): number {
     return Math.sqrt(-2 * Math.log(1 - this.next())) * Math.cos(2 * Math.PI * this.next());
   }
 }
@@ -77,7 +77,7 @@ const SIZE_LOG_MEAN = Math.log(32 * 1024);
 const SIZE_LOG_DEVIATION = 2;
 
 export function sampleLogNormalSize(random: SeededRandom): number {
-  const size = Math.round(Math.exp(SIZE_LOG_MEAN + SIZE_LOG_DEVIATION * random.normal()));
+  const size = Math.round(Math.exp(SIZE_LOG_MEAN + SIZE_LOG_DEVIATION * random.nextGaussian()));
   return Math.min(MAX_BODY_BYTES, Math.max(MIN_BODY_BYTES, size));
 }
 

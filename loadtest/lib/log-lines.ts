@@ -28,7 +28,7 @@ export class RejectionCounter {
   readonly #counts = new Map<string, number>();
 
   /** Counts a rejection line. Returns false for any other line. */
-  read(line: string): boolean {
+  consumeLine(line: string): boolean {
     const match = /^rejected (\S+) (.*)$/.exec(line);
     if (match === null) return false;
     const [, operation = '', reason = ''] = match;
@@ -40,7 +40,7 @@ export class RejectionCounter {
   }
 
   /** Returns one summary line per kind, most frequent first. */
-  lines(): readonly string[] {
+  formatSummary(): readonly string[] {
     return [...this.#counts]
       .sort(([, a], [, b]) => b - a)
       .map(([kind, count]) => `${String(count).padStart(6)} rejected  ${kind}`);
@@ -53,7 +53,7 @@ export class AcknowledgedWrites {
   readonly #removed = new Set<string>();
 
   /** Consumes a write, delete or setup line. Returns false for any other line. */
-  read(line: string): boolean {
+  consumeLine(line: string): boolean {
     if (line === PREPARED_LINE || line === '') return true;
     const [kind, key = '', generation = '', version = ''] = line.split(' ');
     if (kind === 'removed') {
@@ -67,7 +67,7 @@ export class AcknowledgedWrites {
     return true;
   }
 
-  all(): readonly AcknowledgedWrite[] {
+  listNewest(): readonly AcknowledgedWrite[] {
     return [...this.#newest.values()].filter(([key]) => !this.#removed.has(key));
   }
 }

@@ -15,7 +15,7 @@ const SECOND_OFFSET = 0x9e3779b9;
 
 let noise: Uint8Array | null = null;
 
-export function payload(key: string, generation: number, size: number): ArrayBuffer {
+export function generatePayload(key: string, generation: number, size: number): ArrayBuffer {
   const pattern = (noise ??= generateNoise());
   const bytes = new Uint8Array(size);
   const firstHash = hashText(key, FNV_OFFSET);

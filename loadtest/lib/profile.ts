@@ -23,7 +23,7 @@ export const SCENARIOS = [
 export type ScenarioName = (typeof SCENARIOS)[number];
 
 /** An open-model load: `rate` requests per second, regardless of response times. */
-export interface Arrivals {
+export interface ArrivalRate {
   readonly rate: number;
   readonly seconds: number;
 }
@@ -38,7 +38,7 @@ export interface OperationLimits {
 
 export interface ScenarioProfiles {
   readonly smoke: { readonly iterations: number; readonly p95Max: number };
-  readonly steady: Arrivals & OperationLimits & { readonly droppedMax: number };
+  readonly steady: ArrivalRate & OperationLimits & { readonly droppedMax: number };
   readonly ramp: {
     readonly rates: readonly number[];
     readonly stepSeconds: number;
@@ -53,7 +53,7 @@ export interface ScenarioProfiles {
     readonly recoverySeconds: number;
     readonly p95AfterMax: number;
   };
-  readonly soak: Arrivals & {
+  readonly soak: ArrivalRate & {
     readonly failedShareMax: number;
     readonly residentMibMax: number;
     readonly residentMibPerHourMax: number;
@@ -73,7 +73,7 @@ export interface ScenarioProfiles {
     readonly failedShareMax: number;
     readonly p95Max: Readonly<Record<string, number>>;
   };
-  readonly 'hot-keys': Arrivals & {
+  readonly 'hot-keys': ArrivalRate & {
     readonly keys: number;
     readonly exponent: number;
     readonly p99RatioMax: number;
@@ -82,8 +82,8 @@ export interface ScenarioProfiles {
   };
   readonly 'read-your-writes': { readonly users: number; readonly iterations: number; readonly p95Max: number };
   readonly 'list-head-conditional': { readonly users: number; readonly seconds: number };
-  readonly 'during-chaos': Arrivals & { readonly unavailableShareMax: number; readonly outageMax: number };
-  readonly 'scale-out': Arrivals & {
+  readonly 'during-chaos': ArrivalRate & { readonly unavailableShareMax: number; readonly outageMax: number };
+  readonly 'scale-out': ArrivalRate & {
     readonly baselineSeconds: number;
     readonly failedShareMax: number;
     readonly p99RatioMax: number;

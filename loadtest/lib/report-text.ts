@@ -4,7 +4,7 @@
  * Field names come from the JSON report: `limits` are thresholds, with a description (`what`) and a pass flag
  * (`isKept`), and `reached` is the achieved request rate.
  */
-import { findKnee, type Report, type Step } from './report.ts';
+import { findHighestPassingStep, type Report, type Step } from './report.ts';
 
 /** Metrics to print, in order. The JSON report has all of them. */
 const PRINTED_METRICS: readonly (readonly [prefix: string, unit: 'ms' | 'count' | 'share' | 'plain'])[] = [
@@ -73,7 +73,7 @@ function formatStep({ rate, reached, p99, failedShare, isPassed }: Step): string
 }
 
 function formatSaturationPoint(steps: readonly Step[]): string {
-  const highest = findKnee(steps);
+  const highest = findHighestPassingStep(steps);
   if (highest === null) return '  No step passed.';
   const suffix = steps.every(({ isPassed }) => isPassed) ? ' (no step failed: the saturation point is higher)' : '';
   return `  Highest passing step: ${highest.rate} requests/s, p99 ${highest.p99.toFixed(1)} ms${suffix}.`;

@@ -157,7 +157,7 @@ export function computeRampSteps(
 }
 
 /** Returns the knee of the latency curve: the last step before the first failure. */
-export function findKnee(steps: readonly Step[]): Step | null {
+export function findHighestPassingStep(steps: readonly Step[]): Step | null {
   const firstFailure = steps.findIndex(({ isPassed }) => !isPassed);
   return (firstFailure === -1 ? steps.at(-1) : steps[firstFailure - 1]) ?? null;
 }

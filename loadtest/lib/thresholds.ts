@@ -11,7 +11,7 @@ export interface Threshold {
 }
 export type Thresholds = Readonly<Record<string, (string | Threshold)[]>>;
 
-export const CORRECTNESS: Thresholds = {
+export const CORRECTNESS_THRESHOLDS: Thresholds = {
   lost_objects: ['count==0'],
   corrupt_objects: ['count==0'],
   stale_reads: ['count==0'],
@@ -26,11 +26,11 @@ export function isReportOnly(expression: string): boolean {
   return expression === REPORT_ONLY_TREND || expression === REPORT_ONLY_COUNTER || expression === REPORT_ONLY_RATE;
 }
 
-export function failedShare(tags: string, share: number): Thresholds {
+export function limitFailureRate(tags: string, share: number): Thresholds {
   return { [`http_req_failed{${tags}}`]: [share === 0 ? 'rate==0' : `rate<=${share}`] };
 }
 
-export function latency(tags: string, ...expressions: readonly string[]): Thresholds {
+export function limitLatency(tags: string, ...expressions: readonly string[]): Thresholds {
   return { [`http_req_duration{${tags}}`]: [...expressions] };
 }
 
@@ -54,7 +54,7 @@ export function reportOperations(scenario: string, ...operations: readonly strin
 /** Merges thresholds, always including those for correctness. */
 export function mergeThresholds(...parts: readonly Thresholds[]): Record<string, (string | Threshold)[]> {
   const merged: Record<string, (string | Threshold)[]> = { checks: ['rate>0.999'] };
-  for (const part of [CORRECTNESS, ...parts]) {
+  for (const part of [CORRECTNESS_THRESHOLDS, ...parts]) {
     for (const [metric, expressions] of Object.entries(part))
       merged[metric] = [...(merged[metric] ?? []), ...expressions];
   }

@@ -3,8 +3,8 @@
  * port-forward`, which reaches a single pod and is unsuitable for measurements or fault injection.
  */
 import { spawn } from 'node:child_process';
-import { fullname, KubeClient } from '../../test/deploy/kube/kube-client.ts';
-import { reservePorts, until } from '../../test/support/real-ring.ts';
+import { getHelmFullName, KubeClient } from '../../test/deploy/kube/kube-client.ts';
+import { reservePorts, waitUntil } from '../../test/support/real-cluster.ts';
 import { fetchBuildInfo, describeMachine, type Faults, type Target } from './target.ts';
 
 const ADMIN_PORT = 9464;
@@ -15,7 +15,7 @@ const SCALE_OUT_NODES = 2;
 
 export async function createClusterTarget(release: string, namespace: string, allowFaults: boolean): Promise<Target> {
   const client = new KubeClient(namespace);
-  const statefulSet = await client.apps.readNamespacedStatefulSet({ namespace, name: fullname(release) });
+  const statefulSet = await client.apps.readNamespacedStatefulSet({ namespace, name: getHelmFullName(release) });
   const replicas = statefulSet.spec?.replicas ?? 0;
   const serviceUrl = await client.getServiceUrl(release);
   const pods = await client.listPods(release);
@@ -73,7 +73,7 @@ async function portForward(
   const [port = 0] = await reservePorts(1);
   const child = spawn(
     'kubectl',
-    ['--namespace', namespace, 'port-forward', `service/${fullname(release)}`, `${port}:http`],
+    ['--namespace', namespace, 'port-forward', `service/${getHelmFullName(release)}`, `${port}:http`],
     { stdio: ['ignore', 'ignore', 'inherit'] },
   );
   const exited = new Promise<void>((resolve) => {
@@ -90,7 +90,7 @@ async function portForward(
     await exited;
   };
   try {
-    await until(() => isResponding(url), PORT_FORWARD_TIMEOUT_MS, `kubectl is forwarding ${url}`);
+    await waitUntil(() => isResponding(url), PORT_FORWARD_TIMEOUT_MS, `kubectl is forwarding ${url}`);
   } catch (error) {
     await stop();
     throw error;

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { RealRing, until, type RealNode } from '../../test/support/real-ring.ts';
+import { RealCluster, waitUntil, type RealNode } from '../../test/support/real-cluster.ts';
 import { fetchBuildInfo, describeMachine, type Target } from './target.ts';
 
 const STABLE_TIMEOUT_MS = 60_000;
@@ -10,7 +10,7 @@ const STABLE_TIMEOUT_MS = 60_000;
 const SCALE_OUT_NODES = 2;
 
 export async function startLocalTarget(size: number): Promise<Target> {
-  const cluster = await RealRing.create();
+  const cluster = await RealCluster.create();
   try {
     // Use the same token format as the Helm chart, which names its generated token "first".
     const secretKey = randomBytes(24).toString('hex');
@@ -25,7 +25,7 @@ export async function startLocalTarget(size: number): Promise<Target> {
     };
     const bootstrapNode = await start(await cluster.add(), null);
     for (let i = 1; i < size; i++) await start(await cluster.add(), bootstrapNode);
-    await until(
+    await waitUntil(
       async () =>
         (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
           ({ phase, members }) => phase === 'stable' && members.length === size,

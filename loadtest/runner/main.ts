@@ -142,8 +142,8 @@ async function runFaultPlan(
 async function writeAcknowledgedFile(directory: string, scenario: ScenarioName): Promise<string | null> {
   const writes = new AcknowledgedWrites();
   const file = path.join(directory, 'acknowledged.json');
-  for await (const line of readLines(path.join(directory, `${scenario}-console.log`))) writes.read(line);
-  const acknowledged = writes.all();
+  for await (const line of readLines(path.join(directory, `${scenario}-console.log`))) writes.consumeLine(line);
+  const acknowledged = writes.listNewest();
   await writeFile(file, JSON.stringify(acknowledged));
   return acknowledged.length === 0 ? null : file;
 }
@@ -153,8 +153,9 @@ async function printScriptErrors(consoleFile: string): Promise<void> {
   let printedCount = 0;
   const rejections = new RejectionCounter();
   for await (const line of readLines(consoleFile))
-    if (!writes.read(line) && !rejections.read(line) && printedCount++ < MAX_LOGGED_ERRORS) console.error(line);
-  for (const line of rejections.lines().slice(0, MAX_LOGGED_ERRORS)) console.log(line);
+    if (!writes.consumeLine(line) && !rejections.consumeLine(line) && printedCount++ < MAX_LOGGED_ERRORS)
+      console.error(line);
+  for (const line of rejections.formatSummary().slice(0, MAX_LOGGED_ERRORS)) console.log(line);
 }
 
 function readLines(file: string): AsyncIterable<string> {

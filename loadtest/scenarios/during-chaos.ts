@@ -7,13 +7,24 @@
 import { reportRequests, reportOperations, reportTrends } from '../lib/thresholds.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
+import {
+  afterWarmup,
+  buildConstantRateScenario,
+  setUpRun,
+  buildOptions,
+  summarize,
+  buildWarmupPhase,
+  type SetupData,
+} from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('during-chaos');
 const load = new MixedLoad(keys);
 
 export const options = buildOptions(
-  { ...warmup(settings.rate), main: { ...constantRate(settings.rate, settings.seconds), ...afterWarmup() } },
+  {
+    ...buildWarmupPhase(settings.rate),
+    main: { ...buildConstantRateScenario(settings.rate, settings.seconds), ...afterWarmup() },
+  },
   reportRequests('scenario:main'),
   reportOperations('main', 'get', 'put'),
   reportTrends('http_req_waiting{scenario:main}'),
@@ -23,7 +34,7 @@ export const options = buildOptions(
   },
 );
 
-export const setup = (): SetupData => prepare(keys, profile.keys);
+export const setup = (): SetupData => setUpRun(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await load.requestWithRetries();

@@ -4,7 +4,15 @@ import { reportRequests, reportOperations } from '../lib/thresholds.ts';
 import { compareP99, type K6Summary } from '../lib/report.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
+import {
+  afterWarmup,
+  buildConstantRateScenario,
+  setUpRun,
+  buildOptions,
+  summarize,
+  buildWarmupPhase,
+  type SetupData,
+} from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('hot-keys');
 const workload = new MixedLoad(keys);
@@ -14,10 +22,10 @@ const DRAIN_SECONDS = 5;
 
 export const options = buildOptions(
   {
-    ...warmup(settings.rate, 'uniformRequest'),
-    uniform: { ...constantRate(settings.rate, settings.seconds, 'uniformRequest'), ...afterWarmup() },
+    ...buildWarmupPhase(settings.rate, 'uniformRequest'),
+    uniform: { ...buildConstantRateScenario(settings.rate, settings.seconds, 'uniformRequest'), ...afterWarmup() },
     zipf: {
-      ...constantRate(settings.rate, settings.seconds, 'zipfRequest'),
+      ...buildConstantRateScenario(settings.rate, settings.seconds, 'zipfRequest'),
       startTime: `${profile.warmupSeconds + settings.seconds + DRAIN_SECONDS}s`,
     },
   },
@@ -27,10 +35,10 @@ export const options = buildOptions(
   reportOperations('zipf', 'get', 'put'),
 );
 
-export const setup = (): SetupData => prepare(keys, settings.keys);
+export const setup = (): SetupData => setUpRun(keys, settings.keys);
 
 export async function uniformRequest(): Promise<void> {
-  await workload.request(workload.random.below(settings.keys));
+  await workload.request(workload.random.nextInt(settings.keys));
 }
 
 export async function zipfRequest(): Promise<void> {

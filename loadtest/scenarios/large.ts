@@ -3,11 +3,11 @@
  */
 import exec from 'k6/execution';
 import { KeyChecker } from '../lib/key-checker.ts';
-import { failedShare, reportRequests, reportTrends, type Thresholds } from '../lib/thresholds.ts';
-import { payload } from '../lib/payload.ts';
+import { limitFailureRate, reportRequests, reportTrends, type Thresholds } from '../lib/thresholds.ts';
+import { generatePayload } from '../lib/payload.ts';
 import { adminUrls, loadScenario } from '../k6/config.ts';
 import { recorder, mibPerSecond } from '../k6/metrics.ts';
-import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
+import { setUpRun, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
 const { settings, keys } = loadScenario('large');
@@ -30,20 +30,20 @@ export const options = buildOptions(
     },
   },
   reportRequests('scenario:main'),
-  failedShare('scenario:main', 0),
+  limitFailureRate('scenario:main', 0),
   { 'http_req_waiting{scenario:main}': [`p(95)<${settings.waitingP95Max}`] },
   reportTrends('mib_per_second{op:put}', 'mib_per_second{op:get}'),
   nodeThresholds,
 );
 
-export const setup = (): SetupData => prepare(keys, 0);
+export const setup = (): SetupData => setUpRun(keys, 0);
 
 export async function transfer(): Promise<void> {
   const version = exec.vu.iterationInScenario + 1;
-  const key = keys.exclusive(exec.vu.idInTest, version % KEYS_PER_USER);
+  const key = keys.getExclusiveKey(exec.vu.idInTest, version % KEYS_PER_USER);
   const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isExclusive: true, initial: null });
   checkers.set(key, checker);
-  const body = payload(key, version, settings.mib * 1024 * 1024);
+  const body = generatePayload(key, version, settings.mib * 1024 * 1024);
   await recordThroughput('put', async () => {
     const result = await store.put(key, version, body);
     checker.recordWrite(version, result);

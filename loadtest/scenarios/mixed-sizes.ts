@@ -5,11 +5,11 @@
 import exec from 'k6/execution';
 import { sampleLogNormalSize, SeededRandom, SIZE_CLASSES, getSizeClass } from '../lib/keys.ts';
 import { KeyChecker } from '../lib/key-checker.ts';
-import { failedShare, latency, reportRequests } from '../lib/thresholds.ts';
-import { payload } from '../lib/payload.ts';
+import { limitFailureRate, limitLatency, reportRequests } from '../lib/thresholds.ts';
+import { generatePayload } from '../lib/payload.ts';
 import { profile, loadScenario, seed } from '../k6/config.ts';
 import { recorder } from '../k6/metrics.ts';
-import { afterWarmup, prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
+import { afterWarmup, setUpRun, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
 const { settings, keys } = loadScenario('mixed-sizes');
@@ -41,21 +41,23 @@ export const options = buildOptions(
     },
   },
   reportRequests('scenario:main'),
-  failedShare('scenario:main', settings.failedShareMax),
-  ...SIZE_CLASSES.map((size) => latency(`scenario:main,size:${size}`, `p(95)<${settings.p95Max[size] ?? Infinity}`)),
+  limitFailureRate('scenario:main', settings.failedShareMax),
+  ...SIZE_CLASSES.map((size) =>
+    limitLatency(`scenario:main,size:${size}`, `p(95)<${settings.p95Max[size] ?? Infinity}`),
+  ),
 );
 
-export const setup = (): SetupData => prepare(keys, 0);
+export const setup = (): SetupData => setUpRun(keys, 0);
 
 export async function writeAndVerify(): Promise<void> {
   random ??= new SeededRandom(seed * 1_000_003 + exec.vu.idInTest);
   const size = sampleLogNormalSize(random);
   const writeSequence = exec.vu.iterationInInstance + 1;
-  const key = keys.exclusive(exec.vu.idInTest, random.below(KEYS_PER_USER));
+  const key = keys.getExclusiveKey(exec.vu.idInTest, random.nextInt(KEYS_PER_USER));
   const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isExclusive: true, initial: null });
   checkers.set(key, checker);
   exec.vu.metrics.tags['size'] = getSizeClass(size);
-  checker.recordWrite(writeSequence, await store.put(key, writeSequence, payload(key, writeSequence, size)));
+  checker.recordWrite(writeSequence, await store.put(key, writeSequence, generatePayload(key, writeSequence, size)));
   recorder.recordCheck(checker.checkRead(await store.get(key)));
   store.verifyAndPruneNoncurrent(key);
 }

@@ -8,7 +8,7 @@ import { reportRequests, type Threshold, type Thresholds } from '../lib/threshol
 import { computeRampSteps, type K6Summary } from '../lib/report.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
+import { afterWarmup, setUpRun, buildOptions, summarize, buildWarmupPhase, type SetupData } from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('ramp');
 const load = new MixedLoad(keys);
@@ -32,7 +32,7 @@ const abortThresholds: Thresholds = Object.fromEntries<(string | Threshold)[]>(
 
 export const options = buildOptions(
   {
-    ...warmup(settings.rates[0] ?? 1),
+    ...buildWarmupPhase(settings.rates[0] ?? 1),
     main: {
       executor: 'ramping-arrival-rate',
       startRate: settings.rates[0] ?? 1,
@@ -52,7 +52,7 @@ export const options = buildOptions(
   abortThresholds,
 );
 
-export const setup = (): SetupData => prepare(keys, profile.keys);
+export const setup = (): SetupData => setUpRun(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await load.request();

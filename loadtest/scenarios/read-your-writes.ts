@@ -2,10 +2,10 @@
 import exec from 'k6/execution';
 import { runReadYourWritesJourney } from '../lib/journeys.ts';
 import { KeyChecker } from '../lib/key-checker.ts';
-import { failedShare, reportRequests, reportOperations } from '../lib/thresholds.ts';
+import { limitFailureRate, reportRequests, reportOperations } from '../lib/thresholds.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { recorder } from '../k6/metrics.ts';
-import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
+import { setUpRun, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
 const { settings, keys } = loadScenario('read-your-writes');
@@ -23,16 +23,16 @@ export const options = buildOptions(
     },
   },
   reportRequests('scenario:main'),
-  failedShare('scenario:main', 0),
+  limitFailureRate('scenario:main', 0),
   reportOperations('main', 'put', 'get', 'delete'),
   { read_your_write_ms: [`p(95)<${settings.p95Max}`] },
 );
 
-export const setup = (): SetupData => prepare(keys, 0);
+export const setup = (): SetupData => setUpRun(keys, 0);
 
 /** Each virtual user reuses one key, so every iteration recreates the object that the previous iteration deleted. */
 export async function journey(): Promise<void> {
-  checker ??= new KeyChecker(keys.exclusive(exec.vu.idInTest, 0), expectedDigest, {
+  checker ??= new KeyChecker(keys.getExclusiveKey(exec.vu.idInTest, 0), expectedDigest, {
     isExclusive: true,
     initial: 'absent',
   });

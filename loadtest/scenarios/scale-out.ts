@@ -1,27 +1,38 @@
 /** Constant load while the cluster scales out. The runner adds two nodes at the start of the `growing` phase. */
-import { failedShare, reportRequests, reportOperations } from '../lib/thresholds.ts';
+import { limitFailureRate, reportRequests, reportOperations } from '../lib/thresholds.ts';
 import { compareP99, type K6Summary } from '../lib/report.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
+import {
+  afterWarmup,
+  buildConstantRateScenario,
+  setUpRun,
+  buildOptions,
+  summarize,
+  buildWarmupPhase,
+  type SetupData,
+} from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('scale-out');
 const load = new MixedLoad(keys);
 
 export const options = buildOptions(
   {
-    ...warmup(settings.rate),
-    baseline: { ...constantRate(settings.rate, settings.baselineSeconds), ...afterWarmup() },
-    growing: { ...constantRate(settings.rate, settings.seconds), ...afterWarmup(settings.baselineSeconds) },
+    ...buildWarmupPhase(settings.rate),
+    baseline: { ...buildConstantRateScenario(settings.rate, settings.baselineSeconds), ...afterWarmup() },
+    growing: {
+      ...buildConstantRateScenario(settings.rate, settings.seconds),
+      ...afterWarmup(settings.baselineSeconds),
+    },
   },
   reportRequests('scenario:baseline'),
   reportRequests('scenario:growing'),
   reportOperations('baseline', 'get', 'put'),
   reportOperations('growing', 'get', 'put'),
-  failedShare('scenario:growing', settings.failedShareMax),
+  limitFailureRate('scenario:growing', settings.failedShareMax),
 );
 
-export const setup = (): SetupData => prepare(keys, profile.keys);
+export const setup = (): SetupData => setUpRun(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await load.request();

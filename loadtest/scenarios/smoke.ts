@@ -1,10 +1,10 @@
 /** Smoke test: one virtual user writes, reads and deletes a few objects. */
 import exec from 'k6/execution';
 import { runSmokeJourney } from '../lib/journeys.ts';
-import { failedShare, latency, reportOperations } from '../lib/thresholds.ts';
+import { limitFailureRate, limitLatency, reportOperations } from '../lib/thresholds.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { recorder } from '../k6/metrics.ts';
-import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
+import { setUpRun, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
 const { settings, keys } = loadScenario('smoke');
@@ -20,19 +20,19 @@ export const options = buildOptions(
       exec: 'journey',
     },
   },
-  failedShare('scenario:main', 0),
-  latency('scenario:main', `p(95)<${settings.p95Max}`),
+  limitFailureRate('scenario:main', 0),
+  limitLatency('scenario:main', `p(95)<${settings.p95Max}`),
   reportOperations('main', 'put', 'get', 'delete'),
 );
 
-export const setup = (): SetupData => prepare(keys, 0);
+export const setup = (): SetupData => setUpRun(keys, 0);
 
 export async function journey(): Promise<void> {
   await runSmokeJourney(
     store,
     recorder,
     expectedDigest,
-    keys.exclusive(1, exec.scenario.iterationInTest),
+    keys.getExclusiveKey(1, exec.scenario.iterationInTest),
     profile.bodyBytes,
   );
 }

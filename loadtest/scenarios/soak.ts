@@ -1,8 +1,16 @@
 /** Runs the `steady` workload for hours to detect memory growth, event loop slowdown and rare failures. */
-import { failedShare, reportRequests, reportOperations, type Thresholds } from '../lib/thresholds.ts';
+import { limitFailureRate, reportRequests, reportOperations, type Thresholds } from '../lib/thresholds.ts';
 import { adminUrls, profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
+import {
+  afterWarmup,
+  buildConstantRateScenario,
+  setUpRun,
+  buildOptions,
+  summarize,
+  buildWarmupPhase,
+  type SetupData,
+} from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('soak');
 // Delete noncurrent versions, because their growing index would be mistaken for a memory leak.
@@ -18,14 +26,17 @@ const nodeThresholds: Thresholds =
       };
 
 export const options = buildOptions(
-  { ...warmup(settings.rate), main: { ...constantRate(settings.rate, settings.seconds), ...afterWarmup() } },
+  {
+    ...buildWarmupPhase(settings.rate),
+    main: { ...buildConstantRateScenario(settings.rate, settings.seconds), ...afterWarmup() },
+  },
   reportRequests('scenario:main'),
   reportOperations('main', 'get', 'put'),
-  failedShare('scenario:main', settings.failedShareMax),
+  limitFailureRate('scenario:main', settings.failedShareMax),
   nodeThresholds,
 );
 
-export const setup = (): SetupData => prepare(keys, profile.keys);
+export const setup = (): SetupData => setUpRun(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await workload.request();

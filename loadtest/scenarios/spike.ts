@@ -3,10 +3,10 @@
  * soon after the spike.
  */
 import exec from 'k6/execution';
-import { latency, reportRequests, reportTrends } from '../lib/thresholds.ts';
+import { limitLatency, reportRequests, reportTrends } from '../lib/thresholds.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
+import { afterWarmup, setUpRun, buildOptions, summarize, buildWarmupPhase, type SetupData } from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('spike');
 const load = new MixedLoad(keys);
@@ -15,7 +15,7 @@ const PEAK_END_SECONDS = settings.baselineSeconds + settings.peakSeconds + 2 * R
 
 export const options = buildOptions(
   {
-    ...warmup(settings.rate),
+    ...buildWarmupPhase(settings.rate),
     main: {
       executor: 'ramping-arrival-rate',
       startRate: settings.rate,
@@ -40,10 +40,10 @@ export const options = buildOptions(
   reportRequests('part:after'),
   reportTrends('http_req_duration{part:recovery}'),
   { failures_without_retry_after: ['count==0'] },
-  latency('part:after', `p(95)<${settings.p95AfterMax}`),
+  limitLatency('part:after', `p(95)<${settings.p95AfterMax}`),
 );
 
-export const setup = (): SetupData => prepare(keys, profile.keys);
+export const setup = (): SetupData => setUpRun(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await load.request();

@@ -12,7 +12,7 @@ import { reportRequests } from '../lib/thresholds.ts';
 import type { AcknowledgedWrite } from '../lib/log-lines.ts';
 import { loadScenario } from '../k6/config.ts';
 import { recorder, unavailableObjects } from '../k6/metrics.ts';
-import { prepare, buildOptions, summarize, type SetupData } from '../k6/run.ts';
+import { setUpRun, buildOptions, summarize, type SetupData } from '../k6/run.ts';
 import { expectedDigest, GatewayStore } from '../k6/store.ts';
 
 const { settings, keys } = loadScenario('verify');
@@ -39,7 +39,7 @@ export const options = buildOptions(
 
 export function setup(): SetupData {
   if (acknowledgedWrites.length === 0) throw new Error('KEYS_FILE contains no acknowledged writes');
-  return prepare(keys, 0);
+  return setUpRun(keys, 0);
 }
 
 export async function verify(): Promise<void> {

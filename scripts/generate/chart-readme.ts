@@ -18,7 +18,7 @@ export interface DocumentedValue {
 }
 
 /** Returns every leaf key, and every map whose comment starts with `# --`. */
-export function documentedValues(): readonly DocumentedValue[] {
+export function listDocumentedValues(): readonly DocumentedValue[] {
   const root = parseDocument(readText(path.join(CHART, 'values.yaml'))).contents;
   return isMap(root) ? collectValues(root, '') : [];
 }
@@ -42,8 +42,8 @@ function extractHelp(comment: string | null): string | null {
 }
 
 /** Returns `readme` with its values table regenerated. */
-export function withTable(readme: string): string {
-  const rows = documentedValues().map(
+export function updateValuesTable(readme: string): string {
+  const rows = listDocumentedValues().map(
     ({ key, default: text, help }) => `| \`${key}\` | \`${text.replaceAll('|', '\\|')}\` | ${help ?? ''} |`,
   );
   const table = ['| Key | Default | Description |', '|---|---|---|', ...rows].join('\n');
@@ -52,5 +52,5 @@ export function withTable(readme: string): string {
 
 if (process.argv[1] === import.meta.filename) {
   const file = path.join(CHART, 'README.md');
-  writeFileSync(file, withTable(readText(file)));
+  writeFileSync(file, updateValuesTable(readText(file)));
 }

@@ -1,7 +1,7 @@
 /** `npm run generate -- screenshots`: regenerates the console screenshots in docs/guides. Requires Chromium. */
 import path from 'node:path';
 import {
-  BROWSER,
+  BROWSER_PATH,
   ConsoleFixture,
   createBucket,
   createTextFile,
@@ -12,7 +12,7 @@ const GUIDES_DIR = path.resolve(import.meta.dirname, '../../docs/guides');
 const VIEWPORT = { width: 1100, height: 640 };
 const SAMPLE_TEXT = 'Quarterly report\nRevenue: 1,200\nExpenses: 800\n';
 
-if (BROWSER === null) throw new Error('Chromium not found; set DHT_TEST_BROWSER to its path');
+if (BROWSER_PATH === null) throw new Error('Chromium not found; set DHT_TEST_BROWSER to its path');
 const fixture = await ConsoleFixture.start(3);
 try {
   const page = await fixture.openSignedIn({ viewport: VIEWPORT });
@@ -35,7 +35,7 @@ try {
 
   await page.getByRole('link', { name: 'Cluster' }).click();
   await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
-  const failedNode = fixture.ring.nodes[2];
+  const failedNode = fixture.cluster.nodes[2];
   failedNode?.kill('SIGKILL');
   await page.getByText('down for').waitFor();
   await page.screenshot({ path: path.join(GUIDES_DIR, 'console-ring.png') });

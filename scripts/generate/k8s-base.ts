@@ -4,15 +4,15 @@
  */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { BASE, HELM, ROOT, render } from '../../test/deploy/chart/chart-files.ts';
+import { BASE_MANIFEST_PATH, HELM, ROOT, render } from '../../test/deploy/chart/chart-files.ts';
 
-export interface Render {
+export interface RenderTarget {
   readonly file: string;
   readonly args: readonly string[];
 }
 
-export const RENDERS: readonly Render[] = [
-  { file: BASE, args: ['--set', 'tests.enabled=false'] },
+export const RENDER_TARGETS: readonly RenderTarget[] = [
+  { file: BASE_MANIFEST_PATH, args: ['--set', 'tests.enabled=false'] },
   {
     file: path.join(ROOT, 'k8s/overlays/production/networkpolicy.yaml'),
     args: [
@@ -28,7 +28,7 @@ export const RENDERS: readonly Render[] = [
 
 if (process.argv[1] === import.meta.filename) {
   if (HELM === null) throw new Error('Neither helm nor helm3 was found on the PATH');
-  for (const { file, args } of RENDERS) {
+  for (const { file, args } of RENDER_TARGETS) {
     const result = render('dht', 'dht', args);
     if (result.kind === 'failed') throw new Error(result.message);
     writeFileSync(file, result.text);

@@ -1,4 +1,4 @@
-import { mutantsOf, type Mutant } from './mutant.ts';
+import { createMutants, type Mutant } from './mutant.ts';
 
 const POLICY_TESTS = ['test/unit/model/access/policy.test.ts'];
 const DECISION_TESTS = ['test/unit/model/access/decision.test.ts'];
@@ -8,7 +8,7 @@ const ROUTE_TESTS = ['test/integration/permissions.test.ts'];
 
 /** Injected authorization bugs, each as [description of the bug, original code, replacement code]. */
 export const MUTANTS: readonly Mutant[] = [
-  ...mutantsOf('src/model/access/policy.ts', POLICY_TESTS, [
+  ...createMutants('src/model/access/policy.ts', POLICY_TESTS, [
     ['policy: Deny is ignored', "else if (applies && statement.isDeny) return 'deny';", ''],
     ['policy: an Allow overrides an unresolved Deny', "applies && result === 'none'", 'applies'],
     ['policy: evaluation continues past the step limit', "if (evaluation.budget.steps < 0) return 'deny';", ''],
@@ -34,7 +34,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['public access: only one IP range must be narrow', 'ranges.every(isNarrow)', 'ranges.some(isNarrow)'],
     ['public access: the total size of IP ranges is unlimited', 'ipv4Addresses > MAX_IPV4_ADDRESSES', 'false'],
   ]),
-  ...mutantsOf('src/model/access/policy-condition.ts', POLICY_TESTS, [
+  ...createMutants('src/model/access/policy-condition.ts', POLICY_TESTS, [
     ['condition: a missing key always matches', 'actual.length === 0 && isIfExists', 'actual.length === 0'],
     ['condition: Null is inverted', 'String(actual.length === 0)', 'String(actual.length > 0)'],
     ['condition: negation is dropped', 'actual.some(isMatch) !== isNegated', 'actual.some(isMatch)'],
@@ -45,7 +45,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['condition: StringEquals expands wildcards', "!operator.startsWith('StringEquals')", 'true'],
   ]),
-  ...mutantsOf('src/model/access/policy-parser.ts', POLICY_TESTS, [
+  ...createMutants('src/model/access/policy-parser.ts', POLICY_TESTS, [
     ['parser: duplicate keys are accepted', 'rejectDuplicateKeys(text);', ''],
     ['parser: policy variables are not expanded', "document['Version'] === '2012-10-17'", 'false'],
     ['parser: CanonicalUser is dropped', '[aws, canonical]', '[aws]'],
@@ -61,17 +61,17 @@ export const MUTANTS: readonly Mutant[] = [
     ['parser: a Deny without a resource is accepted', '!actions.some(hasResource)', 'false'],
     ['parser: an inapplicable condition key is accepted', 'inapplicable !== undefined', 'false'],
   ]),
-  ...mutantsOf('src/model/access/wildcard.ts', POLICY_TESTS, [
+  ...createMutants('src/model/access/wildcard.ts', POLICY_TESTS, [
     ['wildcard: a missing variable is empty', 'if (value === null) return false;', 'if (value === null) continue;'],
     ['wildcard: a prefix matches', 'return at === text.length;', 'return true;'],
   ]),
-  ...mutantsOf('src/model/access/acl.ts', DECISION_TESTS, [
+  ...createMutants('src/model/access/acl.ts', DECISION_TESTS, [
     ['acl: any permission suffices', "permission !== required && permission !== 'FULL_CONTROL'", 'false'],
     ['acl: any grantee matches', 'return grantee.user === id;', 'return true;'],
     ['acl: public grants are never ignored', '!isPublicIgnored &&', ''],
     ['acl: anonymous clients count as authenticated', 'id !== null', 'true'],
   ]),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/access/decision.ts',
     [...DECISION_TESTS, ...API_TESTS],
     [
@@ -104,25 +104,25 @@ export const MUTANTS: readonly Mutant[] = [
         "evaluateBucketPolicy(upload) === 'allow'",
       ],
       ['decision: a grant covers every key', 'resource.startsWith(grant.resource) &&', ''],
-      ['decision: a grant covers every action', 'permission === requiredPermission(action)', 'true'],
+      ['decision: a grant covers every action', 'permission === getRequiredPermission(action)', 'true'],
       ['decision: a prefix grant covers bucket settings', 'LISTINGS.includes(action) ?', 'true ?'],
       ['backup user: may overwrite unversioned objects', 'return settings?.isVersioned === true;', 'return true;'],
       ['backup user: may change tags', "return mode === 'upload-option';", 'return true;'],
       [
         'backup user: may delete versions',
-        "requiredPermission(action) === 'list' ||",
-        "requiredPermission(action) !== 'administer' ||",
+        "getRequiredPermission(action) === 'list' ||",
+        "getRequiredPermission(action) !== 'administer' ||",
       ],
     ],
   ),
-  ...mutantsOf('src/model/objects/bucket.ts', API_TESTS, [
+  ...createMutants('src/model/objects/bucket.ts', API_TESTS, [
     [
       'backup user: suspended versioning counts as enabled',
       "isVersioned = settings.versioning === 'enabled'",
       "isVersioned = settings.versioning !== 'off'",
     ],
   ]),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/authorizer.ts',
     [...AUTHORIZER_TESTS, ...API_TESTS],
     [
@@ -134,10 +134,10 @@ export const MUTANTS: readonly Mutant[] = [
       ['authorizer: the version ID is ignored', 'query.versionId ?? null', 'null'],
     ],
   ),
-  ...mutantsOf('src/model/objects/authorizer.ts', ROUTE_TESTS, [
+  ...createMutants('src/model/objects/authorizer.ts', ROUTE_TESTS, [
     ['authorizer: /v1 lists denied buckets', 'return hidden;', 'return new Set();'],
   ]),
-  ...mutantsOf('src/model/objects/objects.ts', API_TESTS, [
+  ...createMutants('src/model/objects/objects.ts', API_TESTS, [
     ['recheck: skipped for reads', "outcome.kind !== 'found' || isStillAuthorized(authz, outcome.record)", 'true'],
     [
       'recheck: skipped for metadata updates',
@@ -148,7 +148,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['recheck: skipped for unversioned writes', 'mayReplace(authz, record)', 'true'],
     ['recheck: skipped for versioned writes', 'mayReplace(authz, live)', 'true'],
   ]),
-  ...mutantsOf('src/api/s3/authorization.ts', API_TESTS, [
+  ...createMutants('src/api/s3/authorization.ts', API_TESTS, [
     [
       's3: versioned requests use the unversioned action',
       'versionId === null ? requiredAction : toVersionedAction(requiredAction)',
@@ -171,7 +171,7 @@ export const MUTANTS: readonly Mutant[] = [
       'key, record) !== undefined',
     ],
   ]),
-  ...mutantsOf('src/api/s3/acl-document.ts', API_TESTS, [
+  ...createMutants('src/api/s3/acl-document.ts', API_TESTS, [
     ['s3: grantees need not exist', 'knownIds.includes(grant.value)', 'true'],
     [
       's3: a canned ACL treats the caller as the owner',
@@ -179,41 +179,41 @@ export const MUTANTS: readonly Mutant[] = [
       'expandAcl(cannedAcl, request.user,',
     ],
   ]),
-  ...mutantsOf('src/api/s3/user-lookup.ts', API_TESTS, [
+  ...createMutants('src/api/s3/user-lookup.ts', API_TESTS, [
     ['s3: principals need not exist', 'user === null && !bound.has(name)', 'false && !bound.has(name)'],
     ['s3: a canonical ID matches on the user name alone', 'user?.name === nameOrId ||', 'true ||'],
   ]),
-  ...mutantsOf('src/api/s3/operations/bucket-acl.ts', API_TESTS, [
+  ...createMutants('src/api/s3/operations/bucket-acl.ts', API_TESTS, [
     ['s3: BlockPublicAcls uses stale settings', 'checkBucketAcl(request, current,', 'checkBucketAcl(request, bucket,'],
   ]),
-  ...mutantsOf('src/api/s3/operations/bucket-policy.ts', API_TESTS, [
+  ...createMutants('src/api/s3/operations/bucket-policy.ts', API_TESTS, [
     [
       's3: BlockPublicPolicy uses stale settings',
       'publicAccessBlock?.blockPublicPolicy',
       'bucket.publicAccessBlock?.blockPublicPolicy',
     ],
   ]),
-  ...mutantsOf('src/api/s3/object-version.ts', API_TESTS, [
+  ...createMutants('src/api/s3/object-version.ts', API_TESTS, [
     [
       's3: a request is not reauthorized after its body is read',
       'key, parseVersionId(request)); }',
       'key, parseVersionId(request), { conditionValues: () => undefined, isProvisional: true }); }',
     ],
   ]),
-  ...mutantsOf('src/api/s3/operations/object-acl.ts', API_TESTS, [
+  ...createMutants('src/api/s3/operations/object-acl.ts', API_TESTS, [
     ['s3: PutObjectAcl skips BlockPublicAcls', 'checkObjectAcl(request, await', 'void (request, await'],
   ]),
-  ...mutantsOf('src/api/s3/operations/object-retention.ts', API_TESTS, [
+  ...createMutants('src/api/s3/operations/object-retention.ts', API_TESTS, [
     [
       's3: shortening retention needs no bypass permission',
       "withRetention.authorize('s3:BypassGovernanceRetention'",
       "withRetention.authorize('s3:PutObjectRetention'",
     ],
   ]),
-  ...mutantsOf('src/api/s3/operations/delete-object.ts', API_TESTS, [
+  ...createMutants('src/api/s3/operations/delete-object.ts', API_TESTS, [
     ['s3: deleting needs no bypass permission', "'s3:BypassGovernanceRetention'", 'authz.action'],
   ]),
-  ...mutantsOf('src/api/s3/copy-source.ts', API_TESTS, [
+  ...createMutants('src/api/s3/copy-source.ts', API_TESTS, [
     [
       's3: a copy source needs no permission',
       'request.authorize(action, bucket, key, versionId)',
@@ -221,19 +221,19 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['s3: copying a version requires only GetObject', "'s3:GetObjectVersion';", "'s3:GetObject';"],
   ]),
-  ...mutantsOf('src/api/s3/operations/copy-object.ts', API_TESTS, [
+  ...createMutants('src/api/s3/operations/copy-object.ts', API_TESTS, [
     ['s3: source tags need no permission', 'tags.length > 0', 'false'],
   ]),
-  ...mutantsOf('src/api/s3/operations/delete-objects.ts', API_TESTS, [
+  ...createMutants('src/api/s3/operations/delete-objects.ts', API_TESTS, [
     ['s3: DeleteObjects does not require DeleteObjectVersion', "'s3:DeleteObjectVersion'", "'s3:DeleteObject'"],
   ]),
-  ...mutantsOf('src/api/s3/s3-request.ts', API_TESTS, [
+  ...createMutants('src/api/s3/s3-request.ts', API_TESTS, [
     ['s3: the copy source is not normalized', 'splitCopySource(value).path', 'value'],
   ]),
-  ...mutantsOf('src/model/identity/identities.ts', API_TESTS, [
+  ...createMutants('src/model/identity/identities.ts', API_TESTS, [
     ['users: a re-created user gets the old ID', 'formatCanonicalId(name, await this.#countDeletions(name))', 'name'],
   ]),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/admin/admin-app.ts',
     ['test/integration/gateway-authentication.test.ts'],
     [

@@ -4,10 +4,10 @@
  * DeleteBucket marks the bucket "closing", lists it to check that it is empty, and then deletes it. A concurrent write
  * cancels the deletion by reopening the bucket.
  */
-import { mutantsOf, type Mutant } from './mutant.ts';
+import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/find-first.ts',
     ['test/unit/model/objects/delete-bucket.test.ts'],
     [
@@ -15,7 +15,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['a failed page counts as empty', 'throw new DhtError(page.code, page.detail);', 'return null;'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/buckets.ts',
     ['test/unit/model/objects/delete-bucket.test.ts', 'test/unit/model/objects/races.test.ts'],
     [
@@ -46,7 +46,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['CreateBucket replaces a concurrently created bucket', "{ kind: 'absent' }", "{ kind: 'none' }"],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/objects.ts',
     ['test/unit/model/objects/delete-bucket.test.ts'],
     [
@@ -58,12 +58,12 @@ export const MUTANTS: readonly Mutant[] = [
       ['a rollback deletes another null version', 'getVersionHlc(record) === version.hlc', 'true'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/delete-bucket.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['DeleteBucket applies to a re-created bucket', 'buckets.delete(bucket)', 'buckets.delete(bucket.name)']],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/bucket-configuration.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [

@@ -2,10 +2,10 @@
  * Mutants for AbortMultipartUpload and for the garbage collection of multipart parts. Each entry is [the injected bug,
  * the original code, its replacement]. "Unavailable" means that a read failed.
  */
-import { mutantsOf, type Mutant } from './mutant.ts';
+import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/garbage-collector.ts',
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
@@ -78,7 +78,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['parts of a newly completed upload count as orphaned', 'if ((await parts.read(id)) === null) await', 'await'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/manifests.ts',
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
@@ -95,7 +95,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/documents/documents.ts',
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
@@ -106,7 +106,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/multipart-uploads.ts',
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [

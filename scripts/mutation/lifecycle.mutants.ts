@@ -2,10 +2,10 @@
  * Mutants of the S3 lifecycle rules and their worker. Each entry is [description of the bug, original code,
  * replacement]. A version's "successor" is the next newer version of the same key.
  */
-import { mutantsOf, type Mutant } from './mutant.ts';
+import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/lifecycle-rules.ts',
     ['test/unit/model/objects/lifecycle-rules.test.ts'],
     [
@@ -28,7 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/lifecycle-rules.ts',
     ['test/unit/model/objects/lifecycle-worker.test.ts'],
     [
@@ -68,7 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['an abort ignores DaysAfterInitiation', 'addLifecycleDays(begunMs, abortUploadsDays, dayMs)', 'begunMs'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/lifecycle-worker.ts',
     ['test/unit/model/objects/lifecycle-worker.test.ts'],
     [

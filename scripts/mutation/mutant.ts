@@ -25,7 +25,7 @@ export function applyMutant(source: string, { file, from, to }: Pick<Mutant, 'fi
 }
 
 /** Creates one mutant per edit, all with the same source file and tests. */
-export function mutantsOf(
+export function createMutants(
   file: string,
   tests: readonly string[],
   edits: readonly (readonly [name: string, from: string, to: string])[],

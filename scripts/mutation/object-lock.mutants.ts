@@ -2,10 +2,10 @@
  * Mutants for Object Lock and for the checks that prevent versions from being overwritten. Each entry is [injected bug,
  * original code, replacement]. `ending` is the stored name of the attribute that flags a version as being deleted.
  */
-import { mutantsOf, type Mutant } from './mutant.ts';
+import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/object-lock.ts',
     ['test/unit/model/objects/object-lock.test.ts'],
     [
@@ -17,7 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['Years count as days', 'rule.count * YEAR_DAYS', 'rule.count'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/objects.ts',
     ['test/unit/model/objects/version-protection.test.ts', 'test/unit/model/objects/races.test.ts'],
     [
@@ -136,7 +136,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/objects.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
@@ -145,7 +145,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['delete markers get the default retention', 'isDeleteMarker(request) ||', ''],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/delete-object.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
@@ -155,7 +155,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['DeleteObject reports a locked version as deleted', "outcome.kind === 'locked'", 'false'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/object-retention.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
@@ -167,12 +167,12 @@ export const MUTANTS: readonly Mutant[] = [
       ['PutObjectRetention bypasses without the permission', 'if (isBypassed) await', 'if (false) await'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/object-legal-hold.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['PutObjectLegalHold stores nothing', "{ 'legal-hold': status }", '{}']],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/object-version.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
@@ -184,7 +184,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/object-headers.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
@@ -192,27 +192,27 @@ export const MUTANTS: readonly Mutant[] = [
       ['a bucket without Object Lock accepts lock headers', 'bucket.objectLock === null', 'false'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/bucket-versioning.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['versioning can be suspended under Object Lock', "objectLock !== null && status === 'Suspended'", 'false']],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/object-lock-configuration.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['Object Lock is enabled without versioning', "versioning !== 'enabled'", 'false']],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/create-bucket.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['CreateBucket enables Object Lock without versioning', "versioning: 'enabled',", '']],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/copy-object.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
       ['a copy inherits the deletion flag', "'cache-control',", "'cache-control', 'ending',"],
-      ['a copy inherits every attribute', '...userMeta(record),', '...record.meta,'],
+      ['a copy inherits every attribute', '...getUserMetadata(record),', '...record.meta,'],
     ],
   ),
 ];

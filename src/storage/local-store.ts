@@ -38,7 +38,7 @@ import type {
   LayoutSlot,
   LoadedRecord,
   NodeStateStore,
-  ObjectSource,
+  WriteOrigin,
   RegisterSummary,
   RegisterStore,
   StoreTotals,
@@ -49,7 +49,7 @@ import { SpaceGuard, type SpaceTuning, type SpaceView } from './volume/space-gua
 import type { VerifyResult } from './scrub.ts';
 import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './volume/store-directory.ts';
 import { StoreState, type RecordLocation } from './store-state.ts';
-import { parseAccepted } from './log/stored-record.ts';
+import { parseAcceptedRecord } from './log/stored-record.ts';
 import { readWithRetry } from './unreadable.ts';
 
 export interface LocalStoreDeps {
@@ -173,7 +173,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#identity = identity;
     this.#lock = lock;
     this.#ownership = new OwnershipMonitor(deps, options.directory, identity);
-    const confirmOwner = (): Promise<void> => this.#ownership.confirm();
+    const confirmOwner = (): Promise<void> => this.#ownership.verifyOwnership();
     this.#spaceGuard = space;
     this.#indexBudget = new IndexBudget(state, options.indexBytesMax, deps.log);
     this.#recordCache = new LogCache(options.recordCacheBytes);
@@ -185,7 +185,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         onFailure: deps.onFailure,
         onSeal: () => {
           this.#appendPeerPositions();
-          this.#appendPromiseCeiling(this.#promiseCeiling.next(deps.clock.wallNow()));
+          this.#appendPromiseCeiling(this.#promiseCeiling.getNextCeiling(deps.clock.wallNow()));
         },
         onDurable: () => {
           this.#onDurable();
@@ -209,7 +209,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         operatorLog: deps.log,
         log: this.#log,
         state,
-        confirmOwner,
+        verifyDirectoryOwnership: confirmOwner,
         onCorruption: (detail, key) => {
           this.#reportCorruption(detail, key);
         },
@@ -231,7 +231,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
           this.#reportCorruption(detail, key);
         },
         readLog: (position, length) => this.#log.read(position, length),
-        logFile: (key, bodyId, size, sha256) =>
+        logBodyFile: (key, bodyId, size, sha256) =>
           this.#commitChange({ kind: 'body-file', key, bodyId, size, sha256 }, null, key),
       },
       { directory: options.directory, bodies: options.bodies, cacheBytes: options.bodyCacheBytes },
@@ -244,7 +244,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /** The member addresses to contact if this node has discarded its data and taken a new ID. Otherwise empty. */
-  get rejoin(): readonly string[] {
+  get rejoinSeeds(): readonly string[] {
     return this.#identity.rejoin;
   }
 
@@ -257,7 +257,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   /** Sets `hasLog` in the identity file, after which a missing log is treated as corruption. */
   async #persistHasLog(): Promise<void> {
     try {
-      await this.#ownership.confirm();
+      await this.#ownership.verifyOwnership();
       await writeIdentity(this.#deps.disk, this.#options.directory, { ...this.#identity, hasLog: true });
     } catch (error) {
       this.#deps.log.warn('Failed to update the identity file; will retry at the next startup', {
@@ -286,27 +286,27 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     await this.#lock.release();
   }
 
-  head(key: ObjectKey): RegisterSummary | null {
-    return this.#state.head(key);
+  getSummary(key: ObjectKey): RegisterSummary | null {
+    return this.#state.getSummary(key);
   }
 
   watermark(key: ObjectKey): Ballot {
-    return this.#state.watermark(key);
+    return this.#state.getWatermark(key);
   }
 
   get recoveredPromiseCeiling(): Ballot {
-    return this.#state.node.floor;
+    return this.#state.node.promiseFloor;
   }
 
   async load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
     if (summary.kind === 'none') return null;
     const { position, bytes } = this.#locateRecord(key, summary);
     const cached = this.#recordCache.view(position);
-    const cachedRecord = cached === null ? null : parseAccepted(cached, bytes);
+    const cachedRecord = cached === null ? null : parseAcceptedRecord(cached, bytes);
     if (cachedRecord !== null) return cachedRecord;
     if (!this.#log.contains(position)) return null;
     const storedValue = await this.#log.read(position, bytes).catch(throwReadError);
-    const loaded = parseAccepted(storedValue, bytes);
+    const loaded = parseAcceptedRecord(storedValue, bytes);
     if (loaded === null) {
       this.#reportCorruption(`checksum mismatch in the record at log position ${position}`, key);
       throw new DhtError('DHT_ERR_DATA_DAMAGED', `checksum mismatch in the record at log position ${position}`);
@@ -316,7 +316,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /** Returns the next key after `after` (the first key if null), or null if there is none. */
-  keyAfter(after: ObjectKey | null): ObjectKey | null {
+  findNextKey(after: ObjectKey | null): ObjectKey | null {
     let next: ObjectKey | null = null;
     this.#state.index.scan({ first: 0, last: 2 ** 48 - 1 }, after, (key) => {
       next = key;
@@ -337,7 +337,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const storedValue = this.#log.contains(recordAt)
       ? await readWithRetry(() => this.#log.read(recordAt, recordBytes), throttle)
       : null;
-    const loaded = storedValue === null ? null : parseAccepted(storedValue, recordBytes);
+    const loaded = storedValue === null ? null : parseAcceptedRecord(storedValue, recordBytes);
     if (loaded === null) {
       if (!isUnchanged()) return { bytes: recordBytes, isIntact: true };
       this.#recordCache.delete(recordAt);
@@ -351,7 +351,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   /** Returns the object name of an accepted register, even if its record is unreadable. */
   async findName(key: ObjectKey): Promise<string | null> {
-    const summary = this.head(key);
+    const summary = this.getSummary(key);
     if (summary === null || summary.kind === 'none') return null;
     const loaded = await this.load(key, summary).catch(() => null);
     if (loaded !== null) return loaded.name;
@@ -366,7 +366,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#options.resolveBeforeSync || this.#log.isKeyDurable(key);
   }
 
-  flushed(): Promise<void> {
+  waitForFlush(): Promise<void> {
     return this.#options.resolveBeforeSync ? Promise.resolve() : this.#log.commit();
   }
 
@@ -403,12 +403,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#state.countObjects(ranges);
   }
 
-  checkCapacity(key: ObjectKey, source: ObjectSource): DhtError | null {
+  checkCapacity(key: ObjectKey, source: WriteOrigin): DhtError | null {
     return this.#indexBudget.checkCapacity(key, source) ?? this.#spaceGuard.checkCapacity(source);
   }
 
   indexMemory(): IndexMemory {
-    return this.#indexBudget.view();
+    return this.#indexBudget.getUsage();
   }
 
   spaceView(): SpaceView {
@@ -465,7 +465,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     } catch (error) {
       return Promise.reject(error as Error);
     }
-    this.#log.defer();
+    this.#log.deferCommit();
     return this.whenDurable(key);
   }
 
@@ -487,7 +487,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#commitChange({ kind: 'watermark', range, watermark }, null, 'all');
   }
 
-  release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
+  dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
     const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
     return keys.length === 0 ? Promise.resolve() : this.#commitChange({ kind: 'release', keys }, null, 'all');
   }
@@ -508,7 +508,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   layout(): Layout | null {
     return this.#state.node.layout;
   }
-  slot(): LayoutSlot {
+  getLayoutSlot(): LayoutSlot {
     return this.#state.node.slot;
   }
   caughtUpRanges(): ReadonlySet<Position> {
@@ -530,7 +530,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void> {
     return this.#commitChange({ kind: 'adopt-layout', layout, discards }, null, 'all');
   }
-  saveSlot(slot: LayoutSlot): Promise<void> {
+  saveLayoutPaxosState(slot: LayoutSlot): Promise<void> {
     return this.#commitChange({ kind: 'slot', slot }, null, 'none');
   }
   saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
@@ -575,7 +575,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
    */
   #locateRecord(key: ObjectKey, summary: RegisterSummary): RecordLocation {
     const entry = this.#state.index.find(key);
-    if (entry === null || !equalBallots(entry.accepted, summary.accepted)) return summary.recordAt as RecordLocation;
+    if (entry === null || !equalBallots(entry.accepted, summary.accepted))
+      return summary.recordLocation as RecordLocation;
     return { position: entry.recordAt, bytes: entry.recordBytes };
   }
 

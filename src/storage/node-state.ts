@@ -29,9 +29,9 @@ export class NodeState {
   /**
    * Logged upper bound on promised ballots. A Paxos promise up to this ballot can be acknowledged without a log write.
    */
-  ceiling: Ballot = ZERO_BALLOT;
+  promiseCeiling: Ballot = ZERO_BALLOT;
   /** The promise ceiling at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
-  floor: Ballot = ZERO_BALLOT;
+  promiseFloor: Ballot = ZERO_BALLOT;
   /** Ordered from least to most recently updated. */
   readonly #peers = new Map<NodeId, PeerPosition>();
 
@@ -52,12 +52,12 @@ export class NodeState {
     this.slot = EMPTY_SLOT;
     this.caughtUpRanges = new Set();
     this.promisedBootstrapNode = null;
-    this.ceiling = ZERO_BALLOT;
-    this.floor = ZERO_BALLOT;
+    this.promiseCeiling = ZERO_BALLOT;
+    this.promiseFloor = ZERO_BALLOT;
   }
 
   /** Returns the log records that rebuild this state from an empty one. */
-  records(): readonly LogRecord[] {
+  toLogRecords(): readonly LogRecord[] {
     const { layout, slot, caughtUpRanges, promisedBootstrapNode } = this;
     const records: LogRecord[] = [];
     if (layout !== null) records.push({ kind: 'adopt-layout', layout, discards: [] });
@@ -66,7 +66,7 @@ export class NodeState {
       records.push({ kind: 'caught-up', epoch: layout.epoch, rangeEnds: [...caughtUpRanges] });
     if (promisedBootstrapNode !== null)
       records.push({ kind: 'promised-bootstrap', bootstrapNode: promisedBootstrapNode });
-    if (!isZeroBallot(this.ceiling)) records.push({ kind: 'ceiling', ballot: this.ceiling });
+    if (!isZeroBallot(this.promiseCeiling)) records.push({ kind: 'ceiling', ballot: this.promiseCeiling });
     for (const [peer, { boot, position }] of this.#peers) records.push({ kind: 'peer-position', peer, boot, position });
     return records;
   }

@@ -13,7 +13,7 @@
  * Source: protocol R1.
  */
 import {
-  toCeilingBallot,
+  toUpperBoundBallot,
   compareBallots,
   equalBallots,
   HLC_STEPS_PER_MS,
@@ -35,30 +35,30 @@ export class PromiseCeiling {
   constructor(state: NodeState, self: NodeId) {
     this.#state = state;
     this.#self = self;
-    this.#durableCeiling = state.ceiling;
-    state.floor = state.ceiling;
+    this.#durableCeiling = state.promiseCeiling;
+    state.promiseFloor = state.promiseCeiling;
   }
 
   covers(ballot: Ballot): boolean {
-    return [this.#durableCeiling, this.#state.ceiling].every(
+    return [this.#durableCeiling, this.#state.promiseCeiling].every(
       (ceiling) => ceiling.epoch === ballot.epoch && compareBallots(ballot, ceiling) <= 0,
     );
   }
 
   /** Returns the ceiling to log in the current batch, or null if it is unchanged or this node is not a member. */
-  next(wallMs: number): Ballot | null {
-    const { layout, ceiling, floor } = this.#state;
+  getNextCeiling(wallMs: number): Ballot | null {
+    const { layout, promiseCeiling: ceiling, promiseFloor: floor } = this.#state;
     if (this.#isClosed || layout?.members.some(({ nodeId }) => nodeId === this.#self) !== true) return null;
     const leadMs = ceiling.epoch === layout.epoch ? ceiling.hlc / HLC_STEPS_PER_MS - wallMs : 0;
     if (leadMs > CEILING_LEAD_MS / 2 && leadMs <= CEILING_LEAD_MS) return null;
     const hlc = Math.floor(wallMs + CEILING_LEAD_MS) * HLC_STEPS_PER_MS;
-    const nextCeiling = maxBallot(floor, toCeilingBallot({ epoch: layout.epoch, hlc }));
+    const nextCeiling = maxBallot(floor, toUpperBoundBallot({ epoch: layout.epoch, hlc }));
     return equalBallots(nextCeiling, ceiling) ? null : nextCeiling;
   }
 
   /** Must be called when a batch becomes durable. */
   onDurable(): void {
-    this.#durableCeiling = this.#state.ceiling;
+    this.#durableCeiling = this.#state.promiseCeiling;
   }
 
   /**
@@ -67,7 +67,7 @@ export class PromiseCeiling {
    */
   close(): Ballot | null {
     this.#isClosed = true;
-    const { ceiling, floor } = this.#state;
+    const { promiseCeiling: ceiling, promiseFloor: floor } = this.#state;
     return equalBallots(floor, ceiling) ? null : floor;
   }
 }

@@ -34,7 +34,7 @@ export interface RegisterSummary {
   readonly bodyId: BodyId | null;
   readonly size: number;
   /** Location of the record in the log. Opaque outside the store. */
-  readonly recordAt: unknown;
+  readonly recordLocation: unknown;
 }
 
 export interface ScanEntry extends RegisterSummary {
@@ -71,7 +71,7 @@ export interface BodyWriter {
 }
 
 /** Origin of a write. As capacity runs out, client writes are rejected before replication is. */
-export type ObjectSource = 'client' | 'replica';
+export type WriteOrigin = 'client' | 'replica';
 
 export interface TombstoneEntry {
   readonly key: ObjectKey;
@@ -104,7 +104,7 @@ export interface NamedEntry {
 
 export interface RegisterStore {
   /** Returns the register's metadata without reading its record, or null if this node has no register for the key. */
-  head(key: ObjectKey): RegisterSummary | null;
+  getSummary(key: ObjectKey): RegisterSummary | null;
   /** Returns the watermark of the key's bucket. */
   watermark(key: ObjectKey): Ballot;
   /** Upper bound on the promises, for any key, that may have been lost in a crash. ZERO_BALLOT if none were lost. */
@@ -122,7 +122,7 @@ export interface RegisterStore {
   whenDurable(key: ObjectKey): Promise<void>;
   isKeyDurable(key: ObjectKey): boolean;
   /** Resolves when all changes so far are durable. For replies that cover many registers. */
-  flushed(): Promise<void>;
+  waitForFlush(): Promise<void>;
 
   /**
    * Raises the promised ballot. Resolves once the promise would survive a crash and the key's accepted record is
@@ -201,7 +201,7 @@ export interface RegisterStore {
    */
   raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void>;
   /** Drops registers that this node no longer replicates (R15), skipping any whose `accepted` has changed. */
-  release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void>;
+  dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void>;
 
   /**
    * Returns hash tree digests (hash-tree.ts) of non-overlapping token ranges. A page is an inner tree node that covers
@@ -219,7 +219,7 @@ export interface RegisterStore {
    * `promise` with a body are rejected when the volume is nearly full. `promise` and `accept` are rejected when the log
    * is out of space, or when the key is new and the index is full.
    */
-  checkCapacity(key: ObjectKey, source: ObjectSource): DhtError | null;
+  checkCapacity(key: ObjectKey, source: WriteOrigin): DhtError | null;
 
   totals(): StoreTotals;
 }
@@ -236,7 +236,7 @@ export interface NodeStateStore {
   /** The boot number, incremented and fsynced before the store opens. */
   readonly incarnation: number;
   layout(): Layout | null;
-  slot(): LayoutSlot;
+  getLayoutSlot(): LayoutSlot;
   /** Returns the end tokens of the ranges that this node has finished streaming in the current epoch. */
   caughtUpRanges(): ReadonlySet<Position>;
   promisedBootstrapNode(): NodeId | null;
@@ -248,7 +248,7 @@ export interface NodeStateStore {
    * only if the discarded ranges cover the entire bucket. Also resets `slot` and `caughtUpRanges`.
    */
   adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void>;
-  saveSlot(slot: LayoutSlot): Promise<void>;
+  saveLayoutPaxosState(slot: LayoutSlot): Promise<void>;
   saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void>;
   savePromisedBootstrapNode(bootstrapNode: NodeId): Promise<void>;
   /** Records a peer's position. Persisted with the next batch, without forcing a commit. */

@@ -18,7 +18,7 @@ import { openIfExists } from './bodies/disk-errors.ts';
 
 export interface ScrubTarget {
   /** Returns the next key after `after` (the first key if null), or null if there is none. */
-  keyAfter(after: ObjectKey | null): ObjectKey | null;
+  findNextKey(after: ObjectKey | null): ObjectKey | null;
   /** Verifies a key's record and body, awaiting `throttle` between chunks. Disk errors propagate. */
   verify(key: ObjectKey, throttle: () => Promise<void>): Promise<VerifyResult>;
   /**
@@ -109,7 +109,7 @@ export class Scrub {
   async #run(): Promise<void> {
     await this.#loadProgress().catch(() => undefined);
     while (!this.#isStopped) {
-      const key = this.#deps.store.keyAfter(this.#cursor);
+      const key = this.#deps.store.findNextKey(this.#cursor);
       const { registers, bodyBytes } = this.#deps.store.totals();
       if (key === null) {
         if (this.#cursor !== null) {

@@ -19,7 +19,7 @@ const createLabels = (op: StoreOperation): Readonly<Record<'op' | 'ok' | 'error'
 const LABELS = new Map(OPERATIONS.map((op) => [op, createLabels(op)]));
 const BUCKETS_SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5];
 
-export class StoreOperations {
+export class StoreOperationMetrics {
   readonly #clock: Clock;
   readonly #operations: Counter;
   readonly #seconds: Histogram;

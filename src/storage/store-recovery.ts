@@ -17,7 +17,7 @@ import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import { BUCKET_COUNT } from './index/bucket-table.ts';
-import { checkpointName, isUnfinishedCheckpoint, parseCheckpointName } from './checkpoint/checkpoint-format.ts';
+import { formatCheckpointName, isUnfinishedCheckpoint, parseCheckpointName } from './checkpoint/checkpoint-format.ts';
 import { readCheckpoint, type LoadedCheckpoint } from './checkpoint/checkpoint-reader.ts';
 import type { Checkpoint } from './checkpoint/checkpoint-writer.ts';
 import type { LogEnd } from './log/write-ahead-log.ts';
@@ -89,7 +89,7 @@ export async function recoverStore(
     mayHaveLostBodies: corruption !== null || positions.length === 1,
   });
   for (const position of positions) {
-    const file = `${directory}/${checkpointName(position)}`;
+    const file = `${directory}/${formatCheckpointName(position)}`;
     const state = deps.newState();
     const readResult = await readCheckpoint(
       { disk, delay: createRetryDelay(clock) },
@@ -145,23 +145,23 @@ async function replayLog(
   );
   if (recovered.kind !== 'recovered') return recovered;
   const { end, truncateTo, lastBatch, corruptBodies } = recovered;
-  state.names.seal();
+  state.names.finishLoading();
   const segments = new LogSegments(recovered.segments);
   let usage = computeSegmentUsage(state, segments);
   let lostBodies = 0;
-  if (corruptBodies.size > 0 || (mayHaveLostBodies && usage.dangling !== null)) {
+  if (corruptBodies.size > 0 || (mayHaveLostBodies && usage.danglingPosition !== null)) {
     lostBodies = state.markBodiesLost(
       (logPosition) => corruptBodies.has(logPosition) || (mayHaveLostBodies && segments.find(logPosition) === null),
     );
     usage = computeSegmentUsage(state, segments);
   }
-  if (usage.dangling !== null) {
+  if (usage.danglingPosition !== null) {
     await segments.close();
-    const detail = `the segment containing referenced log position ${usage.dangling} is missing`;
-    return { kind: 'corrupt', file: options.directory, offset: usage.dangling, detail };
+    const detail = `the segment containing referenced log position ${usage.danglingPosition} is missing`;
+    return { kind: 'corrupt', file: options.directory, offset: usage.danglingPosition, detail };
   }
   const checkpoint = start === null ? null : { position: start.position, bytes: start.bytes };
-  const leftovers = [...recovered.leftovers, ...unfinishedCheckpoints];
+  const leftovers = [...recovered.orphanedFiles, ...unfinishedCheckpoints];
   return {
     kind: 'recovered',
     state,

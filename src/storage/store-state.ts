@@ -22,7 +22,7 @@ import {
   findContainedBuckets,
 } from './index/bucket-table.ts';
 import { WatermarkMap } from './index/watermark-map.ts';
-import { addDigest, computeRegisterDigest, DIGEST_WORDS, PAGE_BUCKETS, PAGE_COUNT } from './index/hash-tree.ts';
+import { addDigest, computeRegisterDigest, DIGEST_WORDS, BUCKETS_PER_PAGE, PAGE_COUNT } from './index/hash-tree.ts';
 import { visitIntervals } from './index/hash-intervals.ts';
 import { readEntryIds, visitLogPositions, type IndexEntry } from './index/entry-format.ts';
 import { KeyIndex } from './index/key-index.ts';
@@ -148,11 +148,11 @@ export class StoreState {
         this.node.abandonLayout(record.clusterId);
         return;
       case 'ceiling':
-        this.node.ceiling = record.ballot;
+        this.node.promiseCeiling = record.ballot;
         return;
       case 'body-file':
         this.#unreferencedBodyFiles.delete(record.bodyId);
-        if (this.index.find(record.key)?.bodyId === record.bodyId) this.index.setBodyAt(record.key, BODY_IN_FILE);
+        if (this.index.find(record.key)?.bodyId === record.bodyId) this.index.setBodyPosition(record.key, BODY_IN_FILE);
         else this.#stagedBodies.add(record.bodyId, { at: BODY_IN_FILE, size: record.size }, now);
         return;
       default:
@@ -189,7 +189,7 @@ export class StoreState {
   markBodyLost(key: ObjectKey | null, bodyId: BodyId, at: number): void {
     if (this.#stagedBodies.peek(bodyId)?.at === at) this.#stagedBodies.delete(bodyId);
     const entry = key === null ? null : this.index.find(key);
-    if (key !== null && entry?.bodyId === bodyId && entry.bodyAt === at) this.index.setBodyAt(key, 0);
+    if (key !== null && entry?.bodyId === bodyId && entry.bodyAt === at) this.index.setBodyPosition(key, 0);
   }
 
   /** Marks the inline bodies whose offsets satisfy `isLost` as not stored. Returns how many of them were committed. */
@@ -242,12 +242,12 @@ export class StoreState {
     return bodies;
   }
 
-  head(key: ObjectKey): RegisterSummary | null {
+  getSummary(key: ObjectKey): RegisterSummary | null {
     const entry = this.index.find(key);
     return entry === null ? null : toRegisterSummary(entry);
   }
 
-  watermark(key: ObjectKey): Ballot {
+  getWatermark(key: ObjectKey): Ballot {
     return this.watermarks.get(keyToBucket(key));
   }
 
@@ -336,22 +336,22 @@ export class StoreState {
    */
   digests(ranges: readonly TokenRange[], page: number | null): Uint32Array {
     const { tree } = this.index;
-    const digests = new Uint32Array((page === null ? PAGE_COUNT : PAGE_BUCKETS) * DIGEST_WORDS);
+    const digests = new Uint32Array((page === null ? PAGE_COUNT : BUCKETS_PER_PAGE) * DIGEST_WORDS);
     const toChildIndex = (bucket: number): number => (page === null ? bucket >>> 8 : bucket & 255);
     visitIntervals(
       ranges.flatMap((range) => toSpans(range, this.#keyBits)),
       page,
       {
-        page:
+        visitPage:
           page === null
             ? (index) => {
                 tree.addPage(index, digests, index);
               }
             : null,
-        bucket: (index) => {
+        visitBucket: (index) => {
           tree.addBucket(index, digests, toChildIndex(index));
         },
-        part: (span) => {
+        visitPartialBucket: (span) => {
           this.index.scan(span, null, (key, { kind, accepted }) => {
             if (kind !== 'none')
               addDigest(computeRegisterDigest(key, accepted), 0, digests, toChildIndex(positionToBucket(span.first)));
@@ -370,13 +370,13 @@ export class StoreState {
       ranges.flatMap((range) => toSpans(range, this.#keyBits)),
       null,
       {
-        page: (index) => {
+        visitPage: (index) => {
           objects += tree.countPageObjects(index);
         },
-        bucket: (index) => {
+        visitBucket: (index) => {
           objects += tree.countBucketObjects(index);
         },
-        part: (span) => {
+        visitPartialBucket: (span) => {
           this.index.scan(span, null, (_key, { kind }) => {
             if (kind === 'object') objects++;
             return 'continue';
@@ -410,7 +410,7 @@ export class StoreState {
     if (this.#stagedBodies.peek(bodyId)?.at === from) this.#stagedBodies.move(bodyId, to);
     const entry = key === null ? null : this.index.find(key);
     if (key !== null && entry !== null && entry.bodyId === bodyId && entry.bodyAt === from)
-      this.index.setBodyAt(key, to);
+      this.index.setBodyPosition(key, to);
   }
 
   #removeRegister(key: ObjectKey): void {
@@ -447,5 +447,5 @@ export class StoreState {
 function toRegisterSummary(entry: IndexEntry): RegisterSummary {
   const { promised, accepted, version, kind, bodyId, size, recordAt, recordBytes } = entry;
   const location: RecordLocation = { position: recordAt, bytes: recordBytes };
-  return { promised, accepted, version, kind, bodyId, size, recordAt: location };
+  return { promised, accepted, version, kind, bodyId, size, recordLocation: location };
 }

@@ -4,13 +4,13 @@
  * ratios.
  */
 import { median } from './median.ts';
-import { peakResidentMiB } from '../support/process-memory.ts';
+import { readPeakRssMiB } from '../support/process-memory.ts';
 import { readCpuSeconds } from '../support/process-time.ts';
-import { RealRing } from '../support/real-ring.ts';
-import { etcdGetRequest, etcdPutRequest, startEtcd, type Etcd } from './etcd.ts';
+import { RealCluster } from '../support/real-cluster.ts';
+import { createEtcdGetRequestBuilder, buildEtcdPutRequest, startEtcd, type Etcd } from './etcd.ts';
 import { runLoad, type LoadTarget } from './http-load.ts';
 import { putAndGetFiles, measureDiskBaseline } from './large-files.ts';
-import { getRequest, putRequest, startRawServer, type RawServer } from './small-objects.ts';
+import { createGetRequestBuilder, buildPutRequest, startRawServer, type RawServer } from './small-objects.ts';
 
 const SYSTEMS = ['dht', 'local files', 'node:http', 'etcd'] as const;
 type System = (typeof SYSTEMS)[number];
@@ -27,7 +27,7 @@ interface Server {
 }
 
 export async function runCompareBench(rounds: number, seconds: number): Promise<void> {
-  const cluster = await RealRing.create({ isBuilt: true });
+  const cluster = await RealCluster.create({ usesCompiledBuild: true });
   let baselineServer: RawServer | null = null;
   let etcd: Etcd | null = null;
   try {
@@ -38,16 +38,17 @@ export async function runCompareBench(rounds: number, seconds: number): Promise<
     const pids = cluster.nodes.map((node) => node.process?.pid ?? 0);
     const targets = cluster.nodes.map((node) => ({ port: node.httpPort }));
     const servers: Server[] = [
-      { system: 'dht', targets, pids, put: putRequest, get: getRequest },
+      { system: 'dht', targets, pids, put: buildPutRequest, get: createGetRequestBuilder },
       {
         system: 'node:http',
         targets: [baselineServer.target],
         pids: [baselineServer.pid],
-        put: putRequest,
-        get: getRequest,
+        put: buildPutRequest,
+        get: createGetRequestBuilder,
       },
     ];
-    if (etcd !== null) servers.push({ system: 'etcd', ...etcd, put: etcdPutRequest, get: etcdGetRequest });
+    if (etcd !== null)
+      servers.push({ system: 'etcd', ...etcd, put: buildEtcdPutRequest, get: createEtcdGetRequestBuilder });
 
     // Discard the first round, which includes JIT warm-up.
     console.log('warming up');
@@ -76,7 +77,7 @@ async function measureSmallObjects(server: Server, seconds: number, measurements
     (await Promise.all(pids.map(readCpuSeconds))).reduce((sum, value) => sum + value, 0);
   const measure = async (kind: string, concurrency: number, request: (i: number) => Buffer): Promise<number> => {
     const before = await totalCpuSeconds();
-    const result = await runLoad(targets, { concurrency, seconds, request, expectStatus: [200, 201] });
+    const result = await runLoad(targets, { concurrency, seconds, buildRequest: request, expectStatus: [200, 201] });
     const cpuSeconds = (await totalCpuSeconds()) - before;
     measurements.add(`${kind} 4 KiB x${concurrency}, ops/s`, system, result.perSecond, result.failures);
     if (concurrency > 1)
@@ -86,7 +87,7 @@ async function measureSmallObjects(server: Server, seconds: number, measurements
   const writtenCount = await measure('put', 64, server.put);
   await measure('get', 64, server.get(writtenCount));
   await measure('put', 1, server.put);
-  measurements.add('peak process memory, MiB', system, Math.max(...(await Promise.all(pids.map(peakResidentMiB)))));
+  measurements.add('peak process memory, MiB', system, Math.max(...(await Promise.all(pids.map(readPeakRssMiB)))));
 }
 
 /** Collects one value per round for each measurement and system. */

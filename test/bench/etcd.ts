@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import { reservePorts, until } from '../support/real-ring.ts';
+import { reservePorts, waitUntil } from '../support/real-cluster.ts';
 import type { LoadTarget } from './http-load.ts';
 import { BODY, KEY_COUNT } from './small-objects.ts';
 
@@ -55,7 +55,7 @@ export async function startEtcd(): Promise<Etcd | null> {
   };
   try {
     for (const { port } of members)
-      await until(
+      await waitUntil(
         async () => (await fetch(`http://127.0.0.1:${port}/health`).catch(() => null))?.ok === true,
         30_000,
         'etcd is ready',
@@ -73,10 +73,10 @@ const buildPostRequest = (route: string, body: object): Buffer => {
 };
 const encodeKey = (i: number): string => Buffer.from(`bench/${i}`).toString('base64');
 
-export const etcdPutRequest = (i: number): Buffer =>
+export const buildEtcdPutRequest = (i: number): Buffer =>
   buildPostRequest('/v3/kv/put', { key: encodeKey(i % KEY_COUNT), value: VALUE });
 
-export const etcdGetRequest =
+export const createEtcdGetRequestBuilder =
   (writtenKeyCount: number) =>
   (i: number): Buffer =>
     buildPostRequest('/v3/kv/range', { key: encodeKey(i % Math.min(writtenKeyCount, KEY_COUNT)) });

@@ -13,7 +13,7 @@ export interface LoadOptions {
   readonly concurrency: number;
   readonly seconds: number;
   /** Returns the raw bytes of the i-th request across all connections. */
-  readonly request: (i: number) => Buffer;
+  readonly buildRequest: (i: number) => Buffer;
   readonly expectStatus: readonly number[];
 }
 
@@ -40,7 +40,7 @@ export async function runLoad(targets: readonly LoadTarget[], options: LoadOptio
       const connection = await LoadConnection.open(target.port);
       while (performance.now() < end) {
         const sentAt = performance.now();
-        const status = await connection.exchange(options.request(nextRequestIndex++));
+        const status = await connection.exchange(options.buildRequest(nextRequestIndex++));
         latencies.push(performance.now() - sentAt);
         if (!options.expectStatus.includes(status)) failures += 1;
       }

@@ -51,7 +51,7 @@ function buildIndexes(
 ): { readonly index: KeyIndex; readonly names: NameIndex } {
   const index = new KeyIndex();
   const names = new NameIndex({ hashName: (name) => computeObjectKey(name, 48), isLive: () => true });
-  names.seal();
+  names.finishLoading();
   for (let n = 0; n < count; n++) {
     const name = makeName(n);
     const key = computeObjectKey(name, 48);

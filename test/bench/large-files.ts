@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import type { RealRing } from '../support/real-ring.ts';
+import type { RealCluster } from '../support/real-cluster.ts';
 import { BulkClient } from './bulk-client.ts';
 
 const CHUNK_BYTES = 2 ** 20;
@@ -12,13 +12,16 @@ const OBJECT_BYTES = CHUNKS.length * CHUNK_BYTES;
 const REPLICAS = 3;
 const IN_FLIGHT = 4;
 
-export interface Rate {
+export interface Throughput {
   readonly megabytesPerSecond: number;
   readonly failures: number;
 }
 
 /** Runs `work` in `IN_FLIGHT` concurrent loops for `seconds`. `work` returns whether it succeeded. */
-async function measureRate(seconds: number, work: (worker: number, i: number) => Promise<boolean>): Promise<Rate> {
+async function measureRate(
+  seconds: number,
+  work: (worker: number, i: number) => Promise<boolean>,
+): Promise<Throughput> {
   const startMs = performance.now();
   let completed = 0;
   let failures = 0;
@@ -34,7 +37,7 @@ async function measureRate(seconds: number, work: (worker: number, i: number) =>
 }
 
 /** Measures the baseline: each operation writes and fsyncs one local file per replica, concurrently. */
-export async function measureDiskBaseline(seconds: number): Promise<Rate> {
+export async function measureDiskBaseline(seconds: number): Promise<Throughput> {
   const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-plain-'));
   const write = async (name: string): Promise<void> => {
     const file = await open(path.join(directory, name), 'w');
@@ -54,9 +57,9 @@ export async function measureDiskBaseline(seconds: number): Promise<Rate> {
 
 /** Uploads objects for `seconds`, then downloads them for the same time. */
 export async function putAndGetFiles(
-  cluster: RealRing,
+  cluster: RealCluster,
   seconds: number,
-): Promise<{ readonly put: Rate; readonly get: Rate }> {
+): Promise<{ readonly put: Throughput; readonly get: Throughput }> {
   const clients = await Promise.all(
     Array.from({ length: IN_FLIGHT }, (_, worker) =>
       BulkClient.open(cluster.nodes[worker % cluster.nodes.length]?.httpPort ?? 0),

@@ -10,8 +10,8 @@ import type { NodeId } from '../../src/common/domain/ids.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../src/common/domain/limits.ts';
 import { getNodeDirectory } from '../../src/node/lifecycle/node-storage.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
-import { residentMiB } from '../support/process-memory.ts';
-import { RealRing, until, type RealNode } from '../support/real-ring.ts';
+import { readRssMiB } from '../support/process-memory.ts';
+import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.ts';
 import type { Report } from './report.ts';
 import { makeRecord, openStore } from './disk-store.ts';
 
@@ -30,7 +30,7 @@ interface Page {
 }
 
 export async function runListBench(report: Report): Promise<void> {
-  const cluster = await RealRing.create({ flags: ['--key-bits', String(KEY_BITS)] });
+  const cluster = await RealCluster.create({ flags: ['--key-bits', String(KEY_BITS)] });
   try {
     await cluster.startStable(3);
     const bootstrapNode = cluster.nodes[0] as RealNode;
@@ -45,7 +45,7 @@ export async function runListBench(report: Report): Promise<void> {
       perSecond: (performance.now() - startMs) / 1000,
     });
     // Wait for the anti-entropy pass that follows startup.
-    await until(
+    await waitUntil(
       async () =>
         // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
         (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
@@ -66,7 +66,7 @@ export async function runListBench(report: Report): Promise<void> {
     await fetch(`${bootstrapNode.url}/bench`, { method: 'PUT' });
     await benchPages(report, cluster, 'page of 1,000 objects over S3', () => '', fetchS3Page);
     await benchPagination(report, bootstrapNode);
-    const rssMiB = await Promise.all(cluster.nodes.map((node) => residentMiB(node.process?.pid ?? 0)));
+    const rssMiB = await Promise.all(cluster.nodes.map((node) => readRssMiB(node.process?.pid ?? 0)));
     report({ label: 'largest node RSS, MiB', perSecond: Math.max(...rssMiB) });
   } finally {
     await cluster.stop();
@@ -93,7 +93,7 @@ async function preloadStore(dataDirectory: string, node: RealNode, epoch: number
     const durableWrite = store.accept(objectKey(name, KEY_BITS), name, version, record);
     if (i % PRELOAD_BATCH_SIZE === 0) await durableWrite;
   }
-  await store.flushed();
+  await store.waitForFlush();
   await store.close();
 }
 
@@ -105,7 +105,7 @@ async function fetchS3Page(node: RealNode): Promise<Page> {
 
 async function benchPages(
   report: Report,
-  cluster: RealRing,
+  cluster: RealCluster,
   label: string,
   query: (i: number) => string,
   read: (node: RealNode, query: string) => Promise<Page> = fetchPage,

@@ -12,7 +12,7 @@ import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { RecordingLog } from '../support/recording-log.ts';
 import { PEER_OPTIONS } from '../unit/rpc/peer/peer-simulation.ts';
-import { benchNode } from './peer-bench-node.ts';
+import { createBenchNode } from './peer-bench-node.ts';
 
 const { secret, bodyBytes } = workerData as { secret: string | null; bodyBytes: number };
 const body = Buffer.alloc(bodyBytes, 7);
@@ -33,7 +33,7 @@ function buildReply(request: PeerRequest): PeerReply {
   if (request.kind === 'body-fetch')
     return {
       kind: 'body-fetch-reply',
-      isHeld: true,
+      hasBody: true,
       size: request.length,
       body: largeBody.subarray(0, request.length),
     };
@@ -48,7 +48,7 @@ const server = new PeerServer(
   {
     network,
     clock: new NodeClock(),
-    local: benchNode('2', '127.0.0.1:1'),
+    local: createBenchNode('2', '127.0.0.1:1'),
     meters: new PeerMeters(SIM_METER),
     handler,
     log: new RecordingLog(),

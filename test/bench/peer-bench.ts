@@ -18,7 +18,7 @@ import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { PEER_OPTIONS } from '../unit/rpc/peer/peer-simulation.ts';
-import { benchNode } from './peer-bench-node.ts';
+import { createBenchNode } from './peer-bench-node.ts';
 import type { Report } from './report.ts';
 
 const BODY_BYTES = 4096;
@@ -57,7 +57,7 @@ export async function runPeerBench(report: Report): Promise<void> {
         network,
         clock: new NodeClock(),
         random: new NodeRandom(),
-        local: benchNode('1', '127.0.0.1:2'),
+        local: createBenchNode('1', '127.0.0.1:2'),
         meters: new PeerMeters(SIM_METER),
         handler: REJECTING_HANDLER,
       },

@@ -61,7 +61,7 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
     const durable = put(initialStore, n, n, BODY);
     if (n % 1000 === 999) await durable;
   }
-  await initialStore.flushed();
+  await initialStore.waitForFlush();
   await initialStore.close();
 
   const logReplayMs = await measureMs(async () => {
@@ -136,7 +136,7 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
   const start = performance.now();
   let peakAmplification = 0;
   for (let n = 0; n < OVERWRITES_PER_KEY * OVERWRITTEN_KEYS; n++) {
-    const durable = put(store, random.below(OVERWRITTEN_KEYS), n, body);
+    const durable = put(store, random.intBelow(OVERWRITTEN_KEYS), n, body);
     if (n % WRITE_BATCH_SIZE !== WRITE_BATCH_SIZE - 1) continue;
     await durable;
     await delay(Math.max(0, start + (n / writesPerSecond) * 1000 - performance.now()));

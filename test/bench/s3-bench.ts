@@ -4,8 +4,8 @@
  */
 import { randomBytes } from 'node:crypto';
 import { readCpuSeconds } from '../support/process-time.ts';
-import { RealRing } from '../support/real-ring.ts';
-import { signedHeaders } from '../support/sign-request.ts';
+import { RealCluster } from '../support/real-cluster.ts';
+import { buildSignedHeaders } from '../support/sign-request.ts';
 import { runLoad } from './http-load.ts';
 import { median } from './median.ts';
 import type { Report } from './report.ts';
@@ -21,7 +21,7 @@ const PARTS = 1000;
 const PART_CONCURRENCY = 4;
 
 export async function runS3Bench(report: Report): Promise<void> {
-  const cluster = await RealRing.create();
+  const cluster = await RealCluster.create();
   try {
     const node = await cluster.add();
     cluster.start(node, [], null, {
@@ -43,7 +43,7 @@ export async function runS3Bench(report: Report): Promise<void> {
       Array.from({ length: KEY_COUNT }, (_, i) => {
         const path = `/bench/${i}`;
         const bodyOption = method === 'PUT' ? { body } : {};
-        return request(method, path, signedHeaders(ACCESS_KEY, { method, host, path, ...bodyOption }));
+        return request(method, path, buildSignedHeaders(ACCESS_KEY, { method, host, path, ...bodyOption }));
       });
     const buildV1Requests = (method: string): Buffer[] => {
       const headers = { host, authorization: `Bearer ${ACCESS_KEY.id}:${ACCESS_KEY.secret}` };
@@ -61,7 +61,7 @@ export async function runS3Bench(report: Report): Promise<void> {
           const load = await runLoad([{ port: node.httpPort }], {
             concurrency: CONCURRENCY,
             seconds: SECONDS,
-            request: (i) => requests[i % KEY_COUNT] ?? Buffer.alloc(0),
+            buildRequest: (i) => requests[i % KEY_COUNT] ?? Buffer.alloc(0),
             expectStatus: [200, 201],
           });
           if (load.failures > 0) throw new Error(`${load.failures} of ${load.requests} requests failed`);

@@ -8,7 +8,7 @@ const SIZE = 4096;
 export const KEY_COUNT = 20_000;
 export const BODY = randomBytes(SIZE);
 
-export const putRequest = (i: number): Buffer =>
+export const buildPutRequest = (i: number): Buffer =>
   Buffer.concat([
     Buffer.from(
       `PUT /v1/objects/bench/${i % KEY_COUNT} HTTP/1.1\r\nhost: localhost\r\ncontent-type: ` +
@@ -17,7 +17,7 @@ export const putRequest = (i: number): Buffer =>
     BODY,
   ]);
 
-export const getRequest =
+export const createGetRequestBuilder =
   (writtenKeyCount: number) =>
   (i: number): Buffer =>
     Buffer.from(

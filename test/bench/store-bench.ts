@@ -172,7 +172,7 @@ function benchNames(report: Report): void {
   const names = new NameIndex({ hashName: (name) => computeObjectKey(name, 48), isLive: () => true });
   for (let n = 0; n < INDEX_ENTRIES; n++) names.add(makeName(n), computeObjectKey(makeName(n), 48));
   const start = performance.now();
-  names.seal();
+  names.finishLoading();
   report({
     label: `name index: bulk sort of ${INDEX_ENTRIES} names, names/s`,
     perSecond: INDEX_ENTRIES / ((performance.now() - start) / 1000),

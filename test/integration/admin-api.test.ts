@@ -101,7 +101,7 @@ describe('admin API', () => {
     expect(await readProblem(await post('/v1/ring/remove', { member: 'a:1' }))).toMatchObject({
       detail: 'too few members',
     });
-    expect(fixture.node.removed).toEqual(['a:1', 'a:1']);
+    expect(fixture.node.removedMembers).toEqual(['a:1', 'a:1']);
   });
 
   test('leave returns 202', async () => {

@@ -5,7 +5,7 @@ import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
-import { until } from '../support/real-ring.ts';
+import { waitUntil } from '../support/real-cluster.ts';
 import { HttpFixture } from './http-fixture.ts';
 import { FakeNode } from './fake-node.ts';
 
@@ -195,7 +195,7 @@ describe('client disconnect', () => {
       return outcome;
     });
     socket.write(`${requestHead(`DELETE ${path}`)}\r\n`);
-    await until(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
+    await waitUntil(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
     expect(takeEntries()).toMatchObject([
       { ...ALLOWED_FIELDS, operation, user: 'root', remote: '127.0.0.1', status: 204 },
     ]);
@@ -205,7 +205,7 @@ describe('client disconnect', () => {
     'during PUT %s is audited',
     async (path) => {
       await fixture.sendRaw(`${requestHead(`PUT ${path}`)}Content-Length: 10\r\n\r\n{`, { end: true });
-      await until(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
+      await waitUntil(() => Promise.resolve(fixture.auditLines.length > 0), 5_000, 'an audit entry is written');
       expect(takeEntries()).toMatchObject([{ user: 'root', outcome: 'error' }]);
     },
   );

@@ -123,7 +123,7 @@ async function storeObject(attributes: Attributes): Promise<void> {
 /** Runs `concurrentAction` once, just before the nth key-value `operation` on `storageKey`. */
 function injectBefore(operation: string, storageKey: string, concurrentAction: () => Promise<unknown>, nth = 1): void {
   let count = 0;
-  gateway.registers.before = async (kind, name) => {
+  gateway.registers.beforeOperation = async (kind, name) => {
     if (kind === operation && name === storageKey && ++count === nth) await concurrentAction();
   };
 }

@@ -3,7 +3,7 @@ import * as https from 'node:https';
 import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
-import { CERTIFICATE_KEY, NAMED_CERTIFICATE } from '../support/gateway-certificate.ts';
+import { CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../support/gateway-certificate.ts';
 import { fixture, restartFixture } from './per-test-fixture.ts';
 
 const SCRIPT = '<script>fetch("/v1/objects")</script>';
@@ -213,7 +213,7 @@ describe('cross-site request protection', () => {
       if (method !== 'HEAD') expect(response).toMatch(/(?:DHT_ERR_CROSS_SITE|<Code>AccessDenied<)[^]*--allowed-hosts/);
       expect(response).not.toMatch(/secret|access-control/i);
     }
-    expect(fixture.node.stored.get('here')?.body.toString()).toBe('secret');
+    expect(fixture.node.storedObjects.get('here')?.body.toString()).toBe('secret');
     expect([fixture.node.leaveCount, fixture.node.joins]).toEqual([0, []]);
   });
 
@@ -284,7 +284,7 @@ describe('cross-site request protection', () => {
 
   test('allows the hostnames in the TLS certificate, which browsers verify', async () => {
     await restartFixture({
-      tls: { cert: Buffer.from(NAMED_CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) },
+      tls: { cert: Buffer.from(DOMAIN_CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) },
     });
     const getStatus = (host: string): Promise<number | undefined> =>
       new Promise((resolve, reject) => {

@@ -401,7 +401,7 @@ test('an externally reachable console rejects cluster operations when authentica
   expect((await fetch(`${baseUrl}/admin/v1/ring/remove`, { method: 'POST', headers: CSRF_HEADER, body })).status).toBe(
     401,
   );
-  expect(noAuthFixture.node.removed).toEqual([]);
+  expect(noAuthFixture.node.removedMembers).toEqual([]);
   await noAuthFixture.stop();
 });
 

@@ -36,20 +36,20 @@ import type {
 } from '../../src/node/status/node-service.ts';
 import { buildNodeView } from '../support/builders.ts';
 import { buildReceipt } from '../support/memory-objects.ts';
-import { must } from '../../src/common/domain/assert.ts';
+import { assertDefined } from '../../src/common/domain/assert.ts';
 
 const NODE_ID = 'ab'.repeat(16) as NodeId;
 
 export class FakeNode implements NodeService {
   readonly events = new EventLog(1);
-  readonly stored = new Map<string, { readonly record: LiveRecord; readonly body: Buffer }>();
+  readonly storedObjects = new Map<string, { readonly record: LiveRecord; readonly body: Buffer }>();
   readonly puts: PutRequest[] = [];
   readonly streams: PutStreamRequest[] = [];
   readonly deletes: DeleteRequest[] = [];
   readonly lists: ListRequest[] = [];
   readonly joins: (readonly string[])[] = [];
   leaveCount = 0;
-  readonly removed: string[] = [];
+  readonly removedMembers: string[] = [];
   removeOutcome: LeaveOutcome = { kind: 'leaving' };
   health: HealthView = { isOk: true, reason: 'serving' };
   joinOutcome: JoinOutcome = { kind: 'joined' };
@@ -82,13 +82,13 @@ export class FakeNode implements NodeService {
   async #put(request: PutRequest): Promise<PutOutcome> {
     this.puts.push(request);
     if (this.nextPut !== null) return typeof this.nextPut === 'function' ? await this.nextPut() : this.nextPut;
-    const current = this.stored.get(request.name)?.record.version ?? null;
-    if (!isConditionMet(request.condition, this.stored.get(request.name)?.record ?? null))
+    const current = this.storedObjects.get(request.name)?.record.version ?? null;
+    if (!isConditionMet(request.condition, this.storedObjects.get(request.name)?.record ?? null))
       return { kind: 'precondition-failed', current };
     const version: Ballot = { epoch: 1, hlc: ++this.#lastTimestamp, nodeId: NODE_ID };
     const sha256 = createHash('sha256').update(request.body).digest('hex');
     const size = request.body.length;
-    this.stored.set(request.name, {
+    this.storedObjects.set(request.name, {
       body: Buffer.from(request.body),
       record: {
         kind: 'object',
@@ -140,12 +140,12 @@ export class FakeNode implements NodeService {
   #list(request: ListRequest): Promise<ListOutcome> {
     this.lists.push(request);
     if (this.nextList !== null) return Promise.resolve(this.nextList);
-    const names = [...this.stored.keys()]
+    const names = [...this.storedObjects.keys()]
       .filter((name) => name.startsWith(request.prefix))
       .sort()
       .filter((name) => request.cursor === null || name > request.cursor);
     const objects = names.slice(0, request.limit).flatMap((name) => {
-      const record = this.stored.get(name)?.record;
+      const record = this.storedObjects.get(name)?.record;
       if (record === undefined) return [];
       const { size } = record.body;
       const entry = { name, size, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' };
@@ -175,7 +175,7 @@ export class FakeNode implements NodeService {
 
   #get(request: GetRequest): Promise<GetOutcome> {
     if (this.nextGet !== null) return Promise.resolve(this.nextGet);
-    const entry = this.stored.get(request.name);
+    const entry = this.storedObjects.get(request.name);
     if (entry === undefined) return Promise.resolve({ kind: 'absent' });
     return Promise.resolve({
       kind: 'found',
@@ -189,15 +189,15 @@ export class FakeNode implements NodeService {
   #delete(request: DeleteRequest): Promise<DeleteOutcome> {
     this.deletes.push(request);
     if (this.nextDelete !== null) return Promise.resolve(this.nextDelete);
-    const current = this.stored.get(request.name)?.record.version ?? null;
-    if (!isConditionMet(request.condition, this.stored.get(request.name)?.record ?? null))
+    const current = this.storedObjects.get(request.name)?.record.version ?? null;
+    if (!isConditionMet(request.condition, this.storedObjects.get(request.name)?.record ?? null))
       return Promise.resolve({ kind: 'precondition-failed', current });
-    return Promise.resolve({ kind: 'deleted', wasPresent: this.stored.delete(request.name) });
+    return Promise.resolve({ kind: 'deleted', wasPresent: this.storedObjects.delete(request.name) });
   }
 
   /** Makes every get return the record of `name`, but with the given size and body reader. */
   stubDownload(name: string, size: number, open: (range: ByteRange) => BodyReader): void {
-    const { record } = must(this.stored.get(name), `object ${name}`);
+    const { record } = assertDefined(this.storedObjects.get(name), `object ${name}`);
     const resized = { ...record, body: { ...record.body, size } };
     this.nextGet = { kind: 'found', record: resized, body: null, open, isStalePossible: false };
   }
@@ -207,7 +207,7 @@ export class FakeNode implements NodeService {
   }
 
   files(cursor: string | null, limit: number): Promise<FilesPage> {
-    const names = [...this.stored.keys()].sort();
+    const names = [...this.storedObjects.keys()].sort();
     const start = cursor === null ? 0 : Number(cursor);
     return Promise.resolve({
       files: names.slice(start, start + limit),
@@ -269,11 +269,11 @@ export class FakeNode implements NodeService {
     };
   }
 
-  owns(): boolean {
+  ownsKey(): boolean {
     return true;
   }
 
-  explain(name: string): Promise<ExplainView> {
+  explainPlacement(name: string): Promise<ExplainView> {
     return Promise.resolve({
       name,
       hash: 'f'.repeat(64),
@@ -311,7 +311,7 @@ export class FakeNode implements NodeService {
     return Promise.resolve({ history: [], firstFull: null, members: [{ name: 'localhost:7400', capacity: null }] });
   }
 
-  preview({ name }: ChangeRequest): Promise<ChangePreview> {
+  previewChange({ name }: ChangeRequest): Promise<ChangePreview> {
     if (name === 'unknown:1')
       return Promise.reject(new DhtError('DHT_ERR_REQUEST_INVALID', 'Unknown member "unknown:1".'));
     return Promise.resolve({
@@ -330,7 +330,7 @@ export class FakeNode implements NodeService {
   }
 
   remove(name: string): Promise<LeaveOutcome> {
-    this.removed.push(name);
+    this.removedMembers.push(name);
     return Promise.resolve(this.removeOutcome);
   }
 

@@ -7,11 +7,11 @@ import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import {
   CERTIFICATE,
   CERTIFICATE_KEY,
-  OTHER_KEY,
+  MISMATCHED_KEY,
   RENEWED_CERTIFICATE,
   RENEWED_CERTIFICATE_KEY,
 } from '../support/gateway-certificate.ts';
-import { until } from '../support/real-ring.ts';
+import { waitUntil } from '../support/real-cluster.ts';
 import { HttpFixture, readProblem } from './http-fixture.ts';
 
 const ANNA_TOKEN = 'anna-token-0123456789';
@@ -137,7 +137,7 @@ describe('gateway with bearer tokens', () => {
     await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA_TOKEN) });
     await fixture.fetchObject('x', bearer(ANNA_TOKEN));
     await fetch(`http://127.0.0.1:${fixture.port}/v1/users/eve`, { method: 'PUT', ...bearer(BERT_TOKEN) });
-    await until(() => Promise.resolve(fixture.auditLines.length === 3), 5_000, 'three audit entries are written');
+    await waitUntil(() => Promise.resolve(fixture.auditLines.length === 3), 5_000, 'three audit entries are written');
     const lines = fixture.auditLines.map((line) => JSON.parse(line) as Record<string, unknown>);
     expect(lines).toMatchObject([
       { user: null, method: 'GET', path: '/v1/objects/x', parameters: ['X-Amz-Signature'], status: 401 },
@@ -241,7 +241,7 @@ describe('admin port with bearer tokens', () => {
       expect([path, await getStatus(path, bearer(ANNA_TOKEN))]).toEqual([path, 401]);
       expect([path, await getStatus(path, bearer('of-the-operator'))]).toEqual([path, 200]);
     }
-    fixture.node.stored.clear();
+    fixture.node.storedObjects.clear();
     expect(await getStatus('/v1/node?files=true', bearer(ANNA_TOKEN))).toBe(200);
   });
 
@@ -374,7 +374,7 @@ describe('gateway with TLS', () => {
 
   test('fails to start with a mismatched key or an invalid certificate', async () => {
     fixture = await HttpFixture.start();
-    await expect(HttpFixture.start({ tls: { ...TLS, key: Buffer.from(OTHER_KEY) } })).rejects.toMatchObject({
+    await expect(HttpFixture.start({ tls: { ...TLS, key: Buffer.from(MISMATCHED_KEY) } })).rejects.toMatchObject({
       code: 'DHT_ERR_SETTING_INVALID',
     });
     await expect(HttpFixture.start({ tls: { ...TLS, cert: Buffer.from('none') } })).rejects.toMatchObject({

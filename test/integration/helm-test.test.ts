@@ -4,18 +4,18 @@ import { spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { CERTIFICATE, CERTIFICATE_KEY, RENEWED_CERTIFICATE } from '../support/gateway-certificate.ts';
-import { RealRing, type RealNode } from '../support/real-ring.ts';
+import { RealCluster, type RealNode } from '../support/real-cluster.ts';
 
 const SCRIPTS = path.resolve(import.meta.dirname, '../../charts/dht/files');
 const TOKEN = 'a-token-of-the-installation';
 
-let cluster: RealRing;
+let cluster: RealCluster;
 let node: RealNode;
 
 const filePath = (name: string): string => path.join(cluster.directory, name);
 
 beforeAll(async () => {
-  cluster = await RealRing.create();
+  cluster = await RealCluster.create();
   writeFileSync(filePath('tokens'), `web: ${TOKEN}\r\nci:another-token-of-the-file\n`);
   writeFileSync(filePath('tls.crt'), CERTIFICATE);
   writeFileSync(filePath('tls.key'), CERTIFICATE_KEY);
@@ -41,7 +41,7 @@ async function runScript(
   script: string,
   args: readonly string[],
   environment: Readonly<Record<string, string>>,
-): Promise<{ readonly isOk: boolean; readonly output: string }> {
+): Promise<{ readonly isOk: boolean; readonly stdout: string }> {
   const child = spawn(process.execPath, [path.join(SCRIPTS, script), ...args], { env: environment });
   let output = '';
   for (const stream of [child.stdout, child.stderr])
@@ -59,7 +59,7 @@ test('object-test.mjs writes, reads and deletes an object using the first token 
   const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('tls.crt') };
   expect(await runScript('object-test.mjs', [node.url], environment)).toEqual({
     isOk: true,
-    output: expect.stringContaining('Object write, read and delete succeeded'),
+    stdout: expect.stringContaining('Object write, read and delete succeeded'),
   });
 });
 
@@ -67,17 +67,17 @@ test('object-test.mjs fails if the gateway presents an untrusted certificate', a
   const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('other.crt') };
   expect(await runScript('object-test.mjs', [node.url], environment)).toEqual({
     isOk: false,
-    output: expect.stringContaining('certificate'),
+    stdout: expect.stringContaining('certificate'),
   });
 });
 
 test("ring-test.mjs checks the cluster's member count without a token", async () => {
   expect(await runScript('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '1'], {})).toEqual({
     isOk: true,
-    output: expect.stringContaining('All 1 pods belong to one cluster'),
+    stdout: expect.stringContaining('All 1 pods belong to one cluster'),
   });
   expect(await runScript('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '2'], {})).toEqual({
     isOk: false,
-    output: expect.stringContaining('1 pods, expected 2'),
+    stdout: expect.stringContaining('1 pods, expected 2'),
   });
 });

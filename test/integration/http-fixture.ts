@@ -4,7 +4,7 @@ import * as net from 'node:net';
 import { MAX_OBJECT_BYTES } from '../../src/common/domain/limits.ts';
 import { AuditLog } from '../../src/api/http/audit-log.ts';
 import { Authenticator } from '../../src/api/http/authenticator.ts';
-import type { Hosting } from '../../src/api/admin/membership-changes.ts';
+import type { DeploymentPlatform } from '../../src/api/admin/membership-changes.ts';
 import { createAdminApp } from '../../src/api/admin/admin-app.ts';
 import { findTokenKey, type BearerToken } from '../../src/api/http/bearer-tokens.ts';
 import { createConsoleApp } from '../../src/api/console/console-app.ts';
@@ -57,7 +57,7 @@ interface Layer {
   readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
 }
 
-const HOSTING: Hosting = {
+const HOSTING: DeploymentPlatform = {
   describeNextNode: (host) => ({ name: `${host || 'new'}:7400`, command: `start ${host}`, isElsewhere: true }),
   describeRemoval: (member) => (member === 'pod:7400' ? { command: 'scale' } : null),
 };
@@ -141,13 +141,13 @@ export class HttpFixture {
       store,
       region: 'us-east-1',
       findUser: (name: string) => identities.findUser(name),
-      accessKey: (id: string) => identities.findKey(id),
+      findAccessKey: (id: string) => identities.findKey(id),
     };
     const authenticator = new Authenticator(log, {
-      hosts: { own: ['Node-0.Peers.example.'], allowed: allowedHosts },
-      isOpen: () => tokens === null,
+      hosts: { configured: ['Node-0.Peers.example.'], allowed: allowedHosts },
+      isAuthDisabled: () => tokens === null,
       gatewayTokens: () => fixture.tokens,
-      key: async (id) => findTokenKey(id, fixture.tokens) ?? (await identities.findKey(id)),
+      findKey: async (id) => findTokenKey(id, fixture.tokens) ?? (await identities.findKey(id)),
       wallNow: () => clock.wallNow(),
       operatorToken: () => adminToken,
       isAdminExposed: adminToken !== null,

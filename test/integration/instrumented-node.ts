@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { constants, PerformanceObserver, type PerformanceNodeEntry } from 'node:perf_hooks';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 
-export interface Counts {
+export interface GcAndSyncCounts {
   /** Major (full-heap) garbage collections. */
   readonly collections: number;
   /** Young-generation collections: about one per 8 MiB allocated, and more shortly after startup. */
@@ -12,9 +12,9 @@ export interface Counts {
   readonly syncs: number;
 }
 
-const counts = { collections: 0, scavenges: 0, syncs: 0 } satisfies Counts;
+const counts = { collections: 0, scavenges: 0, syncs: 0 } satisfies GcAndSyncCounts;
 
-function increment(counter: keyof Counts): void {
+function increment(counter: keyof GcAndSyncCounts): void {
   counts[counter] += 1;
   writeFileSync(process.env['COUNTS_FILE'] ?? '', JSON.stringify(counts));
 }

@@ -3,13 +3,13 @@ import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { MockApi } from '../support/mock-kubernetes-api.ts';
-import { RealRing, until, type RealNode } from '../support/real-ring.ts';
+import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.ts';
 
 const POD_ENTRY_POINT = path.resolve(import.meta.dirname, '../e2e/chaos/local-node.ts');
 const READY_TIMEOUT_MS = 60_000;
 
 let api: MockApi;
-let cluster: RealRing;
+let cluster: RealCluster;
 let node: RealNode;
 
 beforeEach(async () => {
@@ -23,7 +23,7 @@ beforeEach(async () => {
     '--kubernetes-secret',
     'dht-cluster',
   ];
-  cluster = await RealRing.create({ hasSecretFile: false, flags });
+  cluster = await RealCluster.create({ hasSecretFile: false, flags });
   node = await cluster.add();
 });
 afterEach(async () => {
@@ -59,7 +59,7 @@ test(
       await getStatusWithToken(token),
     ]).toEqual([401, 401, 200]);
     writeFileSync(tokensFile(), 'web:another-token-of-the-operator');
-    await until(
+    await waitUntil(
       async () => (await getStatusWithToken('another-token-of-the-operator')) === 200,
       READY_TIMEOUT_MS,
       'the new token is in use',
@@ -73,7 +73,7 @@ test(
   'a cluster bootstrapped without tokens keeps authentication disabled',
   async () => {
     await start();
-    await until(
+    await waitUntil(
       () => Promise.resolve(readSecretEntry('tokens') !== '' && readSecretEntry('clusterId') !== ''),
       READY_TIMEOUT_MS,
       'the Secret is populated',

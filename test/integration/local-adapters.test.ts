@@ -41,7 +41,7 @@ describe('NodeLocalFiles', () => {
 
   /** Resolves the argument of `dht get -o` to a file target. */
   async function resolveTarget(file: string): Promise<FileTarget> {
-    const destination = await files.destination(file);
+    const destination = await files.resolveDestination(file);
     if (destination.kind !== 'file') throw new Error(`${file} is a ${destination.kind}`);
     return destination.target;
   }
@@ -49,7 +49,7 @@ describe('NodeLocalFiles', () => {
   const save = (target: FileTarget, text: string): Promise<string> => saveAs(target, '1-a', text);
 
   async function saveAs(target: FileTarget, etag: string, text: string): Promise<string> {
-    const part = await target.begin(etag);
+    const part = await target.openPartial(etag);
     await part.append(Buffer.from(text));
     await part.finish();
     return target.path;
@@ -85,16 +85,16 @@ describe('NodeLocalFiles', () => {
     ]) {
       const target = await files.resolveTarget(segments);
       await expect(target.findPartialTag()).rejects.toThrow('is a symlink to outside');
-      await expect(target.begin('1')).rejects.toThrow('is a symlink to outside');
+      await expect(target.openPartial('1')).rejects.toThrow('is a symlink to outside');
     }
     fs.writeFileSync('../outside', 'kept');
     fs.symlinkSync('../outside', 'link');
-    await expect((await files.resolveTarget(['link'])).begin('1')).rejects.toThrow(
+    await expect((await files.resolveTarget(['link'])).openPartial('1')).rejects.toThrow(
       'link is a symlink to outside the current directory; use -o FILE',
     );
     expect(fs.readlinkSync('link')).toBe('../outside');
     fs.symlinkSync('../../outside', '.deep.1-a.dht-part');
-    await expect((await files.resolveTarget(['deep'])).begin('1-a')).rejects.toThrow(
+    await expect((await files.resolveTarget(['deep'])).openPartial('1-a')).rejects.toThrow(
       'exists and is not a regular file',
     );
     expect(fs.readFileSync('../outside', 'utf8')).toBe('kept');
@@ -103,11 +103,13 @@ describe('NodeLocalFiles', () => {
 
   test('never replaces a directory or special file', async () => {
     fs.mkdirSync('d');
-    await expect((await files.resolveTarget(['d'])).begin('1')).rejects.toThrow('d is a directory');
+    await expect((await files.resolveTarget(['d'])).openPartial('1')).rejects.toThrow('d is a directory');
     for (const directory of ['d', './d/', 'none/'])
-      await expect(files.destination(directory)).rejects.toThrow(`${directory} is a directory; specify a file name`);
+      await expect(files.resolveDestination(directory)).rejects.toThrow(
+        `${directory} is a directory; specify a file name`,
+      );
     spawnSync('mkfifo', ['pipe']);
-    await expect((await files.resolveTarget(['pipe'])).begin('1')).rejects.toThrow(
+    await expect((await files.resolveTarget(['pipe'])).openPartial('1')).rejects.toThrow(
       'pipe is not a regular file; use -o FILE',
     );
     expect(fs.readdirSync('.')).toEqual(['d', 'pipe']);
@@ -131,7 +133,7 @@ describe('NodeLocalFiles', () => {
       'd/new',
     ]);
     fs.symlinkSync('circle', 'circle');
-    await expect(files.destination('circle')).rejects.toThrow('circle: too many levels of symbolic links');
+    await expect(files.resolveDestination('circle')).rejects.toThrow('circle: too many levels of symbolic links');
   });
 
   test('preserves permissions, owner and hard links', async () => {
@@ -141,7 +143,7 @@ describe('NodeLocalFiles', () => {
     const isRoot = process.getuid?.() === 0;
     if (isRoot) fs.chownSync('private', 1234, 5678);
     const { uid, gid } = fs.statSync('private');
-    const part = await (await resolveTarget('private')).begin('1-a');
+    const part = await (await resolveTarget('private')).openPartial('1-a');
     expect(fs.statSync('.private.1-a.dht-part').mode & 0o777).toBe(0o600);
     await part.append(Buffer.from('new'));
     await part.finish();
@@ -193,11 +195,11 @@ describe('NodeLocalFiles', () => {
       ['1-a', '1-a'],
     ] as const) {
       files = new NodeLocalFiles();
-      const one = await (await files.resolveTarget(['x'])).begin(etags[0]);
+      const one = await (await files.resolveTarget(['x'])).openPartial(etags[0]);
       await one.append(Buffer.from('one'));
       const target = await files.resolveTarget(['d', 'x']);
       expect(await target.findPartialTag()).toBeNull();
-      const two = await target.begin(etags[1]);
+      const two = await target.openPartial(etags[1]);
       await two.append(Buffer.from('2'));
       await one.finish();
       await two.finish();
@@ -214,7 +216,7 @@ describe('NodeLocalFiles', () => {
       reader.stdout.on('data', (bytes: Buffer) => (text += bytes.toString())).on('end', () => resolve(text));
     });
     for (const file of ['pipe', '/dev/null']) {
-      const destination = await files.destination(file);
+      const destination = await files.resolveDestination(file);
       if (destination.kind !== 'stream') throw new Error(`${file} is a ${destination.kind}`);
       const stream = await destination.open();
       for (const chunk of ['one ', 'two']) await stream.append(Buffer.from(chunk));
@@ -227,10 +229,10 @@ describe('NodeLocalFiles', () => {
   test('writes to inherited descriptors through any of their paths', async () => {
     fs.symlinkSync('/dev/stdout', 'log');
     for (const name of ['/dev/stdout', '/dev/fd/1', 'log'])
-      expect((await files.destination(name)).kind).toBe('standard-output');
+      expect((await files.resolveDestination(name)).kind).toBe('standard-output');
     const handle = fs.openSync('inherited', 'w');
     fs.writeSync(handle, 'before ');
-    const destination = await files.destination(`/dev/fd/${handle}`);
+    const destination = await files.resolveDestination(`/dev/fd/${handle}`);
     if (destination.kind !== 'stream') throw new Error(destination.kind);
     await (await destination.open()).append(Buffer.from('after'));
     fs.closeSync(handle);
@@ -239,12 +241,12 @@ describe('NodeLocalFiles', () => {
 
   test('resumes a partial download only if the ETag is unchanged', async () => {
     const target = await resolveTarget('f');
-    const part = await target.begin('1-a');
+    const part = await target.openPartial('1-a');
     await part.append(Buffer.from('half'));
     await part.abandon('keep');
     expect(await target.findPartialTag()).toBe('1-a');
     expect(await (await resolveTarget('f.b')).findPartialTag()).toBeNull();
-    const second = await target.begin('1-a');
+    const second = await target.openPartial('1-a');
     const existingData = await second.openExisting();
     expect([second.size, (await existingData.next())?.toString(), await existingData.next()]).toEqual([
       4,
@@ -255,10 +257,10 @@ describe('NodeLocalFiles', () => {
     await second.append(Buffer.from('+rest'));
     await second.finish();
     expect(fs.readFileSync('f', 'utf8')).toBe('half+rest');
-    await (await target.begin('1-a')).abandon('keep');
-    await (await target.begin('2-b')).abandon('keep');
+    await (await target.openPartial('1-a')).abandon('keep');
+    await (await target.openPartial('2-b')).abandon('keep');
     expect(fs.readdirSync('.')).toEqual(['.f.2-b.dht-part', 'f']);
-    await (await target.begin('2-b')).abandon('drop');
+    await (await target.openPartial('2-b')).abandon('drop');
     expect(fs.readdirSync('.')).toEqual(['f']);
   });
 
@@ -276,10 +278,10 @@ describe('NodeLocalFiles', () => {
       await resolveTarget('link'),
     ]) {
       await expect(target.findPartialTag()).rejects.toThrow(message);
-      await expect(target.begin('2-b')).rejects.toThrow(message);
+      await expect(target.openPartial('2-b')).rejects.toThrow(message);
     }
     fs.rmSync('link');
-    await (await (await resolveTarget('f')).begin('1-a')).abandon('keep');
+    await (await (await resolveTarget('f')).openPartial('1-a')).abandon('keep');
     expect(await listEntries('.')).toEqual([
       '.f.0123abc.part 8',
       'skipped: .f.1-a.dht-part: it is a partial download from dht get',
@@ -291,11 +293,11 @@ describe('NodeLocalFiles', () => {
 
   test('long file names and missing or weak ETags still get distinct partial download files', async () => {
     const buildLongName = (end: string): string => `${'ä'.repeat(60)}${end}`;
-    const one = await (await files.resolveTarget([buildLongName('1')])).begin('1-a');
-    const two = await (await files.resolveTarget([buildLongName('2')])).begin('2-b');
+    const one = await (await files.resolveTarget([buildLongName('1')])).openPartial('1-a');
+    const two = await (await files.resolveTarget([buildLongName('2')])).openPartial('2-b');
     const [weakTagged, other] = [
-      await (await files.resolveTarget(['x'])).begin('W/"weak"'),
-      await (await files.resolveTarget(['x'])).begin(''),
+      await (await files.resolveTarget(['x'])).openPartial('W/"weak"'),
+      await (await files.resolveTarget(['x'])).openPartial(''),
     ];
     expect(fs.readdirSync('.')).toHaveLength(4);
     for (const part of [one, two, weakTagged, other]) await part.abandon('drop');
@@ -434,7 +436,7 @@ describe('NodeLocalFiles', () => {
       lines.push(
         'size' in file
           ? `${file.segments.join('/')} ${file.size}`
-          : `${file.isMissing ? 'missing' : 'skipped'}: ${file.path}: ${file.skipped}`,
+          : `${file.isError ? 'missing' : 'skipped'}: ${file.path}: ${file.skipReason}`,
       );
     return lines;
   }
@@ -785,7 +787,7 @@ describe('NodeRandom', () => {
   test('is roughly uniform and within bounds', () => {
     const random = new NodeRandom();
     const counts = [0, 0, 0, 0];
-    for (let i = 0; i < 8000; i++) counts[random.below(4)]!++;
+    for (let i = 0; i < 8000; i++) counts[random.intBelow(4)]!++;
     for (const count of counts) expect(Math.abs(count - 2000)).toBeLessThan(300);
     for (let i = 0; i < 1000; i++) expect(random.float()).toBeLessThan(1);
     expect(new Set(Array.from({ length: 1000 }, () => random.hex(16))).size).toBe(1000);

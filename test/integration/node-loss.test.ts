@@ -3,20 +3,20 @@ import { execFile } from 'node:child_process';
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { afterEach, describe, expect, test } from '@jest/globals';
-import { RealRing, until, type RealNode } from '../support/real-ring.ts';
+import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.ts';
 
 const ENTRY_POINT = path.resolve(import.meta.dirname, '../../src/app/main.ts');
 const TEST_TIMEOUT_MS = 120_000;
 const KEYS = Array.from({ length: 30 }, (_, i) => `dir/file ${i}`);
 
-let cluster: RealRing;
+let cluster: RealCluster;
 afterEach(() => cluster.stop(), 30_000);
 
 async function startCluster(count: number, flags: readonly string[] = []): Promise<RealNode[]> {
-  cluster = await RealRing.create({ flags: ['--tokens', '4', '--candidates', '2', ...flags] });
+  cluster = await RealCluster.create({ flags: ['--tokens', '4', '--candidates', '2', ...flags] });
   const nodes: RealNode[] = [];
   for (let i = 0; i < count; i++) nodes.push(await cluster.startNew(nodes.slice(0, 1)));
-  await until(async () => (await (nodes[0] as RealNode).ring()).phase === 'stable', 20_000, 'the ring is stable');
+  await waitUntil(async () => (await (nodes[0] as RealNode).ring()).phase === 'stable', 20_000, 'the ring is stable');
   return nodes;
 }
 
@@ -62,7 +62,7 @@ describe('permanent node loss', () => {
       expect(rejection.exitCode).toBe(3);
       expect(rejection.text).toContain('nothing to recover');
       for (const node of lostNodes) await destroyNode(node);
-      await until(
+      await waitUntil(
         async () => (await Promise.all(lostNodes.map((node) => isDown(survivor, node)))).every(Boolean),
         30_000,
         'the lost nodes are marked down',
@@ -79,12 +79,12 @@ describe('permanent node loss', () => {
       expect((await fetch(survivor.objectUrl(KEYS[0] as string))).status).toBe(503);
       const recovery = await runCli(survivor, 'recover', '--accept-data-loss');
       expect(recovery).toMatchObject({ exitCode: 0 });
-      await until(async () => (await survivor.ring()).members.length === 1, 20_000, 'the cluster has one member');
+      await waitUntil(async () => (await survivor.ring()).members.length === 1, 20_000, 'the cluster has one member');
       await expectAllObjects(survivor);
       expect((await runCli(survivor, 'status')).text).toContain('recovered with possible data loss');
 
       const newNode = await cluster.startNew([survivor]);
-      await until(
+      await waitUntil(
         async () => (await survivor.ring()).members.length === 2 && (await survivor.ring()).phase === 'stable',
         20_000,
         'the cluster has two members',
@@ -101,14 +101,14 @@ describe('permanent node loss', () => {
       const [first, lostNode] = [nodes[0] as RealNode, nodes[3] as RealNode];
       await putObjects(first);
       await destroyNode(lostNode);
-      await until(
+      await waitUntil(
         // `trouble` is the API's field name for the description of a down member.
         async () =>
           (await first.ring()).members.some((member) => member.trouble?.includes('will be removed in') === true),
         30_000,
         'the pending removal is reported',
       );
-      await until(
+      await waitUntil(
         async () => (await first.ring()).members.length === 3 && (await first.ring()).phase === 'stable',
         40_000,
         'the lost node is removed',

@@ -5,8 +5,8 @@ import { randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
-import { RealRing, type RealNode } from '../support/real-ring.ts';
-import type { Counts } from './instrumented-node.ts';
+import { RealCluster, type RealNode } from '../support/real-cluster.ts';
+import type { GcAndSyncCounts } from './instrumented-node.ts';
 
 const LARGE_OBJECT_COUNT = 4;
 const BODY = randomBytes(64 * 2 ** 20);
@@ -23,8 +23,8 @@ const SMALL_OBJECT_COUNT = 1000;
 const MAX_MINOR_GCS = 60;
 
 /** Runs `work` against the first node of a two-node cluster and returns the GC and fsync counts of both nodes. */
-async function measureCounts(work: (node: RealNode) => Promise<void>): Promise<readonly Counts[]> {
-  const cluster = await RealRing.create();
+async function measureCounts(work: (node: RealNode) => Promise<void>): Promise<readonly GcAndSyncCounts[]> {
+  const cluster = await RealCluster.create();
   try {
     const countsFile = (i: number): string => path.join(cluster.directory, `counts-${i}`);
     for (let i = 0; i < 2; i++) {
@@ -40,7 +40,7 @@ async function measureCounts(work: (node: RealNode) => Promise<void>): Promise<r
     for (const node of cluster.nodes) node.kill('SIGTERM');
     await Promise.all(cluster.nodes.map((node) => node.exited));
     return await Promise.all(
-      cluster.nodes.map(async (_, i) => JSON.parse(await readFile(countsFile(i), 'utf8')) as Counts),
+      cluster.nodes.map(async (_, i) => JSON.parse(await readFile(countsFile(i), 'utf8')) as GcAndSyncCounts),
     );
   } finally {
     await cluster.stop();

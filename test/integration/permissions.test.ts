@@ -3,7 +3,7 @@
  * permission. Unauthorized requests must not change or disclose anything.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { USER_PERMISSIONS, requiredPermission, type UserPermission } from '../../src/model/access/actions.ts';
+import { USER_PERMISSIONS, getRequiredPermission, type UserPermission } from '../../src/model/access/actions.ts';
 import type { Grant, User } from '../../src/model/access/principal.ts';
 import { KEY_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
@@ -106,7 +106,7 @@ const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly
       .replace('BUCKET', 'photos')
       .replace('KEY', 'a.txt')
       .replace('uploadId', `uploadId=${uploadId}${method === 'PUT' ? '&partNumber=1' : ''}`);
-  return [[`${name} (${handler.action})`, { method, target, permission: requiredPermission(handler.action) }]];
+  return [[`${name} (${handler.action})`, { method, target, permission: getRequiredPermission(handler.action) }]];
 });
 
 const createForm = (): FormData => {
@@ -187,7 +187,7 @@ test('DeleteObjects authorizes each key', async () => {
     expect(snapshotState()).toEqual(before);
   }
   await gateway.sendWithToken('POST', '/photos?delete', { body, key: credentialWithOnly('delete') });
-  expect(gateway.registers.names()).not.toContain('photos/a.txt');
+  expect(gateway.registers.listLiveKeys()).not.toContain('photos/a.txt');
 });
 
 test('CreateBucket requires permission to create buckets', async () => {

@@ -7,11 +7,11 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import {
   CERTIFICATE,
   CERTIFICATE_KEY,
-  OTHER_KEY,
+  MISMATCHED_KEY,
   RENEWED_CERTIFICATE,
   RENEWED_CERTIFICATE_KEY,
 } from '../support/gateway-certificate.ts';
-import { ANY_PORTS, directory, MAIN, Program, until } from '../support/program.ts';
+import { ANY_PORTS, directory, MAIN, Program, waitUntil } from '../support/program.ts';
 
 describe('dht node', () => {
   test.each([
@@ -23,15 +23,15 @@ describe('dht node', () => {
   ])('exits with code 2 and a one-line error for %j %j', async (args, environment, message) => {
     const program = new Program(['node', ...args], environment as Record<string, string>);
     expect(await program.exit).toBe(2);
-    expect(program.errors).toContain(`dht node: ${message}`);
-    expect(program.errors.trimEnd()).not.toContain('\n');
+    expect(program.stderr).toContain(`dht node: ${message}`);
+    expect(program.stderr.trimEnd()).not.toContain('\n');
     expect(fs.readdirSync(directory)).toEqual([]);
   });
 
   test('--help shows every setting', async () => {
     const program = new Program(['node', '--help']);
     expect(await program.exit).toBe(0);
-    expect(program.output).toContain('--cluster-secret-file FILE  (DHT_CLUSTER_SECRET_FILE)');
+    expect(program.stdout).toContain('--cluster-secret-file FILE  (DHT_CLUSTER_SECRET_FILE)');
   });
 
   test('binds and logs ephemeral ports, and exits with code 0 on SIGTERM', async () => {
@@ -51,14 +51,14 @@ describe('dht node', () => {
     const program = new Program(['node', ...ANY_PORTS]);
     const { adminPort } = await program.waitForLog('Node listening');
     for (const signal of ['SIGHUP', 'SIGUSR1', 'SIGUSR2', 'SIGPIPE'] as const) program.process.kill(signal);
-    await until(
-      () => program.errors.includes('SIGHUP ignored'),
-      () => program.errors,
+    await waitUntil(
+      () => program.stderr.includes('SIGHUP ignored'),
+      () => program.stderr,
     );
     expect((await fetch(`http://127.0.0.1:${String(adminPort)}/livez`)).status).toBe(200);
     program.process.kill('SIGQUIT');
     expect(await program.exit).toBe(0);
-    expect(program.errors).not.toContain('Debugger');
+    expect(program.stderr).not.toContain('Debugger');
   });
 
   test('serves clients while idle connections to all ports exceed the open file limit', async () => {
@@ -69,10 +69,10 @@ describe('dht node', () => {
       Array.from({ length: 300 }, () => net.connect(Number(targetPort), '127.0.0.1').on('error', () => undefined)),
     );
     // Wait until every connection is either open or evicted.
-    await until(
+    await waitUntil(
       () =>
         idleSockets.every(({ connecting }) => !connecting) && idleSockets.filter(({ closed }) => closed).length > 700,
-      () => program.errors,
+      () => program.stderr,
     );
     for (let i = 0; i < 20; i++) {
       const url = `http://127.0.0.1:${String(httpPort)}/v1/objects/file-${i}`;
@@ -106,7 +106,7 @@ describe('dht node', () => {
     );
     for (const [index, other] of others.entries()) {
       expect(await other.exit).toBe(1);
-      expect(other.errors).toContain(`use ${flags[index] ?? ''} to choose another port`);
+      expect(other.stderr).toContain(`use ${flags[index] ?? ''} to choose another port`);
     }
   });
 
@@ -136,7 +136,7 @@ describe('dht node', () => {
     const second = new Program([...args, '--port', String(port), '--listen', '127.0.0.2']);
     await second.waitForLog('Node listening');
     expect(await first.exit).toBe(1);
-    expect(first.errors).toContain('another process, possibly on another machine, has opened the data directory');
+    expect(first.stderr).toContain('another process, possibly on another machine, has opened the data directory');
     expect(second.hasExited).toBe(false);
   });
 
@@ -148,10 +148,10 @@ describe('dht node', () => {
     if (text !== null) fs.writeFileSync(path.join(directory, 'secret'), text);
     const program = new Program(['node', ...ANY_PORTS, '--cluster-secret-file', 'secret']);
     expect(await program.exit).toBe(2);
-    expect(program.errors).toContain(message);
-    expect(program.errors).toContain('DHT_ERR_SETTING_INVALID');
-    expect(program.errors).not.toContain('"advice"');
-    if (text !== null) expect(program.errors).not.toContain(text);
+    expect(program.stderr).toContain(message);
+    expect(program.stderr).toContain('DHT_ERR_SETTING_INVALID');
+    expect(program.stderr).not.toContain('"advice"');
+    if (text !== null) expect(program.stderr).not.toContain(text);
   });
 });
 
@@ -172,10 +172,10 @@ describe('a cluster started without a configured secret', () => {
       level: 'warn',
       detail: expect.stringContaining('Copy cluster-secret from') as unknown,
     });
-    expect(unauthenticated.errors).not.toContain('openssl');
+    expect(unauthenticated.stderr).not.toContain('openssl');
     const second = new Program(['node', ...ANY_PORTS, ...join]);
     await second.waitForLog('Ready');
-    expect(unauthenticated.errors).not.toContain('"Ready"');
+    expect(unauthenticated.stderr).not.toContain('"Ready"');
     const { adminPort } = await first.waitForLog('Node listening');
     const ring = (await (await fetch(`http://127.0.0.1:${String(adminPort)}/v1/ring`)).json()) as {
       members: unknown[];
@@ -230,15 +230,15 @@ describe('a gateway with tokens and a certificate', () => {
     const put = new Program(['put', 'hello.txt'], environment);
     expect(await put.exit).toBe(0);
     const get = new Program(['get', 'hello.txt', '-o', '-'], environment);
-    expect([await get.exit, get.output]).toEqual([0, 'hello\n']);
+    expect([await get.exit, get.stdout]).toEqual([0, 'hello\n']);
     const unauthenticated = new Program(['get', 'hello.txt', '-o', '-'], { ...environment, DHT_TOKEN: '' });
-    expect([await unauthenticated.exit, unauthenticated.output]).toEqual([1, '']);
-    expect(unauthenticated.errors).toContain('DHT_ERR_UNAUTHORIZED');
+    expect([await unauthenticated.exit, unauthenticated.stdout]).toEqual([1, '']);
+    expect(unauthenticated.stderr).toContain('DHT_ERR_UNAUTHORIZED');
     const clientWithoutCa = new Program(['get', 'hello.txt', '-o', '-'], { ...environment, NODE_EXTRA_CA_CERTS: '' });
-    expect([await clientWithoutCa.exit, clientWithoutCa.output]).toEqual([5, '']);
-    expect(clientWithoutCa.errors).toContain('self-signed certificate');
-    expect(node.errors).toContain('"user":"anna"');
-    expect(node.errors).not.toContain('anna-token');
+    expect([await clientWithoutCa.exit, clientWithoutCa.stdout]).toEqual([5, '']);
+    expect(clientWithoutCa.stderr).toContain('self-signed certificate');
+    expect(node.stderr).toContain('"user":"anna"');
+    expect(node.stderr).not.toContain('anna-token');
   }, 60_000);
 
   test('reloads tokens and the certificate without a restart', async () => {
@@ -249,10 +249,10 @@ describe('a gateway with tokens and a certificate', () => {
     fs.writeFileSync(path.join(directory, 'cert.pem'), RENEWED_CERTIFICATE);
     fs.writeFileSync(path.join(directory, 'key.pem'), RENEWED_CERTIFICATE_KEY);
     fs.writeFileSync(path.join(directory, 'hello.txt'), 'hello\n');
-    const countReloads = (): number => node.errors.split('Reloaded files').length - 1;
-    await until(
+    const countReloads = (): number => node.stderr.split('Reloaded files').length - 1;
+    await waitUntil(
       () => countReloads() === 2,
-      () => node.errors,
+      () => node.stderr,
     );
     const put = new Program(['put', 'hello.txt'], {
       DHT_URL: `https://localhost:${String(httpPort)}`,
@@ -265,7 +265,7 @@ describe('a gateway with tokens and a certificate', () => {
   test.each([
     ['tokens', 'contains a short token', 'anna:short', 'DHT_ERR_SETTING_INVALID'],
     ['tokens', 'is missing', null, 'ENOENT'],
-    ['key.pem', 'does not match the certificate', OTHER_KEY, 'DHT_ERR_SETTING_INVALID'],
+    ['key.pem', 'does not match the certificate', MISMATCHED_KEY, 'DHT_ERR_SETTING_INVALID'],
     ['cert.pem', 'is not a certificate', 'nonsense', 'DHT_ERR_SETTING_INVALID'],
     ['cert.pem', 'is missing', null, 'ENOENT'],
   ])('fails to start if the file %s %s', async (file, _problem, text, message) => {
@@ -273,8 +273,8 @@ describe('a gateway with tokens and a certificate', () => {
     else fs.writeFileSync(path.join(directory, file), text);
     const node = new Program(['node', ...ANY_PORTS, ...SECURITY_FLAGS]);
     expect(await node.exit).toBe(2);
-    expect(node.errors).toContain(message);
-    expect(node.errors).not.toMatch(/anna:short|PRIVATE KEY/);
+    expect(node.stderr).toContain(message);
+    expect(node.stderr).not.toMatch(/anna:short|PRIVATE KEY/);
   });
 });
 
@@ -300,8 +300,8 @@ describe('dht dev', () => {
     const base = await findFreePorts();
     const dev = new Program(['dev', '--nodes', '2', ...portFlags(base), '--', '--replicas', 'three']);
     expect(await dev.exit).toBe(1);
-    expect(dev.errors).toContain('the cluster failed to start: localhost:');
-    expect(dev.errors).toContain('exited (exit code 2: invalid --replicas "three": expected');
+    expect(dev.stderr).toContain('the cluster failed to start: localhost:');
+    expect(dev.stderr).toContain('exited (exit code 2: invalid --replicas "three": expected');
   });
 
   test('fails with a one-line error if the data directory or a log file cannot be created', async () => {
@@ -315,26 +315,26 @@ describe('dht dev', () => {
         ...portFlags(await findFreePorts()),
       ]);
       expect(await unwritable.exit).toBe(1);
-      expect(unwritable.errors).toBe('dht: /proc/x: cannot create a directory in /proc\n');
+      expect(unwritable.stderr).toBe('dht: /proc/x: cannot create a directory in /proc\n');
     }
     const base = await findFreePorts();
     fs.mkdirSync(path.join(directory, `data/logs/localhost_${base + 1}.log`), { recursive: true });
     const dev = new Program(['dev', '--nodes', '2', ...portFlags(base)]);
     expect(await dev.exit).toBe(1);
-    expect(dev.errors).toContain(`the cluster failed to start: localhost:${base + 1} exited (could not be started:`);
+    expect(dev.stderr).toContain(`the cluster failed to start: localhost:${base + 1} exited (could not be started:`);
     await expect(fetch(`http://localhost:${base + 6}/livez`)).rejects.toThrow('fetch failed');
   });
 
   test('runs a cluster that survives a node crash and restart, and exits cleanly on Ctrl-C', async () => {
     const base = await findFreePorts();
     const dev = new Program(['dev', '--nodes', '3', ...portFlags(base)]);
-    await until(
-      () => dev.output.includes('Ctrl-C stops all nodes') || dev.hasExited,
-      () => dev.output + dev.errors,
+    await waitUntil(
+      () => dev.stdout.includes('Ctrl-C stops all nodes') || dev.hasExited,
+      () => dev.stdout + dev.stderr,
     );
     const gatewayUrl = (index: number): string => `http://localhost:${base + 3 + index}`;
     const adminUrl = (index: number): string => `http://localhost:${base + 6 + index}`;
-    expect(dev.output).toContain(`get demo/hello.txt -o - --url ${gatewayUrl(2)}\n`);
+    expect(dev.stdout).toContain(`get demo/hello.txt -o - --url ${gatewayUrl(2)}\n`);
     expect(fs.statSync(path.join(directory, 'data/cluster-secret')).mode & 0o777).toBe(0o600);
     expect(await (await fetch(`${adminUrl(0)}/v1/node`)).json()).toMatchObject({
       transport: 'tls-psk',
@@ -343,9 +343,9 @@ describe('dht dev', () => {
 
     // SIGHUP is ignored when the output is not a terminal, as under nohup.
     dev.process.kill('SIGHUP');
-    const run = async (...args: string[]): Promise<{ code: number | string; output: string; errors: string }> => {
+    const run = async (...args: string[]): Promise<{ code: number | string; stdout: string; errors: string }> => {
       const program = new Program(args);
-      return { code: await program.exit, output: program.output, errors: program.errors };
+      return { code: await program.exit, stdout: program.stdout, errors: program.stderr };
     };
     fs.writeFileSync(path.join(directory, 'hello.txt'), 'hello, ring\n');
     expect(await run('put', 'hello.txt', '--name', 'greetings/hello.txt', '--url', gatewayUrl(0))).toMatchObject({
@@ -353,7 +353,7 @@ describe('dht dev', () => {
     });
     expect(await run('get', 'greetings/hello.txt', '--url', gatewayUrl(1))).toMatchObject({
       code: 0,
-      output: 'greetings/hello.txt  12 B\n',
+      stdout: 'greetings/hello.txt  12 B\n',
     });
     expect(fs.readFileSync(path.join(directory, 'greetings/hello.txt'), 'utf8')).toBe('hello, ring\n');
     expect(await run('get', 'none', '--url', gatewayUrl(1))).toMatchObject({ code: 4 });
@@ -362,28 +362,28 @@ describe('dht dev', () => {
       members: unknown[];
     };
     expect(view.members).toHaveLength(3);
-    const pid = new RegExp(`localhost:${base + 2} .* (\\d+)\n`).exec(dev.output)?.[1];
+    const pid = new RegExp(`localhost:${base + 2} .* (\\d+)\n`).exec(dev.stdout)?.[1];
     const second = await run('dev', '--nodes', '3', ...portFlags(base));
-    expect(second).toMatchObject({ code: 1, output: '' });
+    expect(second).toMatchObject({ code: 1, stdout: '' });
     expect(second.errors).toContain(`ports are in use: ${base} (`);
     if (process.platform === 'linux') expect(second.errors).toMatch(new RegExp(`kill [\\d ]*\\b${pid ?? ''}\\b`));
     expect((await fetch(`${adminUrl(2)}/readyz`)).status).toBe(200);
     process.kill(Number(pid), 'SIGKILL');
-    await until(
-      () => dev.errors.includes('Restart it with:'),
-      () => dev.errors,
+    await waitUntil(
+      () => dev.stderr.includes('Restart it with:'),
+      () => dev.stderr,
     );
     expect(await run('get', 'greetings/hello.txt', '-o', '-', '--url', gatewayUrl(0))).toMatchObject({
       code: 0,
-      output: 'hello, ring\n',
+      stdout: 'hello, ring\n',
     });
 
-    const restartCommand = / {2}(\S+ .*--bootstrap-expect 3)\n/.exec(dev.errors)?.[1]?.split(' ') ?? [];
+    const restartCommand = / {2}(\S+ .*--bootstrap-expect 3)\n/.exec(dev.stderr)?.[1]?.split(' ') ?? [];
     expect(path.resolve(directory, restartCommand[1] ?? '')).toBe(MAIN);
     new Program(restartCommand.slice(2));
-    await until(
+    await waitUntil(
       async () => (await fetch(`${adminUrl(2)}/readyz`).catch(() => null))?.status === 200,
-      () => dev.errors,
+      () => dev.stderr,
     );
     expect(await run('rm', 'greetings/hello.txt', '--url', gatewayUrl(2))).toMatchObject({ code: 0 });
 

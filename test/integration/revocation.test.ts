@@ -7,7 +7,7 @@ import type { UserPermission } from '../../src/model/access/actions.ts';
 import type { Role } from '../../src/model/access/principal.ts';
 import { FairSemaphore } from '../../src/common/pacing/fair-semaphore.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
-import { signedHeaders } from '../support/sign-request.ts';
+import { buildSignedHeaders } from '../support/sign-request.ts';
 
 type Request = readonly [method: string, target: string, body: string];
 type Revocation = 'key' | 'grant' | 'role' | 'policy' | 'none';
@@ -74,7 +74,7 @@ async function sendWithRevocation(
     ...(path.startsWith('/v1')
       ? { authorization: `Bearer ${credential.id}:${credential.secret}` }
       : operation !== 'PostObject' &&
-        signedHeaders(credential, { method, host: gateway.host, path, query, body, headers: {} })),
+        buildSignedHeaders(credential, { method, host: gateway.host, path, query, body, headers: {} })),
   };
   const pendingRequest = request(`http://${gateway.host}${target}`, { method, headers, agent: false });
   const outcome = new Promise<boolean>((resolve) => {

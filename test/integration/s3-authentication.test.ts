@@ -3,7 +3,7 @@ import { createHmac, hash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { encodeForm, FORM_TYPE, sendRaw, type RawRequest, type RawResponse } from '../support/raw-request.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
-import { signedHeaders, signedQuery } from '../support/sign-request.ts';
+import { buildSignedHeaders, buildPresignedQuery } from '../support/sign-request.ts';
 
 let gateway: S3Gateway;
 let host: string;
@@ -19,7 +19,7 @@ afterAll(() => gateway.stop());
 const send = (method: string, target: string, overrides: Partial<RawRequest> = {}): Promise<RawResponse> =>
   sendRaw(Number(host.split(':')[1]), { method, target, ...overrides, headers: { host, ...overrides.headers } });
 const presign = (method: string, path: string, query: Record<string, string> = {}, signedHost = host): string =>
-  `${path}?${signedQuery(ROOT_KEY, { method, host: signedHost, path }, query)}`;
+  `${path}?${buildPresignedQuery(ROOT_KEY, { method, host: signedHost, path }, query)}`;
 const signV2 = (text: string): string => createHmac('sha1', ROOT_KEY.secret).update(text).digest('base64');
 const headObject = async (path: string) => await gateway.send('HEAD', path);
 const toLatin1 = (text: string): string => Buffer.from(text).toString('latin1');
@@ -27,7 +27,7 @@ const toLatin1 = (text: string): string => Buffer.from(text).toString('latin1');
 describe('Signature Version 4', () => {
   test('a repeated header is signed and applied with its values joined by a comma', async () => {
     const signed = { 'x-amz-meta-list': 'a,b', 'content-type': 'text/plain,x' };
-    const headers = signedHeaders(ROOT_KEY, { method: 'PUT', host, path: '/files/repeated', headers: signed });
+    const headers = buildSignedHeaders(ROOT_KEY, { method: 'PUT', host, path: '/files/repeated', headers: signed });
     const splitHeaders = { ...headers, 'x-amz-meta-list': ['a', 'b'], 'content-type': ['text/plain', 'x'] };
     expect((await send('PUT', '/files/repeated', { headers: splitHeaders })).status).toBe(200);
     expect((await headObject('/files/repeated')).headers).toMatchObject(signed);
@@ -35,7 +35,7 @@ describe('Signature Version 4', () => {
 
   test('metadata that ends in the byte 0xA0 is preserved in headers and in the query', async () => {
     const metadata = { 'x-amz-meta-title': 'voilà' };
-    const headers = signedHeaders(ROOT_KEY, { method: 'PUT', host, path: '/files/header', headers: metadata });
+    const headers = buildSignedHeaders(ROOT_KEY, { method: 'PUT', host, path: '/files/header', headers: metadata });
     await send('PUT', '/files/header', { headers: { ...headers, 'x-amz-meta-title': toLatin1('voilà') } });
     await send('PUT', presign('PUT', '/files/query', metadata));
     for (const path of ['/files/header', '/files/query'])
@@ -89,16 +89,16 @@ describe('Signature Version 4', () => {
 
   test('the /v1 API verifies the payload hash and requires x-dht-* headers to be signed', async () => {
     const request = { method: 'PUT', host, path: '/v1/users/bob', body: '{}' };
-    const headers = signedHeaders(ROOT_KEY, request);
+    const headers = buildSignedHeaders(ROOT_KEY, request);
     expect((await send('PUT', request.path, { headers, body: '{"roles":["own"]}' })).status).toBe(400);
     expect(await gateway.identities.findUser('bob')).toBeNull();
     expect((await send('PUT', request.path, { headers, body: '{}' })).status).toBe(200);
 
-    const form = { ...signedHeaders(ROOT_KEY, { ...request, method: 'POST', path: '/v1/objects' }) };
+    const form = { ...buildSignedHeaders(ROOT_KEY, { ...request, method: 'POST', path: '/v1/objects' }) };
     const upload = { headers: { ...form, 'content-type': FORM_TYPE }, body: encodeForm([], 'files/swapped') };
     expect((await send('POST', '/v1/objects', upload)).status).toBe(400);
 
-    const put = signedHeaders(ROOT_KEY, { ...request, path: '/v1/objects/files/c' });
+    const put = buildSignedHeaders(ROOT_KEY, { ...request, path: '/v1/objects/files/c' });
     const withUnsignedHeader = { headers: { ...put, 'x-dht-meta-a': 'b' }, body: '{}' };
     expect((await send('PUT', '/v1/objects/files/c', withUnsignedHeader)).status).toBe(401);
   });
@@ -202,7 +202,7 @@ describe('POST Object', () => {
       ['x-amz-meta-name', '${filename}'],
     ];
     const response = await post(fields, "dir/$'?à");
-    expect(response.head).toContain(`location: http://${host}/files/up/%24'%3F%C3%A0\r\n`);
+    expect(response.headerText).toContain(`location: http://${host}/files/up/%24'%3F%C3%A0\r\n`);
     expect((await headObject('/files/up/%24%27%3F%C3%A0')).headers['x-amz-meta-name']).toBe(toLatin1("$'?à"));
     expect((await post([['key', '${filename}']], 'evil', [['starts-with', '$key', '$']])).code).toBe('AccessDenied');
   });
@@ -217,8 +217,8 @@ describe('POST Object', () => {
       ['x-amz-checksum-sha1', sha1],
       ['Content-MD5', hash('md5', 'x', 'base64')],
     ]);
-    expect(response.head).toContain('x-amz-server-side-encryption: AES256');
-    expect(response.head).toContain(`x-amz-checksum-sha1: ${sha1}`);
+    expect(response.headerText).toContain('x-amz-server-side-encryption: AES256');
+    expect(response.headerText).toContain(`x-amz-checksum-sha1: ${sha1}`);
     expect((await headObject('/files/confirmed')).headers['x-amz-meta-a']).toBe('1,2');
   });
 
@@ -273,7 +273,7 @@ describe('POST Object', () => {
   test('a POST signed with an Authorization header must match its payload hash', async () => {
     const body = encodeForm([['key', 'hashed']]);
     const headers = {
-      ...signedHeaders(ROOT_KEY, { method: 'POST', host, path: '/files', body }),
+      ...buildSignedHeaders(ROOT_KEY, { method: 'POST', host, path: '/files', body }),
       'content-type': FORM_TYPE,
     };
     const swapped = await send('POST', '/files', { headers, body: encodeForm([['key', 'swapped']]) });

@@ -13,7 +13,7 @@ import {
   type ChecksumAlgorithm,
 } from '../../src/model/objects/checksums.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
-import { signedHeaders, signedQuery } from '../support/sign-request.ts';
+import { buildSignedHeaders, buildPresignedQuery } from '../support/sign-request.ts';
 
 type Fields = Readonly<Record<string, string>>;
 /** Sends `body` with the given checksum header, and returns the S3 error code or "OK". */
@@ -74,7 +74,7 @@ async function sendSignedChunks(
 ): Promise<string> {
   const [path = '', query = ''] = target.split('?');
   const payload = `STREAMING-AWS4-HMAC-SHA256-PAYLOAD${trailer === null ? '' : '-TRAILER'}`;
-  const headers = signedHeaders(ROOT_KEY, {
+  const headers = buildSignedHeaders(ROOT_KEY, {
     method,
     host: gateway.host,
     path,
@@ -105,7 +105,7 @@ async function sendSignedChunks(
 async function sendPresigned(method: string, target: string, body: Buffer, parameters: Fields): Promise<string> {
   const [path = '', query] = target.split('?');
   const allFields = { ...Object.fromEntries(new URLSearchParams(query)), ...parameters };
-  const signed = signedQuery(ROOT_KEY, { method, host: gateway.host, path }, allFields);
+  const signed = buildPresignedQuery(ROOT_KEY, { method, host: gateway.host, path }, allFields);
   return readErrorCode(await gateway.sendWithToken(method, `${path}?${signed}`, { body: new Uint8Array(body) }));
 }
 

@@ -4,7 +4,7 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
-import { signedHeaders, signedQuery } from '../support/sign-request.ts';
+import { buildSignedHeaders, buildPresignedQuery } from '../support/sign-request.ts';
 
 let gateway: S3Gateway;
 
@@ -70,12 +70,12 @@ test('CreateBucket on a bucket that the caller already owns succeeds only in us-
 
 test('a signed Expect header may be removed by a proxy', async () => {
   const request = { method: 'PUT', host: gateway.host, path: '/data/a', headers: { expect: '100-continue' } };
-  const headers = Object.entries(signedHeaders(ROOT_KEY, request)).filter(([name]) => name !== 'expect');
+  const headers = Object.entries(buildSignedHeaders(ROOT_KEY, request)).filter(([name]) => name !== 'expect');
   expect((await gateway.sendWithToken('PUT', '/data/a', { headers: Object.fromEntries(headers) })).status).toBe(200);
 });
 
 function putPresigned(query: Record<string, string>, headers: Record<string, string> = {}): Promise<Response> {
-  const signed = signedQuery(ROOT_KEY, { method: 'PUT', host: gateway.host, path: '/data/a' }, query);
+  const signed = buildPresignedQuery(ROOT_KEY, { method: 'PUT', host: gateway.host, path: '/data/a' }, query);
   return gateway.sendWithToken('PUT', `/data/a?${signed}`, { body: Buffer.from('text'), headers });
 }
 

@@ -344,9 +344,9 @@ describe.each(['false', 'true'])('copying an object onto itself (versioning: %s)
     query = '',
   ): Promise<readonly (string | null)[]> {
     const path = `${await createBucket({ 'x-amz-bucket-object-lock-enabled': isVersioned })}/a`;
-    gateway.registers.before = async (operation, name) => {
+    gateway.registers.beforeOperation = async (operation, name) => {
       if (operation !== 'put' || name !== path.slice(1)) return;
-      gateway.registers.before = () => Promise.resolve();
+      gateway.registers.beforeOperation = () => Promise.resolve();
       await expectOk(method, path, method === 'PUT' ? 'newer' : '');
     };
     const headers = { 'x-amz-copy-source': path + query, 'x-amz-metadata-directive': 'REPLACE', ...conditions };
@@ -392,9 +392,9 @@ test.each(['current', 'noncurrent', 'behind a delete marker'])(
       ...headers,
       'if-match': 'other',
     });
-    gateway.registers.before = async (operation, name) => {
+    gateway.registers.beforeOperation = async (operation, name) => {
       if (operation !== 'put' || name !== path.slice(1)) return;
-      gateway.registers.before = () => Promise.resolve();
+      gateway.registers.beforeOperation = () => Promise.resolve();
       await expectOk('PUT', path, 'newer');
     };
     await expectOk('PUT', path, '', headers);

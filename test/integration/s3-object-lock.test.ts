@@ -215,7 +215,7 @@ test.each([
 ])('%s /bucket%s does not apply to a bucket that is re-created after authorization', async (method, query, body) => {
   const { registers, store } = gateway;
   let reads = 0;
-  registers.before = async (operation, name) => {
+  registers.beforeOperation = async (operation, name) => {
     // The first read is for authorization.
     if (operation !== 'get' || name !== BUCKET_PREFIX + bucket || ++reads !== 2) return;
     await store.buckets.delete(bucket);

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { signedHeaders, signedQuery } from '../support/sign-request.ts';
+import { buildSignedHeaders, buildPresignedQuery } from '../support/sign-request.ts';
 import { ROOT_KEY, S3Gateway, type BearerRequestInit } from '../support/s3-gateway.ts';
 
 const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
@@ -27,7 +27,7 @@ beforeEach(async () => {
 
 test('a presigned URL carries x-amz-* headers in its query', async () => {
   const request = { method: 'PUT', host: gateway.host, path: '/photos/a.txt' };
-  const query = signedQuery(ROOT_KEY, request, {
+  const query = buildPresignedQuery(ROOT_KEY, request, {
     'x-amz-acl': 'public-read',
     'x-amz-meta-camera': 'old one',
     // The checksum of an empty body, which SDKs compute when presigning.
@@ -44,7 +44,7 @@ test('an XML body must match its signed payload hash and Content-MD5', async () 
   const body = '<Delete><Object><Key>a.txt</Key></Object></Delete>';
   await send('PUT', { body: 'hello' });
   const signBody = (text: string): Readonly<Record<string, string>> =>
-    signedHeaders(ROOT_KEY, { method: 'POST', host: gateway.host, path: '/photos', query: 'delete=', body: text });
+    buildSignedHeaders(ROOT_KEY, { method: 'POST', host: gateway.host, path: '/photos', query: 'delete=', body: text });
   const post = async (headers: Readonly<Record<string, string>>): Promise<number> =>
     (await gateway.sendWithToken('POST', '/photos?delete=', { body, headers })).status;
   expect(await post(signBody(body.replace('a.txt', 'b.txt')))).toBe(400);

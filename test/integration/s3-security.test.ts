@@ -6,7 +6,7 @@ import { createHmac } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import type { UserPermission } from '../../src/model/access/actions.ts';
 import { ROOT_KEY, S3Gateway, type BearerRequestInit } from '../support/s3-gateway.ts';
-import { signedQuery } from '../support/sign-request.ts';
+import { buildPresignedQuery } from '../support/sign-request.ts';
 
 const ROOT = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 const SECRET = 'secret-for-tests';
@@ -131,7 +131,7 @@ test('policy conditions apply to headers in the query of a presigned URL', async
   const deny = buildStatement('s3:PutObject', 'photos', { Effect: 'Deny', Condition });
   const [id = '', secret = ''] = WRITER.split(':');
   const target = { method: 'PUT', host: gateway.host, path: '/photos/b.txt' };
-  const query = signedQuery({ id, secret }, target, { 'x-amz-storage-class': 'GLACIER' });
+  const query = buildPresignedQuery({ id, secret }, target, { 'x-amz-storage-class': 'GLACIER' });
   const put = (): Promise<number> => getStatus('PUT', `/photos/b.txt?${query}`, { body: 'x' });
   expect(await put()).toBe(200);
   expect(await withPolicy(deny, put)).toBe(403);
@@ -154,9 +154,9 @@ test('a noncurrent version keeps its own ACL, independent of the current version
 test('list permission does not allow reading a concurrently created object', async () => {
   const { registers } = gateway;
   let reads = 0;
-  registers.before = async (operation, name) => {
+  registers.beforeOperation = async (operation, name) => {
     if (operation !== 'get' || name !== 'photos/new.txt' || ++reads !== 2) return;
-    registers.before = () => Promise.resolve();
+    registers.beforeOperation = () => Promise.resolve();
     await sendAsRoot('PUT', '/photos/new.txt', { body: 'secret' });
   };
   const response = await gateway.sendWithToken('GET', '/photos/new.txt', { key: `lister-key:${SECRET}` });
@@ -168,9 +168,9 @@ test('a read authorized by a public ACL fails if the object is concurrently repl
   const { registers } = gateway;
   await sendAsRoot('PUT', '/photos/open.txt', { body: 'public', headers: { 'x-amz-acl': 'public-read' } });
   let reads = 0;
-  registers.before = async (operation, name) => {
+  registers.beforeOperation = async (operation, name) => {
     if (operation !== 'get' || name !== 'photos/open.txt' || ++reads !== 2) return;
-    registers.before = () => Promise.resolve();
+    registers.beforeOperation = () => Promise.resolve();
     await sendAsRoot('PUT', '/photos/open.txt', { body: 'secret' });
   };
   expect(await getStatus('GET', '/photos/open.txt')).toBe(503);

@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { encodeForm, FORM_TYPE, sendRaw, type RawRequest, type RawResponse } from '../support/raw-request.ts';
 import { NODE_KEY, signRequest, startSecuredNode } from '../support/secured-node.ts';
-import { signedQuery } from '../support/sign-request.ts';
+import { buildPresignedQuery } from '../support/sign-request.ts';
 
 const withForwardedFor = (address: string, request: RawRequest): RawRequest => ({
   ...request,
@@ -66,7 +66,7 @@ test('policies and the Location header honor X-Forwarded-*; the admin port rejec
       withForwardedFor(address, { method: 'POST', target: '/', headers, body: encodeForm([['key', 'a']]) }),
     );
   };
-  expect((await post('192.0.2.1', 'https')).head).toContain('location: https://files.s3.test/a\r\n');
+  expect((await post('192.0.2.1', 'https')).headerText).toContain('location: https://files.s3.test/a\r\n');
   expect((await post('192.0.2.1', 'http')).status).toBe(403);
   expect((await post('192.0.2.1, 198.51.100.1', 'https')).status).toBe(403);
 
@@ -74,7 +74,7 @@ test('policies and the Location header honor X-Forwarded-*; the admin port rejec
     ['localhost', 200],
     ['files.s3.test', 401],
   ] as const) {
-    const target = `/v1/node?${signedQuery(NODE_KEY, { method: 'GET', host, path: '/v1/node' })}`;
+    const target = `/v1/node?${buildPresignedQuery(NODE_KEY, { method: 'GET', host, path: '/v1/node' })}`;
     expect((await sendRaw(ports.admin, { method: 'GET', target, headers: { host } })).status).toBe(status);
   }
 }, 60_000);

@@ -24,7 +24,7 @@ const post = (
     body: Buffer.concat(parts),
     headers: { 'content-type': `multipart/form-data; boundary=${BOUNDARY}`, ...headers },
   });
-const getStoredBody = (name: string): string | undefined => fixture.node.stored.get(name)?.body.toString();
+const getStoredBody = (name: string): string | undefined => fixture.node.storedObjects.get(name)?.body.toString();
 type Result = Partial<ProblemJson> & {
   readonly name: string | null;
   readonly size?: number;
@@ -83,7 +83,7 @@ describe('form upload', () => {
       file('other', 'y'),
     );
     expect(results).toMatchObject([{ name, size: 1 }, { name: 'other' }]);
-    expect([...fixture.node.stored.keys()]).toEqual([name, 'other']);
+    expect([...fixture.node.storedObjects.keys()]).toEqual([name, 'other']);
   });
 
   test('accepts an empty file without a trailing CRLF', async () => {
@@ -109,7 +109,7 @@ describe('form upload', () => {
       { name: 'a' },
       { name: null, code: 'DHT_ERR_NAME_EMPTY', outcome: 'not-applied' },
     ]);
-    expect([...fixture.node.stored.keys()]).toEqual(['a']);
+    expect([...fixture.node.storedObjects.keys()]).toEqual(['a']);
   });
 
   test('stores small and large files from fetch byte for byte', async () => {
@@ -121,7 +121,9 @@ describe('form upload', () => {
     expect(results.map(({ name, size }) => [name, size])).toEqual(sizes.map((size) => [`up/load ed/of-${size}`, size]));
     for (const size of sizes)
       expect(
-        fixture.node.stored.get(`up/load ed/of-${size}`)?.body.equals(Buffer.alloc(size, `${size} \r\n--${BOUNDARY}`)),
+        fixture.node.storedObjects
+          .get(`up/load ed/of-${size}`)
+          ?.body.equals(Buffer.alloc(size, `${size} \r\n--${BOUNDARY}`)),
       ).toBe(true);
   });
 
@@ -154,7 +156,7 @@ describe('form upload', () => {
     ]);
     expect(results[1]).toMatchObject({ name: 'a/../b', status: 400, outcome: 'not-applied', retryable: false });
     expect(results[4]).toMatchObject({ name: 'good', detail: expect.stringContaining('Rename') as unknown });
-    expect([...fixture.node.stored.keys()]).toEqual(['good', 'last']);
+    expect([...fixture.node.storedObjects.keys()]).toEqual(['good', 'last']);
     expect(getStoredBody('good')).toBe('1');
   });
 
@@ -211,13 +213,13 @@ describe('form upload', () => {
       { name: 'big', code: 'DHT_ERR_TOO_LARGE' },
       { name: 'fits', size: MIB },
     ]);
-    expect([...fixture.node.stored.keys()]).toEqual(['fits']);
+    expect([...fixture.node.storedObjects.keys()]).toEqual(['fits']);
   });
 
   test('accepts at most 10,000 files', async () => {
     const files = Array.from({ length: MAX_FORM_PARTS }, (_, i) => file(`f${i}`, `${i}`));
     expect(await uploadForm(...files)).toHaveLength(MAX_FORM_PARTS);
-    expect(fixture.node.stored.size).toBe(MAX_FORM_PARTS);
+    expect(fixture.node.storedObjects.size).toBe(MAX_FORM_PARTS);
     const response = await post([...files, file('one more', ''), CLOSING_BOUNDARY]);
     const problem = (await response.json()) as Result;
     expect([response.status, problem.code, problem.parts?.length]).toEqual([413, 'DHT_ERR_TOO_LARGE', MAX_FORM_PARTS]);
@@ -312,7 +314,7 @@ describe('malformed or truncated form', () => {
       ),
     ).toMatchObject({ status: 400 });
     expect((await readProblem(await fetch(url(), { method: 'POST' }))).status).toBe(411);
-    expect(fixture.node.stored.size).toBe(0);
+    expect(fixture.node.storedObjects.size).toBe(0);
   });
 
   test.each([
@@ -354,7 +356,7 @@ describe('malformed or truncated form', () => {
     const problem = (await response.json()) as Result;
     expect(problem.code).toBe('DHT_ERR_REQUEST_INVALID');
     expect(problem.parts?.[0]).toMatchObject({ name: 'a', size: 5 });
-    expect([...fixture.node.stored.keys()]).toEqual(['a']);
+    expect([...fixture.node.storedObjects.keys()]).toEqual(['a']);
   });
 
   test('does not store a file that is not followed by a boundary', async () => {
@@ -363,7 +365,7 @@ describe('malformed or truncated form', () => {
       status: 400,
       parts: [{ name: 'a', code: 'DHT_ERR_REQUEST_INVALID', outcome: 'not-applied' }],
     });
-    expect(fixture.node.stored.size).toBe(0);
+    expect(fixture.node.storedObjects.size).toBe(0);
   });
 
   test('does not store a file if the client aborts while sending it', async () => {
@@ -381,7 +383,7 @@ describe('malformed or truncated form', () => {
         'dht_gateway_aborted_transfers_total{transfer="upload"} 1',
       )
     );
-    expect([...fixture.node.stored.keys()]).toEqual(['a']);
+    expect([...fixture.node.storedObjects.keys()]).toEqual(['a']);
     expect(fixture.logLines).toEqual([]);
   });
 });
@@ -414,11 +416,11 @@ describe('fuzzed form', () => {
   test('is parsed identically for any chunking', async () => {
     const random = new SimRandom('form-1');
     for (let run = 0; run < 60; run++) {
-      fixture.node.stored.clear();
+      fixture.node.storedObjects.clear();
       const maxChunkSize = [1, 3, 50, 2000][run % 4] ?? 1;
-      const response = await fixture.sendRaw(encodeChunked(validForm, () => 1 + random.below(maxChunkSize)));
+      const response = await fixture.sendRaw(encodeChunked(validForm, () => 1 + random.intBelow(maxChunkSize)));
       expect(response).toMatch(/^HTTP\/1\.1 207 /);
-      expect([...fixture.node.stored.keys()]).toEqual(['one', 'none', 'two', '€ rates']);
+      expect([...fixture.node.storedObjects.keys()]).toEqual(['one', 'none', 'two', '€ rates']);
       expect(getStoredBody('two')?.length).toBe(5000);
     }
   });
@@ -450,20 +452,21 @@ describe('fuzzed form', () => {
     const statuses = new Map<string, number>();
     for (let run = 0; run < 1500; run++) {
       let form = Buffer.from(validForm);
-      for (let change = random.below(4); change >= 0; change--) {
-        const offset = random.below(form.length);
-        const kind = random.below(4);
-        const fragment = Buffer.from(fragments[random.below(fragments.length)] ?? '', 'latin1');
-        if (kind === 0) form[offset] = random.below(256);
+      for (let change = random.intBelow(4); change >= 0; change--) {
+        const offset = random.intBelow(form.length);
+        const kind = random.intBelow(4);
+        const fragment = Buffer.from(fragments[random.intBelow(fragments.length)] ?? '', 'latin1');
+        if (kind === 0) form[offset] = random.intBelow(256);
         else if (kind === 1) form = Buffer.concat([form.subarray(0, offset), fragment, form.subarray(offset)]);
-        else if (kind === 2) form = Buffer.concat([form.subarray(0, offset), form.subarray(offset + random.below(60))]);
-        else form = Buffer.concat([form.subarray(0, offset), form.subarray(random.below(form.length))]);
+        else if (kind === 2)
+          form = Buffer.concat([form.subarray(0, offset), form.subarray(offset + random.intBelow(60))]);
+        else form = Buffer.concat([form.subarray(0, offset), form.subarray(random.intBelow(form.length))]);
         if (form.length === 0) form = Buffer.from('x');
       }
       const isTruncated = run % 10 === 0;
       const bytes = isTruncated
         ? Buffer.concat([headerBlock(`Content-Length: ${form.length + 1}`), form])
-        : encodeChunked(form, () => 1 + random.below(400));
+        : encodeChunked(form, () => 1 + random.intBelow(400));
       const response = await fixture.sendRaw(bytes, { end: isTruncated });
       const status = response.slice(9, 12);
       statuses.set(status, (statuses.get(status) ?? 0) + 1);

@@ -139,9 +139,9 @@ describe('client disconnect before the response', () => {
       socket.write(`${method} /v1/objects/n HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx`);
       const requests = method === 'PUT' ? fixture.node.puts : fixture.node.deletes;
       while (requests.length === 0) await new Promise((resolve) => setImmediate(resolve));
-      expect(requests[0]?.isAwaited?.()).toBe(true);
+      expect(requests[0]?.isClientWaiting?.()).toBe(true);
       socket.resetAndDestroy();
-      while (requests[0]?.isAwaited?.() !== false) await new Promise((resolve) => setImmediate(resolve));
+      while (requests[0]?.isClientWaiting?.() !== false) await new Promise((resolve) => setImmediate(resolve));
       resolveWrite({ kind: 'precondition-failed', current: null });
       expect((await fixture.fetchObject('other')).status).toBe(404);
     },
@@ -183,13 +183,13 @@ describe('client disconnect before the response', () => {
       end: true,
     });
     while (fixture.node.puts.length === 0) await new Promise((resolve) => setImmediate(resolve));
-    const isAwaited = fixture.node.puts[0]?.isAwaited;
+    const isClientWaiting = fixture.node.puts[0]?.isClientWaiting;
     await new Promise((resolve) => setTimeout(resolve, 50));
-    expect(isAwaited?.()).toBe(true);
+    expect(isClientWaiting?.()).toBe(true);
     clock.offsetMs = 4_000;
-    expect(isAwaited?.()).toBe(true);
+    expect(isClientWaiting?.()).toBe(true);
     clock.offsetMs = 6_000;
-    expect(isAwaited?.()).toBe(false);
+    expect(isClientWaiting?.()).toBe(false);
     resolveWrite({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: '' });
     expect(await responsePromise).toMatch(/^HTTP\/1\.1 503 /);
   });
@@ -295,7 +295,7 @@ describe('parameters', () => {
       expect(response).toContain('"outcome":"not-applied"');
       expect(response).toContain('%3F');
     }
-    expect(fixture.node.stored.get('why')?.body.toString()).toBe('old');
+    expect(fixture.node.storedObjects.get('why')?.body.toString()).toBe('old');
   });
 
   test('a read ignores cache-busting parameters', async () => {

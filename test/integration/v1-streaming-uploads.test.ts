@@ -18,7 +18,7 @@ const putChunked = (name: string, body: Buffer, headers: Record<string, string> 
     duplex: 'half',
     headers,
   } as RequestInit);
-const getStoredBody = (name: string): Buffer | undefined => fixture.node.stored.get(name)?.body;
+const getStoredBody = (name: string): Buffer | undefined => fixture.node.storedObjects.get(name)?.body;
 const waitUntil = async (condition: () => boolean): Promise<void> => {
   while (!condition()) await new Promise((resolve) => setImmediate(resolve));
 };

@@ -3,7 +3,7 @@
  * and layout epoch, and report full replication with no rebalance running.
  */
 import type { NodeView, RingView } from '../../src/node/status/node-service.ts';
-import { until } from './real-ring.ts';
+import { waitUntil } from './real-cluster.ts';
 
 export interface InspectableNode {
   readonly name: string;
@@ -49,7 +49,7 @@ export async function findClusterProblem(
  */
 export async function pollUntilHealthy(findProblem: () => Promise<string | null>, timeoutMs: number): Promise<number> {
   let lastProblem: string | null = null;
-  return await until(
+  return await waitUntil(
     async () => (lastProblem = await findProblem()) === null,
     timeoutMs,
     'the cluster is healthy',

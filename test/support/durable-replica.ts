@@ -1,29 +1,32 @@
 import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import { Replica } from '../../src/kv/replication/replica.ts';
-import { StoreOperations } from '../../src/storage/store-operations.ts';
+import { StoreOperationMetrics } from '../../src/storage/store-operations.ts';
 import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
-import { createStreamOptions, type ReplicaRing, type RingNode } from './replica-ring.ts';
+import { createStreamOptions, type ReplicaCluster, type ReplicaNode } from './replica-cluster.ts';
 
 const SYNC_MS = 5;
 
 /** A replica whose log survives restarts. Supports only records without bodies. */
 export class DurableReplica {
-  readonly #cluster: ReplicaRing;
-  readonly #node: RingNode;
+  readonly #cluster: ReplicaCluster;
+  readonly #node: ReplicaNode;
   readonly #rules: Rules;
   readonly #log: MemoryLog;
   store!: MemoryStore;
   replica!: Replica;
 
-  constructor(cluster: ReplicaRing, node: RingNode, rules: Rules) {
+  constructor(cluster: ReplicaCluster, node: ReplicaNode, rules: Rules) {
     this.#cluster = cluster;
     this.#node = node;
     this.#rules = rules;
     this.#log = new MemoryLog(node.id);
     const { layout } = node.views.view;
-    this.#log.durable = this.#log.records.push({ record: { kind: 'adopt-layout', layout, discards: [] }, body: null });
+    this.#log.durableCount = this.#log.records.push({
+      record: { kind: 'adopt-layout', layout, discards: [] },
+      body: null,
+    });
     this.#start();
   }
 
@@ -37,8 +40,10 @@ export class DurableReplica {
    * Performs an unrelated write. Its fsync also persists an upper bound on promised ballots, so the replica can then
    * make Paxos promises below that bound without another fsync.
    */
-  async write(): Promise<void> {
-    await this.#cluster.clock.until(this.store.saveCaughtUpRanges(this.#node.views.view.layout.epoch, new Set()));
+  async performUnrelatedWrite(): Promise<void> {
+    await this.#cluster.clock.runUntilSettled(
+      this.store.saveCaughtUpRanges(this.#node.views.view.layout.epoch, new Set()),
+    );
   }
 
   #start(): void {
@@ -55,7 +60,7 @@ export class DurableReplica {
         store: this.store,
         caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'no network' }) },
         rules: this.#rules,
-        operations: new StoreOperations(SIM_METER, clock),
+        operations: new StoreOperationMetrics(SIM_METER, clock),
         onMissingBody: () => undefined,
       },
       {
@@ -63,7 +68,7 @@ export class DurableReplica {
         bodyFetchTimeoutMs: streamOptions.callTimeoutMs,
         bodyHedgeDelayMs: 20,
         pendingDownloads: { tasksMax: 4, waitMs: 1_000 },
-        hotKeys: { entriesPerKeyMax: 20, totalMax: 1_000 },
+        hotKeys: { entriesPerKeyMax: 20, totalEntriesMax: 1_000 },
       },
     );
   }

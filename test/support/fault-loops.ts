@@ -29,7 +29,7 @@ export abstract class FaultLoops {
   /** Runs until the injector is stopped, then clears all faults. */
   abstract run(): Promise<void>;
 
-  end(): void {
+  stop(): void {
     this.#isStopped = true;
   }
 
@@ -70,7 +70,7 @@ export abstract class FaultLoops {
       const isHealthy = await waitUntilHealthy().then(
         () => true,
         (error: Error) => {
-          this.note(`${skipMessage}: ${error.message}`);
+          this.logEvent(`${skipMessage}: ${error.message}`);
           return false;
         },
       );
@@ -82,10 +82,10 @@ export abstract class FaultLoops {
 
   protected recordFault(kind: string, event: string): void {
     this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
-    this.note(`${kind} ${event}`);
+    this.logEvent(`${kind} ${event}`);
   }
 
-  protected note(event: string): void {
+  protected logEvent(event: string): void {
     this.#logEvent(event);
   }
 

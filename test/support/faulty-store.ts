@@ -41,11 +41,11 @@ export class FaultyStore extends MemoryStore {
     this.#syncs = syncs;
   }
 
-  hold(): void {
+  pauseSyncs(): void {
     this.#syncs.pending ??= [];
   }
 
-  sync(): void {
+  resumeSyncs(): void {
     const pendingSyncs = this.#syncs.pending ?? [];
     this.#syncs.pending = null;
     for (const completeSync of pendingSyncs) completeSync();
@@ -69,7 +69,9 @@ export class FaultyStore extends MemoryStore {
   }
 
   override checkCapacity(key: ObjectKey): DhtError | null {
-    return this.isIndexFull && this.head(key) === null ? new DhtError('DHT_ERR_INDEX_FULL', 'Index is full.') : null;
+    return this.isIndexFull && this.getSummary(key) === null
+      ? new DhtError('DHT_ERR_INDEX_FULL', 'Index is full.')
+      : null;
   }
 
   override stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
@@ -78,9 +80,12 @@ export class FaultyStore extends MemoryStore {
   }
 
   /** Drops the keys from this replica. An entry without an `accepted` ballot is dropped unconditionally. */
-  override release(entries: readonly { readonly key: ObjectKey; readonly accepted?: Ballot }[]): Promise<void> {
-    return super.release(
-      entries.map(({ key, accepted }) => ({ key, accepted: accepted ?? this.head(key)?.accepted ?? ZERO_BALLOT })),
+  override dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted?: Ballot }[]): Promise<void> {
+    return super.dropRegisters(
+      entries.map(({ key, accepted }) => ({
+        key,
+        accepted: accepted ?? this.getSummary(key)?.accepted ?? ZERO_BALLOT,
+      })),
     );
   }
 

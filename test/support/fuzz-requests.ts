@@ -260,7 +260,7 @@ const JSON_BODIES = [
 export function generateFuzzedRequest(random: SimRandom, port: Port): Buffer {
   const method = pick(random, chance(random, 0.05) ? UNUSUAL_METHODS : METHODS[port]);
   const headers: string[] = chance(random, 0.98) ? ['Host: x'] : [];
-  for (let remaining = chance(random, 0.5) ? 0 : 1 + random.below(3); remaining > 0; remaining--) {
+  for (let remaining = chance(random, 0.5) ? 0 : 1 + random.intBelow(3); remaining > 0; remaining--) {
     const name = pick(random, Object.keys(HEADERS));
     headers.push(`${name}: ${pick(random, HEADERS[name] ?? [])}`);
   }
@@ -302,37 +302,37 @@ function generatePath(random: SimRandom, port: Port, isForm: boolean): string {
 
 function generateQuery(random: SimRandom): string {
   const parts = Array.from(
-    { length: chance(random, 0.8) ? 0 : 1 + random.below(3) },
+    { length: chance(random, 0.8) ? 0 : 1 + random.intBelow(3) },
     () => `${pick(random, PARAMETERS)}${pick(random, ['=', '=', '=', '', '=='])}${pick(random, VALUES)}`,
   );
   return parts.length === 0 ? '' : `?${parts.join('&')}`;
 }
 
 function generateForm(random: SimRandom): string {
-  const parts = Array.from({ length: random.below(4) }, () => `--b\r\n${pick(random, FORM_PARTS)}\r\n`);
+  const parts = Array.from({ length: random.intBelow(4) }, () => `--b\r\n${pick(random, FORM_PARTS)}\r\n`);
   return `${parts.join('')}${chance(random, 0.9) ? '--b--\r\n' : ''}`;
 }
 
 /** Encodes the body for the wire and appends the matching framing header to `headers`. */
 function frameBody(random: SimRandom, body: string, headers: string[]): string {
-  const kind = random.below(40);
+  const kind = random.intBelow(40);
   if (kind >= 12) {
     headers.push(
       'Content-Length: ' +
-        `${kind === 12 ? body.length + random.below(10) : kind === 13 ? Math.max(0, body.length - 1) : body.length}`,
+        `${kind === 12 ? body.length + random.intBelow(10) : kind === 13 ? Math.max(0, body.length - 1) : body.length}`,
     );
     return body;
   }
   headers.push('Transfer-Encoding: chunked');
   const chunks: string[] = [];
   for (let offset = 0; offset < body.length;) {
-    const chunk = body.slice(offset, offset + 1 + random.below(kind === 0 ? 20_000 : body.length));
+    const chunk = body.slice(offset, offset + 1 + random.intBelow(kind === 0 ? 20_000 : body.length));
     chunks.push(`${chunk.length.toString(16)}${chance(random, 0.1) ? ';a="b"' : ''}\r\n${chunk}\r\n`);
     offset += chunk.length;
   }
   if (kind === 1)
     chunks.splice(
-      random.below(chunks.length + 1),
+      random.intBelow(chunks.length + 1),
       0,
       pick(random, ['x\r\n', '-1\r\n', 'ffffffffffffffffff\r\n', '5\r\nab\r\n', '\r\n', '0x1\r\na\r\n']),
     );

@@ -11,7 +11,7 @@ import type {
 } from '../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
-import { createSingleRangeLayout, ReplicaRing, type RingNode } from './replica-ring.ts';
+import { createSingleRangeLayout, ReplicaCluster, type ReplicaNode } from './replica-cluster.ts';
 import { buildStreamingPut } from './builders.ts';
 
 /** Limits small enough for a test to inspect every chunk. */
@@ -20,8 +20,8 @@ export const SMALL_BODY_LIMITS: BodyLimits = { ...BODY_LIMITS, inlineBytesMax: 1
 export const KEY = objectKey('n', 48);
 
 /** Creates nodes a to d, of which a, b and c are the replicas. */
-export const createLargeBodyRing = (): ReplicaRing =>
-  new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, SMALL_BODY_LIMITS);
+export const createLargeBodyCluster = (): ReplicaCluster =>
+  new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, SMALL_BODY_LIMITS);
 
 export function generateBytes(length: number, salt = 1): Buffer {
   return Buffer.from(Array.from({ length }, (_, i) => (i * 7 + salt * 13 + (i >> 5)) & 255));
@@ -50,7 +50,7 @@ export class TestSource implements BodySource {
 
 /** Starts a streamed PUT. The caller must advance the clock. */
 export function startPut(
-  node: RingNode,
+  node: ReplicaNode,
   source: BodySource,
   overrides: Partial<PutStreamRequest> = {},
 ): Promise<PutOutcome> {
@@ -58,36 +58,36 @@ export function startPut(
 }
 
 export function putBytes(
-  cluster: ReplicaRing,
-  node: RingNode,
+  cluster: ReplicaCluster,
+  node: ReplicaNode,
   bytes: Buffer,
   overrides: Partial<PutStreamRequest> = {},
 ): Promise<PutOutcome> {
-  return cluster.clock.until(startPut(node, new TestSource(bytes, 20), overrides));
+  return cluster.clock.runUntilSettled(startPut(node, new TestSource(bytes, 20), overrides));
 }
 
 export async function getExisting(
-  cluster: ReplicaRing,
-  node: RingNode,
+  cluster: ReplicaCluster,
+  node: ReplicaNode,
 ): Promise<Extract<GetOutcome, { kind: 'found' }>> {
-  const outcome = await cluster.clock.until(
+  const outcome = await cluster.clock.runUntilSettled(
     node.coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
   );
   if (outcome.kind !== 'found') throw new Error(outcome.kind);
   return outcome;
 }
 
-export async function readAll(cluster: ReplicaRing, reader: BodyReader): Promise<Buffer> {
+export async function readAll(cluster: ReplicaCluster, reader: BodyReader): Promise<Buffer> {
   const chunks: Buffer[] = [];
   for (;;) {
-    const chunk = await cluster.clock.until(reader.next());
+    const chunk = await cluster.clock.runUntilSettled(reader.next());
     if (chunk === null) return Buffer.concat(chunks);
     chunks.push(chunk);
   }
 }
 
 /** Fires timers until the condition holds. Throws after `maxSteps` timers. */
-export async function until(cluster: ReplicaRing, condition: () => boolean, maxSteps = 1000): Promise<void> {
+export async function advanceUntil(cluster: ReplicaCluster, condition: () => boolean, maxSteps = 1000): Promise<void> {
   for (let i = 0; i < maxSteps; i++) {
     await nextTick();
     if (condition()) return;
@@ -97,8 +97,8 @@ export async function until(cluster: ReplicaRing, condition: () => boolean, maxS
 }
 
 /** Returns the body ID in the node's accepted record. */
-export function getBodyId(node: RingNode): BodyId {
-  const id = node.store.head(KEY)?.bodyId;
+export function getBodyId(node: ReplicaNode): BodyId {
+  const id = node.store.getSummary(KEY)?.bodyId;
   if (id === undefined || id === null) throw new Error('no body');
   return id;
 }

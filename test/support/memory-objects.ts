@@ -12,7 +12,7 @@ import {
   type OpId,
 } from '../../src/common/domain/ids.ts';
 import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
-import { getResumeBound, encodeCursor, parseCursor, type ListPoint } from '../../src/common/domain/list-cursor.ts';
+import { getResumeBound, encodeCursor, parseCursor, type ListPosition } from '../../src/common/domain/list-cursor.ts';
 import { compareNames } from '../../src/common/domain/name-order.ts';
 import type {
   UpdateMetadataRequest,
@@ -46,12 +46,12 @@ export class MemoryObjects implements ObjectService {
   /** Unix time in milliseconds, used for versions. */
   nowMs = START_MS;
   /** Hook that is awaited before each operation. Tests use it to inject delays and failures. */
-  before: (operation: string, name: string) => Promise<void> = () => Promise.resolve();
+  beforeOperation: (operation: string, name: string) => Promise<void> = () => Promise.resolve();
   #hybridTimestamp = START_MS * 1024;
   #bodyCount = 0;
 
   /** Returns the sorted keys of the live objects. */
-  names(): readonly string[] {
+  listLiveKeys(): readonly string[] {
     return [...this.registers]
       .filter(([, { record }]) => record.kind === 'object')
       .map(([name]) => name)
@@ -59,7 +59,7 @@ export class MemoryObjects implements ObjectService {
   }
 
   async put(request: PutRequest): Promise<PutOutcome> {
-    await this.before('put', request.name);
+    await this.beforeOperation('put', request.name);
     const { body } = request;
     return this.#write(
       request,
@@ -91,7 +91,7 @@ export class MemoryObjects implements ObjectService {
   }
 
   async updateMetadata(request: UpdateMetadataRequest): Promise<PutOutcome> {
-    await this.before('updateMetadata', request.name);
+    await this.beforeOperation('updateMetadata', request.name);
     const { current } = request;
     const condition = { kind: 'version', versions: [current.version] } as const;
     const body = this.registers.get(request.name)?.body ?? Buffer.alloc(0);
@@ -99,7 +99,7 @@ export class MemoryObjects implements ObjectService {
   }
 
   async delete(request: DeleteRequest): Promise<DeleteOutcome> {
-    await this.before('delete', request.name);
+    await this.beforeOperation('delete', request.name);
     const current = this.registers.get(request.name)?.record ?? null;
     if (!isConditionMet(request.condition, current))
       return { kind: 'precondition-failed', current: getVersion(current) };
@@ -112,7 +112,7 @@ export class MemoryObjects implements ObjectService {
   }
 
   async get({ name, wantBody }: GetRequest): Promise<GetOutcome> {
-    await this.before('get', name);
+    await this.beforeOperation('get', name);
     const entry = this.registers.get(name);
     if (entry?.record.kind !== 'object') return { kind: 'absent' };
     const { record, body } = entry;
@@ -126,7 +126,7 @@ export class MemoryObjects implements ObjectService {
   }
 
   async list(request: ListRequest): Promise<ListOutcome> {
-    await this.before('list', request.prefix);
+    await this.beforeOperation('list', request.prefix);
     const { prefix, delimiter, limit, cursor, records = 'none' } = request;
     const cursorPosition = cursor === null ? null : parseCursor(cursor);
     if (cursor !== null && cursorPosition === null) throw new Error('Invalid cursor.');
@@ -138,8 +138,8 @@ export class MemoryObjects implements ObjectService {
     };
     const objects = [];
     const commonPrefixes: string[] = [];
-    let last: ListPoint = { kind: 'name', text: '' };
-    for (const name of this.names().filter(isInRange)) {
+    let last: ListPosition = { kind: 'name', text: '' };
+    for (const name of this.listLiveKeys().filter(isInRange)) {
       const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
       const commonPrefix =
         delimiterIndex < 0 || delimiter === null ? null : name.slice(0, delimiterIndex + delimiter.length);

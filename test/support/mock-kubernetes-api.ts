@@ -52,7 +52,7 @@ export class MockApi {
     });
   }
 
-  write(data: Readonly<Record<string, string>>): void {
+  updateSecret(data: Readonly<Record<string, string>>): void {
     const encoded = Object.fromEntries(
       Object.entries(data).map(([key, value]) => [key, Buffer.from(value).toString('base64')]),
     );

@@ -2,7 +2,7 @@
  * Builds the production object layer on an in-memory key-value store, for tests that control the order of operations.
  */
 import { decide, type Authorization } from '../../src/model/access/decision.ts';
-import { adminUser } from '../../src/model/access/principal.ts';
+import { createAdminUser } from '../../src/model/access/principal.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import { ObjectModel } from '../../src/model/objects/object-model.ts';
@@ -30,7 +30,7 @@ export function createTestObjectStore(
     {
       registers,
       clock: clock ?? new SimClock(new EventQueue()),
-      isAlone: () => clock === undefined,
+      isSingleNode: () => clock === undefined,
       random: new SimRandom(name),
       log: new SimLog(() => undefined, {}),
       owns: () => true,
@@ -43,7 +43,13 @@ export function createTestObjectStore(
 
 /** Returns an authorization for a principal with full access. */
 export function authorizeOwner(bucket: string, key: string): Authorization {
-  const request = { principal: adminUser('test-owner'), action: 's3:PutObject', bucket, key, settings: null } as const;
+  const request = {
+    principal: createAdminUser('test-owner'),
+    action: 's3:PutObject',
+    bucket,
+    key,
+    settings: null,
+  } as const;
   const decision = decide({ ...request, conditionValues: () => [] });
   if (decision.kind !== 'granted') throw new Error('Expected the owner to be authorized.');
   return decision.authorization;

@@ -1,16 +1,16 @@
 /** Returns the resident set size of a process, or 0 if there is no /proc. */
 import { readFile, writeFile } from 'node:fs/promises';
 
-export function residentMiB(pid: number): Promise<number> {
+export function readRssMiB(pid: number): Promise<number> {
   return readStatusMiB(pid, /VmRSS:\s+(\d+)/);
 }
 
 /** Returns the peak resident set size since the process started or the peak was reset. */
-export function peakResidentMiB(pid: number): Promise<number> {
+export function readPeakRssMiB(pid: number): Promise<number> {
   return readStatusMiB(pid, /VmHWM:\s+(\d+)/);
 }
 
-export async function resetPeakResident(pid: number): Promise<void> {
+export async function resetPeakRss(pid: number): Promise<void> {
   await writeFile(`/proc/${pid}/clear_refs`, '5').catch(() => undefined);
 }
 

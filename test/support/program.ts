@@ -26,8 +26,8 @@ export const ANY_PORTS = ['--port', '0', '--http-port', '0', '--admin-port', '0'
 
 export class Program {
   readonly process: ChildProcessWithoutNullStreams;
-  output = '';
-  errors = '';
+  stdout = '';
+  stderr = '';
   readonly exit: Promise<number | string>;
   hasExited = false;
 
@@ -43,8 +43,8 @@ export class Program {
       cwd: directory,
       env: { ...inheritedEnvironment, ...environment },
     });
-    this.process.stdout.on('data', (chunk: Buffer) => (this.output += chunk.toString()));
-    this.process.stderr.on('data', (chunk: Buffer) => (this.errors += chunk.toString()));
+    this.process.stdout.on('data', (chunk: Buffer) => (this.stdout += chunk.toString()));
+    this.process.stderr.on('data', (chunk: Buffer) => (this.stderr += chunk.toString()));
     this.exit = new Promise((resolve) => {
       this.process.on('close', (code, signal) => {
         this.hasExited = true;
@@ -57,16 +57,19 @@ export class Program {
   /** Waits for a JSON log line with this message and returns its fields. */
   async waitForLog(message: string): Promise<Record<string, unknown>> {
     const find = (): string | undefined =>
-      this.errors.split('\n').find((line) => line.includes(`"message":"${message}"`) && line.endsWith('}'));
-    await until(
+      this.stderr.split('\n').find((line) => line.includes(`"message":"${message}"`) && line.endsWith('}'));
+    await waitUntil(
       () => find() !== undefined || this.hasExited,
-      () => this.errors,
+      () => this.stderr,
     );
-    return JSON.parse(find() ?? `{"missing":${JSON.stringify(this.errors)}}`) as Record<string, unknown>;
+    return JSON.parse(find() ?? `{"missing":${JSON.stringify(this.stderr)}}`) as Record<string, unknown>;
   }
 }
 
-export async function until(condition: () => boolean | Promise<boolean>, describeFailure: () => string): Promise<void> {
+export async function waitUntil(
+  condition: () => boolean | Promise<boolean>,
+  describeFailure: () => string,
+): Promise<void> {
   const deadline = performance.now() + WAIT_TIMEOUT_MS;
   while (!(await condition())) {
     if (performance.now() > deadline) throw new Error(`Timed out after ${WAIT_TIMEOUT_MS} ms: ${describeFailure()}`);

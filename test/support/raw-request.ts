@@ -17,7 +17,7 @@ export interface RawResponse {
   /** 0 if the server closed the connection without a response. */
   readonly status: number;
   /** The status line and headers, decoded as Latin-1. */
-  readonly head: string;
+  readonly headerText: string;
   readonly text: string;
   /** The S3 or /v1 error code, or null. */
   readonly code: string | null;
@@ -52,7 +52,7 @@ export function sendRaw(port: number, request: RawRequest): Promise<RawResponse>
       const head = bytes.toString('latin1', 0, end);
       const text = bytes.toString('utf8', end + 4);
       const code = /(?:<Error><Code>|"code": ?")(\w+)/.exec(text)?.[1] ?? null;
-      resolve({ status: Number(head.slice(9, 12)), head, text, code });
+      resolve({ status: Number(head.slice(9, 12)), headerText: head, text, code });
     });
     socket.write(encodeRequest(request));
   });

@@ -10,14 +10,14 @@ export const nodeId = (digit: string): NodeId => digit.repeat(32) as NodeId;
 export const opId = (digit: string): OpId => digit.repeat(32) as OpId;
 export const ballot = (hlc: number, epoch = 1, node = 'a'): Ballot => ({ epoch, hlc, nodeId: nodeId(node) });
 
-export const tombstone = (version: Ballot, ops: readonly OpId[] = []): ObjectRecord => ({
+export const createTombstone = (version: Ballot, ops: readonly OpId[] = []): ObjectRecord => ({
   kind: 'tombstone',
   version,
   historyWatermark: ZERO_BALLOT,
   ops: ops.map((op) => ({ opId: op, version, kind: 'deleted' })),
 });
 
-export const live = (version: Ballot, ops: readonly OpId[] = []): ObjectRecord => ({
+export const createLiveRecord = (version: Ballot, ops: readonly OpId[] = []): ObjectRecord => ({
   kind: 'object',
   version,
   historyWatermark: ZERO_BALLOT,

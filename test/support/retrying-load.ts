@@ -7,7 +7,7 @@ import { Agent, request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 /** How long an operation is retried before it counts as failed. */
-export const RETRY_MS = 10_000;
+export const RETRY_TIMEOUT_MS = 10_000;
 const ATTEMPT_TIMEOUT_MS = 5_000;
 
 export interface LoadReport {
@@ -34,7 +34,7 @@ export function setBearerToken(value: string): void {
 export const sha256Hex = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
 /** Sends one request on a new connection, so that the Service load-balances each attempt separately. */
-export function http(
+export function sendRequest(
   method: string,
   url: string,
   body: Buffer | null = null,
@@ -69,12 +69,12 @@ export async function requestWithRetry(
   method: string,
   url: string,
   body: Buffer | null,
-  retryMs = RETRY_MS,
+  retryMs = RETRY_TIMEOUT_MS,
   onRetry: () => void = () => {},
 ): Promise<LoadResponse> {
   const startedAt = performance.now();
   for (;;) {
-    const response = await http(method, url, body).catch((error: unknown) => String(error));
+    const response = await sendRequest(method, url, body).catch((error: unknown) => String(error));
     if (typeof response !== 'string' && response.status < 500) return response;
     if (performance.now() - startedAt > retryMs) {
       const failure = typeof response === 'string' ? response : `${response.status} ${response.body.toString()}`;
@@ -85,7 +85,7 @@ export async function requestWithRetry(
   }
 }
 
-export class Load {
+export class BackgroundLoad {
   readonly #url: string;
   /** Digest of the last acknowledged write, by key. */
   readonly acknowledged = new Map<string, string>();
@@ -117,14 +117,14 @@ export class Load {
       const name = `${prefix}/${i % 50}`;
       const body = randomBytes(1000 + (i % 3000));
       await this.#measure(async () => {
-        const put = await requestWithRetry('PUT', `${this.#url}/v1/objects/${name}`, body, RETRY_MS, () => {
+        const put = await requestWithRetry('PUT', `${this.#url}/v1/objects/${name}`, body, RETRY_TIMEOUT_MS, () => {
           this.#retries += 1;
         });
         if (put.status > 201) throw new Error(`PUT ${name}: ${put.status} ${put.body.toString()}`);
         this.acknowledged.set(name, sha256Hex(body));
       });
       await this.#measure(async () => {
-        const get = await requestWithRetry('GET', `${this.#url}/v1/objects/${name}`, null, RETRY_MS, () => {
+        const get = await requestWithRetry('GET', `${this.#url}/v1/objects/${name}`, null, RETRY_TIMEOUT_MS, () => {
           this.#retries += 1;
         });
         if (get.status !== 200 || sha256Hex(get.body) !== this.acknowledged.get(name))

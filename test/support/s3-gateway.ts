@@ -21,7 +21,7 @@ import { ObjectModel } from '../../src/model/objects/object-model.ts';
 import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { RecordingMeter } from './recording-meter.ts';
-import { signedHeaders } from './sign-request.ts';
+import { buildSignedHeaders } from './sign-request.ts';
 import { silentLog } from './silent-log.ts';
 import { HTTP_SERVER_OPTIONS } from './builders.ts';
 
@@ -88,18 +88,18 @@ export class S3Gateway {
     );
     const key = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
     const authenticator = new Authenticator(log, {
-      hosts: { own: [], allowed: [] },
-      isOpen: () => false,
+      hosts: { configured: [], allowed: [] },
+      isAuthDisabled: () => false,
       gatewayTokens: () => [],
       operatorToken: () => null,
-      key,
+      findKey: key,
       wallNow: () => clock.wallNow(),
       hostBucket,
       isAdminExposed: false,
     });
     const requestIds = new RequestIds(random);
     const findUser = (name: string): ReturnType<Identities['findUser']> => identities.findUser(name);
-    const service = { store, region: 'us-east-1', findUser, accessKey: key };
+    const service = { store, region: 'us-east-1', findUser, findAccessKey: key };
     const app = createGatewayApp(
       {
         clock,
@@ -165,7 +165,7 @@ export class S3Gateway {
       .toSorted()
       .join('&')
       .replaceAll('\0', '=');
-    const signed = signedHeaders(credential, { method, host: this.host, path, query, body, headers });
+    const signed = buildSignedHeaders(credential, { method, host: this.host, path, query, body, headers });
     const length = 'transfer-encoding' in headers ? {} : { 'content-length': String(Buffer.byteLength(body)) };
     const options = { method, host: '127.0.0.1', port: this.#server.port, path: target, agent: false };
     return new Promise((resolve, reject) => {

@@ -4,7 +4,7 @@
  */
 import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
 import { hash } from 'node:crypto';
-import { must } from '../../src/common/domain/assert.ts';
+import { assertDefined } from '../../src/common/domain/assert.ts';
 import { getOperationPrefix, type OpId } from '../../src/common/domain/ids.ts';
 import { getWriteTag } from '../simulation/harness/workload.ts';
 import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
@@ -27,7 +27,7 @@ import { buildPut } from './builders.ts';
 
 export const KEY_BITS = 48;
 /** One-way network latency. */
-export const TRANSIT_MS = 5;
+export const NETWORK_LATENCY_MS = 5;
 /** Latency of an fsync. */
 export const SYNC_MS = 1;
 const WAIT_TIMEOUT_MS = 60_000;
@@ -45,7 +45,7 @@ export class Scenario {
 
   constructor(rules: Rules, tuning: Partial<NodeTuning> = {}) {
     this.sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 5_000_000, linesMax: 10_000 });
-    const transit = { latencyMinMs: TRANSIT_MS, latencyMaxMs: TRANSIT_MS };
+    const transit = { latencyMinMs: NETWORK_LATENCY_MS, latencyMaxMs: NETWORK_LATENCY_MS };
     this.network = new SimNetwork(
       { clock: this.sim.clock, random: this.sim.random.fork('network') },
       { ...HEALTHY_NETWORK, ...transit },
@@ -90,25 +90,25 @@ export class Scenario {
 
   /** Bootstraps a cluster and waits until it is quiescent. */
   async bootstrap(names: readonly string[]): Promise<readonly SimNode[]> {
-    const nodes = names.map((name) => this.add(name, names, names.length));
+    const nodes = names.map((name) => this.addNode(name, names, names.length));
     await this.waitUntilQuiescent();
     return nodes;
   }
 
-  add(name: string, seeds: readonly string[], bootstrapExpect: number): SimNode {
+  addNode(name: string, seeds: readonly string[], bootstrapExpect: number): SimNode {
     const [host = '', port = ''] = name.split(':');
     return this.cluster.add({ host, port: Number(port), seeds, bootstrapExpect });
   }
 
   async waitUntilQuiescent(): Promise<void> {
-    await this.until(
+    await this.waitUntil(
       () => this.cluster.isQuiescent(),
       () => `the cluster is quiescent: ${this.cluster.describeInstability() ?? ''}`,
     );
   }
 
   /** Polls the condition every half millisecond of virtual time. */
-  async until(condition: () => boolean, description: string | (() => string)): Promise<void> {
+  async waitUntil(condition: () => boolean, description: string | (() => string)): Promise<void> {
     if (!(await this.sim.waitUntil(condition, WAIT_TIMEOUT_MS, 0.5)))
       throw new Error(`Timed out waiting until ${typeof description === 'string' ? description : description()}`);
   }
@@ -127,17 +127,17 @@ export class Scenario {
     this.network.heal(b.name, a.name);
   }
 
-  program(node: SimNode): NodeProgram {
-    return must(node.program(), `the process of ${node.name}`);
+  getProgram(node: SimNode): NodeProgram {
+    return assertDefined(node.program(), `the process of ${node.name}`);
   }
 
   /** Returns the names of the object's replicas in preference order, according to this node's layout. */
   findReplicas(name: string, node: SimNode): readonly string[] {
-    const layout = must(this.program(node).layout(), 'a layout');
+    const layout = assertDefined(this.getProgram(node).layout(), 'a layout');
     const { new: replicas } = findReplicaSets(layout, hasher(name, layout.keyBits));
     return replicas.map(
       (nodeId) =>
-        must(
+        assertDefined(
           layout.members.find((member) => member.nodeId === nodeId),
           'a member',
         ).name,
@@ -147,7 +147,7 @@ export class Scenario {
   /** Returns the node with this name. */
   getNode(name: string | undefined): SimNode {
     const node = this.cluster.nodes().find((candidate) => candidate.name === name);
-    return must(node, `node ${String(name)}`);
+    return assertDefined(node, `node ${String(name)}`);
   }
 
   /** Crashes and restarts all the nodes together, and waits until the cluster is quiescent. */
@@ -166,7 +166,7 @@ export class Scenario {
       condition: { kind: 'none' },
     });
     const bytes = Buffer.from(body);
-    const outcome = this.program(coordinator).service.objects.put(
+    const outcome = this.getProgram(coordinator).service.objects.put(
       buildPut(name, bytes, { contentType: 'text/plain', condition, opId }),
     );
     return outcome.then((result) => {
@@ -185,7 +185,7 @@ export class Scenario {
       kind: 'delete',
       condition: { kind: 'none' },
     });
-    return this.program(coordinator)
+    return this.getProgram(coordinator)
       .service.objects.delete({ name, condition: { kind: 'none' }, opId })
       .then((result) => {
         this.sim.note('client', `delete ${name} through ${coordinator.name}: ${result.kind}`);
@@ -199,7 +199,7 @@ export class Scenario {
   /** Returns the body as text, or null if the object is absent. Throws if it is unavailable. */
   async get(coordinator: SimNode, name: string): Promise<string | null> {
     const operationIndex = this.#history.invoke(coordinator.name, name, { kind: 'get' });
-    const result = await this.program(coordinator).service.objects.get({
+    const result = await this.getProgram(coordinator).service.objects.get({
       name,
       consistency: 'linearizable',
       wantBody: true,
@@ -217,7 +217,7 @@ export class Scenario {
 
   /** Fails the scenario if the node has an object's metadata without its data. */
   async checkBodies(node: SimNode): Promise<void> {
-    for (const violation of await checkBodies(node.name, this.program(node).store, () => false))
+    for (const violation of await checkBodies(node.name, this.getProgram(node).store, () => false))
       this.sim.fail(violation);
   }
 }

@@ -1,7 +1,7 @@
 /** Starts a real node process with authentication enabled. program.ts stops the process after each test. */
-import { ANY_PORTS, Program, until } from './program.ts';
+import { ANY_PORTS, Program, waitUntil } from './program.ts';
 import { sendRaw, type RawRequest, type RawResponse } from './raw-request.ts';
-import { signedHeaders } from './sign-request.ts';
+import { buildSignedHeaders } from './sign-request.ts';
 
 export const NODE_KEY = { id: 'root', secret: '5d41402abc4b2a76b9719d911017c592e3b0c442' };
 
@@ -21,7 +21,7 @@ export function signRequest(
 ): RawRequest {
   const [path = '', rawQuery = ''] = target.split('?');
   const query = rawQuery.replace(/(^|&)([^=&]+)(?=&|$)/g, '$1$2=');
-  const signed = signedHeaders(NODE_KEY, { method, host: 'localhost', path, query, body, headers });
+  const signed = buildSignedHeaders(NODE_KEY, { method, host: 'localhost', path, query, body, headers });
   return { method, target, body, headers: signed };
 }
 
@@ -42,9 +42,9 @@ export async function startSecuredNode(
     console: Number(line['consolePort']),
   };
   const send: SecuredNode['send'] = (...request) => sendRaw(ports.gateway, signRequest(...request));
-  await until(
+  await waitUntil(
     async () => (await send('PUT', '/files')).status < 500,
-    () => program.errors,
+    () => program.stderr,
   );
   return { program, ports, send };
 }

@@ -13,7 +13,7 @@ const REGION = 'us-east-1';
  *
  * @param headers - Headers to hoist into the query, as SDKs do.
  */
-export function signedQuery(
+export function buildPresignedQuery(
   { id, secret }: SigningKey,
   { method, host, path }: { readonly method: string; readonly host: string; readonly path: string },
   headers: Readonly<Record<string, string>> = {},
@@ -36,7 +36,7 @@ export function signedQuery(
 }
 
 /** Returns the headers of a signed request. `query` must be in canonical form and defaults to empty. */
-export function signedHeaders(
+export function buildSignedHeaders(
   { id, secret }: SigningKey,
   request: {
     readonly method: string;

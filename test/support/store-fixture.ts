@@ -3,8 +3,8 @@
  * of operations.
  */
 import type { Authorization } from '../../src/model/access/decision.ts';
-import { adminUser } from '../../src/model/access/principal.ts';
-import { must } from '../../src/common/domain/assert.ts';
+import { createAdminUser } from '../../src/model/access/principal.ts';
+import { assertDefined } from '../../src/common/domain/assert.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import { encodeAttributes, type Attributes } from '../../src/model/objects/attributes.ts';
@@ -26,7 +26,7 @@ export const WRITE = { ...UNCONDITIONAL, contentType: '', meta: [] } as const;
 export const LEGAL_HOLD = { 'legal-hold': 'ON' } as const;
 const NO_QUORUM = { code: 'DHT_ERR_NO_QUORUM', detail: 'injected failure' } as const;
 
-type Hook = MemoryObjects['before'];
+type Hook = MemoryObjects['beforeOperation'];
 
 export class StoreFixture {
   readonly registers = new MemoryObjects();
@@ -78,8 +78,8 @@ export class StoreFixture {
 
   /** Returns an authorization issued by `node`. It becomes invalid if the bucket is deleted and re-created. */
   async authorize(key = 'a'): Promise<Authorization> {
-    const request = { principal: adminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
-    return must(
+    const request = { principal: createAdminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
+    return assertDefined(
       await this.node.authorizer.authorize(request, await this.node.buckets.get(BUCKET), key),
       'authorization',
     );
@@ -122,7 +122,7 @@ export class StoreFixture {
   }
 
   /** Returns the body of each version ("marker" for a delete marker), sorted by key and then newest first. */
-  async versions(): Promise<(string | null)[]> {
+  async listVersionBodies(): Promise<(string | null)[]> {
     const request = { bucket: BUCKET, prefix: '', delimiter: null, limit: 1000, after: null };
     const { versions } = await listVersions(this.registers, request);
     return await Promise.all(versions.map(async (v) => (v.isMarker ? 'marker' : await this.read(v.versionId, v.key))));
@@ -144,11 +144,11 @@ export class StoreFixture {
   }
 
   /** Runs `action` once, just before the first matching storage operation. */
-  before(matches: (operation: string, name: string) => boolean, action: () => Promise<unknown>): void {
+  runBefore(matches: (operation: string, name: string) => boolean, action: () => Promise<unknown>): void {
     const noopHook: Hook = () => Promise.resolve();
-    this.registers.before = async (operation, name) => {
+    this.registers.beforeOperation = async (operation, name) => {
       if (!matches(operation, name)) return;
-      this.registers.before = noopHook;
+      this.registers.beforeOperation = noopHook;
       await action();
     };
   }
@@ -187,7 +187,7 @@ export async function forEachInterleaving(setUp: () => Promise<Race>): Promise<v
     const { fixture, work, concurrent, check } = await setUp();
     let steps = 0;
     let interleaved: Promise<unknown> | null = null;
-    fixture.before(
+    fixture.runBefore(
       () => steps++ === step,
       () => (interleaved = concurrent()),
     );
@@ -206,7 +206,7 @@ export function createStreamedWrite(body: string) {
 }
 
 /** Returns an enabled rule that matches every object and has only the given actions. */
-export function lifecycleRule(fields: Partial<LifecycleRule>): LifecycleRule {
+export function buildLifecycleRule(fields: Partial<LifecycleRule>): LifecycleRule {
   const filter = { prefix: '', tags: [], sizeAbove: null, sizeBelow: null, form: 'filter' } as const;
   return {
     id: 'rule',

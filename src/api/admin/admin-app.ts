@@ -40,7 +40,7 @@ import { parseObjectName } from '../v1/objects/object-name.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
 import { createHealthChecks, type HealthDeps } from './health.ts';
-import { removeMember, previewChange, type Hosting } from './membership-changes.ts';
+import { removeMember, previewChange, type DeploymentPlatform } from './membership-changes.ts';
 
 export interface MetricsSource {
   readonly contentType: string;
@@ -52,7 +52,7 @@ export interface AdminDeps extends HealthDeps {
   readonly metrics: MetricsSource;
   readonly requestIds: RequestIds;
   readonly access: Authenticator;
-  readonly hosting: Hosting;
+  readonly hosting: DeploymentPlatform;
   readonly signInLinks: SignInLinks;
   /** Returns the administrator's access key ID, or null if none is configured on this node. */
   readonly adminKeyId: () => string | null;
@@ -185,11 +185,11 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
 function explainPlacement(node: NodeService, req: IncomingMessage): Promise<ExplanationJson> {
   const parsed = parseObjectName(getRawQueryValue(parseRequestTarget(req.url ?? '').query, 'name') ?? '');
   if (parsed.kind === 'rejected') throw new DhtError(parsed.code, parsed.detail);
-  return node.explain(parsed.name);
+  return node.explainPlacement(parsed.name);
 }
 
 function createSignInLink(deps: AdminDeps, req: IncomingMessage): SignInLinkJson {
-  if (deps.access.isOpen) return { path: '/' };
+  if (deps.access.isAuthDisabled) return { path: '/' };
   const keyId = deps.adminKeyId();
   if (keyId === null) throw new DhtError('DHT_ERR_CONFLICT', 'No administrator access key is configured on this node.');
   getAudit(req)?.set({ targetAccessKeyId: keyId });

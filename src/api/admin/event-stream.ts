@@ -51,7 +51,9 @@ export class EventStreams {
     };
     write(`retry: ${RETRY_MS}\n\n`);
     const lastId = req.headers['last-event-id'];
-    for (const event of node.events.after(typeof lastId === 'string' && EVENT_ID_PATTERN.test(lastId) ? lastId : null))
+    for (const event of node.events.listEventsAfter(
+      typeof lastId === 'string' && EVENT_ID_PATTERN.test(lastId) ? lastId : null,
+    ))
       write(formatEvent(event));
     const unsubscribe = node.events.subscribe((event) => {
       write(formatEvent(event));

@@ -7,7 +7,7 @@ import { validateQuery, type JsonRequest } from '../http/json-requests.ts';
 import { previewQuery, type removeMemberBody } from '../request-schemas.ts';
 
 /** Describes how nodes are added and removed in the deployment environment, such as Kubernetes. */
-export interface Hosting {
+export interface DeploymentPlatform {
   /**
    * Returns the next node to add and the command that starts it. The command contains no secrets.
    *
@@ -34,7 +34,7 @@ export interface NextNode {
 export type Removal = { readonly command: string } | { readonly refusal: string };
 
 export async function previewChange(
-  hosting: Hosting,
+  hosting: DeploymentPlatform,
   node: NodeService,
   { req }: JsonRequest<undefined>,
 ): Promise<PreviewJson> {
@@ -42,14 +42,14 @@ export async function previewChange(
   const members = node.ring().members.map(({ name }) => name);
   if (add !== undefined) {
     const { name, ...instructions } = hosting.describeNextNode(add, members);
-    return { ...(await node.preview({ kind: 'add', name })), ...instructions };
+    return { ...(await node.previewChange({ kind: 'add', name })), ...instructions };
   }
-  const preview = await node.preview({ kind: 'remove', name: remove });
+  const preview = await node.previewChange({ kind: 'remove', name: remove });
   return { ...preview, command: null, ...hosting.describeRemoval(remove, members) };
 }
 
 export async function removeMember(
-  hosting: Hosting,
+  hosting: DeploymentPlatform,
   node: NodeService,
   { req, body: { member } }: JsonRequest<z.infer<typeof removeMemberBody>>,
 ): Promise<RingJson> {

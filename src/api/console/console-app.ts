@@ -73,7 +73,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     random,
     documents,
     findKey: (id) => access.findKey(id),
-    isOpen: () => access.isOpen,
+    isAuthDisabled: () => access.isAuthDisabled,
     throttle: access.throttle,
   });
   const app = createExpressApp(requestIds);
@@ -107,7 +107,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     // In the public API, the operator role is named "run", and `isOpen` means that authentication is disabled.
     const mayRun = (await access.checkRole(req, 'run', requestId)).kind === 'allowed';
     const user = key && { name: key.user.name, roles: key.user.roles, mayCreateBuckets: key.user.mayCreateBuckets };
-    const session: SessionJson = { isOpen: access.isOpen, user, mayRun };
+    const session: SessionJson = { isOpen: access.isAuthDisabled, user, mayRun };
     sendText(res, 200, 'application/json', JSON.stringify(session), requestId, headers);
   };
   const attachUser = (req: IncomingMessage, key: ResolvedAccessKey | null): void => {
@@ -155,7 +155,8 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     getAudit(req)?.set({ operation: 'CreateShareLink' });
     const key = await sessions.authenticate(req);
     recordKeyInAudit(req, key);
-    if (key === null && !access.isOpen) throw new DhtError('DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.');
+    if (key === null && !access.isAuthDisabled)
+      throw new DhtError('DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.');
     const body = validate(shareLinkBody, await readJsonBody(req, res));
     const object = parseSharedObject(body.path);
     getAudit(req)?.set(object);
@@ -176,7 +177,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   const forward = async (req: IncomingMessage, res: ServerResponse, target: RequestListener): Promise<void> => {
     const key = await sessions.authenticate(req);
     attachUser(req, key);
-    if (key === null && !access.isOpen)
+    if (key === null && !access.isAuthDisabled)
       return sendProblem(req, res, 'DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.', requestIds.next());
     if (key !== null) {
       // A bucket's CORS rules must not let another origin read responses that the cookie authorized.

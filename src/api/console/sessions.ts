@@ -27,7 +27,7 @@ export interface SessionsDeps {
   /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
   readonly findKey: (id: string) => Promise<ResolvedAccessKey | null>;
   /** Whether authentication is disabled ("open" mode). If so, an invalid cookie is not audited as a denied request. */
-  readonly isOpen: () => boolean;
+  readonly isAuthDisabled: () => boolean;
   readonly throttle?: SignInThrottle | undefined;
 }
 
@@ -146,11 +146,11 @@ export class Sessions {
   }
 
   #findAndAuditKey(req: IncomingMessage, id: string): Promise<ResolvedAccessKey | null> {
-    return this.#deps.isOpen() ? this.#deps.findKey(id) : findAndAuditKey(req, id, this.#deps.findKey);
+    return this.#deps.isAuthDisabled() ? this.#deps.findKey(id) : findAndAuditKey(req, id, this.#deps.findKey);
   }
 
   #auditInvalidCookie(req: IncomingMessage): void {
-    if (getCookieValue(req.headers) !== '' && !this.#deps.isOpen()) getAudit(req)?.recordInvalidSession();
+    if (getCookieValue(req.headers) !== '' && !this.#deps.isAuthDisabled()) getAudit(req)?.recordInvalidSession();
   }
 
   /** Applies the sign-in rate limit. A throttled attempt is audited as a denial. */

@@ -19,7 +19,7 @@ import { GatewayMetrics, type Route } from './gateway-metrics.ts';
 import type { RequestIds } from './request-ids.ts';
 import { RequestSlots } from './request-slots.ts';
 import { ResponseMemory } from './response-memory.ts';
-import { withRechecks } from './revocation.ts';
+import { runWithRevocationChecks } from './revocation.ts';
 import { ConcurrencyLimiter } from './concurrency-limiter.ts';
 
 /** Limits the total entries of all listings in progress. An entry typically takes 2 KiB, and at most 25 KiB. */
@@ -84,7 +84,14 @@ export class Admission {
       keys: createSemaphore(MAX_BULK_WRITES),
       parts: createSemaphore(MAX_BULK_WRITES),
     };
-    this.#exchangeDeps = { clock, log, metrics, responseMemory: new ResponseMemory(), listedEntries, bulkWrites };
+    this.#exchangeDeps = {
+      clock,
+      log,
+      metrics,
+      responseMemory: new ResponseMemory(),
+      listingSemaphore: listedEntries,
+      bulkWrites,
+    };
   }
 
   begin(req: IncomingMessage, res: ServerResponse, handler: AdmissionHandler): void {
@@ -92,7 +99,7 @@ export class Admission {
     const audit = this.#deps.access.beginAudit(req);
     audit?.set(handler.describe?.() ?? {});
     const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: handler.route });
-    const completion = withRechecks(req, () => this.#admit(exchange, handler)).catch((error: unknown) =>
+    const completion = runWithRevocationChecks(req, () => this.#admit(exchange, handler)).catch((error: unknown) =>
       handler.onError(exchange, error),
     );
     // Audit the request as a client disconnect, unless sending a response has already finished the audit entry.
@@ -118,7 +125,8 @@ export class Admission {
     }
     try {
       const whenDequeued = this.#limiter.begin(client);
-      if (whenDequeued === null || (await exchange.waitFor(whenDequeued))) await handler.serve(exchange, identity);
+      if (whenDequeued === null || (await exchange.waitUntilDequeued(whenDequeued)))
+        await handler.serve(exchange, identity);
     } finally {
       exchange.runDeferredReleases();
       this.#limiter.end();

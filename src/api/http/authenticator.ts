@@ -12,7 +12,7 @@ import {
   ANONYMOUS,
   hasRole,
   getPrincipalName,
-  adminUser,
+  createAdminUser,
   retainsPermissions,
   type Principal,
   type User,
@@ -34,10 +34,10 @@ import { checkCrossSite, type HostNames } from './cross-site.ts';
 import { joinRepeatedHeaders } from './header-values.ts';
 import { getRemoteClient } from './remote-client.ts';
 import { isApiPath, getRequestHost, parseRequestTarget } from './request-target.ts';
-import { recheckInFlight } from './revocation.ts';
+import { registerAccessCheck } from './revocation.ts';
 import type { SignInThrottle } from './sign-in-throttle.ts';
-import { expectPayload } from './signed-body.ts';
-import { maybeSigned, parseSignature, type Payload, type Signature } from './signature.ts';
+import { setExpectedPayload } from './signed-body.ts';
+import { isPossiblySigned, parseSignature, type Payload, type Signature } from './signature.ts';
 
 /**
  * The role that a route requires, by its public name: "see" (viewer) for status, "run" (operator) for membership
@@ -47,7 +47,7 @@ export type RequiredRole = 'see' | 'run' | 'own' | 'open';
 
 export interface AuthenticatorOptions {
   readonly hosts: HostNames;
-  readonly isOpen: () => boolean;
+  readonly isAuthDisabled: () => boolean;
   /**
    * Determines whether authentication is enabled. Returns null if that is already known, and otherwise a promise that
    * resolves once it is known or rejects with a DhtError.
@@ -58,7 +58,7 @@ export interface AuthenticatorOptions {
   /** Returns the token derived from the cluster secret, or null if no secret is available. */
   readonly operatorToken: () => string | null;
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
-  readonly key: (id: string) => Promise<ResolvedAccessKey | null>;
+  readonly findKey: (id: string) => Promise<ResolvedAccessKey | null>;
   readonly wallNow: () => number;
   /** Returns the bucket of a virtual-hosted-style request, or "". */
   readonly hostBucket?: (req: IncomingMessage) => string;
@@ -76,7 +76,7 @@ export interface AuthRejection {
   readonly code: ErrorCode & ('DHT_ERR_UNAUTHORIZED' | 'DHT_ERR_CROSS_SITE' | 'DHT_ERR_TOO_MANY_ATTEMPTS');
   readonly detail: string;
   /** The equivalent error for S3 clients. */
-  readonly s3: S3Error;
+  readonly s3Error: S3Error;
 }
 
 export interface RequestIdentity {
@@ -93,7 +93,7 @@ export type RoleDecision = AuthRejection | { readonly kind: 'allowed'; readonly 
 type LoadUser = () => Promise<User | null | undefined>;
 
 const OPERATOR = 'operator';
-const OPEN_ACCESS_USER = adminUser('anonymous');
+const OPEN_ACCESS_USER = createAdminUser('anonymous');
 
 export class Authenticator {
   readonly #log: Log;
@@ -111,8 +111,8 @@ export class Authenticator {
     return this.#options.audit?.begin(req);
   }
 
-  get isOpen(): boolean {
-    return this.#options.isOpen();
+  get isAuthDisabled(): boolean {
+    return this.#options.isAuthDisabled();
   }
 
   get throttle(): SignInThrottle | undefined {
@@ -131,7 +131,7 @@ export class Authenticator {
 
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
   findKey(id: string): Promise<ResolvedAccessKey | null> {
-    return this.#options.key(id);
+    return this.#options.findKey(id);
   }
 
   authenticate(req: IncomingMessage, requestId: string): Promise<RequestIdentity | AuthRejection> {
@@ -162,9 +162,9 @@ export class Authenticator {
 
   /** Authenticates the request and checks its role. Not for bucket or object routes. */
   async checkRole(req: IncomingMessage, role: RequiredRole, requestId: string): Promise<RoleDecision> {
-    const { isOpen, isAdminExposed, hosts } = this.#options;
+    const { isAuthDisabled: isOpen, isAdminExposed, hosts } = this.#options;
     // A URL presigned for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
-    if (role !== 'open' && maybeSigned(req) && this.#getHostBucket(req) !== '')
+    if (role !== 'open' && isPossiblySigned(req) && this.#getHostBucket(req) !== '')
       return createRejection(
         'DHT_ERR_UNAUTHORIZED',
         new S3Error('AccessDenied', 'The request is signed for a bucket.'),
@@ -205,7 +205,7 @@ export class Authenticator {
       const detail = credential?.isBasicAuth === true ? checkCrossSite(req, this.#options.hosts) : null;
       return detail === null ? createIdentity(user) : rejectCrossSite(detail);
     }
-    if (!this.#options.isOpen())
+    if (!this.#options.isAuthDisabled())
       return credential === null ? createIdentity(ANONYMOUS) : rejectUnauthorized(true, false);
     const detail = checkCrossSite(req, this.#options.hosts);
     return detail === null ? createIdentity(OPEN_ACCESS_USER) : rejectCrossSite(detail);
@@ -216,7 +216,7 @@ export class Authenticator {
   }
 
   #parseSignature(req: IncomingMessage): Signature | S3Error | null {
-    if (!maybeSigned(req)) return null;
+    if (!isPossiblySigned(req)) return null;
     const { method = '', url = '' } = req;
     const joinedHeaders = joinRepeatedHeaders(req);
     const headers = url.startsWith('/') ? joinedHeaders : { ...joinedHeaders, host: getRequestHost(req) };
@@ -231,10 +231,10 @@ export class Authenticator {
 
   async #verifySignature(req: IncomingMessage, signature: Signature): Promise<RequestIdentity | AuthRejection> {
     const { keyId, isPresigned, unverifiedPayload } = signature;
-    const key = await findAndAuditKey(req, keyId, this.#options.key);
+    const key = await findAndAuditKey(req, keyId, this.#options.findKey);
     if (key === null) {
       // S3 clients always sign, so an unknown key is accepted when authentication is disabled.
-      if (!this.#options.isOpen())
+      if (!this.#options.isAuthDisabled())
         return createRejection(
           'DHT_ERR_UNAUTHORIZED',
           new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.', {
@@ -263,13 +263,15 @@ export class Authenticator {
         ),
       );
     applySignature(req, signature, payload);
-    recheckKey(req, key, this.#options.key);
+    abortOnKeyRevocation(req, key, this.#options.findKey);
     return { kind: 'accepted', principal: key.user, payload, isPresigned };
   }
 
   /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
   async #authenticateToken(req: IncomingMessage, credential: PresentedToken): Promise<User | null> {
-    const { user, keyId } = await this.#findTokenUser(credential, (id) => findAndAuditKey(req, id, this.#options.key));
+    const { user, keyId } = await this.#findTokenUser(credential, (id) =>
+      findAndAuditKey(req, id, this.#options.findKey),
+    );
     // A token from the tokens file is accepted with any Basic user name. Throttling must therefore ignore the name, or
     // an attacker could evade it by varying the name.
     const attempt = {
@@ -277,9 +279,9 @@ export class Authenticator {
       keyId: credential.name === null ? keyId : '',
       isValid: user !== null,
     } as const;
-    if (!this.#options.isOpen()) await this.throttle?.check(req, { ...attempt, user: user?.name });
+    if (!this.#options.isAuthDisabled()) await this.throttle?.check(req, { ...attempt, user: user?.name });
     if (user !== null)
-      recheckUser(req, user, async () => (await this.#findTokenUser(credential, this.#options.key)).user);
+      recheckUser(req, user, async () => (await this.#findTokenUser(credential, this.#options.findKey)).user);
     return user;
   }
 
@@ -289,12 +291,12 @@ export class Authenticator {
    */
   async #findTokenUser(
     { token, name }: PresentedToken,
-    findKey: AuthenticatorOptions['key'],
+    findKey: AuthenticatorOptions['findKey'],
   ): Promise<{ readonly user: User | null; readonly keyId: string }> {
     const { operatorToken, gatewayTokens } = this.#options;
     const expectedOperatorToken = operatorToken();
     if (expectedOperatorToken !== null && isSameToken(token, expectedOperatorToken))
-      return { user: adminUser(OPERATOR), keyId: '' };
+      return { user: createAdminUser(OPERATOR), keyId: '' };
     // A secret key must be sent as "ID:SECRET". For a token from the tokens file, the "ID:" prefix is optional.
     const colonIndex = name === null ? token.indexOf(':') : -1;
     const id = name ?? token.slice(0, Math.max(colonIndex, 0));
@@ -312,7 +314,7 @@ export class Authenticator {
 export async function findAndAuditKey(
   req: IncomingMessage,
   id: string,
-  findKey: AuthenticatorOptions['key'],
+  findKey: AuthenticatorOptions['findKey'],
 ): Promise<ResolvedAccessKey | null> {
   const audit = getAudit(req);
   audit?.set({ accessKeyId: redactKeyId(id) });
@@ -322,10 +324,10 @@ export async function findAndAuditKey(
 }
 
 /** Closes the request if its access key is deleted or the key's user loses a permission while it is in flight. */
-export function recheckKey(
+export function abortOnKeyRevocation(
   req: IncomingMessage,
   { id, secret, user }: ResolvedAccessKey,
-  findKey: AuthenticatorOptions['key'],
+  findKey: AuthenticatorOptions['findKey'],
 ): void {
   recheckUser(req, user, async () => {
     const current = await findKey(id);
@@ -334,13 +336,13 @@ export function recheckKey(
 }
 
 function recheckUser(req: IncomingMessage, user: User, reload: LoadUser): void {
-  recheckInFlight(req, 'credential', async () => retainsPermissions(user, await reload()));
+  registerAccessCheck(req, 'credential', async () => retainsPermissions(user, await reload()));
 }
 
 /** Replaces the request's headers, so that no later code can act on a value other than the signed one. */
 function applySignature(req: IncomingMessage, signature: Signature, payload: Payload): void {
   req.headers = signature.headers;
-  expectPayload(req, payload);
+  setExpectedPayload(req, payload);
 }
 
 function rejectIfThrottled(error: unknown): AuthRejection {
@@ -353,7 +355,7 @@ function createIdentity(principal: Principal): RequestIdentity {
 }
 
 function createRejection(code: AuthRejection['code'], s3: S3Error): AuthRejection {
-  return { kind: 'rejected', code, detail: s3.message, s3 };
+  return { kind: 'rejected', code, detail: s3.message, s3Error: s3 };
 }
 
 function rejectUnauthorized(hasCredentials: boolean, needsOperator: boolean): AuthRejection {

@@ -9,7 +9,7 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { USER_PERMISSIONS } from '../../model/access/actions.ts';
-import { adminUser, type User } from '../../model/access/principal.ts';
+import { createAdminUser, type User } from '../../model/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isGuessable } from '../../common/domain/guessable-secret.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
@@ -98,7 +98,7 @@ export function parseAuthorizationToken({ headers: { authorization } }: Incoming
 
 /** Returns the user for a token name. `rights` (permissions) and "see" (the viewer role) are public API names. */
 export function createTokenUser(name: string): User {
-  if (name === ADMIN_TOKEN_NAME) return adminUser(name);
+  if (name === ADMIN_TOKEN_NAME) return createAdminUser(name);
   return {
     kind: 'user',
     name,

@@ -12,7 +12,7 @@ import type { IncomingMessage } from 'node:http';
 
 export interface HostNames {
   /** The host names in this node's configuration. */
-  readonly own: readonly string[];
+  readonly configured: readonly string[];
   /**
    * Additional names of this node, and trusted origins. "*.x" matches any subdomain of x. "*" accepts any Host header.
    */
@@ -34,7 +34,7 @@ export function checkCrossSite({ url = '', headers, socket }: IncomingMessage, h
     LOCALHOST.test(target.name) ||
     !target.name.includes('.') ||
     hosts.allowed.includes('*') ||
-    matchesAny(target.name, [...hosts.own, ...hosts.allowed]) ||
+    matchesAny(target.name, [...hosts.configured, ...hosts.allowed]) ||
     matchesCertificate(socket, target.name);
   if (!isAllowedHost)
     return `Host "${target.name}" is not allowed. Use the node's IP address, or add the name to --allowed-hosts.`;

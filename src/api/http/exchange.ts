@@ -19,7 +19,7 @@ import type { GatewayMetrics, Route } from './gateway-metrics.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
 import type { EvictableRequest } from './request-slots.ts';
 import { SMALL_RESPONSE_BYTES, type ResponseMemory } from './response-memory.ts';
-import { RECHECK_INTERVAL_MS, recheckNow } from './revocation.ts';
+import { RECHECK_INTERVAL_MS, recheckRequestAccess } from './revocation.ts';
 
 export interface ExchangeDeps {
   readonly clock: Clock;
@@ -27,7 +27,7 @@ export interface ExchangeDeps {
   readonly metrics: GatewayMetrics;
   readonly responseMemory: ResponseMemory;
   /** Limits the total number of entries in listings that are being built. */
-  readonly listedEntries: FairSemaphore;
+  readonly listingSemaphore: FairSemaphore;
   /** Limits concurrent batch deletes (`keys`) and multipart completions and aborts (`parts`). */
   readonly bulkWrites: Readonly<Record<'keys' | 'parts', FairSemaphore>>;
 }
@@ -136,7 +136,7 @@ export class Exchange implements EvictableRequest {
    *   revoked meanwhile.
    */
   runListing<T>(entryCount: number, list: () => Promise<T>): Promise<T> {
-    return this.#runQueued(this.#deps.listedEntries, Math.max(entryCount, MIN_LISTING_ENTRIES), list);
+    return this.#runQueued(this.#deps.listingSemaphore, Math.max(entryCount, MIN_LISTING_ENTRIES), list);
   }
 
   /**
@@ -159,7 +159,7 @@ export class Exchange implements EvictableRequest {
     const now = this.#deps.clock.monotonicNow();
     if (elapsedMs(this.#accessCheckedAt, now) >= RECHECK_INTERVAL_MS) {
       this.#accessCheckedAt = now;
-      this.#hasAccess = this.#hasAccess.then((hasAccess) => hasAccess && recheckNow(this.req));
+      this.#hasAccess = this.#hasAccess.then((hasAccess) => hasAccess && recheckRequestAccess(this.req));
     }
     if (!(await this.#hasAccess)) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
   }
@@ -231,7 +231,7 @@ export class Exchange implements EvictableRequest {
   };
 
   /** Waits until the request is dequeued. Resolves to false if the client disconnected meanwhile. */
-  async waitFor(ready: Promise<void>): Promise<boolean> {
+  async waitUntilDequeued(ready: Promise<void>): Promise<boolean> {
     this.startedAt = null;
     await ready;
     this.startedAt = this.#deps.clock.monotonicNow();

@@ -45,12 +45,12 @@ export function closeOnRevocation(
 }
 
 /**
- * Keeps the request's access checks available to `recheckNow` while `handle` runs. They are dropped afterward, because
+ * Keeps the request's access checks available to `recheckRequestAccess` while `handle` runs. They are dropped afterward, because
  * they reference bucket settings that a slow reader would otherwise pin in memory.
  *
  * @param handle - Must include authentication.
  */
-export async function withRechecks(req: IncomingMessage, handle: () => Promise<void>): Promise<void> {
+export async function runWithRevocationChecks(req: IncomingMessage, handle: () => Promise<void>): Promise<void> {
   if (!checksByRequest.has(req)) checksByRequest.set(req, new Map());
   try {
     await handle();
@@ -64,7 +64,7 @@ export async function withRechecks(req: IncomingMessage, handle: () => Promise<v
  *
  * @returns False if access has been revoked. Rejects if a check fails with an error.
  */
-export async function recheckNow(req: IncomingMessage): Promise<boolean> {
+export async function recheckRequestAccess(req: IncomingMessage): Promise<boolean> {
   const results = await Promise.all([...(checksByRequest.get(req)?.values() ?? [])].map((check) => check()));
   if (!results.includes(false)) return true;
   getAudit(req)?.recordRevocation();
@@ -72,7 +72,7 @@ export async function recheckNow(req: IncomingMessage): Promise<boolean> {
   return false;
 }
 
-/** Registers a named access check. Has no effect unless `closeOnRevocation` or `withRechecks` was called first. */
-export function recheckInFlight(req: IncomingMessage, name: string, check: AccessCheck): void {
+/** Registers a named access check. Has no effect unless `closeOnRevocation` or `runWithRevocationChecks` was called first. */
+export function registerAccessCheck(req: IncomingMessage, name: string, check: AccessCheck): void {
   checksByRequest.get(req)?.set(name, check);
 }

@@ -32,10 +32,10 @@ export type Payload =
   | { readonly kind: 'unsigned' }
   | { readonly kind: 'hashed'; readonly sha256: string }
   /** aws-chunked encoding. `chain` is null if the chunks are unsigned. */
-  | { readonly kind: 'chunked'; readonly chain: ChunkChain | null };
+  | { readonly kind: 'chunked'; readonly chain: ChunkSigningContext | null };
 
 /** Inputs for verifying chunk signatures. `signature` is the seed signature. */
-export interface ChunkChain {
+export interface ChunkSigningContext {
   readonly key: Buffer;
   readonly timestamp: string;
   readonly scope: string;
@@ -77,7 +77,7 @@ const MAX_SIGNING_KEYS = 1024;
 const signingKeys = new Map<string, Buffer>();
 
 /** A cheap pre-check. Returns false only if the request is unsigned. */
-export function maybeSigned({ headers, url = '' }: Pick<IncomingMessage, 'headers' | 'url'>): boolean {
+export function isPossiblySigned({ headers, url = '' }: Pick<IncomingMessage, 'headers' | 'url'>): boolean {
   return headers.authorization?.startsWith('AWS') === true || url.includes('Signature=');
 }
 
@@ -210,7 +210,7 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
   if (payloadHash !== UNSIGNED && !SHA256.test(payloadHash) && !STREAMING.test(payloadHash))
     throw new S3Error('InvalidArgument', `x-amz-content-sha256 must be a hex SHA-256, ${UNSIGNED} or STREAMING-...`);
   const scopeText = formatScope(scope);
-  const createPayload = (chain: ChunkChain | null): Payload => {
+  const createPayload = (chain: ChunkSigningContext | null): Payload => {
     if (SHA256.test(payloadHash)) return { kind: 'hashed', sha256: payloadHash };
     return STREAMING.test(payloadHash) ? { kind: 'chunked', chain } : { kind: 'unsigned' };
   };

@@ -8,7 +8,7 @@ import type { Payload } from './signature.ts';
 const payloads = new WeakMap<IncomingMessage, Payload>();
 
 /** Records how the request's signature covers its body. */
-export function expectPayload(req: IncomingMessage, payload: Payload): void {
+export function setExpectedPayload(req: IncomingMessage, payload: Payload): void {
   if (payload.kind !== 'unsigned') payloads.set(req, payload);
 }
 

@@ -9,7 +9,7 @@ import { createHash, createHmac, hash, type Hash } from 'node:crypto';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import { ChunkQueue } from '../http/chunk-queue.ts';
 import { trimHeaderValue } from '../http/header-values.ts';
-import { constantTimeEqual, type ChunkChain } from '../http/signature.ts';
+import { constantTimeEqual, type ChunkSigningContext } from '../http/signature.ts';
 
 const MAX_LINE_BYTES = 8 * 1024;
 /** Lines after the final chunk, including blank ones. */
@@ -20,7 +20,7 @@ const CHUNK_HEADER = /^([0-9a-f]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?$/i;
 const LINE_FEED = 0x0a;
 
 export class AwsChunkedDecoder {
-  readonly #signingContext: ChunkChain | null;
+  readonly #signingContext: ChunkSigningContext | null;
   /** Keyed by lowercase name. Verified once `isComplete` is true. The caller must check for missing trailers. */
   readonly trailers = new Map<string, string>();
   #state: 'header' | 'data' | 'data-end' | 'trailers' | 'complete' = 'header';
@@ -33,7 +33,7 @@ export class AwsChunkedDecoder {
   #isAfterBareLineFeed = false;
 
   /** @param chain - Null if the chunks are unsigned. */
-  constructor(chain: ChunkChain | null) {
+  constructor(chain: ChunkSigningContext | null) {
     this.#signingContext = chain;
     this.#previousSignature = chain?.signature ?? '';
   }

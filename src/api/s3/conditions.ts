@@ -6,7 +6,7 @@
  */
 import type { WriteCondition } from '../../common/domain/object-operation.ts';
 import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
-import { getEtag, modifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
+import { getEtag, getLastModifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import type { Precondition } from '../../model/objects/multipart-uploads.ts';
 import { isDeleteMarker } from '../../model/objects/versions.ts';
@@ -98,7 +98,7 @@ export function parseDeleteCondition(header: (name: string) => string | null): W
       // A delete marker has no ETag, so it matches only "*".
       (!isDeleteMarker(current) || etag === '*') &&
       (etagList === null || matchesEtag(etagList, current)) &&
-      (modifiedTime === null || Math.floor(modifiedMs(current) / 1000) === modifiedTime) &&
+      (modifiedTime === null || Math.floor(getLastModifiedMs(current) / 1000) === modifiedTime) &&
       (size === null || getObjectSize(current) === Number(size)),
   };
 }
@@ -135,7 +135,7 @@ export function evaluateReadConditions(request: S3Request, record: LiveRecord, p
   };
   // An If-Modified-Since date in the future is ignored.
   const now = request.exchange.wallNow();
-  const modifiedTime = Math.floor(modifiedMs(record) / 1000) * 1000;
+  const modifiedTime = Math.floor(getLastModifiedMs(record) / 1000) * 1000;
   const ifMatch = header('if-match');
   const unmodifiedSince = date('if-unmodified-since');
   if (ifMatch !== null) {

@@ -20,7 +20,7 @@ import { parseKey, splitCopySource, type S3Request } from './s3-request.ts';
 const MAX_CHUNKED_BODY_BYTES = 1024;
 
 export interface CopySource {
-  readonly found: FoundObject;
+  readonly object: FoundObject;
   readonly bucket: Bucket;
   readonly key: string;
   readonly versionId: string | null;
@@ -90,10 +90,10 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
   }
   if (evaluateReadConditions(request, found.record, 'x-amz-copy-source-') !== 'proceed')
     throw new S3Error('PreconditionFailed', 'At least one of the pre-conditions you specified did not hold');
-  return { found, bucket, key, versionId };
+  return { object: found, bucket, key, versionId };
 }
 
-export function buildSourceVersionHeader({ bucket, found }: CopySource): string[] {
+export function buildSourceVersionHeader({ bucket, object: found }: CopySource): string[] {
   return bucket.versioning === 'off' ? [] : ['x-amz-copy-source-version-id', getVersionId(found.record)];
 }
 

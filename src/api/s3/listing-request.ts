@@ -1,5 +1,5 @@
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { getAttribute, getEtag, modifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
+import { getAttribute, getEtag, getLastModifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
 import { parseChecksum } from '../../model/objects/checksums.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
@@ -74,7 +74,7 @@ export function buildPageNodes(
 export function buildObjectNodes(record: LiveRecord): readonly XmlNode[] {
   const checksum = parseChecksum(getAttribute(record, 'checksum'));
   return [
-    ['LastModified', formatIsoDate(modifiedMs(record))],
+    ['LastModified', formatIsoDate(getLastModifiedMs(record))],
     ['ETag', `"${getEtag(record)}"`],
     checksum === null ? null : ['ChecksumAlgorithm', checksum.algorithm],
     checksum === null ? null : ['ChecksumType', checksum.type],

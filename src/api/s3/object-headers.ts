@@ -9,11 +9,11 @@ import {
   encodeAttributes,
   getEtag,
   isAttributeName,
-  modifiedMs,
+  getLastModifiedMs,
   getObjectSize,
   getTags,
   encodeTags,
-  userMeta,
+  getUserMetadata,
   type AttributeName,
   type Attributes,
   type Tags,
@@ -183,7 +183,7 @@ export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, r
     if (value !== null && value !== '') headers.push(header, value);
   }
   headers.push('accept-ranges', 'bytes');
-  for (const [name, value] of userMeta(record)) headers.push(META_PREFIX + name, value);
+  for (const [name, value] of getUserMetadata(record)) headers.push(META_PREFIX + name, value);
   const addHeader = (name: string, value: string | null): void => {
     if (value !== null) headers.push(name, value);
   };
@@ -202,7 +202,7 @@ export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, r
   if (legalHold !== null && isAllowed('s3:GetObjectLegalHold')) addHeader('x-amz-object-lock-legal-hold', legalHold);
   // Expiration rules apply to the current version only.
   if (!request.query.has('versionId'))
-    headers.push(...buildExpirationHeader(request, bucket, record, getObjectSize(record), modifiedMs(record)));
+    headers.push(...buildExpirationHeader(request, bucket, record, getObjectSize(record), getLastModifiedMs(record)));
   return [...headers, ...buildEncryptionHeaders(record)];
 }
 
@@ -215,7 +215,7 @@ export function buildNotModifiedHeaders(request: S3Request, bucket: Bucket, reco
 }
 
 function buildValidatorHeaders(record: LiveRecord): string[] {
-  return ['etag', `"${getEtag(record)}"`, 'last-modified', formatHttpDate(modifiedMs(record))];
+  return ['etag', `"${getEtag(record)}"`, 'last-modified', formatHttpDate(getLastModifiedMs(record))];
 }
 
 /** Returns the checksum headers if the request has x-amz-checksum-mode: ENABLED. */

@@ -16,7 +16,7 @@ import type { RequestIdentity } from '../http/authenticator.ts';
 import { hasRequestBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { toValueList, createConditionValues } from '../http/condition-values.ts';
-import { recheckInFlight } from '../http/revocation.ts';
+import { registerAccessCheck } from '../http/revocation.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../v1/objects/object-name.ts';
 import { parseExpectedChecksum } from './checksum-headers.ts';
@@ -37,7 +37,7 @@ export interface S3Service {
   readonly region: string;
   /** Returns the user or gateway token with this name, or null. */
   readonly findUser: (name: string) => Promise<User | null>;
-  readonly accessKey: (id: string) => Promise<ResolvedAccessKey | null>;
+  readonly findAccessKey: (id: string) => Promise<ResolvedAccessKey | null>;
   /** Rate-limits POST Object requests with invalid signatures. No limit applies if omitted. */
   readonly throttle?: SignInThrottle;
 }
@@ -150,7 +150,7 @@ export class S3Request {
     if (authz === null) throw accessDenied();
     const isAllowed = async (): Promise<boolean> =>
       (await store.authorizer.authorize(accessRequest, await this.reloadBucket(bucket), key)) !== null;
-    recheckInFlight(this.req, action, isAllowed);
+    registerAccessCheck(this.req, action, isAllowed);
     return authz;
   }
 
@@ -192,7 +192,7 @@ export class S3Request {
           ? []
           : ['content-length', '0']
         : buildContentLengthHeader(body);
-    this.exchange.respond(status, [...this.commonHeaders(), ...length, ...headers], body);
+    this.exchange.respond(status, [...this.getCommonHeaders(), ...length, ...headers], body);
     if (!this.req.complete && hasRequestBody(this.req)) discardBody(this.req);
   }
 
@@ -200,7 +200,7 @@ export class S3Request {
     this.respond(status, ['content-type', XML_TYPE, ...headers], serializeXml(root));
   }
 
-  commonHeaders(): string[] {
+  getCommonHeaders(): string[] {
     return ['x-amz-request-id', this.exchange.requestId];
   }
 }

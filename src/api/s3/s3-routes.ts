@@ -122,7 +122,7 @@ async function authorizeServiceAction(
 function sendRejection(exchange: Exchange, rejection: AuthRejection | 'overload'): void {
   sendError(
     exchange,
-    rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3,
+    rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3Error,
   );
 }
 

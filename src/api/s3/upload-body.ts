@@ -108,7 +108,7 @@ export class UploadBody implements BodySource {
     return this.#rawBody.failure === null ? null : new S3Error('IncompleteBody', 'The request body was truncated.');
   }
 
-  get isSmall(): boolean {
+  get isInlineSized(): boolean {
     return this.size !== null && this.size <= MAX_INLINE_BODY_BYTES;
   }
 
@@ -117,7 +117,7 @@ export class UploadBody implements BodySource {
    *
    * @throws S3Error IncompleteBody or SignatureDoesNotMatch.
    */
-  async collect(): Promise<Buffer | null> {
+  async readInlineBody(): Promise<Buffer | null> {
     const { req, exchange } = this.#request;
     const body = await collectBody(req, exchange.res, 2 * MAX_INLINE_BODY_BYTES);
     if (body.kind === 'aborted') return null;
@@ -159,7 +159,7 @@ export class UploadBody implements BodySource {
   }
 
   release(): void {
-    this.#rawBody.release();
+    this.#rawBody.detach();
   }
 
   /** Verifies the body after its last byte has been read. Returns null if it is valid. */

@@ -1,13 +1,13 @@
 /** Resolves ACL grantees and policy principals. Unknown names are rejected, because a future user could claim them. */
 import type { Policy, PrincipalIds } from '../../model/access/policy.ts';
-import { isAdmin, adminUser, ROOT_USER, toUserName, type User } from '../../model/access/principal.ts';
+import { isAdmin, createAdminUser, ROOT_USER, toUserName, type User } from '../../model/access/principal.ts';
 import type { Bucket } from '../../model/objects/bucket.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
 /** Returns the user with exactly this name or canonical ID, or null. */
 export async function findUser({ service }: S3Request, nameOrId: string): Promise<User | null> {
-  if (nameOrId === ROOT_USER) return adminUser(ROOT_USER);
+  if (nameOrId === ROOT_USER) return createAdminUser(ROOT_USER);
   const user = await service.findUser(toUserName(nameOrId));
   return user?.name === nameOrId || user?.id === nameOrId ? user : null;
 }

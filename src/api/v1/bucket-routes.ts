@@ -6,7 +6,7 @@ import type { BucketListJson, BucketSummaryJson, PermissionsJson, QuotaJson } fr
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { requiredPermission, type Action } from '../../model/access/actions.ts';
+import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
 import { ANONYMOUS, getPrincipalName } from '../../model/access/principal.ts';
 import type { Bucket, Quota } from '../../model/objects/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
@@ -18,7 +18,7 @@ import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../ht
 import type { RequestIds } from '../http/request-ids.ts';
 import { createConditionValues } from '../http/condition-values.ts';
 import { ResponseMemory } from '../http/response-memory.ts';
-import { recheckNow, withRechecks } from '../http/revocation.ts';
+import { recheckRequestAccess, runWithRevocationChecks } from '../http/revocation.ts';
 import { anyObject, permissionsQuery, putQuotaBody } from '../request-schemas.ts';
 
 export interface BucketRoutesDeps {
@@ -59,7 +59,7 @@ export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
   const withAuthentication =
     (handler: (request: BucketRequest) => Promise<unknown>): RequestHandler =>
     (req: Request, res: Response) =>
-      withRechecks(req, async () => {
+      runWithRevocationChecks(req, async () => {
         const caller = await authenticate(deps, req);
         const serve = jsonRoute({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
         if (!hasRequestBody(req)) return await serve(req, res);
@@ -97,7 +97,7 @@ async function authorize({ store, caller, name, req }: BucketRequest, action: Ac
   if (authz === null)
     throw new DhtError(
       'DHT_ERR_FORBIDDEN',
-      `Access denied: requires ${requiredPermission(action)} permission on the bucket.`,
+      `Access denied: requires ${getRequiredPermission(action)} permission on the bucket.`,
     );
   if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'The bucket does not exist.');
   return bucket;
@@ -126,7 +126,8 @@ async function listBuckets(
     store.buckets.listFor(caller.principal, summarize, () => !res.closed),
   );
   // Recheck access, because the listing may have been queued for minutes.
-  if (!(await recheckNow(req))) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
+  if (!(await recheckRequestAccess(req)))
+    throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
   if (res.closed) return undefined;
   const user = getPrincipalName(caller.principal) ?? '';
   const byteCount = JSON.stringify({ buckets }, null, 2).length;

@@ -54,7 +54,7 @@ function readFlags(args: readonly string[]): ReadonlyMap<Setting, string> | 'hel
     const text = token.value ?? (setting.placeholder === '' ? 'true' : undefined);
     // In "--host --port 7400", parseArgs takes "--port" as the host.
     if (text === undefined || (text.startsWith('--') && !token.inlineValue))
-      fail(`${token.rawName} requires a value: ${setting.allowed}`);
+      fail(`${token.rawName} requires a value: ${setting.allowedValues}`);
     const previous = values.get(setting);
     if (previous !== undefined && !setting.isList)
       fail(`${token.rawName} is specified twice: "${previous}" and "${text}"`);
@@ -105,7 +105,7 @@ function parseValues(flags: ReadonlyMap<Setting, string>, environment: Environme
   const setting = SETTINGS.find(({ key }) => key === result.error.issues[0]?.path[0]);
   if (setting === undefined) throw result.error;
   const name = flags.has(setting) ? `--${setting.flag ?? ''}` : setting.environment;
-  return fail(`invalid ${name} ${formatValue(name, input[setting.key])}: expected ${setting.allowed}`);
+  return fail(`invalid ${name} ${formatValue(name, input[setting.key])}: expected ${setting.allowedValues}`);
 }
 
 /** Checks the constraints that involve more than one setting. */

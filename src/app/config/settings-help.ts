@@ -7,7 +7,7 @@ function formatFlag({ flag, placeholder }: Setting): string {
 
 export function formatSettingsHelp(): string {
   const entries = SETTINGS.map((setting) => {
-    const { flag, environment, help, allowed, defaultText } = setting;
+    const { flag, environment, help, allowedValues: allowed, defaultText } = setting;
     const heading = flag === null ? environment : `${formatFlag(setting)}  (${environment})`;
     return `  ${heading}\n      ${help}\n      Allowed: ${allowed}. Default: ${defaultText}.\n`;
   });
@@ -20,7 +20,7 @@ ${entries.join('')}`;
 
 export function formatSettingsDocument(): string {
   const rows = SETTINGS.map((setting) => {
-    const { flag, environment, defaultText, allowed, help } = setting;
+    const { flag, environment, defaultText, allowedValues: allowed, help } = setting;
     const cells = [flag === null ? '' : `\`${formatFlag(setting)}\``, `\`${environment}\``, defaultText, allowed, help];
     return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`;
   });

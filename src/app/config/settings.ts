@@ -276,7 +276,7 @@ export const settingsSchema = z.object({
       'these metrics has n^2 series.',
   }),
   logLevel: setting(oneOf('LEVEL', ['debug', 'info', 'warn', 'error']), 'info', { help: 'Minimum log level.' }),
-  auditLog: setting({ ...FILE, allowed: 'a path or "-"' }, null, {
+  auditLog: setting({ ...FILE, allowedValues: 'a path or "-"' }, null, {
     help:
       'Audit log file, or "-" for standard output. Records one JSON line for every write, denied request, console ' +
       'sign-in and lifecycle deletion. The format is described in docs/operations/audit-log.md.',

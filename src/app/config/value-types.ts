@@ -10,7 +10,7 @@ export interface ValueType<T> {
   /** Name of the value in `--help`, such as PORT. Empty for a boolean flag. */
   readonly placeholder: string;
   /** Describes the valid values. Completes the phrase "expected ..." in errors. */
-  readonly allowed: string;
+  readonly allowedValues: string;
   /** Whether the flag may be repeated. */
   readonly isList?: true;
 }
@@ -23,7 +23,7 @@ export function integer(min: number, max: number, placeholder = 'COUNT'): ValueT
     .regex(/^\d{1,9}$/)
     .transform(Number)
     .pipe(z.number().min(min).max(max));
-  return { schema, placeholder, allowed: `an integer from ${min} to ${max}` };
+  return { schema, placeholder, allowedValues: `an integer from ${min} to ${max}` };
 }
 
 export function seconds(min: number, max: number): ValueType<number> {
@@ -31,21 +31,21 @@ export function seconds(min: number, max: number): ValueType<number> {
 }
 
 export function oneOf<const T extends string>(placeholder: string, values: readonly T[]): ValueType<T> {
-  return { schema: z.enum(values), placeholder, allowed: `one of ${values.join(', ')}` };
+  return { schema: z.enum(values), placeholder, allowedValues: `one of ${values.join(', ')}` };
 }
 
 export function matching(placeholder: string, pattern: RegExp, allowed: string): ValueType<string> {
-  return { schema: z.string().regex(pattern), placeholder, allowed };
+  return { schema: z.string().regex(pattern), placeholder, allowedValues: allowed };
 }
 
-function list<T>({ schema, placeholder, allowed }: ValueType<T>): ValueType<readonly T[]> {
+function list<T>({ schema, placeholder, allowedValues: allowed }: ValueType<T>): ValueType<readonly T[]> {
   return {
     schema: z
       .string()
       .transform((text) => text.split(',').map((item) => item.trim()))
       .pipe(z.array(schema)),
     placeholder,
-    allowed: `${allowed} (repeat the flag or separate with commas)`,
+    allowedValues: `${allowed} (repeat the flag or separate with commas)`,
     isList: true,
   };
 }
@@ -53,15 +53,18 @@ function list<T>({ schema, placeholder, allowed }: ValueType<T>): ValueType<read
 export const BOOLEAN: ValueType<boolean> = {
   schema: z.stringbool({ truthy: ['true'], falsy: ['false'], case: 'sensitive' }),
   placeholder: '',
-  allowed: 'true or false',
+  allowedValues: 'true or false',
 };
 
-export const PORT: ValueType<number> = { ...integer(0, 65_535, 'PORT'), allowed: 'a port from 0 (ephemeral) to 65535' };
+export const PORT: ValueType<number> = {
+  ...integer(0, 65_535, 'PORT'),
+  allowedValues: 'a port from 0 (ephemeral) to 65535',
+};
 
 export const HOST: ValueType<string> = {
   schema: z.string().refine(isHost),
   placeholder: 'HOST',
-  allowed: 'a host name or an IP address, without a port',
+  allowedValues: 'a host name or an IP address, without a port',
 };
 
 export const FILE = matching('FILE', /^[^\0]+$/, 'a path');
@@ -72,12 +75,12 @@ export const ADDRESS: ValueType<NodeAddress> = {
     .transform(parseAddress)
     .pipe(z.object({ host: HOST.schema, port: z.number() })),
   placeholder: 'HOST:PORT',
-  allowed: 'host:port',
+  allowedValues: 'host:port',
 };
 
 /** Ignores duplicates and empty items, such as the trailing comma that scripts often produce. */
 export const SEED_ADDRESSES: ValueType<readonly NodeAddress[]> = {
-  ...list({ ...ADDRESS, allowed: 'host:port with a port from 1 to 65535' }),
+  ...list({ ...ADDRESS, allowedValues: 'host:port with a port from 1 to 65535' }),
   schema: z
     .string()
     .transform((text) => text.split(',').flatMap((item) => item.trim() || []))
@@ -93,7 +96,7 @@ export const ORIGIN: ValueType<string> = {
     .regex(/^https?:\/\/[^/?#\s]+\/?$/)
     .transform((url) => url.replace(/\/$/, '')),
   placeholder: 'URL',
-  allowed: 'a URL without a path, such as https://files.example.com',
+  allowedValues: 'a URL without a path, such as https://files.example.com',
 };
 
 export const SECRET: ValueType<string> = {
@@ -103,7 +106,7 @@ export const SECRET: ValueType<string> = {
       (text) => Buffer.byteLength(text) >= MIN_CLUSTER_SECRET_BYTES && Buffer.byteLength(text) <= MAX_SECRET_BYTES,
     ),
   placeholder: 'TEXT',
-  allowed: `${MIN_CLUSTER_SECRET_BYTES} to ${MAX_SECRET_BYTES} bytes of text`,
+  allowedValues: `${MIN_CLUSTER_SECRET_BYTES} to ${MAX_SECRET_BYTES} bytes of text`,
 };
 
 export const ACCESS_KEY = matching('TEXT', /^[\w.-]{3,128}$/, '3 to 128 letters, digits, underscores, dots or hyphens');
@@ -132,5 +135,5 @@ export const IP_RANGES = list({
   // A range is well-formed if and only if it contains its own base address.
   schema: z.string().refine((range) => isInRange(range.split('/')[0] ?? '', range)),
   placeholder: 'CIDR',
-  allowed: 'an IP address or a CIDR range such as 10.0.0.0/8',
+  allowedValues: 'an IP address or a CIDR range such as 10.0.0.0/8',
 });

@@ -18,7 +18,7 @@ import { NodeLocalPorts } from '../../platform/runtime/node-local-ports.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
-import { MAX_ADMIN_CONNECTIONS, ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
+import { MAX_ADMIN_CONNECTIONS, ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
 
 /** Large enough for a listing page in which every key has the maximum length. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
@@ -31,7 +31,7 @@ export async function runCommand(): Promise<void> {
   const random = new NodeRandom();
   const terminal = new ProcessTerminal();
   process.on('uncaughtException', (error) => {
-    terminal.note(`dht: ${toCommandFailure(error).message}\n`);
+    terminal.printToStderr(`dht: ${toCommandFailure(error).message}\n`);
     process.exit(EXIT.INTERNAL);
   });
   process.exitCode = await runCommandLine(
@@ -69,7 +69,7 @@ function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServe
         host,
         port,
         connectionsMax: MAX_ADMIN_CONNECTIONS,
-        progress: HTTP_PROGRESS,
+        progress: HTTP_STALL_THRESHOLDS,
         tls: null,
         formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
       });

@@ -172,8 +172,8 @@ export async function loadRootKey(settings: NodeSettings, files: SettingFiles): 
   if (rootAccessKey === undefined || rootSecretKey === undefined)
     throw new DhtError(
       'DHT_ERR_SETTING_INVALID',
-      `--root-key-file must contain ACCESS_KEY:SECRET_KEY (access key: ${ACCESS_KEY.allowed}; ` +
-        `secret key: ${SECRET_KEY.allowed})`,
+      `--root-key-file must contain ACCESS_KEY:SECRET_KEY (access key: ${ACCESS_KEY.allowedValues}; ` +
+        `secret key: ${SECRET_KEY.allowedValues})`,
     );
   return { ...settings, rootAccessKey, rootSecretKey };
 }

@@ -56,8 +56,8 @@ export function createGatewayServices(
   };
   const documents = new Documents(registers);
   const keyring = new Keyring({ documents, random: random.fork('vault'), wrappingKeys });
-  const owns = (name: string): boolean => node()?.owns(name) ?? false;
-  const isAlone = (): boolean => node()?.isAlone ?? false;
+  const owns = (name: string): boolean => node()?.ownsKey(name) ?? false;
+  const isAlone = (): boolean => node()?.isSingleNode ?? false;
   const store = new ObjectModel(
     {
       registers,
@@ -65,7 +65,7 @@ export function createGatewayServices(
       random: random.fork('objects'),
       log,
       owns,
-      isAlone,
+      isSingleNode: isAlone,
       keyWrapper: keyring,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
@@ -90,7 +90,7 @@ export function createGatewayServices(
     keyring,
     region: settings.s3Region,
     findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
-    accessKey: async (id) => findTokenKey(id, tokens()) ?? (await identities.findKey(id)),
+    findAccessKey: async (id) => findTokenKey(id, tokens()) ?? (await identities.findKey(id)),
   };
 }
 

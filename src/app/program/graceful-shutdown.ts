@@ -50,7 +50,7 @@ export class GracefulShutdown {
     // `arcs` is the API's field name for token ranges.
     const { arcs: ranges, members } = node.ring();
     const ring = { isEveryRangeAvailable: ranges.total > 0 && ranges.unavailable === 0, memberCount: members.length };
-    if (installation !== null) return installation.decide(ring);
+    if (installation !== null) return installation.decideShutdownAction(ring);
     const desired = { kind: 'unknown', detail: 'not running in a StatefulSet' } as const;
     const { leavePolicy: policy } = this.#settings;
     return Promise.resolve(decideShutdown({ ...ring, policy, ordinal: null, uidAtStart: null, desired }));

@@ -7,7 +7,7 @@ import { formatShellCommand } from '../../cli/commands/dev-processes.ts';
 import { isLoopback } from '../config/parse-settings.ts';
 import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings.ts';
 import { formatAddress, parseAddress } from '../../common/domain/node-address.ts';
-import type { Hosting, NextNode } from '../../api/admin/membership-changes.ts';
+import type { DeploymentPlatform, NextNode } from '../../api/admin/membership-changes.ts';
 import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';
 
 const PLACEHOLDER_HOST = 'new-node';
@@ -16,7 +16,11 @@ const PLACEHOLDER_HOST = 'new-node';
  * @param program - The command line that invokes this program.
  * @param port - Returns this node's bound peer port.
  */
-export function createHosting(settings: NodeSettings, program: readonly string[], port: () => number): Hosting {
+export function createDeploymentPlatform(
+  settings: NodeSettings,
+  program: readonly string[],
+  port: () => number,
+): DeploymentPlatform {
   const { kubernetesStatefulSet, kubernetesNamespace } = settings;
   if (kubernetesStatefulSet !== null)
     return createKubernetesHosting(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
@@ -71,7 +75,7 @@ function planNextProcess(
   };
 }
 
-function createKubernetesHosting(statefulSet: string, namespace: string, port: number): Hosting {
+function createKubernetesHosting(statefulSet: string, namespace: string, port: number): DeploymentPlatform {
   const findHighestOrdinal = (members: readonly string[]): number =>
     Math.max(-1, ...members.map((name) => parseOrdinal(parseAddress(name)?.host ?? '', statefulSet) ?? -1));
   const formatScaleCommand = (count: number): string =>

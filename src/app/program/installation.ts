@@ -35,7 +35,7 @@ export async function loadInstallation(
       podName: settings.host,
       statefulSet: kubernetesStatefulSet,
       leavePolicy: settings.leavePolicy,
-      reapAfterMs: settings.reapAfter * 1000,
+      orphanRemovalDelayMs: settings.reapAfter * 1000,
     },
   );
 }

@@ -25,7 +25,11 @@ const MAX_PROBE_CONNECTIONS = 32;
 const MAX_HANDSHAKES = 256;
 
 /** Thresholds for disconnecting stalled clients. A download may stall for 30 s (three checks, 10 s apart). */
-export const HTTP_PROGRESS: ProgressOptions = { intervalMs: 10_000, sentBytesMin: 10 * 1024, stalledChecksMax: 3 };
+export const HTTP_STALL_THRESHOLDS: ProgressOptions = {
+  intervalMs: 10_000,
+  sentBytesMin: 10 * 1024,
+  stalledChecksMax: 3,
+};
 
 /** Returns the connection limit of each port, before the open file limit is applied. */
 export function getConfiguredConnectionLimits({ httpConnectionsMax, tlsCertFile }: NodeSettings): ConnectionLimits {

@@ -16,7 +16,7 @@ export function registerLoopDelayMetrics(meter: Meter): void {
     help: '99th percentile of event loop delay since the last scrape.',
   });
   meter.onScrape(() => {
-    const { medianMs, p99Ms } = monitor.take();
+    const { medianMs, p99Ms } = monitor.readAndReset();
     median.set(medianMs / 1000);
     p99.set(p99Ms / 1000);
   });

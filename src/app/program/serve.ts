@@ -187,7 +187,7 @@ function startBackgroundWork(
   };
   if (rootAccessKey === null && gatewayTokensFile === null && !anonymous) pollAuthMode();
   store.start();
-  void node.ended.then(() => store.stop());
+  void node.whenTerminated.then(() => store.stop());
   provisionWhenReady();
 }
 
@@ -204,7 +204,7 @@ async function exitWhenStopped(
   node: DhtNode,
   { installation: kubernetesInstallation, shutdown, servers, audit, log }: ExitDeps,
 ): Promise<void> {
-  const termination = await node.ended;
+  const termination = await node.whenTerminated;
   kubernetesInstallation?.stop();
   // Skip the graceful stop after a disk failure, because the disk may never respond.
   if (termination.kind !== 'failed') await shutdown.stop();
@@ -239,7 +239,7 @@ function startNode(
     disk: new NodeDisk(),
     log,
     meter,
-    loopDelayMs: () => loopDelay.take().p99Ms,
+    loopDelayMs: () => loopDelay.readAndReset().p99Ms,
     rules: ALL_RULES,
     authorizeBootstrap:
       kubernetesInstallation === null ? null : (id: NodeId) => kubernetesInstallation.claimBootstrap(id),

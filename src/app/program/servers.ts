@@ -31,9 +31,9 @@ import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import type { GatewayTokens } from './credentials.ts';
 import { getProgramCommand } from './commands.ts';
-import { createHosting } from './hosting.ts';
+import { createDeploymentPlatform } from './hosting.ts';
 import type { GatewayServices } from './gateway-services.ts';
-import { ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
+import { ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
 
 /** Mutable process state that the HTTP apps read. */
 export interface ServerState {
@@ -178,14 +178,14 @@ function createAuthenticator({
   const { authRequirement } = services;
   const allowsAnonymous = (): boolean => isAuthDisabled(settings, state.tokens, authRequirement);
   return new Authenticator(log, {
-    hosts: { own: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
-    isOpen: allowsAnonymous,
+    hosts: { configured: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
+    isAuthDisabled: allowsAnonymous,
     resolveAuthMode: () =>
       authRequirement.isRequired === null && !settings.anonymous && allowsAnonymous()
         ? authRequirement.refresh()
         : null,
     gatewayTokens: () => state.tokens.current ?? [],
-    key: (id) => services.accessKey(id),
+    findKey: (id) => services.findAccessKey(id),
     wallNow: () => clock.wallNow(),
     hostBucket,
     throttle,
@@ -216,7 +216,11 @@ function createApps(
   const findAdminKeyId = (): string | null =>
     settings.rootAccessKey ??
     (state.tokens.current?.some(({ name }) => name === ADMIN_TOKEN_NAME) ? ADMIN_TOKEN_NAME : null);
-  const hosting = createHosting(settings, getProgramCommand(), () => state.node?.view().port ?? settings.port);
+  const hosting = createDeploymentPlatform(
+    settings,
+    getProgramCommand(),
+    () => state.node?.view().port ?? settings.port,
+  );
   const admin = createAdminApp(
     { ...health, ...common, metrics: meter, hosting, signInLinks, adminKeyId: findAdminKeyId },
     { version },
@@ -277,7 +281,7 @@ async function startClientServer(context: AppContext, app: App, listener: Listen
 function startServer({ requestIds }: AppContext, app: App, listener: Listener): Promise<HttpServer> {
   return HttpServer.start(app, {
     ...listener,
-    progress: HTTP_PROGRESS,
+    progress: HTTP_STALL_THRESHOLDS,
     formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
   });
 }

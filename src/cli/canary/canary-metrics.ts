@@ -40,7 +40,7 @@ export interface CanaryGauges {
   readonly usesS3: number;
   readonly unknownWrites: number;
   /** Last verification time of the least recently verified object, in Unix seconds. */
-  readonly oldestVerified: number;
+  readonly oldestVerifiedAtSeconds: number;
 }
 
 const GAUGE_METRICS: readonly (readonly [field: keyof CanaryGauges, name: string, help: string])[] = [
@@ -53,7 +53,7 @@ const GAUGE_METRICS: readonly (readonly [field: keyof CanaryGauges, name: string
   ],
   ['unknownWrites', 'dht_canary_unknown_writes', 'Writes whose outcome is still unknown.'],
   [
-    'oldestVerified',
+    'oldestVerifiedAtSeconds',
     'dht_canary_oldest_verified_timestamp_seconds',
     "Last verification time of the least recently verified object, or the canary's start time if there " +
       'are no objects.',

@@ -142,7 +142,7 @@ export class Canary {
       usesS3: Number(this.#s3 !== null),
       anomalies: this.#slots.filter(({ expectation }) => expectation.anomaly !== null).length,
       unknownWrites: this.#slots.reduce((sum, { expectation }) => sum + expectation.pending.length, 0),
-      oldestVerified: this.#slots.reduce(
+      oldestVerifiedAtSeconds: this.#slots.reduce(
         (oldest, { verifiedAt }) => Math.min(oldest, verifiedAt === 0 ? this.#startedAt : verifiedAt),
         this.#slots.length === 0 ? this.#startedAt : Infinity,
       ),
@@ -150,7 +150,7 @@ export class Canary {
   }
 
   /** Resolves when the canary has stopped and its requests have finished, or when another canary has taken over. */
-  get ended(): Promise<'stopped' | 'superseded'> {
+  get whenStopped(): Promise<'stopped' | 'superseded'> {
     return this.#completion.promise;
   }
 
@@ -283,9 +283,9 @@ export class Canary {
     const idle = this.#slots.filter(({ isBusy, notBeforeMs }) => !isBusy && now >= notBeforeMs);
     const anomalousSlot = idle.find(({ expectation }) => expectation.anomaly !== null);
     if (anomalousSlot !== undefined) return { kind: 'read', slot: anomalousSlot };
-    if (this.#deps.random.below(100) < WRITE_PERCENT) {
+    if (this.#deps.random.intBelow(100) < WRITE_PERCENT) {
       const writable = idle.filter(({ expectation, isFresh }) => isFresh && isWritable(expectation));
-      const slot = writable.length === 0 ? undefined : writable[this.#deps.random.below(writable.length)];
+      const slot = writable.length === 0 ? undefined : writable[this.#deps.random.intBelow(writable.length)];
       if (slot !== undefined) return { kind: 'write', slot };
     }
     const [first, ...others] = idle;
@@ -343,7 +343,7 @@ export class Canary {
 
   async #write(slot: Slot): Promise<void> {
     const name = this.#getKey(slot);
-    const isDelete = slot.expectation.confirmed !== ABSENT && this.#deps.random.below(100) < DELETE_PERCENT;
+    const isDelete = slot.expectation.confirmed !== ABSENT && this.#deps.random.intBelow(100) < DELETE_PERCENT;
     const { expectation, write } = beginWrite(slot.expectation, isDelete ? 'delete' : 'put');
     const condition: CanaryPrecondition = slot.etag === null ? { kind: 'absent' } : { kind: 'etag', etag: slot.etag };
     slot.expectation = expectation;

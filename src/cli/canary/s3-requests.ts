@@ -28,7 +28,7 @@ export class S3Requests {
     this.client = new S3Client({
       bucket,
       credential,
-      endpoint: () => gateways[random.below(gateways.length)] ?? '',
+      endpoint: () => gateways[random.intBelow(gateways.length)] ?? '',
       send: (request) => http.send({ ...request, idleTimeoutMs: timeoutMs }),
       wallNow: () => clock.wallNow(),
     });

@@ -136,7 +136,7 @@ export class V1Requests {
     query = '',
   ): Promise<HttpResponse> {
     const { gateways, token, timeoutMs } = this.#options;
-    const gateway = gateways[this.#random.below(gateways.length)] ?? '';
+    const gateway = gateways[this.#random.intBelow(gateways.length)] ?? '';
     const path = name === '' ? '' : `/${encodeURIComponent(name).replaceAll('%2F', '/')}`;
     const authorization = token === null ? {} : { authorization: `Bearer ${token}` };
     return this.#http.send({

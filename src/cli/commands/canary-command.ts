@@ -58,7 +58,7 @@ async function runCanary(
 ): Promise<void> {
   const { deps } = context;
   const server = deps.metricsServer();
-  const log = (line: string): void => deps.terminal.note(`dht canary: ${escapeControlCharacters(line)}\n`);
+  const log = (line: string): void => deps.terminal.printToStderr(`dht canary: ${escapeControlCharacters(line)}\n`);
   const canary = new Canary(
     { clock: deps.clock, random: deps.random.fork('canary'), http: deps.http, meter: server.meter, log },
     options,
@@ -69,7 +69,7 @@ async function runCanary(
   log(`serving metrics on port ${listener.port}`);
   deps.terminal.onStop(() => canary.stop());
   canary.start();
-  const stopReason = await canary.ended;
+  const stopReason = await canary.whenStopped;
   await listener.close();
   const totals = Object.entries(canary.findings).map(([finding, count]) => `${finding} ${count}`);
   printResult(context, canary.findings, [totals.join('  ')]);

@@ -41,7 +41,7 @@ export async function runCommandLine(
     // Commander also throws after printing the requested help.
     if (error instanceof CommanderError && error.exitCode === 0) return EXIT.OK;
     const { message, code, exitCode, failures } = toCommandFailure(error);
-    deps.terminal.note(`dht: ${escapeControlCharacters(message)}\n`);
+    deps.terminal.printToStderr(`dht: ${escapeControlCharacters(message)}\n`);
     const details = { message, code, exitCode, ...(failures.length > 0 && { failures }) };
     if (argv.includes('--json')) deps.terminal.print(`${JSON.stringify({ error: details })}\n`);
     return exitCode;

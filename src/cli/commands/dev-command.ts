@@ -88,7 +88,7 @@ async function runDevCluster(context: DevContext): Promise<void> {
 async function prepareCluster(context: DevContext, nodes: readonly DevNode[]): Promise<void> {
   const { deps, dev } = context;
   // Without this check, the nodes of another cluster could pass the readiness probes.
-  const busyPorts = await deps.ports.busy(nodes.flatMap(({ ports }) => ports));
+  const busyPorts = await deps.ports.findBusyPorts(nodes.flatMap(({ ports }) => ports));
   if (busyPorts.length > 0) throw new CommandFailure(EXIT.ERROR, formatBusyPorts(busyPorts));
   await deps.files.makeDirectory(`${dev.dataDir}/logs`);
   await deps.files.createSecret(getSecretPath(context), `${deps.random.hex(SECRET_BYTES)}\n`);
@@ -109,12 +109,12 @@ function formatAbsentMembers(absent: readonly string[], dataDir: string): string
 }
 
 function formatBusyPorts(busyPorts: readonly BusyPort[]): string {
-  const descriptions = busyPorts.slice(0, MAX_REPORTED_PORTS).map(({ port, code, holder }) => {
+  const descriptions = busyPorts.slice(0, MAX_REPORTED_PORTS).map(({ port, code, listeningProcess: holder }) => {
     if (code === 'EACCES') return `${port} (requires root)`;
     return holder === null ? `${port}` : `${port} (${holder.program}, PID ${holder.pid})`;
   });
   const overflow = busyPorts.length > MAX_REPORTED_PORTS ? ` and ${busyPorts.length - MAX_REPORTED_PORTS} more` : '';
-  const pids = new Set(busyPorts.flatMap(({ holder }) => (holder === null ? [] : [holder.pid])));
+  const pids = new Set(busyPorts.flatMap(({ listeningProcess: holder }) => (holder === null ? [] : [holder.pid])));
   const killHint = pids.size === 0 ? '' : ` or "kill ${[...pids].join(' ')}"`;
   return (
     `ports are in use: ${descriptions.join(', ')}${overflow}. If a cluster is already running, stop it with ` +

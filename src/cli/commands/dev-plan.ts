@@ -101,7 +101,7 @@ export async function findExtraMembers(
   for (const node of extendPlan(context, [...absent])) {
     if (!absent.has(node.name)) continue;
     const hasData = await files.isDirectory(`${context.dev.dataDir}/${node.name.replace(':', '_')}`).catch(() => false);
-    const busyPorts = await ports.busy(node.ports);
+    const busyPorts = await ports.findBusyPorts(node.ports);
     const isRunning = busyPorts.some(({ port }) => port === node.ports[0]);
     if (hasData && busyPorts.length === 0) startable.push(node);
     if (isRunning || startable.includes(node)) absent.delete(node.name);

@@ -94,7 +94,7 @@ export class DevProcesses {
     const summary = `${node.name} exited (${status}${error === null ? '' : `: ${error}`})`;
     this.#firstExit ??= `${summary}; see ${node.logFile}`;
     if (this.#isReportingExits)
-      deps.terminal.note(
+      deps.terminal.printToStderr(
         `\n${summary}; ${this.#children.size} of ${this.#exits.length} nodes are running. Restart it with:\n\n` +
           `  ${formatShellCommand(node.command)}\n\n`,
       );

@@ -1,4 +1,4 @@
-import type { FileTarget, OpenFile, PartFile } from '../../common/ports/local-files.ts';
+import type { FileTarget, OpenFile, PartialFile } from '../../common/ports/local-files.ts';
 import type { DownloadSink } from './download.ts';
 import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
 
@@ -8,7 +8,7 @@ const MIN_RESUMABLE_BYTES = 1024 * 1024;
 /** Writes to a partial file that replaces the target on success. A later command can resume a partial file. */
 export class FileSink implements DownloadSink {
   readonly #target: FileTarget;
-  #partial: PartFile | null = null;
+  #partial: PartialFile | null = null;
   #size = 0;
 
   constructor(target: FileTarget) {
@@ -19,7 +19,7 @@ export class FileSink implements DownloadSink {
     return wrapSaveErrors(async () => {
       const unquotedEtag = await this.#target.findPartialTag();
       if (unquotedEtag === null) return null;
-      this.#partial = await this.#target.begin(unquotedEtag);
+      this.#partial = await this.#target.openPartial(unquotedEtag);
       this.#size = this.#partial.size;
       const file = await this.#partial.openExisting();
       const next = () => file.next().catch(throwSaveError);
@@ -35,10 +35,10 @@ export class FileSink implements DownloadSink {
       await this.#partial?.abandon('drop');
       this.#partial = null;
       const unquotedEtag = /^"([^"]*)"$/.exec(etag)?.[1] ?? '';
-      let partial = await this.#target.begin(unquotedEtag);
+      let partial = await this.#target.openPartial(unquotedEtag);
       if (partial.size > 0) {
         await partial.abandon('drop');
-        partial = await this.#target.begin(unquotedEtag);
+        partial = await this.#target.openPartial(unquotedEtag);
       }
       this.#partial = partial;
       this.#size = 0;

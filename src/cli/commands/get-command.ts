@@ -30,7 +30,7 @@ async function downloadObject(context: CommandContext, name: string, output: str
     const target = await resolveLocalPath(context, name);
     return await downloadTo(context, name, new FileSink(target), target.path);
   }
-  const destination = output === '-' ? null : await files.destination(output).catch(throwSaveError);
+  const destination = output === '-' ? null : await files.resolveDestination(output).catch(throwSaveError);
   if (destination === null || destination.kind === 'standard-output')
     return await downloadTo(context, name, new StreamSink((bytes) => terminal.writeChunk(bytes)), null);
   if (destination.kind === 'file')

@@ -12,7 +12,7 @@ export function printResult({ flags, deps }: CommandContext, value: unknown, lin
 
 /** Prints a line to stderr, overwriting the progress bar if one is displayed. */
 export function printNotice(terminal: Terminal, message: string): void {
-  terminal.note(`${terminal.isInteractive ? CLEAR_LINE : ''}dht: ${escapeControlCharacters(message)}\n`);
+  terminal.printToStderr(`${terminal.isInteractive ? CLEAR_LINE : ''}dht: ${escapeControlCharacters(message)}\n`);
 }
 
 export function formatBytes(bytes: number): string {

@@ -52,7 +52,7 @@ async function uploadAll(context: CommandContext, paths: readonly string[], flag
   const results = new ResultWriter(progress, context.flags.json, paths.length > 1 || flags.recursive === true);
   const failures: ItemFailure[] = [];
   let fileCount = 0;
-  const onSkip = ({ path, skipped, isMissing }: SkippedFile): void => {
+  const onSkip = ({ path, skipReason: skipped, isError: isMissing }: SkippedFile): void => {
     const message = `skipped ${path}: ${skipped}`;
     printNotice(deps.terminal, message);
     if (isMissing) failures.push({ name: path, message, code: null });

@@ -40,7 +40,7 @@ export class TransferProgress {
 
   /** Prints to stdout above the bar. */
   print(text: string): void {
-    if (this.#bar !== null) this.#deps.terminal.note(CLEAR_LINE);
+    if (this.#bar !== null) this.#deps.terminal.printToStderr(CLEAR_LINE);
     this.#deps.terminal.print(text);
   }
 
@@ -51,7 +51,11 @@ export class TransferProgress {
 
   #createDisplay(): cliProgress.MultiBar {
     const { terminal } = this.#deps;
-    const stream = { isTTY: true, columns: terminal.columns - 1, write: (text: string) => terminal.note(text) };
+    const stream = {
+      isTTY: true,
+      columns: terminal.columns - 1,
+      write: (text: string) => terminal.printToStderr(text),
+    };
     return new cliProgress.MultiBar({
       stream: stream as unknown as NodeJS.WritableStream,
       format: '[{bar}] {percentage}%  {rate}/s  ETA {eta_formatted}  {name}',

@@ -20,13 +20,18 @@ export interface AdoptionPlan {
    * Token ranges whose registers are discarded. An index bucket's watermark (the highest ballot of a purged tombstone)
    * is cleared only if these ranges cover the whole bucket.
    */
-  readonly discards: readonly TokenRange[];
+  readonly rangesToDiscard: readonly TokenRange[];
 }
 
 /** @param current - The locally persisted layout, or null if there is none. Must be older than `next`. */
 export function planAdoption(current: Layout | null, next: Layout, self: NodeId): AdoptionPlan {
   const currentEpoch = current?.epoch ?? 0;
-  return { discards: filterRanges(next, (_sets, i) => (next.ranges[i]?.since.get(self) ?? 0) > currentEpoch) };
+  return {
+    rangesToDiscard: filterRanges(
+      next,
+      (_sets, i) => (next.ranges[i]?.replicaStartEpochs.get(self) ?? 0) > currentEpoch,
+    ),
+  };
 }
 
 /** Whether `incoming` supersedes `current`, either as a later layout or as the result of disaster recovery. */

@@ -71,7 +71,7 @@ export function buildRanges(
           : current.epoch + 1;
         if (startEpoch > (persistedEpochs.get(nodeId) ?? 0)) since.set(nodeId, startEpoch);
       }
-      return { end, ...sets, since };
+      return { end, ...sets, replicaStartEpochs: since };
     }),
   );
 }
@@ -105,7 +105,7 @@ export function computeRecoveryRanges(
         const startEpoch = sets.all.includes(nodeId) ? (getReplicaStartEpochs(end).get(nodeId) ?? 0) : epoch;
         if (!skipsDiscard && startEpoch > 0) since.set(nodeId, startEpoch);
       }
-      return { end, old, new: next, since };
+      return { end, old, new: next, replicaStartEpochs: since };
     }),
   );
 }
@@ -116,7 +116,7 @@ export function computeInitialRanges(members: readonly LayoutMember[], replicas:
   return mergeAdjacentRanges(
     sortUnique(members.flatMap((member) => member.tokens)).map((end) => {
       const replicaSet = getReplicas(end);
-      return { end, old: replicaSet, new: replicaSet, since: new Map() };
+      return { end, old: replicaSet, new: replicaSet, replicaStartEpochs: new Map() };
     }),
   );
 }
@@ -127,7 +127,7 @@ function createReplicaLookup(members: readonly LayoutMember[], replicas: number)
 }
 
 function createStartEpochLookup(layout: Layout): (position: Position) => ReadonlyMap<NodeId, Epoch> {
-  const byEnd = new Map(layout.ranges.map((range) => [range.end, range.since]));
+  const byEnd = new Map(layout.ranges.map((range) => [range.end, range.replicaStartEpochs]));
   return (position) => byEnd.get(findReplicaSets(layout, position).end) ?? new Map();
 }
 
@@ -144,8 +144,8 @@ function isEqualRange(a: LayoutRange, b: LayoutRange): boolean {
   return (
     isEqualList(a.old, b.old) &&
     isEqualList(a.new, b.new) &&
-    a.since.size === b.since.size &&
-    [...a.since].every(([nodeId, epoch]) => b.since.get(nodeId) === epoch)
+    a.replicaStartEpochs.size === b.replicaStartEpochs.size &&
+    [...a.replicaStartEpochs].every(([nodeId, epoch]) => b.replicaStartEpochs.get(nodeId) === epoch)
   );
 }
 

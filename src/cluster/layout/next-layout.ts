@@ -42,7 +42,7 @@ export interface LayoutPlanInput {
   /** Nodes that are currently up, including non-members and this node. */
   readonly live: ReadonlySet<NodeId>;
   /** The highest epoch that each node has reported as persisted, including this node. */
-  readonly seen: ReadonlyMap<NodeId, Epoch>;
+  readonly reportedEpochs: ReadonlyMap<NodeId, Epoch>;
   /** For each node, including this one, the end tokens of the ranges that it has finished streaming in this epoch. */
   readonly caughtUp: ReadonlyMap<NodeId, ReadonlySet<Position>>;
   /** Time since this node adopted the current layout. */
@@ -130,13 +130,17 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | nu
   }
   for (const changes of candidates) {
     if (changes.joins.length + changes.leaves.length + changes.removals.length === 0) continue;
-    const moving = buildTransitionalLayout(layout, changes, input.seen);
+    const moving = buildTransitionalLayout(layout, changes, input.reportedEpochs);
     if (moving !== null && getMovingRanges(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
   }
   return null;
 }
 
-function buildTransitionalLayout(layout: Layout, changes: Changes, seen: LayoutPlanInput['seen']): Layout | null {
+function buildTransitionalLayout(
+  layout: Layout,
+  changes: Changes,
+  seen: LayoutPlanInput['reportedEpochs'],
+): Layout | null {
   const joining: LayoutMember[] = [];
   let remaining = layout.members.filter(
     ({ nodeId }) => !changes.leaves.includes(nodeId) && !changes.removals.includes(nodeId),
@@ -196,7 +200,7 @@ function planRebalanceEnd(
   // A joining node that has not persisted the transitional layout may have died after sending its join request, so
   // do not promote it to a member yet.
   const hasJoined = layout.members.every(
-    (member) => member.state !== 'joining' || (input.seen.get(member.nodeId) ?? 0) >= layout.epoch,
+    (member) => member.state !== 'joining' || (input.reportedEpochs.get(member.nodeId) ?? 0) >= layout.epoch,
   );
   if (
     hasJoined &&
@@ -207,15 +211,15 @@ function planRebalanceEnd(
       layout,
       after.map((member) => member.nodeId),
       input.live,
-      input.seen,
+      input.reportedEpochs,
     );
-    if (voters !== null) return buildStableLayout(layout, after, voters, input.seen);
+    if (voters !== null) return buildStableLayout(layout, after, voters, input.reportedEpochs);
   }
   // A disaster recovery cannot be aborted, because the previous layout has no quorum.
   if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout) || !isBlocked(layout, input.live, rules))
     return null;
   const before = layout.members.filter((member) => member.state !== 'joining');
-  return buildStableLayout(layout, before, layout.voters, input.seen);
+  return buildStableLayout(layout, before, layout.voters, input.reportedEpochs);
 }
 
 function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {
@@ -229,7 +233,7 @@ function buildStableLayout(
   layout: Layout,
   owners: readonly LayoutMember[],
   voters: readonly NodeId[],
-  seen: LayoutPlanInput['seen'],
+  seen: LayoutPlanInput['reportedEpochs'],
 ): Layout {
   const members = owners.map((member) => withState(member, 'member'));
   return {

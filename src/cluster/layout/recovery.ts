@@ -20,7 +20,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, RecoveryRecord } from '../../common/domain/layout.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { getAllReplicaSets, findMember, type ReplicaSets } from '../ring/placement.ts';
-import { ringSize } from '../../common/domain/ring-position.ts';
+import { getRingSize } from '../../common/domain/ring-position.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { computeRecoveryRanges } from './layout-ranges.ts';
 import { isMajority } from './next-layout.ts';
@@ -134,7 +134,7 @@ function hasMajorities(sets: ReplicaSets, lostIds: ReadonlySet<NodeId>, mustComp
 }
 
 function getRingFraction(sets: ReplicaSets, layout: Layout): number {
-  const size = ringSize(layout.keyBits);
+  const size = getRingSize(layout.keyBits);
   return ((sets.end - sets.from + size) % size || size) / size;
 }
 

@@ -11,7 +11,7 @@
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
-export const MAX_AWARENESS = 8;
+export const MAX_HEALTH_SCORE = 8;
 
 export interface LocalHealthOptions {
   /** Ping period. A local stall of more than half a period invalidates the pings in flight. */
@@ -35,7 +35,7 @@ export class LocalHealth {
    */
   recordLag(lagMs: number, now: MonotonicMs): boolean {
     if (lagMs > this.#options.periodMs / 2) {
-      this.#awareness = Math.min(MAX_AWARENESS, this.#awareness + Math.ceil(lagMs / this.#options.periodMs));
+      this.#awareness = Math.min(MAX_HEALTH_SCORE, this.#awareness + Math.ceil(lagMs / this.#options.periodMs));
       this.#healthySince = now;
       this.#suppressedUntil = plusMs(now, this.#options.periodMs);
       return true;
@@ -50,7 +50,7 @@ export class LocalHealth {
 
   /** Records that a peer falsely suspected this node. That suggests that this node is responding slowly. */
   recordFalseSuspicion(): void {
-    this.#awareness = Math.min(MAX_AWARENESS, this.#awareness + 1);
+    this.#awareness = Math.min(MAX_HEALTH_SCORE, this.#awareness + 1);
   }
 
   get awareness(): number {
@@ -59,7 +59,7 @@ export class LocalHealth {
 
   /** Timeout multiplier, from 1 to 8. */
   get timeoutFactor(): number {
-    return Math.min(MAX_AWARENESS, 1 + this.#awareness);
+    return Math.min(MAX_HEALTH_SCORE, 1 + this.#awareness);
   }
 
   /** False for one period after a local stall. */

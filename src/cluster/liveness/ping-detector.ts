@@ -49,7 +49,7 @@ export class PingDetector {
   }
 
   /** Replaces the set of monitored nodes, keeping the state of those that remain. */
-  watch(targets: readonly NodeId[]): void {
+  setTargets(targets: readonly NodeId[]): void {
     const targetIds = new Set(targets);
     for (const id of this.#targets.keys()) if (!targetIds.has(id)) this.#targets.delete(id);
     for (const id of targets) {
@@ -63,7 +63,7 @@ export class PingDetector {
    * Returns the nodes to ping now and marks them as pinged. When one ping is due, every node that is at least halfway
    * through its period is pinged too, so that an idle process wakes up less often.
    */
-  takeDue(now: MonotonicMs): readonly NodeId[] {
+  takeDueTargets(now: MonotonicMs): readonly NodeId[] {
     const getMsSinceLastPing = ({ lastPingAt }: TargetState): number =>
       lastPingAt === null ? Infinity : elapsedMs(lastPingAt, now);
     const idleTargets = [...this.#targets].filter(([, target]) => !target.isPingInFlight);
@@ -78,7 +78,7 @@ export class PingDetector {
   }
 
   /** Milliseconds until the next ping is due. */
-  nextDueMs(now: MonotonicMs): number {
+  getMsUntilNextPing(now: MonotonicMs): number {
     const { periodMs } = this.#options;
     let dueMs = periodMs;
     for (const { lastPingAt } of this.#targets.values())
@@ -158,7 +158,7 @@ export class PingDetector {
   }
 
   /** The monitored nodes, in the order they were added. */
-  get watched(): readonly NodeId[] {
+  get targetIds(): readonly NodeId[] {
     return [...this.#targets.keys()];
   }
 }

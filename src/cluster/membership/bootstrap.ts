@@ -21,11 +21,11 @@ import { isSameAddress } from '../../common/domain/node-address.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { createInitialLayout, type JoiningNode } from '../layout/initial-layout.ts';
 import type { WhoAreYouReply } from '../../rpc/protocol/message.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './exchange.ts';
 import type { MembershipOptions } from './membership-options.ts';
 
 export interface BootstrapDeps {
-  readonly exchange: Exchange;
+  readonly exchange: EffectTracker;
   readonly options: MembershipOptions;
 }
 
@@ -175,7 +175,7 @@ export class Bootstrap {
     return createInitialLayout({ ...ring, clusterId, members: [{ ...self, zone, weight }, ...others] });
   }
 
-  serve(id: number, layout: Layout | null, now: MonotonicMs): void {
+  replyToDiscovery(id: number, layout: Layout | null, now: MonotonicMs): void {
     const { exchange, options } = this.#deps;
     const { self, zone, weight, ring } = options;
     const reply: WhoAreYouReply = {

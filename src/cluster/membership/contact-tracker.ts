@@ -19,7 +19,7 @@ export class ContactTracker {
     this.#lastContactAt.set(nodeId, now);
   }
 
-  watch(targets: readonly NodeId[], now: MonotonicMs): void {
+  setMonitoredNodes(targets: readonly NodeId[], now: MonotonicMs): void {
     const targetIds = new Set(targets);
     for (const nodeId of this.#monitoringStartedAt.keys())
       if (!targetIds.has(nodeId)) this.#monitoringStartedAt.delete(nodeId);
@@ -27,7 +27,7 @@ export class ContactTracker {
       if (!this.#monitoringStartedAt.has(nodeId)) this.#monitoringStartedAt.set(nodeId, now);
   }
 
-  retain(isMember: (nodeId: NodeId) => boolean): void {
+  retainMembers(isMember: (nodeId: NodeId) => boolean): void {
     for (const nodeId of this.#lastContactAt.keys()) if (!isMember(nodeId)) this.#lastContactAt.delete(nodeId);
   }
 

@@ -5,7 +5,7 @@
  *
  * Each callback runs at most once. The driver applies a timeout to every request, so no request waits forever.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
@@ -31,7 +31,7 @@ interface PendingWrite {
   readonly onRejected: (now: MonotonicMs) => void;
 }
 
-export class Exchange {
+export class EffectTracker {
   #nextTag = 1;
   #lastWriteTag = 0;
   readonly #pendingRequests = new Map<number, ResultCallback>();
@@ -129,13 +129,13 @@ export class Exchange {
   }
 
   #completeRequest(tag: number, result: RawResult, now: MonotonicMs): void {
-    const callback = must(this.#pendingRequests.get(tag), `request with tag ${tag}`);
+    const callback = assertDefined(this.#pendingRequests.get(tag), `request with tag ${tag}`);
     this.#pendingRequests.delete(tag);
     callback(result, now);
   }
 
   #takeWrite(tag: number): PendingWrite {
-    const write = must(this.#pendingWrites.get(tag), `write with tag ${tag}`);
+    const write = assertDefined(this.#pendingWrites.get(tag), `write with tag ${tag}`);
     this.#pendingWrites.delete(tag);
     return write;
   }

@@ -27,7 +27,7 @@ import type {
 import type { Overload } from '../ring/cluster-view.ts';
 import { computeNeighbors } from '../ring/neighbors.ts';
 import { ContactTracker } from './contact-tracker.ts';
-import type { ExchangeResult, Exchange } from './exchange.ts';
+import type { ExchangeResult, EffectTracker } from './exchange.ts';
 import { Gossip } from './gossip.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
@@ -43,8 +43,8 @@ const MAX_SHUTDOWN_NOTICES = 16;
 
 export interface FailureDetectorDeps {
   readonly self: NodeRef;
-  readonly boot: number;
-  readonly exchange: Exchange;
+  readonly bootCount: number;
+  readonly exchange: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly random: Random;
@@ -114,12 +114,12 @@ export class FailureDetector {
   isUp(nodeId: NodeId): boolean {
     if (nodeId === this.#deps.self.nodeId) return true;
     const status = this.#pingDetector.getStatus(nodeId);
-    return this.#deps.table.state(nodeId) === 'alive' && (status === 'up' || status === 'indirectly-reachable');
+    return this.#deps.table.getState(nodeId) === 'alive' && (status === 'up' || status === 'indirectly-reachable');
   }
 
   getLiveness(nodeId: NodeId): MemberLiveness {
     if (nodeId === this.#deps.self.nodeId) return this.#gossip.selfState === 'restarting' ? 'restarting' : 'alive';
-    const state = this.#deps.table.state(nodeId);
+    const state = this.#deps.table.getState(nodeId);
     if (state === null) return 'unknown';
     if (state === 'left') return 'down';
     return state === 'alive' && this.#pingDetector.getStatus(nodeId) !== 'up' ? 'suspect' : state;
@@ -137,8 +137,8 @@ export class FailureDetector {
   /** The suspicion level of every other member: 0 to 1 as pings are missed, 1 if suspect, and 2 if down. */
   get suspicions(): readonly PeerSuspicion[] {
     const { table, times } = this.#deps;
-    return table.others.map((nodeId) => {
-      const state = table.state(nodeId);
+    return table.otherMemberIds.map((nodeId) => {
+      const state = table.getState(nodeId);
       const level =
         state === 'down' || state === 'left'
           ? 2
@@ -156,7 +156,7 @@ export class FailureDetector {
     if (this.#health.recordLag(timerLagMs, now)) this.#pingDetector.recordStall(now);
     this.#overload.expire(now);
     this.#updateMonitoredNodes(now);
-    for (const nodeId of this.#pingDetector.takeDue(now)) this.#pingMonitored(nodeId, now);
+    for (const nodeId of this.#pingDetector.takeDueTargets(now)) this.#pingMonitored(nodeId, now);
     this.#suspectUnresponsive(now);
     this.#deps.table.accumulateDowntime(now);
     for (const nodeId of this.#deps.table.expireSuspicions(now))
@@ -178,8 +178,8 @@ export class FailureDetector {
         : selectPingTargets(layout, self.nodeId, this.#unreachable, times.pingTargetsMax).map(
             (member) => member.nodeId,
           );
-    this.#pingDetector.watch(monitoredNodes);
-    this.#contacts.watch(monitoredNodes, now);
+    this.#pingDetector.setTargets(monitoredNodes);
+    this.#contacts.setMonitoredNodes(monitoredNodes, now);
   }
 
   /** Whether all members are healthy and no gossip is queued. */
@@ -187,12 +187,12 @@ export class FailureDetector {
     return (
       this.#unreachable.size === 0 &&
       this.#gossip.queueLength === 0 &&
-      this.#pingDetector.watched.every((nodeId) => this.#pingDetector.getMissCount(nodeId) === 0)
+      this.#pingDetector.targetIds.every((nodeId) => this.#pingDetector.getMissCount(nodeId) === 0)
     );
   }
 
   nextPingMs(now: MonotonicMs): number {
-    return this.#pingDetector.nextDueMs(now);
+    return this.#pingDetector.getMsUntilNextPing(now);
   }
 
   /** Refreshes `unreachable` and sends queued gossip. Call after handling each event. */
@@ -225,8 +225,8 @@ export class FailureDetector {
 
   /** Gossips this node's own state, which new members may not have yet. */
   onLayoutChanged(): void {
-    this.#contacts.retain((nodeId) => this.#deps.table.state(nodeId) !== null);
-    this.#gossip.pushSelf();
+    this.#contacts.retainMembers((nodeId) => this.#deps.table.getState(nodeId) !== null);
+    this.#gossip.enqueueSelfUpdate();
   }
 
   /** Notifies peers that this node is restarting or leaving permanently. */
@@ -298,7 +298,7 @@ export class FailureDetector {
 
   #pingMonitored(nodeId: NodeId, sentAt: MonotonicMs): void {
     const { metrics, table } = this.#deps;
-    const target = table.ref(nodeId);
+    const target = table.getNodeRef(nodeId);
     if (target === null) return;
     this.ping(target, (result, now) => {
       metrics.recordProbe('direct', toProbeResult(result, result.kind === 'reply'), elapsedMs(sentAt, now));
@@ -318,7 +318,7 @@ export class FailureDetector {
     let outstanding = probers.length;
     if (outstanding === 0) this.#pingDetector.recordProbeResult(nodeId, round, false);
     for (const prober of probers) {
-      const ref = table.ref(prober);
+      const ref = table.getNodeRef(prober);
       if (ref === null) continue;
       exchange.request<'probe'>(
         ref,
@@ -342,7 +342,7 @@ export class FailureDetector {
 
   #suspectUnresponsive(now: MonotonicMs): void {
     if (!this.#health.canSuspect(now)) return;
-    for (const nodeId of this.#pingDetector.watched) {
+    for (const nodeId of this.#pingDetector.targetIds) {
       if (this.#pingDetector.getStatus(nodeId) !== 'unresponsive' || !this.#deps.table.suspect(nodeId, now)) continue;
       this.#gossip.reportFailure(nodeId, 'Member is not responding');
     }
@@ -351,7 +351,7 @@ export class FailureDetector {
   // -------------------------------------------------------------------------------------------------------- gossip
 
   #sendGossip(nodeId: NodeId): void {
-    const target = this.#deps.table.ref(nodeId);
+    const target = this.#deps.table.getNodeRef(nodeId);
     if (target !== null) this.ping(target, () => undefined);
   }
 
@@ -367,10 +367,12 @@ export class FailureDetector {
 
   /** Returns up to `count` random reachable members, excluding this node and `except`. */
   #pickRandomPeers(count: number, except: NodeId | null): readonly NodeId[] {
-    const pool = this.#deps.table.others.filter((nodeId) => nodeId !== except && !this.#unreachable.has(nodeId));
+    const pool = this.#deps.table.otherMemberIds.filter(
+      (nodeId) => nodeId !== except && !this.#unreachable.has(nodeId),
+    );
     const picked: NodeId[] = [];
     while (picked.length < count && pool.length > 0)
-      picked.push(...pool.splice(this.#deps.random.below(pool.length), 1));
+      picked.push(...pool.splice(this.#deps.random.intBelow(pool.length), 1));
     return picked;
   }
 
@@ -380,13 +382,13 @@ export class FailureDetector {
   }
 
   #recordContact(nodeId: NodeId, now: MonotonicMs): void {
-    if (this.#deps.table.state(nodeId) !== null) this.#contacts.recordContact(nodeId, now);
+    if (this.#deps.table.getState(nodeId) !== null) this.#contacts.recordContact(nodeId, now);
   }
 
   #refreshUnreachable(now: MonotonicMs): void {
     const { table } = this.#deps;
-    const current = table.others.filter(
-      (nodeId) => table.state(nodeId) !== 'alive' || this.#pingDetector.getStatus(nodeId) !== 'up',
+    const current = table.otherMemberIds.filter(
+      (nodeId) => table.getState(nodeId) !== 'alive' || this.#pingDetector.getStatus(nodeId) !== 'up',
     );
     const added = current.filter((nodeId) => !this.#unreachable.has(nodeId));
     if (added.length === 0 && current.length === this.#unreachable.size) return;
@@ -396,7 +398,7 @@ export class FailureDetector {
 
   /** Records the detection latency, unless the member announced its shutdown. */
   #recordDetection(nodeId: NodeId, now: MonotonicMs): void {
-    const state = this.#deps.table.state(nodeId);
+    const state = this.#deps.table.getState(nodeId);
     const latencyMs = this.#contacts.getMsSinceContact(nodeId, now);
     if (latencyMs !== null && state !== 'restarting' && state !== 'left') this.#deps.metrics.recordDetection(latencyMs);
   }
@@ -406,7 +408,7 @@ export class FailureDetector {
   }
 
   #getBootPosition(): BootPosition {
-    return { boot: this.#deps.boot, position: this.#logPosition };
+    return { boot: this.#deps.bootCount, position: this.#logPosition };
   }
 
   #getNodeHealth(): NodeHealth {

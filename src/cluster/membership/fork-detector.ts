@@ -17,7 +17,7 @@ import { compareLineage } from '../layout/lineage.ts';
 import { hasQuorumWithout } from '../layout/recovery.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './exchange.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
@@ -28,7 +28,7 @@ const FORK_EXPIRY_POLLS = 4;
 
 export interface ForkDetectorDeps {
   readonly self: NodeRef;
-  readonly exchange: Exchange;
+  readonly exchange: EffectTracker;
   readonly layoutState: LayoutState;
   readonly times: MembershipTimes;
 }
@@ -151,7 +151,7 @@ export class ForkDetector {
 
   tick(now: MonotonicMs): void {
     this.#now = now;
-    const { forkPollMs } = this.#deps.times;
+    const { splitBrainPollMs: forkPollMs } = this.#deps.times;
     if (
       this.#fork !== null &&
       this.#forkSeenAt !== null &&
@@ -177,7 +177,7 @@ export class ForkDetector {
       (result) => {
         if (result.kind === 'none' || result.reply.layout === null || layoutState.layout !== layout) return;
         const incoming = result.reply.layout;
-        if (compareLineage(incoming, layout) !== 'older') return void layoutState.offer(incoming, result.from);
+        if (compareLineage(incoming, layout) !== 'older') return void layoutState.adoptIfNewer(incoming, result.from);
         exchange.request<'layout-announce'>(
           { advertise, nodeId: result.from },
           { kind: 'layout-announce', layout },

@@ -16,7 +16,7 @@ import { createInitialIncarnation } from '../liveness/incarnation.ts';
 import type { RumorState } from '../liveness/suspicion.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { GossipEntry, NodeRef } from '../../rpc/protocol/message.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './exchange.ts';
 import { GossipQueue } from './gossip-queue.ts';
 import type { MemberTable } from './member-table.ts';
 
@@ -28,8 +28,8 @@ const MAX_GOSSIP_ENTRIES = 16;
 
 export interface GossipDeps {
   readonly self: NodeRef;
-  readonly boot: number;
-  readonly exchange: Exchange;
+  readonly bootCount: number;
+  readonly exchange: EffectTracker;
   readonly table: MemberTable;
   readonly random: Random;
   readonly retransmitMultiplier: number;
@@ -55,7 +55,7 @@ export class Gossip {
     this.#deps = deps;
     this.#events = events;
     this.#queue = new GossipQueue(deps.retransmitMultiplier);
-    this.#incarnation = createInitialIncarnation(deps.boot, deps.random.float());
+    this.#incarnation = createInitialIncarnation(deps.bootCount, deps.random.float());
   }
 
   get incarnation(): number {
@@ -71,7 +71,7 @@ export class Gossip {
     return this.#queue.size;
   }
 
-  pushSelf(): void {
+  enqueueSelfUpdate(): void {
     this.#queue.push(this.#deps.self.nodeId);
   }
 
@@ -84,7 +84,7 @@ export class Gossip {
   markAlive(): void {
     this.#selfState = 'alive';
     this.#incarnation += 1;
-    this.pushSelf();
+    this.enqueueSelfUpdate();
   }
 
   /** Queues and logs a locally detected state change. */
@@ -104,15 +104,15 @@ export class Gossip {
         this.#applyEntryAboutSelf(entry);
         continue;
       }
-      const previousState = table.state(entry.nodeId);
-      const previousBootCount = table.boot(entry.nodeId);
+      const previousState = table.getState(entry.nodeId);
+      const previousBootCount = table.getBootCount(entry.nodeId);
       const outcome = table.merge(entry, now);
       if (outcome === 'correction') corrections.push(entry.nodeId);
       if (outcome !== 'updated') continue;
       this.#queue.push(entry.nodeId);
-      if (previousBootCount !== 0 && table.boot(entry.nodeId) !== previousBootCount)
+      if (previousBootCount !== 0 && table.getBootCount(entry.nodeId) !== previousBootCount)
         this.#events.onRestarted(entry.nodeId);
-      const newState = table.state(entry.nodeId);
+      const newState = table.getState(entry.nodeId);
       if (newState === 'alive') this.#events.onRefuted(entry.nodeId);
       if (newState !== previousState)
         this.#log(
@@ -131,10 +131,10 @@ export class Gossip {
   selectEntries(receiverId: NodeId | null, corrections: readonly NodeId[]): readonly GossipEntry[] {
     const { self, table } = this.#deps;
     const selected = new Set<NodeId>();
-    if (receiverId !== null && table.state(receiverId) !== 'alive') selected.add(receiverId);
+    if (receiverId !== null && table.getState(receiverId) !== 'alive') selected.add(receiverId);
     for (const nodeId of corrections) selected.add(nodeId);
-    for (const nodeId of this.#queue.take(MAX_GOSSIP_ENTRIES, table.others.length + 1)) selected.add(nodeId);
-    const { unhealthy } = table;
+    for (const nodeId of this.#queue.take(MAX_GOSSIP_ENTRIES, table.otherMemberIds.length + 1)) selected.add(nodeId);
+    const { unhealthyIds: unhealthy } = table;
     for (let i = 0; i < Math.min(MAX_GOSSIP_ENTRIES, unhealthy.length); i++) {
       const nodeId = unhealthy[(this.#unhealthyOffset + i) % unhealthy.length];
       if (nodeId !== undefined) selected.add(nodeId);
@@ -164,7 +164,7 @@ export class Gossip {
     if (this.#selfState !== 'alive' || entry.state === 'alive' || entry.incarnation < this.#incarnation) return;
     this.#incarnation = entry.incarnation + 1;
     this.#events.onFalselySuspected();
-    this.pushSelf();
+    this.enqueueSelfUpdate();
   }
 
   #log(level: 'info' | 'warn', message: string, nodeId: NodeId): void {

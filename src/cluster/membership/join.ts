@@ -23,10 +23,10 @@ import { parseAddress } from '../../common/domain/node-address.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { isMajority } from '../layout/next-layout.ts';
 import type { NodeRef, WhoAreYouReply } from '../../rpc/protocol/message.ts';
-import { nodeKey } from '../../common/domain/hasher.ts';
+import { computeNodeKey } from '../../common/domain/hasher.ts';
 import { findMember } from '../ring/placement.ts';
 import type { Bootstrap } from './bootstrap.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './exchange.ts';
 import type { FailureDetector } from './failure-detector.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
@@ -49,7 +49,7 @@ const MAX_KNOWN_MEMBERS = 8;
 
 export interface JoinDeps {
   readonly options: MembershipOptions;
-  readonly exchange: Exchange;
+  readonly exchange: EffectTracker;
   readonly layoutState: LayoutState;
   readonly bootstrap: Bootstrap;
   readonly failureDetector: FailureDetector;
@@ -284,7 +284,7 @@ export class Join {
 
   #adoptInitialLayout(initialLayout: Layout, now: MonotonicMs): void {
     const { exchange, layoutState, options } = this.#deps;
-    layoutState.offer(initialLayout, options.self.nodeId);
+    layoutState.adoptIfNewer(initialLayout, options.self.nodeId);
     layoutState.runAfterAdoption(() => {
       for (const { nodeId, advertise } of initialLayout.members) {
         if (nodeId === options.self.nodeId) continue;
@@ -360,7 +360,7 @@ export class Join {
     const { bootstrap, exchange, options } = this.#deps;
     const address = parseAddress(options.self.name);
     if (address === null) return;
-    const position = nodeKey(address, options.ring.keyBits);
+    const position = computeNodeKey(address, options.ring.keyBits);
     exchange.request<'find-successor'>(
       seed,
       { kind: 'find-successor', position, hops: 0 },
@@ -421,7 +421,7 @@ export class Join {
       options.times.requestTimeoutMs,
       (result) => {
         if (result.kind === 'reply' && result.reply.layout !== null)
-          layoutState.offer(result.reply.layout, result.from);
+          layoutState.adoptIfNewer(result.reply.layout, result.from);
       },
     );
   }

@@ -34,7 +34,7 @@ import type {
 } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
 import type { LayoutPaxosDriver } from './layout-paxos-driver.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './exchange.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
@@ -53,7 +53,7 @@ const NO_NODES: ReadonlySet<NodeId> = new Set();
 
 export interface LayoutLeaderDeps {
   readonly self: NodeRef;
-  readonly exchange: Exchange;
+  readonly exchange: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly paxos: LayoutPaxosDriver;
@@ -95,7 +95,7 @@ export class LayoutLeader {
   get pending(): { readonly joins: readonly string[]; readonly leaves: readonly string[] } {
     return {
       joins: [...this.#joins.values()].map(({ joiningNode }) => joiningNode.name),
-      leaves: [...this.#leaves.keys()].map((nodeId) => this.#deps.table.ref(nodeId)?.name ?? nodeId),
+      leaves: [...this.#leaves.keys()].map((nodeId) => this.#deps.table.getNodeRef(nodeId)?.name ?? nodeId),
     };
   }
 
@@ -161,7 +161,7 @@ export class LayoutLeader {
     const { layout } = layoutState;
     if (layout === null) return;
     for (const { nodeId, name } of layout.members) {
-      if (!names.includes(name) || !table.down.has(nodeId)) continue;
+      if (!names.includes(name) || !table.downMembers.has(nodeId)) continue;
       exchange.emit({
         kind: 'log',
         level: 'warn',
@@ -318,7 +318,7 @@ export class LayoutLeader {
       leaves: new Set(this.#leaves.keys()),
       removals,
       live: this.#getLiveNodes(layout),
-      seen: new Map([...table.reportedEpochs, [self.nodeId, layout.epoch]]),
+      reportedEpochs: new Map([...table.reportedEpochs, [self.nodeId, layout.epoch]]),
       caughtUp: this.#caughtUpRangeEnds,
       layoutAgeMs: elapsedMs(layoutState.adoptedAt, now),
       caughtUpForMs: this.#caughtUpSince === null ? 0 : elapsedMs(this.#caughtUpSince, now),
@@ -327,7 +327,7 @@ export class LayoutLeader {
 
   /** Returns the members that are due for automatic removal. */
   #findDueRemovals(layout: Layout): ReadonlySet<NodeId> {
-    if (layout.phase !== 'stable' || !this.#deps.table.hasDown) return NO_NODES;
+    if (layout.phase !== 'stable' || !this.#deps.table.hasDownMembers) return NO_NODES;
     return findMembersDueForRemoval(layout, this.#buildRemovalInput(layout), this.#deps.times);
   }
 
@@ -335,7 +335,7 @@ export class LayoutLeader {
     const { table, isUp } = this.#deps;
     return {
       unavailableMembers: new Set(layout.members.map((member) => member.nodeId).filter((nodeId) => !isUp(nodeId))),
-      down: table.down,
+      down: table.downMembers,
     };
   }
 

@@ -29,7 +29,7 @@ import {
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, LayoutAcceptRequest, LayoutPrepareRequest, PeerReply } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { ExchangeResult, Exchange } from './exchange.ts';
+import type { ExchangeResult, EffectTracker } from './exchange.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
@@ -39,7 +39,7 @@ const BOOT_RANGE = 2 ** 24;
 export interface LayoutPaxosDriverDeps {
   readonly self: NodeId;
   readonly boot: number;
-  readonly exchange: Exchange;
+  readonly exchange: EffectTracker;
   readonly layoutState: LayoutState;
   readonly random: Random;
   readonly times: MembershipTimes;
@@ -88,18 +88,20 @@ export class LayoutPaxosDriver {
       );
       switch (step.kind) {
         case 'adopt':
-          if (layoutState.offer(step.layout, from) && layoutState.isChanging) this.serve(id, from, request, resumedAt);
+          if (layoutState.adoptIfNewer(step.layout, from) && layoutState.isChanging)
+            this.serve(id, from, request, resumedAt);
           else this.#reject(id, 'DHT_ERR_NOT_READY', 'not a member of that cluster');
           return;
         case 'vote':
-          layoutState.vote(step.slot);
+          layoutState.setAcceptorState(step.slot);
           exchange.write(
             (tag) => ({ kind: 'save-slot', tag, slot: step.slot }),
             () => {
               exchange.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
             },
           );
-          if (!rules.acceptedIsNotDecided && request.kind === 'layout-accept') layoutState.offer(request.value, from);
+          if (!rules.acceptedIsNotDecided && request.kind === 'layout-accept')
+            layoutState.adoptIfNewer(request.value, from);
           return;
         case 'reply':
           exchange.afterWrites(() => {
@@ -154,11 +156,11 @@ export class LayoutPaxosDriver {
         case 'decided':
           this.#round = null;
           this.#announce(round.proposer.layout, effect.layout);
-          this.#deps.layoutState.offer(effect.layout, this.#deps.self);
+          this.#deps.layoutState.adoptIfNewer(effect.layout, this.#deps.self);
           break;
         case 'superseded':
           this.#round = null;
-          this.#deps.layoutState.offer(effect.layout, null);
+          this.#deps.layoutState.adoptIfNewer(effect.layout, null);
           break;
         case 'rejected':
           this.#roundNumber = Math.max(this.#roundNumber, Math.floor(effect.promised.hlc / BOOT_RANGE));
@@ -225,7 +227,7 @@ export class LayoutPaxosDriver {
         times.requestTimeoutMs,
         (result) => {
           if (result.kind === 'reply' && result.reply.layout !== null)
-            layoutState.offer(result.reply.layout, result.from);
+            layoutState.adoptIfNewer(result.reply.layout, result.from);
         },
       );
     }

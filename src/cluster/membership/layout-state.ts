@@ -16,14 +16,14 @@ import { planAdoption, isNewerLayout } from '../layout/adoption.ts';
 import { EMPTY_SLOT, type LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
 import { compareLineage } from '../layout/lineage.ts';
 import { findMember } from '../ring/placement.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './exchange.ts';
 
 /** Maximum requests queued behind an adoption. */
 const MAX_QUEUED_WORK = 1000;
 
 export interface LayoutStateDeps {
   readonly self: NodeId;
-  readonly exchange: Exchange;
+  readonly exchange: EffectTracker;
   /**
    * Whether a node without a layout may adopt this one (protocol#bootstrap). `from` is null if the sender is unknown.
    */
@@ -79,7 +79,7 @@ export class LayoutState {
   }
 
   /** Adopts the layout if it is newer. Returns false if this node has no layout yet and may not adopt this one. */
-  offer(layout: Layout, from: NodeId | null): boolean {
+  adoptIfNewer(layout: Layout, from: NodeId | null): boolean {
     if (this.#layout === null && this.#layoutBeingAdopted === null && !this.#deps.canAdoptFirst(layout, from))
       return false;
     if (this.#layoutBeingAdopted === null) {
@@ -113,7 +113,7 @@ export class LayoutState {
   }
 
   /** Updates the acceptor state in memory. The caller must persist the state before replying. */
-  vote(slot: LayoutSlot): void {
+  setAcceptorState(slot: LayoutSlot): void {
     this.#slot = slot;
   }
 
@@ -146,7 +146,7 @@ export class LayoutState {
 
   #adopt(layout: Layout): void {
     this.#layoutBeingAdopted = layout;
-    const { discards } = planAdoption(this.#layout, layout, this.#deps.self);
+    const { rangesToDiscard: discards } = planAdoption(this.#layout, layout, this.#deps.self);
     this.#deps.exchange.write(
       (tag) => ({ kind: 'adopt', tag, layout, discards }),
       (now) => {

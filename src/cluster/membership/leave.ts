@@ -17,10 +17,10 @@ import { parseAddress } from '../../common/domain/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { isMajority } from '../layout/next-layout.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
-import { nodeKey } from '../../common/domain/hasher.ts';
+import { computeNodeKey } from '../../common/domain/hasher.ts';
 import { findMember } from '../ring/placement.ts';
 import { computeNeighbors, findSuccessor } from '../ring/neighbors.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './exchange.ts';
 import { type FailureDetector, toNodeRef } from './failure-detector.ts';
 import { findMemberWithSameName } from './join.ts';
 import type { LayoutState } from './layout-state.ts';
@@ -35,7 +35,7 @@ const LAST_MEMBER_WAIT_MS = 5_000;
 
 export interface LeaveDeps {
   readonly self: NodeRef;
-  readonly exchange: Exchange;
+  readonly exchange: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly failureDetector: FailureDetector;
@@ -43,7 +43,7 @@ export interface LeaveDeps {
   readonly rules: Rules;
 }
 
-export class Leave {
+export class LeaveProcedure {
   readonly #deps: LeaveDeps;
   #stage: 'none' | 'requested' | 'left' = 'none';
   #nextAttemptAt: MonotonicMs | null = null;
@@ -150,7 +150,8 @@ export class Leave {
   #fetchLayout(target: LayoutMember): void {
     const { exchange, layoutState, times } = this.#deps;
     exchange.request<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
-      if (result.kind === 'reply' && result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
+      if (result.kind === 'reply' && result.reply.layout !== null)
+        layoutState.adoptIfNewer(result.reply.layout, result.from);
     });
   }
 
@@ -184,7 +185,7 @@ export class Leave {
         times.requestTimeoutMs,
         (result) => {
           if (result.kind === 'reply' && result.reply.layout !== null)
-            layoutState.offer(result.reply.layout, result.from);
+            layoutState.adoptIfNewer(result.reply.layout, result.from);
         },
       );
     }
@@ -195,7 +196,9 @@ export class Leave {
     this.#stage = 'left';
     const address = parseAddress(self.name);
     const successor =
-      address === null ? null : findSuccessor(layout, nodeKey(address, layout.keyBits), failureDetector.unreachable);
+      address === null
+        ? null
+        : findSuccessor(layout, computeNodeKey(address, layout.keyBits), failureDetector.unreachable);
     const predecessor =
       successor === null
         ? null

@@ -27,7 +27,7 @@ interface MemberEntry {
   ref: NodeRef;
   rumor: Rumor;
   /** When the current state and incarnation were first recorded. */
-  since: MonotonicMs;
+  stateChangedAt: MonotonicMs;
   /** Continuous downtime. `observedForMs` is the part that this node observed directly. */
   downForMs: number;
   observedForMs: number;
@@ -76,7 +76,7 @@ export class MemberTable {
       const ref = { nodeId, name, advertise };
       const entry = this.#entries.get(nodeId);
       if (entry === undefined)
-        this.#entries.set(nodeId, { ref, rumor: INITIAL_RUMOR, since: now, downForMs: 0, observedForMs: 0 });
+        this.#entries.set(nodeId, { ref, rumor: INITIAL_RUMOR, stateChangedAt: now, downForMs: 0, observedForMs: 0 });
       else entry.ref = ref;
     }
     this.#others = [...this.#entries.keys()];
@@ -112,7 +112,8 @@ export class MemberTable {
     const member = this.#entries.get(nodeId);
     if (member === undefined) return false;
     const { rumor } = member;
-    if (rumor.state === 'restarting' && elapsedMs(member.since, now) < this.#options.restartGraceMs) return false;
+    if (rumor.state === 'restarting' && elapsedMs(member.stateChangedAt, now) < this.#options.restartGraceMs)
+      return false;
     const merged = addSuspicion(rumor, this.#self.nodeId);
     if (merged === rumor) return false;
     this.#set(member, merged, now);
@@ -130,12 +131,12 @@ export class MemberTable {
     }
   }
 
-  get hasDown(): boolean {
+  get hasDownMembers(): boolean {
     for (const { rumor } of this.#entries.values()) if (rumor.state === 'down') return true;
     return false;
   }
 
-  get down(): ReadonlyMap<NodeId, DownMember> {
+  get downMembers(): ReadonlyMap<NodeId, DownMember> {
     return new Map([...this.#entries].filter(([, { rumor }]) => rumor.state === 'down'));
   }
 
@@ -144,7 +145,7 @@ export class MemberTable {
     const expired: NodeId[] = [];
     const timeoutMs = getSuspicionTimeoutMs(this.#options.suspicionBaseMs, this.#entries.size + 1);
     for (const [nodeId, member] of this.#entries) {
-      if (member.rumor.state !== 'suspect' || elapsedMs(member.since, now) < timeoutMs) continue;
+      if (member.rumor.state !== 'suspect' || elapsedMs(member.stateChangedAt, now) < timeoutMs) continue;
       if (member.rumor.accusers.length < getRequiredAccusers(this.#countLivePeers(nodeId))) continue;
       this.#set(member, { ...member.rumor, state: 'down' }, now);
       expired.push(nodeId);
@@ -167,16 +168,16 @@ export class MemberTable {
     return this.#reportedEpochs;
   }
 
-  state(nodeId: NodeId): RumorState | null {
+  getState(nodeId: NodeId): RumorState | null {
     return this.#entries.get(nodeId)?.rumor.state ?? null;
   }
 
   /** Returns how many times the member is known to have started, or 0. */
-  boot(nodeId: NodeId): number {
+  getBootCount(nodeId: NodeId): number {
     return getIncarnationBoot(this.#entries.get(nodeId)?.rumor.incarnation ?? 0);
   }
 
-  ref(nodeId: NodeId): NodeRef | null {
+  getNodeRef(nodeId: NodeId): NodeRef | null {
     return nodeId === this.#self.nodeId ? this.#self : (this.#entries.get(nodeId)?.ref ?? null);
   }
 
@@ -186,18 +187,18 @@ export class MemberTable {
   }
 
   /** The other members whose state is not `alive`. */
-  get unhealthy(): readonly NodeId[] {
+  get unhealthyIds(): readonly NodeId[] {
     return [...this.#entries].filter(([, member]) => member.rumor.state !== 'alive').map(([nodeId]) => nodeId);
   }
 
   /** All members but this node, in layout order. */
-  get others(): readonly NodeId[] {
+  get otherMemberIds(): readonly NodeId[] {
     return this.#others;
   }
 
   #set(member: MemberEntry, rumor: Rumor, now: MonotonicMs): void {
     if (rumor.state !== member.rumor.state || rumor.incarnation !== member.rumor.incarnation) {
-      member.since = now;
+      member.stateChangedAt = now;
       member.downForMs = 0;
       member.observedForMs = 0;
     }

@@ -11,16 +11,16 @@ import type { TokenAllocationOptions } from '../ring/token-allocation.ts';
 /** State loaded from disk at startup. */
 export interface DurableState {
   readonly layout: Layout | null;
-  readonly slot: LayoutSlot;
+  readonly layoutAcceptorState: LayoutSlot;
   /** End tokens of the token ranges that this node has finished streaming for the current layout. */
-  readonly caughtUp: ReadonlySet<Position>;
+  readonly caughtUpRanges: ReadonlySet<Position>;
   readonly promisedBootstrapNode: NodeId | null;
 }
 
 export interface MembershipOptions {
   readonly self: NodeRef;
   /** Persisted counter that increases on every start. */
-  readonly boot: number;
+  readonly bootCount: number;
   readonly zone: string;
   readonly weight: number;
   /** Ring parameters for a cluster that this node bootstraps. To join a cluster, `keyBits` must match the cluster's. */
@@ -66,9 +66,9 @@ export interface MembershipTimes {
    * How long a node abstains from layout votes after agreeing to a forced recovery (an operator's removal of members
    * after quorum loss). Must be long enough for both phases of the recovery.
    */
-  readonly recoverFenceMs: number;
+  readonly recoveryVoteBlockMs: number;
   /** Interval for polling the members that a forced recovery removed, to detect a split brain. */
-  readonly forkPollMs: number;
+  readonly splitBrainPollMs: number;
   /** Retry interval for join, bootstrap and leave. */
   readonly retryMs: number;
   /** Timeout of discovery, layout and vote requests. */
@@ -106,8 +106,8 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
   outAfterMs: 600_000,
   minObservedDownMs: 10_000,
   recoveryTimeoutMs: 4_000,
-  recoverFenceMs: 10_000,
-  forkPollMs: 10_000,
+  recoveryVoteBlockMs: 10_000,
+  splitBrainPollMs: 10_000,
   retryMs: 500,
   requestTimeoutMs: 1_000,
   pendingChangeTtlMs: 3_000,

@@ -28,12 +28,12 @@ import { isMovingRange, findMember } from '../ring/placement.ts';
 import { findSuccessor } from '../ring/neighbors.ts';
 import { Bootstrap } from './bootstrap.ts';
 import { LayoutPaxosDriver, type LayoutPaxosDriverDeps } from './layout-paxos-driver.ts';
-import { Exchange } from './exchange.ts';
+import { EffectTracker } from './exchange.ts';
 import { FailureDetector, type MemberLiveness } from './failure-detector.ts';
 import { ForkDetector, type ClusterFork } from './fork-detector.ts';
 import { Join, findMemberWithSameName, describeReplacement } from './join.ts';
 import { LayoutState } from './layout-state.ts';
-import { Leave } from './leave.ts';
+import { LeaveProcedure } from './leave.ts';
 import { MemberTable } from './member-table.ts';
 import type { MembershipEffect } from './membership-effect.ts';
 import type { MembershipEvent } from './membership-event.ts';
@@ -71,7 +71,7 @@ interface NewerEpochPeer {
 
 export class Membership {
   readonly #options: MembershipOptions;
-  readonly #exchange = new Exchange();
+  readonly #exchange = new EffectTracker();
   readonly #memberTable: MemberTable;
   readonly #layoutState: LayoutState;
   readonly #failureDetector: FailureDetector;
@@ -81,7 +81,7 @@ export class Membership {
   readonly #forkDetector: ForkDetector;
   readonly #bootstrap: Bootstrap;
   readonly #join: Join;
-  readonly #leave: Leave;
+  readonly #leave: LeaveProcedure;
   /**
    * Peers that reported a newer epoch. A peer reports each epoch only once, so its entry is kept until the layout is
    * fetched.
@@ -92,7 +92,7 @@ export class Membership {
 
   constructor(deps: MembershipDeps, options: MembershipOptions) {
     this.#options = options;
-    const { self, boot, times } = options;
+    const { self, bootCount: boot, times } = options;
     const { random, durable, now, metrics = NOOP_MEMBERSHIP_METRICS } = deps;
     const exchange = this.#exchange;
     this.#memberTable = new MemberTable(self, times, metrics);
@@ -110,7 +110,7 @@ export class Membership {
         },
       },
       durable.layout,
-      durable.slot,
+      durable.layoutAcceptorState,
       now,
     );
     const layoutState = this.#layoutState;
@@ -118,10 +118,15 @@ export class Membership {
     const { rules } = options;
     const commonDeps = { self, exchange, layoutState, table, times, rules };
     // The labels passed to random.fork() only seed the generators. Renaming a label would change every simulated run.
-    const failureDetector = new FailureDetector({ ...commonDeps, boot, metrics, random: random.fork('failure-watch') });
+    const failureDetector = new FailureDetector({
+      ...commonDeps,
+      bootCount: boot,
+      metrics,
+      random: random.fork('failure-watch'),
+    });
     this.#failureDetector = failureDetector;
     const isUp = (nodeId: NodeId): boolean => failureDetector.isUp(nodeId);
-    const isFenced: LayoutPaxosDriverDeps['isFenced'] = (at) => this.#recovery.isFenced(at);
+    const isFenced: LayoutPaxosDriverDeps['isFenced'] = (at) => this.#recovery.isVotingSuspended(at);
     this.#paxos = new LayoutPaxosDriver({
       ...commonDeps,
       self: self.nodeId,
@@ -139,7 +144,7 @@ export class Membership {
         unreachable: () => failureDetector.unreachable,
         random: random.fork('steward'),
       },
-      durable.caughtUp,
+      durable.caughtUpRanges,
     );
     this.#bootstrap = new Bootstrap({ exchange, options }, durable.promisedBootstrapNode);
     this.#join = new Join({
@@ -151,7 +156,7 @@ export class Membership {
       table,
       metrics,
     });
-    this.#leave = new Leave({ ...commonDeps, failureDetector });
+    this.#leave = new LeaveProcedure({ ...commonDeps, failureDetector });
     if (durable.layout !== null) {
       table.applyLayout(durable.layout, now);
       failureDetector.onLayoutChanged();
@@ -239,7 +244,7 @@ export class Membership {
 
   /** The downtime and automatic removal decision of each down member. */
   get downMembers(): ReadonlyMap<NodeId, DownMember & { readonly decision: RemovalDecision }> {
-    const { down } = this.#memberTable;
+    const { downMembers: down } = this.#memberTable;
     const decisions = [...this.#leader.removalDecisions];
     return new Map(
       decisions.flatMap(([nodeId, decision]) => {
@@ -291,7 +296,7 @@ export class Membership {
       case 'peer-seen':
         return this.#onPeerSeen(event, now);
       case 'layout-seen':
-        return void this.#layoutState.offer(event.layout, null);
+        return void this.#layoutState.adoptIfNewer(event.layout, null);
       // 'caught' reports that a node has caught up on its new token ranges.
       case 'caught':
         return this.#leader.onLocalCaughtUp(event.epoch, event.rangeEnds, now);
@@ -342,7 +347,7 @@ export class Membership {
       case 'probe':
         return this.#failureDetector.serveProbe(id, request);
       case 'who-are-you':
-        return this.#bootstrap.serve(id, layout, now);
+        return this.#bootstrap.replyToDiscovery(id, layout, now);
       case 'find-successor': {
         const node =
           layout === null ? null : findSuccessor(layout, request.position, this.#failureDetector.unreachable);
@@ -386,7 +391,7 @@ export class Membership {
    * includes it.
    */
   #serveAnnounce(id: number, from: NodeId, incoming: Layout, now: MonotonicMs): void {
-    this.#layoutState.offer(incoming, from);
+    this.#layoutState.adoptIfNewer(incoming, from);
     const isQueued = this.#layoutState.runAfterAdoption(() => {
       const { layout } = this.#layoutState;
       // The layout was not adopted, so the sender must not count this as an acknowledgment.
@@ -433,7 +438,7 @@ export class Membership {
         this.#isFetching = false;
         if (result.kind === 'none') {
           if (result.failure !== 'wrong-node') onNoReply();
-        } else if (result.reply.layout !== null) this.#layoutState.offer(result.reply.layout, result.from);
+        } else if (result.reply.layout !== null) this.#layoutState.adoptIfNewer(result.reply.layout, result.from);
       },
     );
   }

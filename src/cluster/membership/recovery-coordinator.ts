@@ -27,7 +27,7 @@ import { assessRecovery, describeRecoveryCost, buildRecoveryLayout } from '../la
 import type { Random } from '../../common/ports/random.ts';
 import type { NodeRef, PeerReply, RecoverAdoptRequest, RecoverPrepareRequest } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './exchange.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
@@ -42,7 +42,7 @@ const EPOCH_JUMP_RANGE = 2 ** 25;
 
 export interface RecoveryCoordinatorDeps {
   readonly self: NodeRef;
-  readonly exchange: Exchange;
+  readonly exchange: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly random: Random;
@@ -55,11 +55,11 @@ interface Attempt {
   readonly layout: Layout;
   readonly lostIds: ReadonlySet<NodeId>;
   readonly ballot: Ballot;
-  readonly others: readonly LayoutMember[];
+  readonly otherSurvivors: readonly LayoutMember[];
   readonly atMs: number;
   readonly startedAt: MonotonicMs;
   hasPendingVote: boolean;
-  outstanding: number;
+  pendingReplies: number;
 }
 
 export class RecoveryCoordinator {
@@ -77,8 +77,8 @@ export class RecoveryCoordinator {
   }
 
   /** Whether layout voting is suspended because a recovery may still complete. */
-  isFenced(now: MonotonicMs): boolean {
-    return this.#promise !== null && elapsedMs(this.#promise.at, now) < this.#deps.times.recoverFenceMs;
+  isVotingSuspended(now: MonotonicMs): boolean {
+    return this.#promise !== null && elapsedMs(this.#promise.at, now) < this.#deps.times.recoveryVoteBlockMs;
   }
 
   onLayoutChanged(): void {
@@ -94,7 +94,7 @@ export class RecoveryCoordinator {
       return this.#reject('this node is not a cluster member, or is currently adopting a layout');
     if (this.#attempt !== null) return this.#reject('a recovery is in progress');
     const lostIds = new Set(
-      layout.members.map((member) => member.nodeId).filter((nodeId) => table.state(nodeId) === 'down'),
+      layout.members.map((member) => member.nodeId).filter((nodeId) => table.getState(nodeId) === 'down'),
     );
     const { isNeeded, hasVoterQuorum } = assessRecovery(layout, lostIds);
     if (!isNeeded) {
@@ -122,11 +122,11 @@ export class RecoveryCoordinator {
       layout,
       lostIds,
       ballot,
-      others,
+      otherSurvivors: others,
       atMs,
       startedAt: now,
       hasPendingVote,
-      outstanding: others.length,
+      pendingReplies: others.length,
     };
     this.#attempt = attempt;
     this.#log('Recovery started', attempt);
@@ -146,13 +146,13 @@ export class RecoveryCoordinator {
       if (this.#attempt !== attempt) return;
       if (result.kind === 'none') return this.#reject(`${member.name} is up but did not agree: ${result.detail}`);
       if (result.reply.kind === 'layout-reply') {
-        if (result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
+        if (result.reply.layout !== null) layoutState.adoptIfNewer(result.reply.layout, result.from);
         return this.#reject(`${member.name} has a different layout; retry in a few seconds`);
       }
       if (result.reply.state === 'rejected') return this.#reject(`${member.name}: ${result.reply.detail}`);
       attempt.hasPendingVote ||= hasVoterQuorum && result.reply.hasPendingVote;
-      attempt.outstanding -= 1;
-      if (attempt.outstanding === 0) this.#onPrepared(attempt, now);
+      attempt.pendingReplies -= 1;
+      if (attempt.pendingReplies === 0) this.#onPrepared(attempt, now);
     });
   }
 
@@ -163,16 +163,16 @@ export class RecoveryCoordinator {
       return this.#reject('the layout changed during the recovery; check dht status');
     const { layout, lostIds } = attempt;
     const lost = layout.members.filter((member) => lostIds.has(member.nodeId)).map((member) => member.advertise);
-    const epoch = layout.epoch + MIN_EPOCH_JUMP + random.below(EPOCH_JUMP_RANGE);
+    const epoch = layout.epoch + MIN_EPOCH_JUMP + random.intBelow(EPOCH_JUMP_RANGE);
     const recoveryLayout = buildRecoveryLayout(
       layout,
       lostIds,
       { epoch, fromEpoch: layout.epoch, atMs: attempt.atMs, by: self.name, lost },
       this.#deps.rules,
     );
-    attempt.outstanding = attempt.others.length;
-    if (attempt.outstanding === 0) return this.#onDecided(attempt, recoveryLayout, now);
-    for (const member of attempt.others) {
+    attempt.pendingReplies = attempt.otherSurvivors.length;
+    if (attempt.pendingReplies === 0) return this.#onDecided(attempt, recoveryLayout, now);
+    for (const member of attempt.otherSurvivors) {
       const request: RecoverAdoptRequest = { kind: 'recover-adopt', layout: recoveryLayout, ballot: attempt.ballot };
       exchange.request<'recover-adopt'>(member, request, times.recoveryTimeoutMs, (result, at) => {
         if (this.#attempt !== attempt) return;
@@ -182,8 +182,8 @@ export class RecoveryCoordinator {
               'retry if it shows the old layout',
           );
         if (result.reply.state === 'rejected') return this.#reject(`${member.name}: ${result.reply.detail}`);
-        attempt.outstanding -= 1;
-        if (attempt.outstanding === 0) this.#onDecided(attempt, recoveryLayout, at);
+        attempt.pendingReplies -= 1;
+        if (attempt.pendingReplies === 0) this.#onDecided(attempt, recoveryLayout, at);
       });
     }
   }
@@ -192,7 +192,7 @@ export class RecoveryCoordinator {
     const { exchange, layoutState } = this.#deps;
     if (layoutState.layout === attempt.layout && !layoutState.isChanging && !this.#isPromised(attempt.ballot, now))
       return this.#reject('this node has promised a ballot to a newer recovery');
-    layoutState.offer(recoveryLayout, this.#deps.self.nodeId);
+    layoutState.adoptIfNewer(recoveryLayout, this.#deps.self.nodeId);
     const isQueued = layoutState.runAfterAdoption(() => {
       this.#attempt = null;
       if (layoutState.layout === null || layoutState.layout.epoch < recoveryLayout.epoch)
@@ -212,7 +212,7 @@ export class RecoveryCoordinator {
 
   servePrepare(id: number, from: NodeId, request: RecoverPrepareRequest, now: MonotonicMs): void {
     const { exchange, layoutState } = this.#deps;
-    layoutState.offer(request.layout, from);
+    layoutState.adoptIfNewer(request.layout, from);
     const isQueued = layoutState.runAfterAdoption((at) => {
       const reply = this.#tryPromise(request, at);
       exchange.afterWrites(() => {
@@ -242,7 +242,8 @@ export class RecoveryCoordinator {
       detail,
     });
     const reachableId = request.lost.find((nodeId) => isUp(nodeId));
-    if (reachableId !== undefined) return reject(`${table.ref(reachableId)?.name ?? reachableId} is still reachable`);
+    if (reachableId !== undefined)
+      return reject(`${table.getNodeRef(reachableId)?.name ?? reachableId} is still reachable`);
     if (this.#promise !== null && compareBallots(request.ballot, this.#promise.ballot) <= 0)
       return reject('another recovery is in progress; check dht status');
     this.#promise = { ballot: request.ballot, at: now };
@@ -268,7 +269,7 @@ export class RecoveryCoordinator {
       request.layout.recoveries.at(-1)?.fromEpoch === layout.epoch &&
       this.#isPromised(request.ballot, now);
     if (!isAlreadyAdopted && !matchesPromise) return reject('no matching recovery promise');
-    layoutState.offer(request.layout, from);
+    layoutState.adoptIfNewer(request.layout, from);
     const isQueued = layoutState.runAfterAdoption(() => {
       if ((layoutState.layout?.epoch ?? 0) >= request.layout.epoch)
         exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'adopted', detail: '' } });
@@ -278,10 +279,10 @@ export class RecoveryCoordinator {
   }
 
   #isPromised(ballot: Ballot, now: MonotonicMs): boolean {
-    return this.#promise !== null && compareBallots(ballot, this.#promise.ballot) === 0 && this.isFenced(now);
+    return this.#promise !== null && compareBallots(ballot, this.#promise.ballot) === 0 && this.isVotingSuspended(now);
   }
 
-  #log(message: string, { layout, lostIds, others, ballot }: Attempt): void {
+  #log(message: string, { layout, lostIds, otherSurvivors: others, ballot }: Attempt): void {
     const getName = (nodeId: NodeId): string => findMember(layout, nodeId)?.name ?? nodeId;
     this.#deps.exchange.emit({
       kind: 'log',

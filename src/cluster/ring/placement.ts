@@ -5,7 +5,7 @@
  * A token range is "moving" if a rebalance changes the members of its replica set. Reordering the same members needs no
  * data transfer and no joint quorum.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
@@ -69,7 +69,7 @@ function getIndex(layout: Layout): LayoutIndex {
   if (cached !== undefined) return cached;
   const { ranges } = layout;
   const sets = ranges.map((range, i): ReplicaSets => ({
-    from: must(ranges[i === 0 ? ranges.length - 1 : i - 1], 'previous range').end,
+    from: assertDefined(ranges[i === 0 ? ranges.length - 1 : i - 1], 'previous range').end,
     end: range.end,
     old: range.old,
     new: range.new,

@@ -8,12 +8,12 @@ import type { TokenRange } from '../../common/domain/ring-position.ts';
 import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 
 /** Returns the ranges that the node replicates before or after the current rebalance. */
-export function findRangesHeldBy(layout: Layout, nodeId: NodeId): TokenRange[] {
+export function findRangesReplicatedBy(layout: Layout, nodeId: NodeId): TokenRange[] {
   return filterRanges(layout, (replicaSets) => replicaSets.all.includes(nodeId));
 }
 
 /** Returns the ranges that the node does not replicate. Any local data in them is left over from earlier layouts. */
-export function findRangesNotHeldBy(layout: Layout, nodeId: NodeId): TokenRange[] {
+export function findRangesNotReplicatedBy(layout: Layout, nodeId: NodeId): TokenRange[] {
   return filterRanges(layout, (replicaSets) => !replicaSets.all.includes(nodeId));
 }
 

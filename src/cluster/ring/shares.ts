@@ -1,7 +1,7 @@
 /** Computes the fraction of the ring that each member owns and replicates. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { clockwiseDistance, ringSize } from '../../common/domain/ring-position.ts';
+import { clockwiseDistance, getRingSize } from '../../common/domain/ring-position.ts';
 import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 
 export interface RingShare {
@@ -32,5 +32,5 @@ export function computeRingShares(layout: Layout): ReadonlyMap<NodeId, RingShare
 
 /** Returns the fraction of the ring that a range covers. */
 export function getRangeShare(sets: Pick<ReplicaSets, 'from' | 'end'>, keyBits: number): number {
-  return sets.from === sets.end ? 1 : clockwiseDistance(sets.from, sets.end, keyBits) / ringSize(keyBits);
+  return sets.from === sets.end ? 1 : clockwiseDistance(sets.from, sets.end, keyBits) / getRingSize(keyBits);
 }

@@ -13,11 +13,11 @@
  * nodes; trying more candidates instead of making more passes.
  * Source: [Dynamo] "Ensuring Uniform Load distribution"; [Cassandra] "Token allocation".
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
-import { ringSize, type Position } from '../../common/domain/ring-position.ts';
-import { hasher, nodeKey } from '../../common/domain/hasher.ts';
+import { getRingSize, type Position } from '../../common/domain/ring-position.ts';
+import { hasher, computeNodeKey } from '../../common/domain/hasher.ts';
 import { walkPreferenceList } from './preference-list.ts';
 import { findTokenIndex, buildTokenRing, type TokenOwner, type TokenRing } from './token-ring.ts';
 
@@ -56,8 +56,8 @@ export function allocateTokens(
   existingMembers: readonly WeightedMember[],
   options: TokenAllocationOptions,
 ): Position[] {
-  const address = must(parseAddress(joiningNode.name), `address of ${joiningNode.name}`);
-  const tokens = [nodeKey(address, options.keyBits)];
+  const address = assertDefined(parseAddress(joiningNode.name), `address of ${joiningNode.name}`);
+  const tokens = [computeNodeKey(address, options.keyBits)];
   if (options.tokensPerNode === 1) return tokens;
 
   const self: WeightedMember = {
@@ -122,7 +122,7 @@ class BalanceScore {
   constructor(members: readonly WeightedMember[], options: TokenAllocationOptions) {
     this.#ring = buildTokenRing(members);
     this.#replicas = Math.min(options.replicas, members.length);
-    this.#ringSize = ringSize(options.keyBits);
+    this.#ringSize = getRingSize(options.keyBits);
     const weights = new Map(members.map((member) => [member.nodeId, member.weight]));
     this.#weights = this.#ring.nodeIds.map((nodeId) => weights.get(nodeId) ?? 1);
     this.#storedLoad = members.map(() => 0);

@@ -17,7 +17,7 @@ export function assertNever(value: never): never {
 }
 
 /** Returns the value, asserting that it is neither null nor undefined. */
-export function must<T>(value: T | undefined | null, description: string): T {
+export function assertDefined<T>(value: T | undefined | null, description: string): T {
   if (value === undefined || value === null) throw new AssertionFailure(`${description} is missing`);
   return value;
 }

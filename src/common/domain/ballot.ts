@@ -26,7 +26,7 @@ export const ZERO_BALLOT: Ballot = { epoch: 0, hlc: 0, nodeId: '0'.repeat(32) as
 const MAX_NODE_ID = 'f'.repeat(32) as NodeId;
 
 /** Returns the highest ballot with this epoch and clock value. It is only a bound and is never proposed. */
-export function toCeilingBallot({ epoch, hlc }: Pick<Ballot, 'epoch' | 'hlc'>): Ballot {
+export function toUpperBoundBallot({ epoch, hlc }: Pick<Ballot, 'epoch' | 'hlc'>): Ballot {
   return { epoch, hlc, nodeId: MAX_NODE_ID };
 }
 

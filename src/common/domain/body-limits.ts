@@ -5,7 +5,7 @@
 import {
   MAX_BODY_LAG_BYTES,
   BODY_LINGER_MS,
-  BODY_PROGRESS_MS,
+  BODY_STALL_TIMEOUT_MS,
   CHUNK_BYTES,
   MAX_INLINE_BODY_BYTES,
   STAGING_TTL_MS,
@@ -30,7 +30,7 @@ export const BODY_LIMITS: BodyLimits = {
   inlineBytesMax: MAX_INLINE_BODY_BYTES,
   chunkBytes: CHUNK_BYTES,
   lagBytesMax: MAX_BODY_LAG_BYTES,
-  progressTimeoutMs: BODY_PROGRESS_MS,
+  progressTimeoutMs: BODY_STALL_TIMEOUT_MS,
   lingerMs: BODY_LINGER_MS,
   stagingTtlMs: STAGING_TTL_MS,
 };

@@ -57,7 +57,7 @@ export function allocateChunk(bytes: number): Buffer {
   return memory;
 }
 
-export function countLiveChunks(): number {
+export function countAllocatedChunks(): number {
   return POOL_CHUNKS - freeChunks.length;
 }
 

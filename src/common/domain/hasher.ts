@@ -25,7 +25,7 @@ export function getNamePosition(name: string, keyBits: number): Position {
 }
 
 /** Returns the ring position of the node's first token, which Chord calls the node's key. */
-export function nodeKey(address: NodeAddress, keyBits: number): Position {
+export function computeNodeKey(address: NodeAddress, keyBits: number): Position {
   return hasher(`${address.host}${address.port}`, keyBits);
 }
 

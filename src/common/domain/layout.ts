@@ -40,7 +40,7 @@ export interface LayoutRange {
    * For each replica, the epoch in which it last gained this range, so that a node that skipped epochs can tell that
    * its old data for the range is stale. The entry is removed once the replica has persisted that epoch.
    */
-  readonly since: ReadonlyMap<NodeId, Epoch>;
+  readonly replicaStartEpochs: ReadonlyMap<NodeId, Epoch>;
 }
 
 /**

@@ -21,7 +21,7 @@ export const MAX_BODY_LAG_BYTES = 8 * 1024 * 1024;
 /** How long a replaced large body remains readable after its last read. Must exceed the stalls of a slow reader. */
 export const BODY_LINGER_MS = 60_000;
 /** A large-body transfer is aborted after this long without progress. */
-export const BODY_PROGRESS_MS = 30_000;
+export const BODY_STALL_TIMEOUT_MS = 30_000;
 /** Maximum entries per listing page. */
 export const MAX_LIST_PAGE_SIZE = 1000;
 /** Maximum size of a frame header (protocol#frames). */

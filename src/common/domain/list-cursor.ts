@@ -7,7 +7,7 @@ import { getPrefixUpperBound } from './name-order.ts';
 import { MAX_NAME_BYTES } from './limits.ts';
 
 /** The last entry that a listing returned. */
-export type ListPoint =
+export type ListPosition =
   | { readonly kind: 'name'; readonly text: string }
   /** A common prefix. The next page skips all names that start with it. */
   | { readonly kind: 'prefix'; readonly text: string };
@@ -20,14 +20,14 @@ const KINDS = ['name', 'prefix'] as const;
 /** Rejects cursors that contain invalid UTF-8. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-export function encodeCursor(point: ListPoint): string {
+export function encodeCursor(point: ListPosition): string {
   return Buffer.concat([Buffer.from([VERSION, KINDS.indexOf(point.kind)]), Buffer.from(point.text)]).toString(
     'base64url',
   );
 }
 
 /** Returns null for an invalid cursor. */
-export function parseCursor(cursor: string): ListPoint | null {
+export function parseCursor(cursor: string): ListPosition | null {
   const bytes = Buffer.from(cursor, 'base64url');
   const kind = KINDS[bytes[1] ?? KINDS.length];
   if (
@@ -45,7 +45,7 @@ export function parseCursor(cursor: string): ListPoint | null {
 }
 
 /** Returns the lower bound for resuming a listing after `point`. */
-export function getResumeBound(point: ListPoint): ListLowerBound {
+export function getResumeBound(point: ListPosition): ListLowerBound {
   if (point.kind === 'name') return { name: point.text, isInclusive: false };
   const next = getPrefixUpperBound(point.text);
   if (next === null) return null;

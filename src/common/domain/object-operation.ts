@@ -32,9 +32,9 @@ export type Meta = readonly (readonly [string, string])[];
  * proposed yet is dropped. The client may have retried on another node, and the original write could otherwise
  * overwrite newer data.
  */
-export type IsAwaited = () => boolean;
+export type IsClientWaiting = () => boolean;
 
-export const ALWAYS_AWAITED: IsAwaited = () => true;
+export const CLIENT_ALWAYS_WAITING: IsClientWaiting = () => true;
 
 /**
  * Called before each Paxos proposal with the record about to be replaced, or null. Returning false fails the write like
@@ -67,13 +67,13 @@ export interface PutRequest extends WriteIdentity {
   readonly meta: Meta;
   readonly condition: WriteCondition;
   /** Defaults to CLIENT_ALWAYS_WAITING. */
-  readonly isAwaited?: IsAwaited;
+  readonly isClientWaiting?: IsClientWaiting;
   readonly onReplace?: OnReplace;
 }
 
 /** Replaces an object's metadata and keeps its body. Has no effect if the object changed after it was read. */
 export interface UpdateMetadataRequest
-  extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isAwaited'> {
+  extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isClientWaiting'> {
   /** The record that the caller read. */
   readonly current: LiveRecord;
 }
@@ -153,7 +153,7 @@ export type ListOutcome =
 export interface DeleteRequest extends WriteIdentity {
   readonly name: string;
   readonly condition: WriteCondition;
-  readonly isAwaited?: IsAwaited;
+  readonly isClientWaiting?: IsClientWaiting;
   readonly onReplace?: OnReplace;
 }
 

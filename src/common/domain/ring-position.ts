@@ -12,7 +12,7 @@ export const MAX_KEY_BITS = 48;
 /** Precomputed because `**` is slow and ring sizes are needed for every request. */
 const POWERS_OF_TWO = Array.from({ length: MAX_KEY_BITS + 1 }, (_, bits) => 2 ** bits);
 
-export function ringSize(keyBits: number): number {
+export function getRingSize(keyBits: number): number {
   return POWERS_OF_TWO[keyBits] ?? 2 ** keyBits;
 }
 
@@ -31,7 +31,7 @@ export interface TokenRange {
 /** Returns the clockwise distance from `from` to `to`, or 0 if they are equal. */
 export function clockwiseDistance(from: number, to: number, keyBits: number): number {
   const distance = to - from;
-  return distance >= 0 ? distance : distance + ringSize(keyBits);
+  return distance >= 0 ? distance : distance + getRingSize(keyBits);
 }
 
 /**
@@ -47,7 +47,7 @@ export function alignPosition(position: number, keyBits: number): number {
 
 /** Extracts the ring position from an ObjectKey. */
 export function getKeyPosition(key: ObjectKey, keyBits: number): Position {
-  return Math.floor(parseHexDigits(key, 0, 12) / ringSize(MAX_KEY_BITS - keyBits)) as Position;
+  return Math.floor(parseHexDigits(key, 0, 12) / getRingSize(MAX_KEY_BITS - keyBits)) as Position;
 }
 
 /** Parses the lowercase hex digits text[from, to). At most 13 digits. */

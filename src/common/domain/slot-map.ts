@@ -20,7 +20,7 @@ export class SlotMap<T extends object> {
   }
 
   /** The highest ID assigned so far, or 0. */
-  get last(): number {
+  get lastId(): number {
     return this.#lastId;
   }
 

@@ -54,7 +54,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
     w.u64(range.end);
     w.list(range.old, writeIndex);
     w.list(range.new, writeIndex);
-    w.list([...range.since], (v, [id, epoch]) => {
+    w.list([...range.replicaStartEpochs], (v, [id, epoch]) => {
       writeIndex(v, id);
       v.u64(epoch);
     });
@@ -111,7 +111,7 @@ export function readLayout(reader: BinaryReader): Layout {
     end: readPosition(r),
     old: r.list(MAX_MEMBERS, 2, readMember),
     new: r.list(MAX_MEMBERS, 2, readMember),
-    since: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
+    replicaStartEpochs: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
   }));
   const recoveries =
     (phase & RECOVERIES_FLAG) === 0

@@ -53,7 +53,7 @@ export class BytePacer {
   }
 
   /** Charges the bytes and returns the milliseconds to wait before the next chunk. */
-  spend(bytes: number, now: MonotonicMs): number {
+  consume(bytes: number, now: MonotonicMs): number {
     this.#refill(now);
     this.#tokens -= bytes;
     this.#transferredBytes += bytes;

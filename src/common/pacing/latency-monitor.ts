@@ -55,7 +55,7 @@ export class LatencyMonitor {
   }
 
   /** Returns the slowdown, or null if there are too few samples. Call once per second. */
-  slowdown(): number | null {
+  measureSlowdown(): number | null {
     const samples = this.#samples;
     const isIdle = this.#idleSeconds++ >= IDLE_SECONDS && !this.#hasSteadyTraffic;
     if (samples.length < this.#options.samplesMin && this.#isCollecting()) return isIdle ? 0 : null;

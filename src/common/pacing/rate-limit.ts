@@ -30,7 +30,7 @@ export class RateLimit {
 
   async spend(bytes: number): Promise<void> {
     if (bytes === 0) return;
-    const waitMs = Math.min(this.#pacer.spend(bytes, this.#sleeper.clock.monotonicNow()), this.#maxWaitMs);
+    const waitMs = Math.min(this.#pacer.consume(bytes, this.#sleeper.clock.monotonicNow()), this.#maxWaitMs);
     if (waitMs >= 1) await this.#sleeper.wait(waitMs);
   }
 }

@@ -58,9 +58,9 @@ export type BootstrapAuthorization =
 
 /** Methods never reject and always complete within a bounded time. */
 export interface ClusterInfo {
-  desired(): Promise<DesiredNodes>;
-  retainedClaims(): Promise<RetainedClaims>;
-  record(): Promise<ClusterRecordOutcome>;
+  getDesiredNodes(): Promise<DesiredNodes>;
+  listRetainedClaims(): Promise<RetainedClaims>;
+  readRecord(): Promise<ClusterRecordOutcome>;
   /** Writes the entries if the record is still at `version`. */
-  fill(entries: Partial<ClusterRecord>, version: string): Promise<RecordUpdateOutcome>;
+  updateRecord(entries: Partial<ClusterRecord>, version: string): Promise<RecordUpdateOutcome>;
 }

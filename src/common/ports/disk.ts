@@ -46,7 +46,7 @@ export interface Disk {
   rename(from: string, to: string): Promise<void>;
   remove(path: string): Promise<void>;
   syncDirectory(path: string): Promise<void>;
-  space(path: string): Promise<DiskSpace>;
+  getSpace(path: string): Promise<DiskSpace>;
   /**
    * Locks the directory with a Unix socket, because Node has no flock and PIDs are not unique across containers.
    * Rejects with DHT_ERR_DATA_DIR_IN_USE if a running process holds the lock. A stale socket is replaced.

@@ -25,9 +25,9 @@ export interface FoundFile {
 /** An entry that a directory scan skipped. `skipped` is the reason. */
 export interface SkippedFile {
   readonly path: string;
-  readonly skipped: string;
+  readonly skipReason: string;
   /** True if skipping this entry makes a recursive upload incomplete. */
-  readonly isMissing: boolean;
+  readonly isError: boolean;
 }
 
 /** The target of a download. */
@@ -36,11 +36,11 @@ export interface FileTarget {
   /** Returns the tag (the object's unquoted ETag) of a partial file from an earlier download, if any. */
   findPartialTag(): Promise<string | null>;
   /** Opens or creates the partial file with this tag, and removes partial files with other tags. */
-  begin(tag: string): Promise<PartFile>;
+  openPartial(tag: string): Promise<PartialFile>;
 }
 
 /** A temporary file in the target's directory, used until the download completes. */
-export interface PartFile {
+export interface PartialFile {
   /** Bytes already present when the file was opened. */
   readonly size: number;
   /** Opens the previously downloaded bytes for reading. */
@@ -76,7 +76,7 @@ export interface LocalFiles {
   /** Recursively yields files, sorted within each directory. Skips node data directories. */
   walk(directory: string): AsyncIterable<FoundFile | SkippedFile>;
   /** Follows symbolic links. Rejects if the path is a directory. */
-  destination(path: string): Promise<Destination>;
+  resolveDestination(path: string): Promise<Destination>;
   /**
    * Resolves a download target under the current directory and creates its parent directories. Rejects if a segment or
    * symbolic link escapes the current directory. The returned path is relative. If two targets resolve to the same

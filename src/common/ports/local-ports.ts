@@ -4,10 +4,10 @@ export interface BusyPort {
   /** The bind error, such as EADDRINUSE or EACCES. */
   readonly code: string;
   /** The listening process, or null if it cannot be determined. */
-  readonly holder: { readonly pid: number; readonly program: string } | null;
+  readonly listeningProcess: { readonly pid: number; readonly program: string } | null;
 }
 
 export interface LocalPorts {
   /** Returns the ports that this process cannot bind on localhost. */
-  busy(ports: readonly number[]): Promise<readonly BusyPort[]>;
+  findBusyPorts(ports: readonly number[]): Promise<readonly BusyPort[]>;
 }

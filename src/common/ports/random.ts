@@ -3,7 +3,7 @@ export interface Random {
   /** Uniform in [0, 1). */
   float(): number;
   /** Uniform integer in [0, bound). */
-  below(bound: number): number;
+  intBelow(bound: number): number;
   /** `byteCount` random bytes as lower-case hex. Unpredictable in production. */
   hex(byteCount: number): string;
   /** Returns an independent stream determined only by this stream's seed and the label. */

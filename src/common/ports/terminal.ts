@@ -5,7 +5,7 @@ export interface Terminal {
   /** Writes a chunk to stdout and resolves when stdout can accept more data. */
   writeChunk(bytes: Uint8Array): Promise<void>;
   /** Writes messages and progress to stderr. */
-  note(text: string): void;
+  printToStderr(text: string): void;
   /** Whether stderr is a TTY and can show live progress. */
   readonly isInteractive: boolean;
   /** Terminal width in characters. */

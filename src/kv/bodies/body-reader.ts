@@ -66,7 +66,7 @@ export interface RemoteBodyReaderTask {
    */
   readonly isInFile: boolean;
   /** Returns the replicas to fetch from, in preference order. Called for every chunk. */
-  readonly holders: () => readonly PeerTarget[];
+  readonly getReplicas: () => readonly PeerTarget[];
 }
 
 const RETRY_DELAY_MS = 200;
@@ -183,11 +183,11 @@ export class RemoteBodyReader implements BodyReader {
         );
         const reply = outcome.kind === 'reply' && outcome.reply.kind === 'body-fetch-reply' ? outcome.reply : null;
         if (this.#isCanceled) return this.#discard(reply?.body ?? null);
-        if (reply?.isHeld === true && reply.size === size && reply.body?.length === length) {
+        if (reply?.hasBody === true && reply.size === size && reply.body?.length === length) {
           this.#failedReplicas.delete(target.nodeId);
           return reply.body;
         }
-        if (reply?.isHeld !== false) isMissingEverywhere = false;
+        if (reply?.hasBody !== false) isMissingEverywhere = false;
         this.#failedReplicas.add(target.nodeId);
       }
       if (isMissingEverywhere) this.#failureReason = 'the object was replaced or deleted during the read';
@@ -201,7 +201,7 @@ export class RemoteBodyReader implements BodyReader {
   }
 
   #rankReplicas(): readonly PeerTarget[] {
-    const holders = this.#task.holders();
+    const holders = this.#task.getReplicas();
     if (this.#failedReplicas.size === 0) return holders;
     return [
       ...holders.filter((replica) => !this.#failedReplicas.has(replica.nodeId)),

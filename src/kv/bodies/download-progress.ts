@@ -11,7 +11,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 interface ReplicaProgress {
   readonly bytes: number;
   /** Time of the last increase in `bytes`, or of the first report. */
-  readonly at: MonotonicMs;
+  readonly lastProgressAt: MonotonicMs;
 }
 
 export class DownloadProgress {
@@ -25,15 +25,15 @@ export class DownloadProgress {
 
   /** Records a progress report. Returns `stalled` after `progressTimeoutMs` without progress. */
   onDownloading(nodeId: NodeId, bytes: number, now: MonotonicMs): 'progress' | 'waiting' | 'stalled' {
-    const previous = this.#progressByNode.get(nodeId) ?? { bytes: 0, at: now };
+    const previous = this.#progressByNode.get(nodeId) ?? { bytes: 0, lastProgressAt: now };
     if (bytes > previous.bytes) {
-      this.#progressByNode.set(nodeId, { bytes, at: now });
+      this.#progressByNode.set(nodeId, { bytes, lastProgressAt: now });
       this.#nodesMissingBody.delete(nodeId);
       return 'progress';
     }
     this.#progressByNode.set(nodeId, previous);
     this.#nodesMissingBody.add(nodeId);
-    return elapsedMs(previous.at, now) >= this.#progressTimeoutMs ? 'stalled' : 'waiting';
+    return elapsedMs(previous.lastProgressAt, now) >= this.#progressTimeoutMs ? 'stalled' : 'waiting';
   }
 
   onMissing(nodeId: NodeId): void {

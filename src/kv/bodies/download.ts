@@ -31,7 +31,7 @@ export interface BodyDownloadOptions extends RemoteBodyReaderOptions {
   /** Maximum concurrent downloads. Higher values finish sooner but compete with client requests. */
   readonly downloadsMax: number;
   /** Maximum queued downloads. Further downloads fail immediately. */
-  readonly waitingMax: number;
+  readonly maxQueuedDownloads: number;
 }
 
 export interface BodyDownloadTask {
@@ -89,7 +89,7 @@ export class BodyDownloads {
       existing.isBackground &&= task.isBackground;
       return existing.completion;
     }
-    if (this.#deps.sleeper.isStopped || this.#slotWaiters.length >= this.#options.waitingMax)
+    if (this.#deps.sleeper.isStopped || this.#slotWaiters.length >= this.#options.maxQueuedDownloads)
       return Promise.resolve('failed');
     const slot = this.#acquireSlot();
     const download: Download = {
@@ -138,7 +138,7 @@ export class BodyDownloads {
       size: body.size,
       range,
       isInFile: true,
-      holders: () => this.#resolveTargets(download.holders),
+      getReplicas: () => this.#resolveTargets(download.holders),
     });
     const isComplete = await this.#copy(stream, writer, download);
     if (!isComplete) {

@@ -42,7 +42,7 @@ export function fetchBody(
       { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: body.size },
       callTimeoutMs,
     );
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply' || !outcome.reply.isHeld) return null;
+    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply' || !outcome.reply.hasBody) return null;
     const bytes = outcome.reply.body ?? Buffer.alloc(0);
     return matchesBody(body, bytes) ? bytes : null;
   });

@@ -1,7 +1,7 @@
 /** State shared by all background transfers between replicas: downloads, rate limiter, byte counters and timers. */
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
-import { BackgroundRate, type BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
+import { BackgroundThrottle, type BackgroundRateOptions } from '../../common/pacing/background-throttle.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -29,10 +29,10 @@ export interface TransfersOptions extends BackgroundRateOptions {
 export class Transfers {
   readonly #transferredBytes: Counter;
   readonly sleeper: Sleeper;
-  readonly rate: BackgroundRate;
+  readonly rate: BackgroundThrottle;
   readonly downloads: BodyDownloads;
   /** Options for streaming large bodies from other nodes. */
-  readonly streams: RemoteBodyReaderOptions;
+  readonly readerOptions: RemoteBodyReaderOptions;
 
   constructor({ clock, meter, caller, store, views }: TransfersDeps, options: TransfersOptions) {
     const { bodies } = options;
@@ -44,8 +44,8 @@ export class Transfers {
       ...declareLabels({ direction: ['in', 'out'] }),
     });
     this.sleeper = new Sleeper(clock);
-    this.rate = new BackgroundRate(this.sleeper, options);
-    this.streams = {
+    this.rate = new BackgroundThrottle(this.sleeper, options);
+    this.readerOptions = {
       chunkBytes: bodies.chunkBytes,
       fetchBytes: Math.min(4 * bodies.chunkBytes, MAX_FRAME_BODY_BYTES),
       readAheadWindowBytes: 8 * bodies.chunkBytes,
@@ -62,7 +62,7 @@ export class Transfers {
         throttle: this.rate.throttleReceive,
       },
       // Fetch one chunk per request, because the store writes one chunk at a time.
-      { ...this.streams, ...options.downloads, fetchBytes: bodies.chunkBytes },
+      { ...this.readerOptions, ...options.downloads, fetchBytes: bodies.chunkBytes },
     );
   }
 

@@ -213,10 +213,10 @@ export class UploadFanOut {
     for (;;) {
       const quorum = new JointQuorum(this.#replicaSets);
       for (const { nodeId, sender } of this.#replicas) {
-        if (sender.state === 'dropped') quorum.fail(nodeId);
-        else if (predicate(sender)) quorum.add(nodeId);
+        if (sender.state === 'dropped') quorum.recordFailure(nodeId);
+        else if (predicate(sender)) quorum.recordVote(nodeId);
       }
-      if (quorum.isMet) return true;
+      if (quorum.isReached) return true;
       if (quorum.isImpossible()) return false;
       await this.#waitForChange();
     }

@@ -45,7 +45,7 @@ export interface UploadSessionsOptions {
    * Shorter idle timeout, used when a download of the same body is waiting for the session to close. The sender has
    * then probably dropped this replica.
    */
-  readonly awaitedIdleMs: number;
+  readonly contendedIdleTimeoutMs: number;
 }
 
 const IDLE_CHECK_INTERVAL_MS = 500;
@@ -62,10 +62,10 @@ interface Session {
   tail: Promise<void>;
   pendingCount: number;
   lastActiveAt: MonotonicMs;
-  isAwaited: boolean;
+  hasWaitingDownload: boolean;
   isClosed: boolean;
-  readonly ended: Promise<void>;
-  readonly resolveEnded: () => void;
+  readonly whenClosed: Promise<void>;
+  readonly resolveClosed: () => void;
 }
 
 export class UploadSessions {
@@ -142,8 +142,8 @@ export class UploadSessions {
   waitForClose(bodyId: BodyId): Promise<void> | null {
     const session = this.#sessions.get(bodyId);
     if (session === undefined) return null;
-    session.isAwaited = true;
-    return session.ended;
+    session.hasWaitingDownload = true;
+    return session.whenClosed;
   }
 
   /** Closes all sessions and keeps their partial files. Resolves when no writer is open. */
@@ -199,10 +199,10 @@ export class UploadSessions {
       tail: Promise.resolve(),
       pendingCount: 0,
       lastActiveAt: sleeper.clock.monotonicNow(),
-      isAwaited: false,
+      hasWaitingDownload: false,
       isClosed: false,
-      ended,
-      resolveEnded,
+      whenClosed: ended,
+      resolveClosed: resolveEnded,
     };
     this.#sessions.set(bodyId, session);
     session.tail = this.#openWriter(store, bodyId, session);
@@ -238,16 +238,16 @@ export class UploadSessions {
   #removeSession(bodyId: BodyId, session: Session): void {
     session.isClosed = true;
     this.#sessions.delete(bodyId);
-    session.resolveEnded();
+    session.resolveClosed();
   }
 
   #closeIdleSessions(): void {
     const { clock } = this.#deps.sleeper;
-    const { progressTimeoutMs, awaitedIdleMs } = this.#options;
+    const { progressTimeoutMs, contendedIdleTimeoutMs: awaitedIdleMs } = this.#options;
     const now = clock.monotonicNow();
     for (const [bodyId, session] of this.#sessions) {
       const idleMs = session.pendingCount > 0 ? 0 : elapsedMs(session.lastActiveAt, now);
-      const limitMs = !isOpen(session.writer) ? 0 : session.isAwaited ? awaitedIdleMs : progressTimeoutMs;
+      const limitMs = !isOpen(session.writer) ? 0 : session.hasWaitingDownload ? awaitedIdleMs : progressTimeoutMs;
       if (session.pendingCount === 0 && idleMs >= limitMs) this.#close(bodyId, session, 'keep');
     }
     this.#idleTimer =

@@ -41,12 +41,12 @@ export class JointQuorum {
   }
 
   /** Records a vote in favor. A node that failed earlier may still vote on a retry. */
-  add(nodeId: NodeId): void {
+  recordVote(nodeId: NodeId): void {
     if (!this.#voters.includes(nodeId)) this.#voters.push(nodeId);
   }
 
   /** Records that the node is not expected to vote in this round. */
-  fail(nodeId: NodeId): void {
+  recordFailure(nodeId: NodeId): void {
     if (!this.#failedNodes.includes(nodeId)) this.#failedNodes.push(nodeId);
   }
 
@@ -54,7 +54,7 @@ export class JointQuorum {
     return this.#voters;
   }
 
-  get isMet(): boolean {
+  get isReached(): boolean {
     const { old, new: newSet, isMoving } = this.#sets;
     return (
       this.#countVotes(old) >= majoritySize(old.length) &&

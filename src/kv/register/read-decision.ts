@@ -48,7 +48,7 @@ export class ReadTally {
   }
 
   add(nodeId: NodeId, accepted: AcceptedValue | null): ReadDecision {
-    this.#responders.add(nodeId);
+    this.#responders.recordVote(nodeId);
     const order = compareBallots(accepted?.ballot ?? ZERO_BALLOT, this.#highest?.ballot ?? ZERO_BALLOT);
     const isSameVersion =
       !this.#rules.readEqualBallots &&
@@ -59,18 +59,18 @@ export class ReadTally {
       this.#highest = accepted;
       if (!isSameVersion) this.#highestValueQuorum = new JointQuorum(this.#sets);
     }
-    if (order >= 0 || isSameVersion) this.#highestValueQuorum.add(nodeId);
+    if (order >= 0 || isSameVersion) this.#highestValueQuorum.recordVote(nodeId);
     return this.decision;
   }
 
   fail(nodeId: NodeId): ReadDecision {
-    this.#responders.fail(nodeId);
+    this.#responders.recordFailure(nodeId);
     return this.decision;
   }
 
   get decision(): ReadDecision {
-    if (this.#highestValueQuorum.isMet) return 'agreed';
-    if (this.#responders.isMet) return this.#rules.readWriteBack ? 'split' : 'agreed';
+    if (this.#highestValueQuorum.isReached) return 'agreed';
+    if (this.#responders.isReached) return this.#rules.readWriteBack ? 'split' : 'agreed';
     return this.#responders.isImpossible() ? 'impossible' : 'wait';
   }
 }

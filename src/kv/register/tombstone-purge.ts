@@ -58,7 +58,7 @@ export class PurgeTally {
   add(nodeId: NodeId, comparison: TombstoneComparison): PurgeDecision {
     if (!this.#replicaSets.old.includes(nodeId)) return this.decision;
     this.#responders.add(nodeId);
-    if (comparison === 'equal') this.#matchingQuorum.add(nodeId);
+    if (comparison === 'equal') this.#matchingQuorum.recordVote(nodeId);
     else this.#hasMismatch = true;
     return this.decision;
   }
@@ -70,7 +70,7 @@ export class PurgeTally {
   }
 
   get decision(): PurgeDecision {
-    if (!this.#rules.purgeRequiresAllReplicas && this.#matchingQuorum.isMet) return 'purge';
+    if (!this.#rules.purgeRequiresAllReplicas && this.#matchingQuorum.isReached) return 'purge';
     if (this.#isFailed) return 'abort';
     if (this.#responders.size < this.#replicaSets.old.length) return 'wait';
     if (!this.#hasMismatch) return 'purge';

@@ -69,14 +69,14 @@ const WAIT: WriteStep = { kind: 'wait' };
 const NO_NODES: ReadonlySet<NodeId> = new Set();
 
 /** The earliest time at which the client may have sent this write to another node. */
-export interface FirstSent {
+export interface FirstAttemptTime {
   /** Hybrid logical clock timestamp. No node applies the write with a lower one. */
   readonly hlc: number;
   /**
    * False if the client supplied no time. `hlc` is then the time of arrival at this node, so an earlier attempt may
    * predate it.
    */
-  readonly isCertain: boolean;
+  readonly isFromClient: boolean;
 }
 
 interface ReplicaReport {
@@ -91,7 +91,7 @@ export class WriteOperation {
   #phase: 'idle' | 'preparing' | 'fetching-history' | 'accepting' | 'finished' = 'idle';
   #ballot: Ballot = ZERO_BALLOT;
   #suspected = NO_NODES;
-  #firstSent: FirstSent | null = null;
+  #firstSent: FirstAttemptTime | null = null;
   #histories: readonly (readonly OpResult[])[] | null = null;
   #promises!: JointQuorum;
   #accepts!: JointQuorum;
@@ -126,7 +126,12 @@ export class WriteOperation {
    * @param firstSent - Null if the write was sent only to this node. Otherwise `ballot.hlc` must be at least
    *   `firstSent.hlc`.
    */
-  begin(ballot: Ballot, sets: ReplicaSets, suspected: ReadonlySet<NodeId>, firstSent: FirstSent | null = null): void {
+  begin(
+    ballot: Ballot,
+    sets: ReplicaSets,
+    suspected: ReadonlySet<NodeId>,
+    firstSent: FirstAttemptTime | null = null,
+  ): void {
     this.#phase = 'preparing';
     this.#ballot = ballot;
     this.#suspected = suspected;
@@ -153,9 +158,9 @@ export class WriteOperation {
       this.#highestAccepted = report.accepted;
       this.#highestValueQuorum = new JointQuorum(this.#replicaSets);
     }
-    if (order >= 0) this.#highestValueQuorum.add(nodeId);
-    this.#promises.add(nodeId);
-    return this.#promises.isMet ? this.#decide() : WAIT;
+    if (order >= 0) this.#highestValueQuorum.recordVote(nodeId);
+    this.#promises.recordVote(nodeId);
+    return this.#promises.isReached ? this.#decide() : WAIT;
   }
 
   /** Resumes the round with the histories that replicas returned in time. */
@@ -167,10 +172,10 @@ export class WriteOperation {
 
   /** Handles a reply to ACCEPT. On a rejection, `promised` is the ballot to exceed. */
   onAcceptReply(nodeId: NodeId, state: 'accepted' | 'rejected' | 'body-missing', promised: Ballot): WriteStep {
-    if (state === 'accepted') this.#accepts.add(nodeId);
+    if (state === 'accepted') this.#accepts.recordVote(nodeId);
     if (this.#phase !== 'accepting') return WAIT;
     if (state !== 'accepted') return this.#recordFailure(this.#accepts, nodeId, promised);
-    if (!this.#accepts.isMet || this.#resultWhenChosen === null) return WAIT;
+    if (!this.#accepts.isReached || this.#resultWhenChosen === null) return WAIT;
     return this.#finish(this.#resultWhenChosen);
   }
 
@@ -183,7 +188,7 @@ export class WriteOperation {
   }
 
   #recordFailure(quorum: JointQuorum, nodeId: NodeId, promised: Ballot): WriteStep {
-    quorum.fail(nodeId);
+    quorum.recordFailure(nodeId);
     this.#conflictingBallot = maxBallot(this.#conflictingBallot, promised);
     const isPreempted = compareBallots(this.#conflictingBallot, this.#ballot) >= 0;
     if (!quorum.isImpossible(isPreempted ? this.#suspected : null)) return WAIT;
@@ -273,7 +278,7 @@ export class WriteOperation {
    */
   #checkForEarlierAttempt(
     intent: PutIntent | DeleteIntent,
-    { hlc, isCertain }: FirstSent,
+    { hlc, isFromClient: isCertain }: FirstAttemptTime,
     current: ObjectRecord | null,
     ops: readonly OpResult[],
   ): WriteStep | null {
@@ -295,7 +300,7 @@ export class WriteOperation {
     const highest = this.#highestAccepted;
     // A quorum has no value, so none is chosen. An earlier ACCEPT of this operation may still exist on another replica.
     if (highest === null) return this.#finish(this.#sentProposal === null ? result : { kind: 'unknown' });
-    const isChosen = this.#highestValueQuorum.isMet && (this.#sentProposal === null || result.kind === 'applied');
+    const isChosen = this.#highestValueQuorum.isReached && (this.#sentProposal === null || result.kind === 'applied');
     if (isChosen && !forceWriteBack) return this.#finish(result);
     const bodyId = getBodyId(highest.record);
     const holders =

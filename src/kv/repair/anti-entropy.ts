@@ -24,7 +24,7 @@ import type { Random } from '../../common/ports/random.ts';
 import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
 import { findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { findMember } from '../../cluster/ring/placement.ts';
-import { PAGE_BUCKETS } from '../../storage/index/hash-tree.ts';
+import { BUCKETS_PER_PAGE } from '../../storage/index/hash-tree.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
 import { mapBucketsToRanges } from './bucket-ranges.ts';
 import { findDifferingDigests, computeRootDigest } from './digest-source.ts';
@@ -130,7 +130,7 @@ export class AntiEntropy {
     const { clock, random, onRun, onPass, log } = this.#deps;
     const remainingPeers = [...this.#pendingPeers];
     while (remainingPeers.length > 0) {
-      const [peer] = remainingPeers.splice(random.below(remainingPeers.length), 1) as [NodeId];
+      const [peer] = remainingPeers.splice(random.intBelow(remainingPeers.length), 1) as [NodeId];
       const startedAt = clock.monotonicNow();
       const outcome = await this.#compare(peer);
       if (passId !== this.#passId) return;
@@ -186,7 +186,9 @@ export class AntiEntropy {
             );
       if (differingChildren === null) return 'failed';
       for (const child of differingChildren)
-        buckets.push((pageBatch[Math.floor(child / PAGE_BUCKETS)] ?? 0) * PAGE_BUCKETS + (child % PAGE_BUCKETS));
+        buckets.push(
+          (pageBatch[Math.floor(child / BUCKETS_PER_PAGE)] ?? 0) * BUCKETS_PER_PAGE + (child % BUCKETS_PER_PAGE),
+        );
     }
     return this.#syncRanges(target, layout.epoch, mapBucketsToRanges(buckets, ranges, layout.keyBits));
   }
@@ -217,7 +219,7 @@ export class AntiEntropy {
       for (let range = queue.shift(); range !== undefined; range = queue.shift()) {
         const outcome = await new RangeSync(this.#deps, this.#options, {
           epoch,
-          isMoving: false,
+          isRebalancing: false,
           range,
           sources: [source],
           requiredReplies: 1,

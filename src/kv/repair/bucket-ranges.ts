@@ -2,7 +2,7 @@
  * Number of ring positions per hash bucket (a leaf of the anti-entropy Merkle tree), with positions scaled to
  * MAX_KEY_BITS.
  */
-import { MAX_KEY_BITS, ringSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import { MAX_KEY_BITS, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
 import { toSpans, type Span } from '../../storage/index/bucket-table.ts';
 
 const BUCKET_SPAN = 2 ** 32;
@@ -44,5 +44,5 @@ function toTokenRange({ first, last }: Span, keyBits: number): TokenRange | null
   const from = Math.ceil(first / step);
   const to = Math.floor(last / step);
   if (from > to) return null;
-  return { from: (from === 0 ? ringSize(keyBits) - 1 : from - 1) as Position, to: to as Position };
+  return { from: (from === 0 ? getRingSize(keyBits) - 1 : from - 1) as Position, to: to as Position };
 }

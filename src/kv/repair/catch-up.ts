@@ -242,7 +242,7 @@ export class CatchUp {
     for (const range of task.subranges) {
       const outcome = await new RangeSync(this.#deps, this.#options, {
         epoch: this.#epoch,
-        isMoving: task.isLayoutMoving,
+        isRebalancing: task.isLayoutMoving,
         range,
         sources,
         requiredReplies,

@@ -11,7 +11,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { DIGEST_WORDS } from '../../storage/index/hash-tree.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import { checkEpochFence } from './epoch-mismatch.ts';
+import { checkEpochMismatch } from './epoch-mismatch.ts';
 
 export interface DigestSourceDeps {
   readonly store: RegisterStore;
@@ -26,11 +26,11 @@ export class DigestSource {
     this.#deps = deps;
   }
 
-  async digests(from: NodeId, { epoch, root, pages }: DigestsRequest): Promise<DigestsReply | StaleEpochReply> {
+  async serveDigests(from: NodeId, { epoch, root, pages }: DigestsRequest): Promise<DigestsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const view = views.current();
-    const staleEpochReply = checkEpochFence(views, epoch, rules);
+    const staleEpochReply = checkEpochMismatch(views, epoch, rules);
     if (staleEpochReply !== null || view === null)
       return staleEpochReply ?? { kind: 'stale-epoch', epoch: 0, layout: null };
     const ranges = findSharedRanges(view.layout, view.self, from);
@@ -39,7 +39,7 @@ export class DigestSource {
         ? [store.digests(ranges, null)]
         : pages.slice(0, MAX_DIGEST_PAGES).map((page) => store.digests(ranges, page));
     const isEqual = pages === null && digests.every((part) => computeRootDigest(part) === root);
-    await store.flushed();
+    await store.waitForFlush();
     return { kind: 'digests-reply', epoch, isEqual, body: isEqual ? null : encodeDigests(digests) };
   }
 }

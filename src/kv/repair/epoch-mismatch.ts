@@ -12,7 +12,7 @@ import type { Rules } from '../../common/domain/rules.ts';
 import type { StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 
-export function checkEpochFence(views: ViewSource, epoch: Epoch, rules: Rules): StaleEpochReply | null {
+export function checkEpochMismatch(views: ViewSource, epoch: Epoch, rules: Rules): StaleEpochReply | null {
   const layout = views.current()?.layout ?? null;
   if (!rules.epochFence && layout !== null) return null;
   if (layout !== null && layout.epoch === epoch && views.layoutBarrier() === null) return null;

@@ -33,7 +33,7 @@ export interface Hint {
 interface StoredHint {
   readonly accepted: Ballot;
   readonly cause: HintCause;
-  readonly at: WallMs;
+  readonly createdAt: WallMs;
 }
 
 export class HintStore {
@@ -65,7 +65,7 @@ export class HintStore {
     let oldest: WallMs | null = null;
     for (const hints of this.#hints.values()) {
       const [first] = hints.values();
-      if (first !== undefined && (oldest === null || first.at < oldest)) oldest = first.at;
+      if (first !== undefined && (oldest === null || first.createdAt < oldest)) oldest = first.createdAt;
     }
     return oldest;
   }
@@ -80,7 +80,7 @@ export class HintStore {
     }
     if (existing === undefined) this.#count++;
     // Keep the original timestamp so that the hints stay ordered by age.
-    hints.set(key, { accepted, cause: existing?.cause ?? cause, at: existing?.at ?? now });
+    hints.set(key, { accepted, cause: existing?.cause ?? cause, createdAt: existing?.createdAt ?? now });
     this.#hints.set(nodeId, hints);
   }
 
@@ -114,7 +114,7 @@ export class HintStore {
     for (const [nodeId, hints] of this.#hints) {
       const hasLeftCluster = !isMember(nodeId);
       let droppedCount = 0;
-      for (const [key, { at }] of hints) {
+      for (const [key, { createdAt: at }] of hints) {
         if (!hasLeftCluster && now - at <= this.#options.ageMaxMs) break;
         hints.delete(key);
         droppedCount++;

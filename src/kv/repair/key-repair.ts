@@ -16,7 +16,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import {
   getKeyPosition,
-  ringSize,
+  getRingSize,
   type ObjectKey,
   type Position,
   type TokenRange,
@@ -58,7 +58,7 @@ export interface KeyRepairOptions extends RangeSyncOptions {
 
 interface QueuedKey {
   readonly cause: RepairCause;
-  readonly since: MonotonicMs;
+  readonly queuedAt: MonotonicMs;
   delayMs: number;
   dueAt: MonotonicMs;
 }
@@ -88,9 +88,9 @@ export class KeyRepair {
   }
 
   /** Age of the oldest queued key in milliseconds, or null if the queue is empty. */
-  get oldestMs(): number | null {
+  get oldestAgeMs(): number | null {
     const [oldest] = this.#queue.values();
-    return oldest === undefined ? null : elapsedMs(oldest.since, this.#deps.clock.monotonicNow());
+    return oldest === undefined ? null : elapsedMs(oldest.queuedAt, this.#deps.clock.monotonicNow());
   }
 
   /** Queues a key whose newest record could not be accepted because its body is missing. */
@@ -136,7 +136,7 @@ export class KeyRepair {
   #isStale(key: ObjectKey, accepted: Ballot): boolean {
     const { views, store } = this.#deps;
     const view = views.current();
-    if (view === null || compareBallots(store.head(key)?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
+    if (view === null || compareBallots(store.getSummary(key)?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
     return findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).all.includes(view.self);
   }
 
@@ -145,7 +145,7 @@ export class KeyRepair {
     if (this.#queue.has(key)) return true;
     if (this.#isStopped || this.#queue.size >= this.#options.pendingMax) return false;
     const now = this.#deps.clock.monotonicNow();
-    this.#queue.set(key, { cause, since: now, delayMs: this.#options.delayMinMs, dueAt: plusMs(now, delayMs) });
+    this.#queue.set(key, { cause, queuedAt: now, delayMs: this.#options.delayMinMs, dueAt: plusMs(now, delayMs) });
     if (delayMs === 0) this.#readyKeys.add(key);
     else this.#delayedKeys.add(key);
     this.#dispatch();
@@ -216,11 +216,11 @@ export class KeyRepair {
       .sort((a, b) => Number(view.unreachable.has(a)) - Number(view.unreachable.has(b)))
       .map((nodeId) => ({ nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' }));
     const requiredReplies = majoritySize(old.length) - (old.includes(self) ? 1 : 0);
-    const previousPosition = (position === 0 ? ringSize(layout.keyBits) - 1 : position - 1) as Position;
+    const previousPosition = (position === 0 ? getRingSize(layout.keyBits) - 1 : position - 1) as Position;
     for (const range of splitWrappingRange({ from: previousPosition, to: position }, layout.keyBits)) {
       const outcome = await new RangeSync(this.#deps, this.#options, {
         epoch: layout.epoch,
-        isMoving: layout.phase === 'moving',
+        isRebalancing: layout.phase === 'moving',
         range,
         sources,
         requiredReplies,
@@ -233,7 +233,7 @@ export class KeyRepair {
   /** Downloads the locally accepted record's body from any replica, if the body is missing. */
   async #downloadBody(key: ObjectKey): Promise<SyncOutcome> {
     const { store, downloads, views } = this.#deps;
-    const summary = store.head(key);
+    const summary = store.getSummary(key);
     const layout = views.current()?.layout;
     if (
       summary?.kind !== 'object' ||

@@ -28,11 +28,11 @@ import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
 export type MinorityRecordResult = 'superseded' | 'droppable' | 'kept' | 'failed';
 
 /** Writes back the quorum's current value in the given epoch. Resolves to `absent` if there is none. Never rejects. */
-export type SettleKeyFn = (name: string, epoch: number) => Promise<'chosen' | 'absent' | 'failed'>;
+export type WriteBackKeyFn = (name: string, epoch: number) => Promise<'chosen' | 'absent' | 'failed'>;
 
-export async function settleMinorityRecord(
+export async function resolveMinorityRecord(
   store: RegisterStore,
-  writeBack: SettleKeyFn,
+  writeBack: WriteBackKeyFn,
   layout: Layout,
   { key, ...metadata }: ScanEntry,
 ): Promise<MinorityRecordResult> {

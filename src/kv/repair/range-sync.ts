@@ -67,7 +67,7 @@ export interface RangeSyncOptions {
 export interface RangeSyncTask {
   readonly epoch: Epoch;
   /** Whether a rebalance is running. Tombstone GC is paused then, so its watermarks are ignored (R11). */
-  readonly isMoving: boolean;
+  readonly isRebalancing: boolean;
   /** Must not wrap around zero (see `splitWrappingRange`), so that key order matches ring order. */
   readonly range: TokenRange;
   /** The other replicas to copy from, reachable ones first. */
@@ -126,7 +126,7 @@ export class RangeSync {
     if (view === null) return 'superseded';
     const { old } = findReplicaSets(view.layout, this.#task.range.to);
     this.#majoritySize = majoritySize(old.length);
-    const isOldReplica = this.#task.isMoving && old.includes(view.self);
+    const isOldReplica = this.#task.isRebalancing && old.includes(view.self);
     for (;;) {
       if (!this.#isEpochCurrent()) return 'superseded';
       if (this.#task.requiredReplies === 0) return 'done';
@@ -146,7 +146,7 @@ export class RangeSync {
     if (this.#isPartial) return 'partial';
     if (compareBallots(this.#watermark, this.#deps.store.getRangeWatermark(this.#task.range)) > 0)
       await this.#deps.store.raiseWatermark(this.#task.range, this.#watermark);
-    await this.#deps.store.flushed();
+    await this.#deps.store.waitForFlush();
     return this.#isEpochCurrent() ? 'done' : 'superseded';
   }
 
@@ -240,7 +240,7 @@ export class RangeSync {
   /** Decides how to handle a key. `accepted` is the ballot of the source's current record. */
   #decideAction(merged: MergedEntry, accepted: Ballot, recordKind: ObjectRecord['kind']): CatchUpDecision {
     const { store, rules } = this.#deps;
-    const summary = store.head(merged.key);
+    const summary = store.getSummary(merged.key);
     const isChosen = merged.holderCount >= this.#majoritySize && equalBallots(accepted, merged.accepted);
     const mayBeSuperseded = !isChosen && !isZeroBallot(accepted);
     const local = {
@@ -251,7 +251,7 @@ export class RangeSync {
       accepted: summary?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(merged.key),
     };
-    if (!this.#task.isMoving) return decideRepair(local, accepted, recordKind, rules);
+    if (!this.#task.isRebalancing) return decideRepair(local, accepted, recordKind, rules);
     const promised = maxBallot(merged.promised, mayBeSuperseded ? this.#watermark : ZERO_BALLOT);
     return decideCatchUp(local, { accepted, promised }, this.#task.epoch, rules);
   }
@@ -328,7 +328,7 @@ export class RangeSync {
   /** Handles a key whose highest record is already local: writes it back if a source has promised a higher ballot. */
   async #writeBackLocal(merged: MergedEntry): Promise<SyncOutcome> {
     const { store, writeBack } = this.#deps;
-    const summary = store.head(merged.key);
+    const summary = store.getSummary(merged.key);
     const loaded = summary === null ? null : await store.load(merged.key, summary).catch(() => null);
     if (loaded === null) return 'done';
     const decision = this.#decideAction(merged, merged.accepted, loaded.record.kind);

@@ -27,13 +27,13 @@ export class RepairSource {
   handle(from: NodeId, request: SourceRequest): PeerReply | Promise<PeerReply> {
     switch (request.kind) {
       case 'page':
-        return this.#syncSource.page(request);
+        return this.#syncSource.servePage(request);
       case 'records':
-        return this.#syncSource.records(request);
+        return this.#syncSource.serveRecords(request);
       case 'receipts':
-        return this.#syncSource.confirm(request);
+        return this.#syncSource.serveAcknowledgments(request);
       case 'digests':
-        return this.#digestSource.digests(from, request);
+        return this.#digestSource.serveDigests(from, request);
       case 'tombstones':
         return this.#tombstoneSource.compare(request);
       case 'erase':

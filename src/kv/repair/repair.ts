@@ -30,7 +30,7 @@ import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-rep
 import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';
 import { HintSender, type HintSenderOptions } from './hint-sender.ts';
 import { KeyRepair, type KeyRepairOptions } from './key-repair.ts';
-import type { SettleKeyFn } from './minority-record.ts';
+import type { WriteBackKeyFn } from './minority-record.ts';
 import { ReplicaCleanup } from './replica-cleanup.ts';
 import { RepairMetrics } from './repair-metrics.ts';
 import { RepairSource, type SourceRequest } from './repair-source.ts';
@@ -60,7 +60,7 @@ export interface RepairDeps {
   readonly coordinator: {
     /** Re-proposes the key's current value with a ballot higher than `above`. Resolves to true on success. */
     writeBack(name: string, above: Ballot): Promise<boolean>;
-    settle: SettleKeyFn;
+    writeBackInEpoch: WriteBackKeyFn;
   };
   /** Reports the end tokens of all ranges that this node has finished streaming in this epoch. */
   readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
@@ -79,7 +79,7 @@ export interface RepairOptions {
   /** Delay before failed ranges and missing acknowledgments are retried. */
   readonly repairRetryMs: number;
   /** Maximum write-backs per cleanup pass, for records that no majority of the current replicas holds. */
-  readonly minorityRecordsMax: number;
+  readonly reproposalsPerPassMax: number;
   readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
   readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
@@ -142,8 +142,13 @@ export class Repair {
       { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
     );
     this.cleanup = new ReplicaCleanup(
-      { ...syncDeps, log, settle: (name, epoch) => deps.coordinator.settle(name, epoch), onDone: deps.onCleanupDone },
-      { ...pageOptions, retryMs, minorityRecordsMax: options.minorityRecordsMax },
+      {
+        ...syncDeps,
+        log,
+        writeBackKey: (name, epoch) => deps.coordinator.writeBackInEpoch(name, epoch),
+        onDone: deps.onCleanupDone,
+      },
+      { ...pageOptions, retryMs, reproposalsPerPassMax: options.reproposalsPerPassMax },
     );
     this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
     this.#tombstoneGc = new TombstoneGc(syncDeps, { ...options.tombstoneGc, callTimeoutMs });

@@ -23,7 +23,7 @@ import { majoritySize } from '../register/joint-quorum.ts';
 import { getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
-import { settleMinorityRecord, type SettleKeyFn } from './minority-record.ts';
+import { resolveMinorityRecord, type WriteBackKeyFn } from './minority-record.ts';
 
 export interface ReplicaCleanupDeps {
   readonly caller: PeerCaller;
@@ -32,7 +32,7 @@ export interface ReplicaCleanupDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly rules: Rules;
-  readonly settle: SettleKeyFn;
+  readonly writeBackKey: WriteBackKeyFn;
   readonly onDone: () => void;
 }
 
@@ -40,7 +40,7 @@ export interface ReplicaCleanupOptions {
   readonly pageEntriesMax: number;
   readonly callTimeoutMs: number;
   /** Maximum minority records resolved per pass. Higher values finish sooner but run more concurrent write-backs. */
-  readonly minorityRecordsMax: number;
+  readonly reproposalsPerPassMax: number;
   /** Delay before unacknowledged registers are retried. */
   readonly retryMs: number;
 }
@@ -106,7 +106,7 @@ export class ReplicaCleanup {
   async #runPass(passId: number, layout: Layout): Promise<void> {
     const self = this.#deps.views.current()?.self;
     let keysLeft = 0;
-    this.#writeBacksLeft = this.#options.minorityRecordsMax;
+    this.#writeBacksLeft = this.#options.reproposalsPerPassMax;
     let bytesLeft = 0;
     let released = 0;
     for (const range of getAllReplicaSets(layout)) {
@@ -153,7 +153,7 @@ export class ReplicaCleanup {
         // A newer layout may have made this node a replica of these keys again.
         if (passId !== this.#passId) return null;
         const deletable = entries.filter((_, i) => isDeletable[i] === true);
-        if (deletable.length > 0) await store.release(deletable.map(({ key, accepted }) => ({ key, accepted })));
+        if (deletable.length > 0) await store.dropRegisters(deletable.map(({ key, accepted }) => ({ key, accepted })));
         counts.released += deletable.length;
         for (const [i, { size }] of entries.entries()) {
           if (isDeletable[i] === true || isKept[i] === true) continue;
@@ -182,7 +182,7 @@ export class ReplicaCleanup {
       entries.map(async (entry, i) => {
         if (ackStatuses[i] !== 'minority' || this.#writeBacksLeft === 0) return;
         this.#writeBacksLeft -= 1;
-        const result = await settleMinorityRecord(this.#deps.store, this.#deps.settle, layout, entry);
+        const result = await resolveMinorityRecord(this.#deps.store, this.#deps.writeBackKey, layout, entry);
         if (result === 'droppable') isDeletable[i] = true;
         if (result === 'kept') isKept[i] = true;
         if (result !== 'failed')

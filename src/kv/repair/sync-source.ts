@@ -22,7 +22,7 @@ import type {
 } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import { checkEpochFence } from './epoch-mismatch.ts';
+import { checkEpochMismatch } from './epoch-mismatch.ts';
 
 export interface SyncSourceDeps {
   /** Charges outgoing bytes to the background rate limit. Resolves when they may be sent. */
@@ -56,10 +56,10 @@ export class SyncSource {
   }
 
   /** Returns a page of a token range's keys and their Paxos ballots, or `stale-epoch` if the layout epochs differ. */
-  async page(request: PageRequest): Promise<PageReply | StaleEpochReply> {
+  async servePage(request: PageRequest): Promise<PageReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const staleEpochReply = checkEpochFence(views, request.epoch, rules);
+    const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
     const range = { from: request.from, to: request.to };
     const { entries, isLast } = store.scan(
@@ -77,15 +77,15 @@ export class SyncSource {
       // upper bound on the ballots of those promises (R11).
       watermark: maxBallot(store.getRangeWatermark(range), isRebalancing ? store.recoveredPromiseCeiling : ZERO_BALLOT),
     };
-    await store.flushed();
+    await store.waitForFlush();
     return reply;
   }
 
   /** Returns records with their inline bodies for as many of the requested keys as fit in one frame. */
-  async records(request: RecordsRequest): Promise<RecordsReply | StaleEpochReply> {
+  async serveRecords(request: RecordsRequest): Promise<RecordsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const staleEpochReply = checkEpochFence(views, request.epoch, rules);
+    const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
     const records: TransferredRecord[] = [];
     const bodies: Buffer[] = [];
@@ -112,8 +112,8 @@ export class SyncSource {
       }
     }
     await this.#deps.throttle(bodyBytes + headerBytes);
-    await store.flushed();
-    const staleAfterRead = checkEpochFence(views, request.epoch, rules);
+    await store.waitForFlush();
+    const staleAfterRead = checkEpochMismatch(views, request.epoch, rules);
     if (staleAfterRead !== null) return staleAfterRead;
     if (bodyBytes > 0) this.#deps.onSent(bodyBytes);
     return {
@@ -129,27 +129,27 @@ export class SyncSource {
    * Reports for each key whether this node durably stores the given record or a newer one with its body (`held`), or
    * has purged its tombstone. `receipts` is the protocol's name for these acknowledgments.
    */
-  async confirm(request: ReceiptsRequest): Promise<ReceiptsReply | StaleEpochReply> {
+  async serveAcknowledgments(request: ReceiptsRequest): Promise<ReceiptsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const staleEpochReply = checkEpochFence(views, request.epoch, rules);
+    const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
     const states = request.entries.map(({ key, accepted }): ReceiptsReply['states'][number] => {
-      const indexEntry = store.head(key);
+      const indexEntry = store.getSummary(key);
       if (indexEntry !== null && indexEntry.kind !== 'none') {
         const hasBody = indexEntry.bodyId === null || store.hasBody(key, indexEntry.bodyId);
         return hasBody && compareBallots(indexEntry.accepted, accepted) >= 0 ? 'held' : 'missing';
       }
       return compareBallots(store.watermark(key), accepted) >= 0 ? 'purged' : 'missing';
     });
-    await store.flushed();
+    await store.waitForFlush();
     return { kind: 'receipts-reply', epoch: request.epoch, states };
   }
 
   /** Reads the accepted record and its inline body. Resolves to null if there is none. */
   async #read(key: ObjectKey): Promise<StoredRecord | null> {
     const { store } = this.#deps;
-    const indexEntry = store.head(key);
+    const indexEntry = store.getSummary(key);
     const loaded = indexEntry === null || indexEntry.kind === 'none' ? null : await store.load(key, indexEntry);
     if (indexEntry === null || loaded === null) return null;
     const { name, record } = loaded;

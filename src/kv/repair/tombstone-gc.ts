@@ -48,7 +48,7 @@ export interface TombstoneGcOptions {
   readonly stepMs: number;
   readonly scanBatchSize: number;
   /** Maximum write-backs per pass. */
-  readonly reconciledPerPass: number;
+  readonly maxWriteBacksPerPass: number;
   readonly callTimeoutMs: number;
 }
 
@@ -83,7 +83,7 @@ export class TombstoneGc {
     const view = this.#deps.views.current();
     if (view?.layout.phase !== 'stable') return;
     const { layout, self } = view;
-    this.#reconciliationsLeft = this.#options.reconciledPerPass;
+    this.#reconciliationsLeft = this.#options.maxWriteBacksPerPass;
     for (const sets of getAllReplicaSets(layout)) {
       const replicaIndex = sets.old.indexOf(self);
       // A purge requires every replica to be reachable. In a stable layout, `sets.old` is the current replica set.
@@ -174,7 +174,7 @@ export class TombstoneGc {
 
   async #reconcile({ key, accepted }: TombstoneEntry): Promise<void> {
     const { store, writeBack } = this.#deps;
-    const head = store.head(key);
+    const head = store.getSummary(key);
     // Leave an unreadable record to corruption repair.
     const loaded = head === null ? null : await store.load(key, head).catch(() => null);
     if (loaded !== null) await writeBack(loaded.name, accepted);

@@ -9,7 +9,7 @@
  */
 import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { getKeyPosition, ringSize, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
+import { getKeyPosition, getRingSize, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
 import type {
   PurgeReply,
   PurgeRequest,
@@ -23,7 +23,7 @@ import { decidePurge, compareTombstone } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import { checkEpochFence } from './epoch-mismatch.ts';
+import { checkEpochMismatch } from './epoch-mismatch.ts';
 import type { TombstoneGcOptions } from './tombstone-gc.ts';
 
 export interface TombstoneSourceDeps {
@@ -51,7 +51,7 @@ export class TombstoneSource {
   async compare({ epoch, entries }: TombstonesRequest): Promise<TombstonesReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const staleEpochReply = checkEpochFence(views, epoch, rules);
+    const staleEpochReply = checkEpochMismatch(views, epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
     // The requester's clock is probably ahead. After an empty reply, the requester skips these tombstones for now.
     if (!entries.every(({ key, ballot }) => this.#isOldEnough(key, ballot)))
@@ -60,14 +60,14 @@ export class TombstoneSource {
       ({ key, ballot }) =>
         this.#isStableReplica(key) && compareTombstone(this.#getAcceptorState(key), ballot) === 'equal',
     );
-    await store.flushed();
+    await store.waitForFlush();
     return { kind: 'tombstones-reply', epoch, isEqual };
   }
 
   async purge({ epoch, entries }: PurgeRequest): Promise<PurgeReply | StaleEpochReply> {
     const { store, views, rules, onPurged } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
-    const staleEpochReply = checkEpochFence(views, epoch, rules);
+    const staleEpochReply = checkEpochMismatch(views, epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
     const purgeable = entries.filter(
       ({ key, ballot }) =>
@@ -77,7 +77,7 @@ export class TombstoneSource {
     );
     if (!rules.purgeRechecksTombstone) await this.#purgeUnchecked(purgeable);
     if (!rules.purgeRaisesWatermark)
-      await store.release(purgeable.map(({ key, ballot }) => ({ key, accepted: ballot })));
+      await store.dropRegisters(purgeable.map(({ key, ballot }) => ({ key, accepted: ballot })));
     const purgedCount = await store.purgeTombstones(purgeable);
     if (purgedCount > 0) onPurged(purgedCount);
     return { kind: 'erase-reply', epoch, purgedCount };
@@ -89,14 +89,14 @@ export class TombstoneSource {
     const keyBits = views.current()?.layout.keyBits ?? 0;
     for (const { key, ballot } of entries) {
       const to = getKeyPosition(key, keyBits);
-      const from = ((to + ringSize(keyBits) - 1) % ringSize(keyBits)) as Position;
+      const from = ((to + getRingSize(keyBits) - 1) % getRingSize(keyBits)) as Position;
       await store.raiseWatermark({ from, to }, ballot);
-      await store.release([{ key, accepted: this.#getAcceptorState(key).accepted }]);
+      await store.dropRegisters([{ key, accepted: this.#getAcceptorState(key).accepted }]);
     }
   }
 
   #isOldEnough(key: ObjectKey, ballot: Ballot): boolean {
-    const indexEntry = this.#deps.store.head(key);
+    const indexEntry = this.#deps.store.getSummary(key);
     const now = this.#deps.clock.wallNow();
     const { ageMs, minSinceAcceptMs } = this.#minAges;
     return (
@@ -115,7 +115,7 @@ export class TombstoneSource {
 
   #getAcceptorState(key: ObjectKey): AcceptorState {
     const { store } = this.#deps;
-    const indexEntry = store.head(key);
+    const indexEntry = store.getSummary(key);
     return {
       promised: indexEntry?.promised ?? ZERO_BALLOT,
       accepted: indexEntry?.accepted ?? ZERO_BALLOT,

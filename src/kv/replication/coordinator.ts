@@ -15,7 +15,7 @@ import { withFingerprint, type BodyId, type Epoch, type NodeId, type OpId } from
 import { plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_CLIENT_CLOCK_SKEW_MS } from '../../common/domain/limits.ts';
 import {
-  ALWAYS_AWAITED,
+  CLIENT_ALWAYS_WAITING,
   type UpdateMetadataRequest,
   type DeleteOutcome,
   type DeleteRequest,
@@ -48,23 +48,29 @@ import { readInline } from '../bodies/inline-body.ts';
 import { AcceptedBallots } from './accepted-ballots.ts';
 import { BodyStager, validateBody, type BodyStagerOptions } from './body-stager.ts';
 import { KeyQueue } from './key-queue.ts';
-import type { ReadName } from './listed-records.ts';
+import type { ReadRecordByName } from './listed-records.ts';
 import { listNames } from './list-run.ts';
 import { readNearest } from './nearest-read.ts';
 import {
-  isTooFull,
+  isQuorumOutOfSpace,
   type OperationContext,
   type OperationOptions,
   type RepairListener,
   type RetriedOp,
-  type WriteCount,
+  type WriteResultLabel,
 } from './operation-context.ts';
 import { OperationTimers } from './operation-timers.ts';
 import { OutcomeResolver, type OutcomeResolverOptions } from './outcome-resolver.ts';
-import { ReadRun } from './read-run.ts';
+import { QuorumRead } from './quorum-read.ts';
 import { buildOutOfSpaceRejection, type WriteRejection } from '../bodies/rejection.ts';
 import { RetryBudget } from './retry-budget.ts';
-import { WriteRun, type WriteRequester, type FinalRound, type WriteBody, type WriteRunResult } from './write-run.ts';
+import {
+  QuorumWrite,
+  type WriteRequester,
+  type FinalRound,
+  type WriteBody,
+  type QuorumWriteResult,
+} from './quorum-write.ts';
 
 export interface CoordinatorDeps {
   readonly caller: PeerCaller;
@@ -75,13 +81,13 @@ export interface CoordinatorDeps {
   readonly rules: Rules;
   readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
-  readonly onWrite: (result: WriteCount) => void;
+  readonly onWrite: (result: WriteResultLabel) => void;
 }
 
 export interface CoordinatorOptions extends OperationOptions, BodyStagerOptions {
   /** Maximum operations in flight. Further ones are rejected with DHT_ERR_OVERLOADED. */
   readonly operationsMax: number;
-  readonly keyWaitingMax: number;
+  readonly maxQueuedWritesPerKey: number;
   /** Maximum concurrent listing pages, at up to 2 MiB of memory each. */
   readonly listingsMax: number;
   readonly resolver: OutcomeResolverOptions;
@@ -90,7 +96,7 @@ export interface CoordinatorOptions extends OperationOptions, BodyStagerOptions 
 }
 
 /** The request fields that identify a write across client retries. */
-type ClientWrite = WriteIdentity & Pick<DeleteRequest, 'isAwaited'>;
+type ClientWrite = WriteIdentity & Pick<DeleteRequest, 'isClientWaiting'>;
 
 export class Coordinator {
   readonly #context: OperationContext;
@@ -118,12 +124,12 @@ export class Coordinator {
     };
     this.#options = options;
     this.#stager = new BodyStager(this.#context, options);
-    this.#queue = new KeyQueue(options.keyWaitingMax);
+    this.#queue = new KeyQueue(options.maxQueuedWritesPerKey);
     this.#resolver = new OutcomeResolver(deps.clock, (name) => this.writeBack(name, ZERO_BALLOT), options.resolver);
   }
 
   /** Returns the number of operations in flight and of keys whose outcome is still being resolved. */
-  load(): { readonly inFlight: number; readonly unresolved: number } {
+  getLoad(): { readonly inFlight: number; readonly unresolved: number } {
     return { inFlight: this.#inFlight, unresolved: this.#resolver.pendingCount };
   }
 
@@ -227,7 +233,7 @@ export class Coordinator {
     // detect that case. (`hlc` is a hybrid logical clock timestamp.)
     const { firstSent } = this.#getRequester(request);
     const isFirstAttempt =
-      firstSent === null || (firstSent.isCertain && record !== null && record.version.hlc < firstSent.hlc);
+      firstSent === null || (firstSent.isFromClient && record !== null && record.version.hlc < firstSent.hlc);
     if (!isFirstAttempt) return null;
     return { kind: 'precondition-failed', current: record?.version ?? null };
   }
@@ -319,7 +325,7 @@ export class Coordinator {
     if (this.#activeListings >= this.#options.listingsMax)
       return { kind: 'failed', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent listings' };
     this.#activeListings++;
-    const read: ReadName = (name, deadline) =>
+    const read: ReadRecordByName = (name, deadline) =>
       new Promise((resolve) => {
         this.#read(name, false, deadline, resolve);
       });
@@ -344,7 +350,7 @@ export class Coordinator {
    * Runs a write-back and reports whether the key has a value. Fails if the round ran in a layout epoch other than
    * `epoch`.
    */
-  settle(name: string, epoch: Epoch): Promise<'chosen' | 'absent' | 'failed'> {
+  writeBackInEpoch(name: string, epoch: Epoch): Promise<'chosen' | 'absent' | 'failed'> {
     return new Promise((resolve) => {
       this.#runWriteBack(name, ZERO_BALLOT, this.#newDeadline(), (outcome) => {
         if (
@@ -359,10 +365,10 @@ export class Coordinator {
   }
 
   #read(name: string, wantBody: boolean, deadline: MonotonicMs, done: (outcome: GetOutcome) => void): void {
-    const writeBack = (onDone: (outcome: WriteRunResult) => void): void => {
+    const writeBack = (onDone: (outcome: QuorumWriteResult) => void): void => {
       this.#runWriteBack(name, ZERO_BALLOT, deadline, onDone);
     };
-    new ReadRun(this.#context, name, wantBody, deadline, writeBack, done).begin();
+    new QuorumRead(this.#context, name, wantBody, deadline, writeBack, done).begin();
   }
 
   /** Returns a rejection if so many of the key's replicas are nearly full that no quorum could store a body. */
@@ -370,7 +376,7 @@ export class Coordinator {
     const view = this.#context.views.current();
     if (view === null || view.overload.full.size === 0) return null;
     const replicaSets = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
-    if (!isTooFull(view, replicaSets, [])) return null;
+    if (!isQuorumOutOfSpace(view, replicaSets, [])) return null;
     const names = replicaSets.all
       .filter((id) => view.overload.full.has(id))
       .map((id) => findMember(view.layout, id)?.name ?? id)
@@ -389,13 +395,20 @@ export class Coordinator {
     return { opId: withFingerprint(opId, fingerprint ?? computeWriteFingerprint(write)), opIdInVersion1 };
   }
 
-  #getRequester({ opId, firstSentMs = null, isAwaited = ALWAYS_AWAITED }: ClientWrite): WriteRequester {
+  #getRequester({
+    opId,
+    firstSentMs = null,
+    isClientWaiting: isClientWaiting = CLIENT_ALWAYS_WAITING,
+  }: ClientWrite): WriteRequester {
     const { clock, ballots } = this.#context;
-    if (opId === null) return { isAwaited, firstSent: null };
+    if (opId === null) return { isClientWaiting: isClientWaiting, firstSent: null };
     const isCertain = firstSentMs !== null;
     return {
-      isAwaited,
-      firstSent: { isCertain, hlc: isCertain ? firstSentMs * HLC_STEPS_PER_MS : ballots.next(clock.wallNow(), 0) },
+      isClientWaiting: isClientWaiting,
+      firstSent: {
+        isFromClient: isCertain,
+        hlc: isCertain ? firstSentMs * HLC_STEPS_PER_MS : ballots.next(clock.wallNow(), 0),
+      },
     };
   }
 
@@ -410,10 +423,15 @@ export class Coordinator {
   }
 
   #newDeadline(): MonotonicMs {
-    return plusMs(this.#context.clock.monotonicNow(), this.#options.operationDeadlineMs);
+    return plusMs(this.#context.clock.monotonicNow(), this.#options.operationTimeoutMs);
   }
 
-  #runWriteBack(name: string, minBallot: Ballot, deadline: MonotonicMs, done: (outcome: WriteRunResult) => void): void {
+  #runWriteBack(
+    name: string,
+    minBallot: Ballot,
+    deadline: MonotonicMs,
+    done: (outcome: QuorumWriteResult) => void,
+  ): void {
     const isQueued = this.#enqueue(name, { kind: 'identity' }, null, minBallot, deadline, INTERNAL_REQUESTER, done);
     if (!isQueued) done({ kind: 'aborted', isProposed: false, reason: 'no-quorum' });
   }
@@ -423,7 +441,7 @@ export class Coordinator {
     intent: WriteIntent,
     body: WriteBody,
     requester: WriteRequester,
-    done: (outcome: WriteRunResult) => void,
+    done: (outcome: QuorumWriteResult) => void,
     onRejected: (failure: WriteFailure) => void,
   ): void {
     if (this.#inFlight >= this.#options.operationsMax) {
@@ -447,17 +465,17 @@ export class Coordinator {
     minBallot: Ballot,
     deadline: MonotonicMs,
     requester: WriteRequester,
-    done: (outcome: WriteRunResult) => void,
+    done: (outcome: QuorumWriteResult) => void,
   ): boolean {
     return this.#queue.enter(name, () => {
-      new WriteRun(this.#context, name, intent, body, deadline, requester, (outcome) => {
+      new QuorumWrite(this.#context, name, intent, body, deadline, requester, (outcome) => {
         done(outcome);
         this.#queue.leave(name);
       }).begin(minBallot);
     });
   }
 
-  #toWriteFailure(name: string, outcome: WriteRunResult): WriteFailure {
+  #toWriteFailure(name: string, outcome: QuorumWriteResult): WriteFailure {
     if (outcome.kind === 'rejected') return { kind: 'not-applied', ...outcome.rejection };
     if (outcome.kind === 'aborted') {
       if (outcome.isProposed) {
@@ -527,13 +545,13 @@ function mergeMetadata({ meta, deriveMeta }: PutStreamRequest): Meta {
   return deriveMeta === undefined ? meta : [...meta, ...deriveMeta()];
 }
 
-const INTERNAL_REQUESTER: WriteRequester = { isAwaited: ALWAYS_AWAITED, firstSent: null };
+const INTERNAL_REQUESTER: WriteRequester = { isClientWaiting: CLIENT_ALWAYS_WAITING, firstSent: null };
 
 function toOverloadFailure(detail: string): WriteFailure {
   return { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail };
 }
 
-function getAppliedOp(outcome: WriteRunResult): OpResult | null {
+function getAppliedOp(outcome: QuorumWriteResult): OpResult | null {
   return outcome.kind === 'settled' && outcome.result.kind === 'applied' ? outcome.result.op : null;
 }
 

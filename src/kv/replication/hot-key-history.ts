@@ -10,7 +10,7 @@ export interface HotKeyHistoryOptions {
   /** Maximum operations returned per key. */
   readonly entriesPerKeyMax: number;
   /** Maximum operations across all keys, at about 200 bytes each. */
-  readonly totalMax: number;
+  readonly totalEntriesMax: number;
 }
 
 export class HotKeyHistory {
@@ -34,7 +34,7 @@ export class HotKeyHistory {
     if (history.length >= 2 * this.#options.entriesPerKeyMax)
       this.#totalOperations -= history.splice(0, this.#options.entriesPerKeyMax).length;
     for (const [oldestKey, { length }] of this.#histories) {
-      if (this.#totalOperations <= this.#options.totalMax) break;
+      if (this.#totalOperations <= this.#options.totalEntriesMax) break;
       this.#histories.delete(oldestKey);
       this.#totalOperations -= length;
     }

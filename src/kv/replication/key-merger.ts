@@ -56,7 +56,7 @@ export class KeyMerger {
   /** Returns the next key, or null at the end. Must not be called while a refill is needed. */
   next(): MergedKey | null {
     let name: string | null = null;
-    for (const { head: nextEntry } of this.#streams) {
+    for (const { nextEntry } of this.#streams) {
       if (nextEntry !== null && (name === null || compareNames(nextEntry.name, name) < 0)) name = nextEntry.name;
     }
     if (name === null) return null;
@@ -65,9 +65,9 @@ export class KeyMerger {
     let highest: ListedEntry | null = null;
     let holders: NodeId[] = [];
     for (const stream of this.#streams) {
-      const { head: nextEntry, nodeId } = stream;
+      const { nextEntry, nodeId } = stream;
       if (nextEntry?.name !== name) continue;
-      stream.take();
+      stream.advance();
       if (!replicaSets.all.includes(nodeId)) continue;
       const order = highest === null ? 1 : compareBallots(nextEntry.accepted, highest.accepted);
       if (order < 0) continue;
@@ -82,8 +82,8 @@ export class KeyMerger {
   }
 
   /** Skips all keys with the given prefix. */
-  skip(prefix: string): void {
-    for (const stream of this.#streams) stream.skip(prefix);
+  skipPrefix(prefix: string): void {
+    for (const stream of this.#streams) stream.skipPrefix(prefix);
   }
 
   /**
@@ -103,7 +103,7 @@ export class KeyMerger {
       };
       const checkQuorum = (): void => {
         if (isDone) return;
-        if (this.#quorum.isMet(readyNodes)) {
+        if (this.#quorum.hasQuorumForAllRanges(readyNodes)) {
           this.#streams = this.#streams.filter((stream) => readyNodes.has(stream.nodeId));
           finish({ kind: 'filled' });
         } else if (pendingReplyCount === 0) {
@@ -144,7 +144,7 @@ export class KeyMerger {
   ): Promise<'filled' | 'superseded' | 'failed'> {
     const { layout } = this.#view;
     const target = { advertise: findMember(layout, stream.nodeId)?.advertise ?? '', nodeId: stream.nodeId };
-    const request = stream.request(layout.epoch, keyCount);
+    const request = stream.buildRequest(layout.epoch, keyCount);
     let outcome = await this.#context.caller.call<'list'>(target, request, callTimeoutMs);
     if (outcome.kind === 'reply' && outcome.reply.kind === 'stale-epoch' && !isDone()) {
       const exchangeOutcome = await exchangeLayouts(this.#context, layout.epoch, target, outcome.reply);

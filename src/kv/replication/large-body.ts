@@ -16,10 +16,10 @@ import { RemoteBodyReader } from '../bodies/body-reader.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import type { OperationContext } from './operation-context.ts';
 
-export type OpenBody = (range: ByteRange) => BodyReader;
+export type BodyOpener = (range: ByteRange) => BodyReader;
 
 /** Opens a body that is already in memory. */
-export function openBytes(bytes: Buffer): OpenBody {
+export function createMemoryBodyOpener(bytes: Buffer): BodyOpener {
   return ({ offset, length }) => {
     let rest: Buffer | null = length === 0 ? null : bytes.subarray(offset, offset + length);
     return {
@@ -36,12 +36,12 @@ export function openBytes(bytes: Buffer): OpenBody {
 }
 
 /** Opens a body stored on its replicas, preferring this node and then reachable `holders`. */
-export function openStored(
+export function createReplicaBodyOpener(
   context: OperationContext,
   name: string,
   body: RecordBody,
   holders: readonly NodeId[],
-): OpenBody {
+): BodyOpener {
   const { largeBodies, caller, options } = context;
   return (range) =>
     new RemoteBodyReader(
@@ -53,7 +53,7 @@ export function openStored(
         size: body.size,
         range,
         isInFile: body.where === 'file',
-        holders: () => rankTargets(context, name, holders),
+        getReplicas: () => rankTargets(context, name, holders),
       },
     );
 }
@@ -77,7 +77,7 @@ export function locateBody(
     if (
       outcome.kind === 'reply' &&
       outcome.reply.kind === 'body-fetch-reply' &&
-      outcome.reply.isHeld &&
+      outcome.reply.hasBody &&
       target.nodeId !== null
     ) {
       return [target.nodeId, ...holders.filter((id) => id !== target.nodeId)];

@@ -20,10 +20,10 @@ import {
   findCommonPrefix,
   encodeCursor,
   parseCursor,
-  type ListPoint,
+  type ListPosition,
 } from '../../common/domain/list-cursor.ts';
-import { nextBackoffMs, getRemainingMs, type OperationContext } from './operation-context.ts';
-import { loadListedRecords, type ReadName } from './listed-records.ts';
+import { takeBackoffDelayMs, getRemainingMs, type OperationContext } from './operation-context.ts';
+import { loadListedRecords, type ReadRecordByName } from './listed-records.ts';
 import { KeyMerger, type MergedKey } from './key-merger.ts';
 
 /**
@@ -46,7 +46,7 @@ const recordLoadSemaphores = new WeakMap<OperationContext, FairSemaphore>();
 /** Returns one page. Never rejects. Failure codes: DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_READY, DHT_ERR_NO_QUORUM. */
 export async function listNames(
   context: OperationContext,
-  read: ReadName,
+  read: ReadRecordByName,
   request: ListRequest,
   deadline: MonotonicMs,
 ): Promise<ListOutcome> {
@@ -62,20 +62,20 @@ export async function listNames(
 
 class PageLister {
   readonly #context: OperationContext;
-  readonly #readName: ReadName;
+  readonly #readName: ReadRecordByName;
   readonly #request: ListRequest;
   readonly #deadline: MonotonicMs;
-  readonly #start: ListPoint | null;
+  readonly #start: ListPosition | null;
   /** The last resolved key or common prefix, even if it was not added to the page. */
-  #position: ListPoint | null;
+  #position: ListPosition | null;
   readonly #objects: ListedEntry[] = [];
   readonly #commonPrefixes: string[] = [];
 
   constructor(
     context: OperationContext,
-    readName: ReadName,
+    readName: ReadRecordByName,
     request: ListRequest,
-    start: ListPoint | null,
+    start: ListPosition | null,
     deadline: MonotonicMs,
   ) {
     this.#context = context;
@@ -88,7 +88,7 @@ class PageLister {
 
   async run(): Promise<ListOutcome> {
     const { clock, options, views } = this.#context;
-    const retryDeadline = plusMs(clock.monotonicNow(), options.unreachableDeadlineMs);
+    const retryDeadline = plusMs(clock.monotonicNow(), options.unreachableTimeoutMs);
     for (let attempt = 1; ; attempt++) {
       const view = views.current();
       if (view === null) return toFailure('DHT_ERR_NOT_READY', 'this node has not joined a cluster yet');
@@ -186,7 +186,7 @@ class PageLister {
     } else {
       this.#commonPrefixes.push(commonPrefix);
       this.#position = { kind: 'prefix', text: commonPrefix };
-      merger.skip(commonPrefix);
+      merger.skipPrefix(commonPrefix);
     }
     return 'processed';
   }
@@ -226,7 +226,10 @@ class PageLister {
 
   #backOff(attempt: number): Promise<void> {
     return new Promise((resolve) => {
-      this.#context.timers.after(Math.min(nextBackoffMs(this.#context, attempt, 'list'), this.#remainingMs), resolve);
+      this.#context.timers.after(
+        Math.min(takeBackoffDelayMs(this.#context, attempt, 'list'), this.#remainingMs),
+        resolve,
+      );
     });
   }
 }

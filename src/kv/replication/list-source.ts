@@ -30,13 +30,13 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import type { NamedEntry, RegisterStore } from '../../storage/register-store.ts';
-import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
 
 export interface ListSourceDeps {
-  readonly store: Pick<RegisterStore, 'scanNames' | 'flushed' | 'head' | 'load'>;
+  readonly store: Pick<RegisterStore, 'scanNames' | 'waitForFlush' | 'getSummary' | 'load'>;
   readonly views: ViewSource;
-  readonly operations: StoreOperations;
+  readonly operations: StoreOperationMetrics;
 }
 
 export interface ListSourceOptions {
@@ -73,7 +73,7 @@ export class ListSource {
       findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).all.includes(view.self);
     const startedAt = operations.begin();
     const page = this.#collectPage(request, isReplicatedHere);
-    await store.flushed();
+    await store.waitForFlush();
     operations.end('list', startedAt, true);
     return { kind: 'list-reply', epoch: request.epoch, ...page };
   }
@@ -89,7 +89,7 @@ export class ListSource {
     if (layout === undefined) return { kind: 'describe-reply', records: [] };
     const load = async ({ name, accepted }: DescribeRequest['entries'][number]): Promise<ObjectRecord | null> => {
       const key = objectKey(name, layout.keyBits);
-      const metadata = store.head(key);
+      const metadata = store.getSummary(key);
       if (metadata === null || !equalBallots(metadata.accepted, accepted)) return null;
       return (await store.load(key, metadata).catch(() => null))?.record ?? null;
     };

@@ -19,14 +19,14 @@ type RecordRef = Pick<ListedEntry, 'name' | 'accepted'>;
 type Records = Map<string, LiveRecord | null>;
 
 /** Performs a linearizable read of a record, without its body, within the deadline. */
-export type ReadName = (name: string, deadline: MonotonicMs) => Promise<GetOutcome>;
+export type ReadRecordByName = (name: string, deadline: MonotonicMs) => Promise<GetOutcome>;
 
 const READ_CONCURRENCY = 32;
 
 /** Resolves to a record or null for every entry, or to an error message if any record cannot be read. */
 export async function loadListedRecords(
   context: OperationContext,
-  read: ReadName,
+  read: ReadRecordByName,
   entries: readonly RecordRef[],
   deadline: MonotonicMs,
 ): Promise<Records | string> {

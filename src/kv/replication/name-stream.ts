@@ -50,12 +50,12 @@ export class NameStream {
   }
 
   /** The next entry, or null if the stream has ended or needs a refill. */
-  get head(): ListedEntry | null {
+  get nextEntry(): ListedEntry | null {
     return this.#isPrefixTruncated ? null : (this.#entries[this.#index] ?? null);
   }
 
   /** Builds a request sized for this node's share of the next `keyCount` keys in the cluster. */
-  request(epoch: number, keyCount: number): ListRequest {
+  buildRequest(epoch: number, keyCount: number): ListRequest {
     // If the sampled keys did not prove that the prefix exists, read it without sampling.
     this.#isSampling = this.#selection.delimiter !== null && !this.#isPrefixTruncated;
     const { prefix, delimiter } = this.#selection;
@@ -90,8 +90,8 @@ export class NameStream {
     return true;
   }
 
-  take(): void {
-    const entry = this.head;
+  advance(): void {
+    const entry = this.nextEntry;
     if (entry === null) return;
     this.#index += 1;
     this.#from = { name: entry.name, isInclusive: false };
@@ -103,7 +103,7 @@ export class NameStream {
   }
 
   /** Skips all keys with the common prefix. The next entry must be within or after that prefix. */
-  skip(commonPrefix: string): void {
+  skipPrefix(commonPrefix: string): void {
     while (this.#entries[this.#index]?.name.startsWith(commonPrefix) === true) this.#index += 1;
     this.#isPrefixTruncated = false;
     const next = getResumeBound({ kind: 'prefix', text: commonPrefix });

@@ -8,7 +8,7 @@ import type { ReadRequest } from '../../rpc/protocol/message.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
-import { locateBody, openBytes, openStored } from './large-body.ts';
+import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import { rankReplicas, getBodySourceDeps, getRemainingMs, type OperationContext } from './operation-context.ts';
 
@@ -46,7 +46,7 @@ export async function readNearest(
       if (reply?.kind !== 'read-reply') continue;
       const record = reply.accepted?.record ?? null;
       if (record?.kind !== 'object') return { kind: 'absent' };
-      const open = openStored(context, name, record.body, [nodeId]);
+      const open = createReplicaBodyOpener(context, name, record.body, [nodeId]);
       if (!wantBody) return { kind: 'found', record, body: null, open, isStalePossible: true };
       if (record.body.where === 'file') {
         const replicasWithBody = await locateBody(context, name, record, [nodeId], timeoutMs);
@@ -55,7 +55,7 @@ export async function readNearest(
           kind: 'found',
           record,
           body: null,
-          open: openStored(context, name, record.body, replicasWithBody),
+          open: createReplicaBodyOpener(context, name, record.body, replicasWithBody),
           isStalePossible: true,
         };
       }
@@ -63,7 +63,8 @@ export async function readNearest(
       const body = matchesBody(record.body, inlineBytes)
         ? inlineBytes
         : await fetchBody(getBodySourceDeps(context), layout, name, record.body, nearestFirst, timeoutMs);
-      if (body !== null) return { kind: 'found', record, body, open: openBytes(body), isStalePossible: true };
+      if (body !== null)
+        return { kind: 'found', record, body, open: createMemoryBodyOpener(body), isStalePossible: true };
     }
   }
   return buildUnavailableOutcome();

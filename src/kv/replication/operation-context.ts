@@ -23,7 +23,7 @@ import type { RetryBudget, RetryBudgetOptions } from './retry-budget.ts';
 
 export interface OperationOptions {
   /** Overall timeout of an operation. A write that times out is reported as `not-applied` or `unknown`. */
-  readonly operationDeadlineMs: number;
+  readonly operationTimeoutMs: number;
   /**
    * Timeout per RPC. Higher values tolerate slow replicas; lower values recover sooner from a lost message. A dead
    * replica causes no delay while a quorum replies.
@@ -36,7 +36,7 @@ export interface OperationOptions {
   /** How long a read waits for slow replicas before it queries other replicas or starts a read repair. */
   readonly readHedgeDelayMs: number;
   /** Shorter timeout that applies when a quorum is unreachable and nothing has been proposed. */
-  readonly unreachableDeadlineMs: number;
+  readonly unreachableTimeoutMs: number;
   readonly bodies: BodyLimits;
   /** Options for streaming large bodies to clients. */
   readonly streams: RemoteBodyReaderOptions;
@@ -51,8 +51,8 @@ export type RetriedOp = 'put' | 'delete' | 'identity' | 'get' | 'list';
  * acknowledged by all replicas. `not_applied`: definitely changed nothing, including failed preconditions. `unknown`:
  * may have been applied. Deletes of absent keys are not counted.
  */
-export const WRITE_COUNTS = ['full', 'quorum', 'not_applied', 'unknown'] as const;
-export type WriteCount = (typeof WRITE_COUNTS)[number];
+export const WRITE_RESULT_LABELS = ['full', 'quorum', 'not_applied', 'unknown'] as const;
+export type WriteResultLabel = (typeof WRITE_RESULT_LABELS)[number];
 
 export const RETRIED_OPS: readonly RetriedOp[] = ['put', 'delete', 'identity', 'get', 'list'];
 
@@ -84,7 +84,7 @@ export interface OperationContext {
   readonly retries: RetryBudget;
   readonly onRetry: (op: RetriedOp) => void;
   /** Called once for each client write. */
-  readonly onWrite: (result: WriteCount) => void;
+  readonly onWrite: (result: WriteResultLabel) => void;
   readonly options: OperationOptions;
 }
 
@@ -101,14 +101,14 @@ export function rankReplicas(view: ClusterView, sets: ReplicaSets): readonly Nod
 }
 
 /** Returns whether the replicas that still have space for client uploads are too few to form a quorum. */
-export function isTooFull(
+export function isQuorumOutOfSpace(
   { overload }: ClusterView,
   sets: ReplicaSets,
   additionalFullReplicas: readonly NodeId[],
 ): boolean {
   if (overload.full.size + additionalFullReplicas.length === 0) return false;
   const quorum = new JointQuorum(sets);
-  for (const id of sets.all) if (overload.full.has(id) || additionalFullReplicas.includes(id)) quorum.fail(id);
+  for (const id of sets.all) if (overload.full.has(id) || additionalFullReplicas.includes(id)) quorum.recordFailure(id);
   return quorum.isImpossible();
 }
 
@@ -116,7 +116,7 @@ export function isTooFull(
  * Returns the delay in milliseconds after the given attempt (starting at 1): exponential backoff with full jitter, plus
  * any wait for the retry budget. Consumes a retry token, so call it once per retry. Source: [Backoff].
  */
-export function nextBackoffMs(context: OperationContext, attempt: number, op: RetriedOp): number {
+export function takeBackoffDelayMs(context: OperationContext, attempt: number, op: RetriedOp): number {
   const { backOffMinMs, backOffMaxMs } = context.options;
   context.onRetry(op);
   const bound = Math.min(backOffMaxMs, backOffMinMs * 2 ** Math.min(attempt - 1, 20));
@@ -140,8 +140,8 @@ export function shortenDeadlineIfUnreachable(
   deadline: MonotonicMs,
 ): MonotonicMs {
   const quorum = new JointQuorum(sets);
-  for (const id of unreachableReplicas) quorum.fail(id);
+  for (const id of unreachableReplicas) quorum.recordFailure(id);
   if (!quorum.isImpossible()) return deadline;
-  const shortDeadline = plusMs(startedAt, context.options.unreachableDeadlineMs);
+  const shortDeadline = plusMs(startedAt, context.options.unreachableTimeoutMs);
   return shortDeadline < deadline ? shortDeadline : deadline;
 }

@@ -46,7 +46,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterSummary, RegisterStore } from '../../storage/register-store.ts';
-import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { BodyDownloads } from '../bodies/download.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
@@ -63,7 +63,7 @@ export interface ReplicaDeps {
   readonly sleeper: Sleeper;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
-  readonly operations: StoreOperations;
+  readonly operations: StoreOperationMetrics;
   /** Called when a record could not be accepted because its body could not be downloaded. */
   readonly onMissingBody: (name: string) => void;
 }
@@ -239,7 +239,7 @@ export class Replica {
   }
 
   /** Returns accepted ballots from the in-memory index, for reads that get the record from another replica. */
-  async ballots(
+  async readBallots(
     { epoch, keys }: BallotsRequest,
     remainingMs: number,
   ): Promise<BallotsReply | StaleEpochReply | FaultReply> {
@@ -250,27 +250,27 @@ export class Replica {
       const admission = this.#checkEpochAndOwnership(epoch, key);
       if (admission.kind === 'stale-epoch') return admission;
       const isReportable = admission.kind === 'admitted' && (!rules.replyAfterFsync || store.isKeyDurable(key));
-      accepted.push(isReportable ? (store.head(key)?.accepted ?? ZERO_BALLOT) : null);
+      accepted.push(isReportable ? (store.getSummary(key)?.accepted ?? ZERO_BALLOT) : null);
     }
     return { kind: 'ballots-reply', epoch, accepted };
   }
 
   /** Returns the recent write operations on a hot key, which are used to deduplicate retries. */
-  history(request: HistoryRequest): HistoryReply {
+  readHistory(request: HistoryRequest): HistoryReply {
     return { kind: 'history-reply', ops: this.#hotKeyHistory.getHistory(request.name) };
   }
 
   /** Reads part of a body. Needs no epoch check, because a body is immutable and addressed by ID. */
-  async bodyFetch(request: BodyFetchRequest): Promise<BodyFetchReply> {
+  async readBody(request: BodyFetchRequest): Promise<BodyFetchReply> {
     const { store, views } = this.#deps;
     const layout = views.current()?.layout;
-    if (layout === undefined) return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
+    if (layout === undefined) return { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
     // Do not check `hasBody`: a body that was just replaced must remain readable until its readers finish.
     const key = objectKey(request.name, layout.keyBits);
     const stored = await store
       .readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES))
       .catch(() => null);
-    return { kind: 'body-fetch-reply', isHeld: stored !== null, size: stored?.size ?? 0, body: stored?.bytes ?? null };
+    return { kind: 'body-fetch-reply', hasBody: stored !== null, size: stored?.size ?? 0, body: stored?.bytes ?? null };
   }
 
   /**
@@ -282,7 +282,7 @@ export class Replica {
     const layout = views.current()?.layout;
     if (layout === undefined) return buildFault('DHT_ERR_NOT_READY', 'this node has no layout yet');
     const key = objectKey(request.name, layout.keyBits);
-    const summary = store.head(key);
+    const summary = store.getSummary(key);
     const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
     if (accepted === 'unreadable') return buildUnreadableFault();
     const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
@@ -348,7 +348,7 @@ export class Replica {
     const key = objectKey(name, layout.keyBits);
     const admission = this.#checkEpochAndOwnership(epoch, key);
     if (admission.kind !== 'admitted') return admission;
-    const summary = store.head(key);
+    const summary = store.getSummary(key);
     const state = {
       promised: maxBallot(
         summary?.promised ?? ZERO_BALLOT,

@@ -16,11 +16,11 @@ import type { Random } from '../../common/ports/random.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { HotKeyHistoryOptions } from './hot-key-history.ts';
 import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
 import { ListSource, type ListSourceOptions } from './list-source.ts';
-import { RETRIED_OPS, WRITE_COUNTS, type RepairListener } from './operation-context.ts';
+import { RETRIED_OPS, WRITE_RESULT_LABELS, type RepairListener } from './operation-context.ts';
 import { Replica } from './replica.ts';
 
 export interface ReplicationDeps {
@@ -31,10 +31,10 @@ export interface ReplicationDeps {
   readonly caller: PeerCaller;
   readonly store: RegisterStore;
   readonly views: ViewSource;
-  readonly operations: StoreOperations;
+  readonly operations: StoreOperationMetrics;
   readonly transfers: Transfers;
   /** Returns the callbacks that report divergence to the repair subsystem. */
-  readonly repair: () => RepairListener & {
+  readonly getRepairListener: () => RepairListener & {
     /** Called when a record could not be accepted because its body could not be downloaded. */
     readonly onMissingBody: (name: string) => void;
   };
@@ -42,7 +42,7 @@ export interface ReplicationDeps {
 
 export interface ReplicationOptions {
   readonly bodies: BodyLimits;
-  readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
+  readonly operations: Omit<CoordinatorOptions, 'operationTimeoutMs' | 'bodies' | 'streams'>;
   readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressTimeoutMs'>;
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly hotKeys: HotKeyHistoryOptions;
@@ -73,7 +73,18 @@ export class Replication {
   readonly #listSource: ListSource;
 
   constructor(deps: ReplicationDeps, options: ReplicationOptions) {
-    const { clock, random, meter, rules, caller, store, views, operations, transfers, repair } = deps;
+    const {
+      clock,
+      random,
+      meter,
+      rules,
+      caller,
+      store,
+      views,
+      operations,
+      transfers,
+      getRepairListener: repair,
+    } = deps;
     const { bodies, transferTimeoutMs } = options;
     const retries = meter.counter({
       name: 'dht_gateway_replica_retries_total',
@@ -85,7 +96,7 @@ export class Replication {
       help:
         'Client writes by result: acknowledged by all replicas, acknowledged by a quorum, not applied, or ' +
         'unknown.',
-      ...declareLabels({ result: WRITE_COUNTS }),
+      ...declareLabels({ result: WRITE_RESULT_LABELS }),
     });
     this.#uploadSessions = new UploadSessions(
       { store, views, sleeper: transfers.sleeper },
@@ -135,7 +146,7 @@ export class Replication {
           writes.add(1, { result });
         },
       },
-      { ...options.operations, operationDeadlineMs: OPERATION_DEADLINE_MS, bodies, streams: transfers.streams },
+      { ...options.operations, operationTimeoutMs: OPERATION_DEADLINE_MS, bodies, streams: transfers.readerOptions },
     );
     this.#listSource = new ListSource({ store, views, operations }, options.listing);
   }
@@ -149,11 +160,11 @@ export class Replication {
       case 'read':
         return this.#replica.read(request, remainingMs);
       case 'ballots':
-        return this.#replica.ballots(request, remainingMs);
+        return this.#replica.readBallots(request, remainingMs);
       case 'history':
-        return this.#replica.history(request);
+        return this.#replica.readHistory(request);
       case 'body-fetch':
-        return this.#replica.bodyFetch(request);
+        return this.#replica.readBody(request);
       case 'inspect':
         return this.#replica.inspect(request, remainingMs);
       case 'stage':

@@ -9,7 +9,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
 export interface RetryBudgetOptions {
   /** Tokens earned per successful operation. */
-  readonly share: number;
+  readonly tokensPerSuccess: number;
   /**
    * Tokens earned per second regardless of successes. Higher values speed up contended keys but add load during faults.
    */
@@ -31,7 +31,7 @@ export class RetryBudget {
   }
 
   recordSuccess(): void {
-    this.#tokens = Math.min(this.#options.burst, this.#tokens + this.#options.share);
+    this.#tokens = Math.min(this.#options.burst, this.#tokens + this.#options.tokensPerSuccess);
   }
 
   /** Takes a token and returns the milliseconds that the retry must wait in addition to its backoff. */

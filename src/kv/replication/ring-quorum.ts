@@ -28,7 +28,7 @@ export class RingQuorum {
     this.#groups = [...groups.values()];
   }
 
-  isMet(responders: ReadonlySet<NodeId>): boolean {
+  hasQuorumForAllRanges(responders: ReadonlySet<NodeId>): boolean {
     return this.#groups.every(({ sets }) => hasQuorum(sets, responders));
   }
 

@@ -77,7 +77,7 @@ const ACTIONS = {
 
 export type Action = keyof typeof ACTIONS;
 
-export function requiredPermission(action: Action): UserPermission {
+export function getRequiredPermission(action: Action): UserPermission {
   return ACTIONS[action];
 }
 

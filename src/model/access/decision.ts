@@ -6,7 +6,7 @@
  * user's grants, the policy, and the bucket and object ACLs may each allow. Everything else is denied.
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
-import { requiredPermission, type Action, type UserPermission } from './actions.ts';
+import { getRequiredPermission, type Action, type UserPermission } from './actions.ts';
 import {
   evaluatePolicy,
   isPublicPolicy,
@@ -214,7 +214,7 @@ function hasGrant(request: AccessRequest): boolean {
   const keyOrPrefix = key ?? (LIST_ACTIONS.includes(action) ? (conditionValues('s3:prefix')?.[0] ?? '') : '');
   const resource = bucket === null ? keyOrPrefix : `${bucket}/${keyOrPrefix}`;
   const covers = (permission: UserPermission): boolean =>
-    permission === 'backup' ? isBackupAction(request) : permission === requiredPermission(action);
+    permission === 'backup' ? isBackupAction(request) : permission === getRequiredPermission(action);
   return principal.grants.some((grant) => resource.startsWith(grant.resource) && grant.rights.some(covers));
 }
 
@@ -227,5 +227,5 @@ function isBackupAction({ action, settings, mode }: AccessRequest): boolean {
   if (action === 's3:PutObject' || action === 's3:DeleteObject') return settings?.isVersioned === true;
   if (action === 's3:PutObjectTagging') return mode === 'upload-option';
   if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts') return true;
-  return requiredPermission(action) === 'list' || requiredPermission(action) === 'read';
+  return getRequiredPermission(action) === 'list' || getRequiredPermission(action) === 'read';
 }

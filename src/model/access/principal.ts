@@ -32,7 +32,7 @@ export type Principal = User | { readonly kind: 'anonymous' };
 
 export const ANONYMOUS: Principal = { kind: 'anonymous' };
 
-export function adminUser(name: string): User {
+export function createAdminUser(name: string): User {
   return { kind: 'user', name, grants: [], mayCreateBuckets: true, roles: ['own'] };
 }
 

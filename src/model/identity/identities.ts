@@ -8,7 +8,7 @@ import { USER_PERMISSIONS } from '../access/actions.ts';
 import {
   formatCanonicalId,
   getCanonicalId,
-  adminUser,
+  createAdminUser,
   RESERVED_USER_NAMES,
   ROLES,
   ROOT_USER as ROOT,
@@ -108,12 +108,12 @@ export class Identities {
    */
   async findKey(id: string): Promise<ResolvedAccessKey | null> {
     const root = this.#deps.rootKey();
-    if (root !== null && root.id === id) return { ...root, user: adminUser(ROOT) };
+    if (root !== null && root.id === id) return { ...root, user: createAdminUser(ROOT) };
     if (!KEY_ID.test(id)) return null;
     const key = await this.#keys.get(KEY_PREFIX + id);
     const now = this.#deps.clock.wallNow();
     if (key === null || (key.expiresMs !== null && key.expiresMs <= now)) return null;
-    const user = key.user === ROOT ? adminUser(ROOT) : await this.#users.get(USER_PREFIX + key.user);
+    const user = key.user === ROOT ? createAdminUser(ROOT) : await this.#users.get(USER_PREFIX + key.user);
     // A key can outlive its user if deleting the user failed midway. A new user of that name must not inherit the key.
     if (user === null || getCanonicalId(user) !== (key.userId ?? key.user)) return null;
     const secret = await this.#decryptSecret(key);

@@ -77,7 +77,7 @@ export function isAttributeName(name: string): boolean {
 }
 
 /** Returns the user-defined metadata. */
-export function userMeta({ meta }: Pick<LiveRecord, 'meta'>): Meta {
+export function getUserMetadata({ meta }: Pick<LiveRecord, 'meta'>): Meta {
   return meta.some(([name]) => isAttributeName(name)) ? meta.filter(([name]) => !isAttributeName(name)) : meta;
 }
 
@@ -129,7 +129,7 @@ export function getObjectSize(record: LiveRecord): number {
   return size === null ? record.body.size : Number(size);
 }
 
-export function modifiedMs(record: LiveRecord): number {
+export function getLastModifiedMs(record: LiveRecord): number {
   const modified = getAttribute(record, 'modified');
   return modified === null ? getBallotWallMs(record.version) : Number(modified);
 }

@@ -27,7 +27,7 @@ export interface BucketsDeps {
   readonly objects: Pick<ObjectService, 'list'>;
   readonly clock: Clock;
   /** Whether this is the only node in the cluster. */
-  readonly isAlone: () => boolean;
+  readonly isSingleNode: () => boolean;
 }
 
 /** A name refers to whichever bucket currently has it. A `Bucket` never refers to a later bucket of the same name. */
@@ -100,12 +100,12 @@ export class Buckets {
    * Lists the buckets that the principal owns or has a grant in. Buckets that are merely public are not listed.
    *
    * @param summarize - Must not retain the bucket, whose settings can take hundreds of KiB.
-   * @param isAwaited - False once the client has disconnected; a queued listing then fails.
+   * @param isClientWaiting - False once the client has disconnected; a queued listing then fails.
    */
   async listFor<T>(
     principal: Principal,
     summarize: (bucket: Bucket) => T,
-    isAwaited: () => boolean,
+    isClientWaiting: () => boolean,
   ): Promise<readonly T[]> {
     if (principal.kind === 'anonymous') return [];
     const { grants } = principal;
@@ -114,7 +114,7 @@ export class Buckets {
       grants.some(({ resource }) => resource === '' || resource.startsWith(`${name}/`));
     const summaries: T[] = [];
     await this.#listings.run(user ?? '', 1, async () => {
-      if (!isAwaited()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
+      if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
       await this.scan(await this.listNames(), (bucket) => {
         if (isAdmin(principal) || bucket.owner === user || isGranted(bucket.name)) summaries.push(summarize(bucket));
       });
@@ -186,7 +186,7 @@ export class Buckets {
 
   /** Waits until every node's cached settings have expired. */
   async #waitForCacheExpiry(): Promise<void> {
-    if (this.#deps.isAlone()) return;
+    if (this.#deps.isSingleNode()) return;
     await new Promise<void>((resolve) => {
       this.#deps.clock.after(SETTINGS_CACHE.maxAgeMs, resolve);
     });

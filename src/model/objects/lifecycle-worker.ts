@@ -5,14 +5,14 @@
  * rules and the current record, and is conditional on that record.
  */
 import { decide, type Authorization } from '../access/decision.ts';
-import { adminUser } from '../access/principal.ts';
+import { createAdminUser } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { modifiedMs, getObjectSize, getTags } from './attributes.ts';
+import { getLastModifiedMs, getObjectSize, getTags } from './attributes.ts';
 import type { Bucket } from './bucket.ts';
 import type { Buckets } from './buckets.ts';
 import {
@@ -67,7 +67,7 @@ interface ScanResult {
 }
 
 /** The built-in principal for lifecycle actions. */
-const LIFECYCLE_PRINCIPAL = adminUser('lifecycle');
+const LIFECYCLE_PRINCIPAL = createAdminUser('lifecycle');
 const PAGE_SIZE = 500;
 
 export class LifecycleWorker {
@@ -202,7 +202,7 @@ export class LifecycleWorker {
   ): Promise<boolean> {
     const { key } = version;
     const required = (rules: readonly LifecycleRule[], record: LiveRecord): number =>
-      newerVersionsRequired(rules, lifecycleObject(key, record), modifiedMs(successor.record), this.#time());
+      newerVersionsRequired(rules, lifecycleObject(key, record), getLastModifiedMs(successor.record), this.#time());
     if (newerNoncurrent < required(bucket.lifecycle, version.record)) return false;
     const authz = authorizeLifecycle('s3:DeleteObjectVersion', bucket, key);
     return await this.#deleteVersion(authz, version, async (record, isCurrent) => {
@@ -303,7 +303,7 @@ async function recordFailure<T>(scan: ScanResult, step: () => Promise<T>): Promi
 }
 
 function lifecycleObject(key: string, record: LiveRecord): LifecycleObject {
-  return { key, size: getObjectSize(record), tags: getTags(record), modifiedMs: modifiedMs(record) };
+  return { key, size: getObjectSize(record), tags: getTags(record), modifiedMs: getLastModifiedMs(record) };
 }
 
 function authorizeLifecycle(

@@ -30,7 +30,7 @@ import {
   encodeAttributes,
   checkMetadataSize,
   getEtag,
-  modifiedMs,
+  getLastModifiedMs,
   type Attributes,
 } from './attributes.ts';
 import {
@@ -107,7 +107,7 @@ export interface ExpectedObject {
   readonly customerKey?: CustomerKey | null;
 }
 
-export interface CompleteWrite extends Pick<WriteObject, 'condition' | 'isAwaited'>, ExpectedObject {
+export interface CompleteWrite extends Pick<WriteObject, 'condition' | 'isClientWaiting'>, ExpectedObject {
   readonly isMatchWanted: boolean;
 }
 
@@ -457,7 +457,7 @@ function storedPart({ name, record }: ListedObject, prefix: string): StoredPart 
     etag: getEtag(record),
     checksum: checksum?.value ?? null,
     algorithm: checksum?.algorithm ?? null,
-    modifiedMs: modifiedMs(record),
+    modifiedMs: getLastModifiedMs(record),
     hlc: record.version.hlc,
   };
 }

@@ -24,7 +24,7 @@ export interface ObjectModelDeps {
   /** Whether this node is currently responsible for background work on the name. */
   readonly owns: (name: string) => boolean;
   /** Whether this is the only node in the cluster. Defaults to true. */
-  readonly isAlone?: () => boolean;
+  readonly isSingleNode?: () => boolean;
   /** Wraps the data keys of encrypted objects. */
   readonly keyWrapper: KeyWrapper;
   /** Defaults to all rules enabled. */
@@ -51,9 +51,18 @@ export class ObjectModel {
   readonly #collector: PartGarbageCollector;
 
   constructor(deps: ObjectModelDeps, options: ObjectModelOptions) {
-    const { registers, clock, random, log, owns, keyWrapper, isAlone = () => true, rules = ALL_RULES } = deps;
+    const {
+      registers,
+      clock,
+      random,
+      log,
+      owns,
+      keyWrapper,
+      isSingleNode: isAlone = () => true,
+      rules = ALL_RULES,
+    } = deps;
     const documents = new Documents(registers);
-    const buckets = new Buckets({ documents, objects: registers, clock, isAlone });
+    const buckets = new Buckets({ documents, objects: registers, clock, isSingleNode: isAlone });
     const parts = new ManifestStore(registers, rules, clock);
     const onPartsUnused = (id: string): void => {
       this.#collector.scheduleCheck(id);

@@ -41,7 +41,7 @@ import {
   getAttribute,
   encodeAttributes,
   checkMetadataSize,
-  modifiedMs,
+  getLastModifiedMs,
   getObjectSize,
   type Attributes,
 } from './attributes.ts';
@@ -972,7 +972,11 @@ export function withEncryptedSource({ cipher = null, ...request }: StreamObject,
 
 /** Returns the attributes that preserve a version's ID and timestamps when its record is rewritten. */
 function identityAttributes(record: LiveRecord): Attributes {
-  const common = { modified: String(modifiedMs(record)), returning: null, ending: isDeleting(record) ? 'yes' : null };
+  const common = {
+    modified: String(getLastModifiedMs(record)),
+    returning: null,
+    ending: isDeleting(record) ? 'yes' : null,
+  };
   return isNull(record)
     ? { ...common, clock: String(getVersionHlc(record)) }
     : { ...common, versioned: null, version: getVersionId(record) };

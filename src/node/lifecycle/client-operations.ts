@@ -2,7 +2,7 @@ import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { GetOutcome, GetRequest, ObjectService } from '../../common/domain/object-operation.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
-import type { ClientOperation } from '../../common/pacing/background-rate.ts';
+import type { ClientOperation } from '../../common/pacing/background-throttle.ts';
 import type { NodeContext } from './node-context.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
@@ -14,12 +14,12 @@ type NotReady<K extends string> = Promise<{ kind: K; code: ErrorCode; detail: st
  * clients slow down.
  */
 export function createClientOperations(node: NodeContext, status: StatusReporter): ObjectService {
-  const { parts } = node;
+  const { getComponents: parts } = node;
   const { clock } = node.deps;
 
   function rejectIfNotReady(): NotReady<'not-applied'> | null {
     const view = parts().member.driver.current();
-    if (node.termination() === null && view !== null) return null;
+    if (node.getTermination() === null && view !== null) return null;
     return Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: status.state().detail });
   }
 

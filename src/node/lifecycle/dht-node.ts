@@ -10,7 +10,7 @@
  * - A disk failure terminates the node as `failed`.
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
@@ -38,7 +38,7 @@ import { registerRepairGauges } from '../status/repair-gauges.ts';
 import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
 import { createClientOperations } from './client-operations.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
-import { assembleNode, type NodeParts } from './node-assembly.ts';
+import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { registerNodeCounters, type NodeCounters } from './node-counters.ts';
 import type { NodeEvents } from './node-events.ts';
@@ -53,7 +53,7 @@ import { registerMaintenanceMetrics } from './maintenance-metrics.ts';
 export class DhtNode implements NodeService {
   readonly objects: ObjectService;
   /** Resolves when the node terminates. */
-  readonly ended: Promise<NodeTermination>;
+  readonly whenTerminated: Promise<NodeTermination>;
   readonly #deps: NodeDeps;
   readonly #options: NodeOptions;
   readonly #counters: NodeCounters;
@@ -62,7 +62,7 @@ export class DhtNode implements NodeService {
   readonly #commands: MembershipCommands;
   readonly #monitor: NodeMonitor;
   /** Null during startup. */
-  #componentsOrNull: NodeParts | null = null;
+  #componentsOrNull: NodeComponents | null = null;
   readonly #resolveTermination: (termination: NodeTermination) => void;
   #termination: NodeTermination | null = null;
   #stopPromise: Promise<void> | null = null;
@@ -72,16 +72,21 @@ export class DhtNode implements NodeService {
     this.#deps = deps;
     this.#options = options;
     const { promise, resolve } = Promise.withResolvers<NodeTermination>();
-    this.ended = promise;
+    this.whenTerminated = promise;
     this.#resolveTermination = resolve;
-    const context: NodeContext = { deps, options, parts: () => this.#components, termination: () => this.#termination };
+    const context: NodeContext = {
+      deps,
+      options,
+      getComponents: () => this.#components,
+      getTermination: () => this.#termination,
+    };
     this.#status = new StatusReporter(context, () => this.#commands.isLeaving);
     this.#commands = new MembershipCommands(context, this.#status, () => {
       this.#terminate({ kind: 'left' });
     });
     this.objects = createClientOperations(context, this.#status);
     const { meter, clock } = deps;
-    const readIfStarted = <T>(read: (parts: NodeParts) => T): (() => T | null) => {
+    const readIfStarted = <T>(read: (parts: NodeComponents) => T): (() => T | null) => {
       return () => (this.#componentsOrNull === null ? null : read(this.#componentsOrNull));
     };
     registerRepairGauges(
@@ -108,7 +113,7 @@ export class DhtNode implements NodeService {
       readIfStarted(({ store }) => ({
         node: this.view(),
         ring: this.ring(),
-        space: this.#status.storage(),
+        space: this.#status.getStorageView(),
         totals: store.totals(),
         diskUsedBytes: store.diskBytes(),
         startedAtMs,
@@ -132,7 +137,7 @@ export class DhtNode implements NodeService {
   ): Promise<DhtNode> {
     assertLimits();
     const node = new DhtNode(deps, options);
-    const failure = node.ended.then((termination) => {
+    const failure = node.whenTerminated.then((termination) => {
       const code = termination.kind === 'failed' ? termination.code : 'DHT_ERR_DISK_FAILED';
       throw new DhtError(code, 'detail' in termination ? termination.detail : termination.kind);
     });
@@ -145,7 +150,7 @@ export class DhtNode implements NodeService {
   #createEventHandlers(onBlocked: (detail: string | null) => void): NodeEvents {
     return {
       onStartupBlocked: onBlocked,
-      onEnd: (termination) => {
+      onTerminated: (termination) => {
         this.#terminate(termination);
       },
       onLayout: (layout) => {
@@ -184,8 +189,8 @@ export class DhtNode implements NodeService {
     };
   }
 
-  get #components(): NodeParts {
-    return must(this.#componentsOrNull, 'node components');
+  get #components(): NodeComponents {
+    return assertDefined(this.#componentsOrNull, 'node components');
   }
 
   #startComponents(): void {
@@ -224,28 +229,28 @@ export class DhtNode implements NodeService {
   }
 
   /** Whether this node is the only member of its cluster. */
-  get isAlone(): boolean {
+  get isSingleNode(): boolean {
     const layout = this.#components.member.driver.current()?.layout;
     return layout !== undefined && isSoleMember(layout, this.#components.store.nodeId);
   }
 
   view(): NodeView {
-    return this.#status.view(this.#ports);
+    return this.#status.getNodeView(this.#ports);
   }
 
   files(cursor: string | null, limit: number): Promise<FilesPage> {
-    return this.#status.files(cursor, limit);
+    return this.#status.listFiles(cursor, limit);
   }
 
   ring(): RingView {
-    return this.#status.ring();
+    return this.#status.getRingView();
   }
 
   repair(): RepairView {
-    return this.#status.repair();
+    return this.#status.getRepairView();
   }
 
-  explain(name: string): Promise<ExplainView> {
+  explainPlacement(name: string): Promise<ExplainView> {
     return this.#status.explain(name);
   }
 
@@ -253,12 +258,12 @@ export class DhtNode implements NodeService {
     return this.#status.capacity();
   }
 
-  preview(request: ChangeRequest): Promise<ChangePreview> {
+  previewChange(request: ChangeRequest): Promise<ChangePreview> {
     return this.#status.preview(request);
   }
 
-  owns(name: string): boolean {
-    return this.#status.owns(name);
+  ownsKey(name: string): boolean {
+    return this.#status.ownsKey(name);
   }
 
   readiness(): HealthView {
@@ -266,7 +271,7 @@ export class DhtNode implements NodeService {
   }
 
   startup(): HealthView {
-    return this.#status.startup();
+    return this.#status.getStartupHealth();
   }
 
   clusterHealth(): HealthView {

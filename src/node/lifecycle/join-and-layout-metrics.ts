@@ -80,7 +80,7 @@ export class JoinAndLayoutMetrics {
   }
 
   /** Records the join duration on the first call. Later calls have no effect. */
-  recordServing(): void {
+  recordReady(): void {
     if (this.#hasRecordedJoinDuration) return;
     this.#hasRecordedJoinDuration = true;
     this.#joinSeconds.observe(elapsedMs(this.#startedAt, this.#clock.monotonicNow()) / 1000);

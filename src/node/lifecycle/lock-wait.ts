@@ -13,7 +13,7 @@ export interface LockWaitOptions {
 }
 
 /** Retries `open` while it returns `in-use`, until the timeout. Calls `onWait` once, before the first retry. */
-export async function openWhenFree<T extends { readonly kind: string }>(
+export async function openWhenUnlocked<T extends { readonly kind: string }>(
   clock: Clock,
   { waitMs, retryMs }: LockWaitOptions,
   open: () => Promise<T>,

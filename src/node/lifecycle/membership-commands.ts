@@ -2,7 +2,7 @@ import { findMember } from '../../cluster/ring/placement.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { JoinOutcome, LeaveOutcome, RecoverOutcome } from '../status/node-service.ts';
-import type { NodeParts } from './node-assembly.ts';
+import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
@@ -42,10 +42,10 @@ export class MembershipCommands {
     const { store } = this.#parts;
     const { driver } = this.#parts.member;
     const { join, bootstrapExpect, isAutoJoinDisabled } = this.#node.options;
-    if (layout === null && store.rejoin.length > 0) {
+    if (layout === null && store.rejoinSeeds.length > 0) {
       driver.dispatch({
         kind: 'join',
-        seeds: [...store.rejoin, ...join],
+        seeds: [...store.rejoinSeeds, ...join],
         initialNames: [],
         whenMember: 'stay',
         timeoutMs: null,
@@ -67,7 +67,7 @@ export class MembershipCommands {
     const { driver } = this.#parts.member;
     const { store } = this.#parts;
     const layout = driver.current()?.layout ?? null;
-    if (this.#node.termination() !== null || this.#isLeaving)
+    if (this.#node.getTermination() !== null || this.#isLeaving)
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is leaving or stopped' };
     if (seeds.length === 0 && layout !== null) {
       if (isSoleMember(layout, store.nodeId)) return { kind: 'joined' };
@@ -106,7 +106,7 @@ export class MembershipCommands {
     if (this.#isLeaving) return { kind: 'leaving' };
     const layout = driver.current()?.layout ?? null;
     const member = layout === null ? undefined : findMember(layout, store.nodeId);
-    if (this.#node.termination() !== null || layout === null || member === undefined) {
+    if (this.#node.getTermination() !== null || layout === null || member === undefined) {
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is not a member of a cluster' };
     }
     // Leaving could abort the join. If the join replaces a lost node, the lost node would then remain a member.
@@ -139,7 +139,7 @@ export class MembershipCommands {
   recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {
     const { driver } = this.#parts.member;
     const { store } = this.#parts;
-    if (this.#node.termination() !== null || this.#recoverWaiter !== null)
+    if (this.#node.getTermination() !== null || this.#recoverWaiter !== null)
       return Promise.resolve({
         kind: 'failed',
         code: 'DHT_ERR_CONFLICT',
@@ -176,8 +176,8 @@ export class MembershipCommands {
     settle?.(outcome);
   }
 
-  get #parts(): NodeParts {
-    return this.#node.parts();
+  get #parts(): NodeComponents {
+    return this.#node.getComponents();
   }
 }
 

@@ -3,7 +3,7 @@
  * through the peer client, which passes requests for the local node back to the core. To break this cycle, the
  * reference to the core is resolved lazily.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -21,11 +21,11 @@ import { buildCore, type NodeCore } from './node-core.ts';
 import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
-import { connectPeers } from './node-peers.ts';
+import { createNodePeers } from './node-peers.ts';
 import { PendingRemovals } from './removals.ts';
 import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
 
-export interface NodeParts extends Omit<NodeCore, 'replication' | 'router'> {
+export interface NodeComponents extends Omit<NodeCore, 'replication' | 'router'> {
   readonly address: NodeAddress;
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
@@ -44,7 +44,7 @@ export async function assembleNode(
   options: NodeOptions,
   counters: NodeCounters,
   events: NodeEvents,
-): Promise<NodeParts> {
+): Promise<NodeComponents> {
   const address = await resolveAddress(deps, options);
   const names = { name: formatAddress(address), advertise: options.advertise ?? formatAddress(address) };
   const meters = new PeerMeters(deps.meter);
@@ -55,10 +55,10 @@ export async function assembleNode(
   const { store, diskMonitor, operations } = storage;
   const handler: RequestHandler = {
     handle: (from, request, remainingMs, epoch) =>
-      must(coreRef.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
+      assertDefined(coreRef.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
   };
   const getMember = (): RingMember | null => coreRef.core?.member ?? null;
-  const peers = connectPeers(deps, options, names, { meters, store, handler, member: getMember });
+  const peers = createNodePeers(deps, options, names, { meters, store, handler, member: getMember });
   const { caller } = peers;
   const { onCleanupDone } = events;
   const directory = getNodeDirectory(options.dataDirectory, address);
@@ -68,7 +68,7 @@ export async function assembleNode(
   };
   const history = new CapacityHistory({ clock: deps.clock, disk: deps.disk, directory, measure: measureUsage });
   const getCapacity = (): Promise<CapacityReply> =>
-    buildCapacityReply(store, must(coreRef.core ?? null, 'node core').repair, history);
+    buildCapacityReply(store, assertDefined(coreRef.core ?? null, 'node core').repair, history);
   const core = buildCore(
     { ...deps, store, operations, caller, events, onCleanupDone, capacity: getCapacity },
     options,

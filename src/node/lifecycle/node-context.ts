@@ -1,4 +1,4 @@
-import type { NodeParts } from './node-assembly.ts';
+import type { NodeComponents } from './node-assembly.ts';
 import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
 
 /** State that `DhtNode` shares with its helper classes. */
@@ -6,7 +6,7 @@ export interface NodeContext {
   readonly deps: NodeDeps;
   readonly options: NodeOptions;
   /** Returns the node's components. @throws If the node has not been assembled yet. */
-  readonly parts: () => NodeParts;
+  readonly getComponents: () => NodeComponents;
   /** Returns the reason why the node terminated, or null while it is running. */
-  readonly termination: () => NodeTermination | null;
+  readonly getTermination: () => NodeTermination | null;
 }

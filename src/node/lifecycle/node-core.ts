@@ -12,13 +12,13 @@ import {
 import { Repair, type RepairDeps, type RepairStore } from '../../kv/repair/repair.ts';
 import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply } from '../../rpc/protocol/message.ts';
-import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { NodeTuning } from './node-tuning.ts';
 import { RequestRouter } from './request-router.ts';
 
 export interface NodeCoreDeps extends RingMemberDeps {
   readonly store: RepairStore;
-  readonly operations: StoreOperations;
+  readonly operations: StoreOperationMetrics;
   readonly onCleanupDone: () => void;
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
@@ -54,7 +54,7 @@ export function buildCore(
   const sharedDeps = { clock, meter, rules, caller, store, views: member.driver };
   const transfers = new Transfers(sharedDeps, tuning);
   const replication = new Replication(
-    { ...sharedDeps, random: random.fork('coordinator'), operations, transfers, repair: () => repair },
+    { ...sharedDeps, random: random.fork('coordinator'), operations, transfers, getRepairListener: () => repair },
     tuning,
   );
   const { coordinator } = replication;

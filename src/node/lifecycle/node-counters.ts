@@ -2,7 +2,7 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
-import { TimeAtRisk } from '../status/time-at-risk.ts';
+import { UnderReplicationTimer } from '../status/time-at-risk.ts';
 
 export interface NodeCounters {
   /** Detected corruptions. The `stage` label is the activity that found the corruption: read, scrub or startup. */
@@ -11,7 +11,7 @@ export interface NodeCounters {
   readonly onScrubbed: (result: 'ok' | 'corrupt' | 'error') => void;
   /** Counts the membership changes in a new cluster layout (the versioned membership and token assignment). */
   readonly onLayout: (layout: Layout) => void;
-  readonly timeAtRisk: TimeAtRisk;
+  readonly timeAtRisk: UnderReplicationTimer;
 }
 
 export function registerNodeCounters(meter: Meter): NodeCounters {
@@ -31,7 +31,7 @@ export function registerNodeCounters(meter: Meter): NodeCounters {
       scrubResults.add(1, { result });
       if (result === 'corrupt') corruptions.add(1, { stage: 'scrub' });
     },
-    timeAtRisk: new TimeAtRisk(meter),
+    timeAtRisk: new UnderReplicationTimer(meter),
     onLayout: registerLayoutCounters(meter),
   };
 }

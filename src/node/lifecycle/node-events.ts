@@ -1,9 +1,9 @@
-import type { RingMemberEvents } from '../../cluster/membership/driver/membership-driver.ts';
+import type { MembershipDriverEvents } from '../../cluster/membership/driver/membership-driver.ts';
 import type { NodeTermination } from './node-options.ts';
 
 /** Callbacks from the node's components to `DhtNode`. */
-export interface NodeEvents extends RingMemberEvents {
+export interface NodeEvents extends MembershipDriverEvents {
   onStartupBlocked: (detail: string | null) => void;
-  onEnd: (end: NodeTermination) => void;
+  onTerminated: (end: NodeTermination) => void;
   onCleanupDone: () => void;
 }

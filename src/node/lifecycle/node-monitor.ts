@@ -4,7 +4,7 @@ import type { Timer } from '../../common/ports/clock.ts';
 import type { DiskHealth } from '../../rpc/protocol/message.ts';
 import { EMPTY_CLUSTER_SNAPSHOT, diffSnapshots, type ClusterSnapshot } from '../status/ring-events.ts';
 import { isLive } from '../status/ring-report.ts';
-import type { NodeParts } from './node-assembly.ts';
+import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { JoinAndLayoutMetrics } from './join-and-layout-metrics.ts';
@@ -45,10 +45,10 @@ export class NodeMonitor {
 
   /** Takes a cluster snapshot and publishes the changes since the previous one as events. */
   publishChanges(): void {
-    if (this.#status.state().state === 'serving') this.#layoutMetrics.recordServing();
+    if (this.#status.state().state === 'serving') this.#layoutMetrics.recordReady();
     const layout = this.#parts.member.driver.current()?.layout ?? null;
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
-    const { underReplicatedObjects, comparisonsLeft } = this.#status.repair();
+    const { underReplicatedObjects, comparisonsLeft } = this.#status.getRepairView();
     const snapshot: ClusterSnapshot = {
       layout,
       liveness: new Map(layout?.members.map(({ nodeId }) => [nodeId, this.#status.liveness(nodeId)])),
@@ -103,7 +103,7 @@ export class NodeMonitor {
     };
   }
 
-  get #parts(): NodeParts {
-    return this.#node.parts();
+  get #parts(): NodeComponents {
+    return this.#node.getComponents();
   }
 }

@@ -22,7 +22,7 @@ export interface NodePeersDeps {
   readonly member: () => RingMember | null;
 }
 
-export function connectPeers(
+export function createNodePeers(
   { clock, random, network, log }: NodeDeps,
   { versions, tuning }: NodeOptions,
   names: Pick<PeerIdentity, 'name' | 'advertise'>,
@@ -33,7 +33,7 @@ export function connectPeers(
     versions,
     identity: () => identity,
     clusterId: () => store.layout()?.clusterId ?? null,
-    position: () => ({ boot: store.incarnation, position: member()?.position() ?? store.recoveredPosition }),
+    bootPosition: () => ({ boot: store.incarnation, position: member()?.position() ?? store.recoveredPosition }),
     epoch: () => member()?.driver.current()?.layout.epoch ?? 0,
     isMember: (nodeId) => store.layout()?.members.some((member) => member.nodeId === nodeId) === true,
     onPeerSeen: (peer, epoch, boot) => {

@@ -4,7 +4,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { getDiskErrorCode, formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
-import { StoreOperations } from '../../storage/store-operations.ts';
+import { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
 import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
@@ -22,7 +22,7 @@ export interface NodeStorageDeps {
 export interface NodeStorage {
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
-  readonly operations: StoreOperations;
+  readonly operations: StoreOperationMetrics;
 }
 
 export async function openStorage(
@@ -32,7 +32,7 @@ export async function openStorage(
   { counters, events, meters, onCorrupt }: NodeStorageDeps,
 ): Promise<NodeStorage> {
   const directory = getNodeDirectory(options.dataDirectory, address);
-  const operations = new StoreOperations(deps.meter, deps.clock);
+  const operations = new StoreOperationMetrics(deps.meter, deps.clock);
   const { diskMonitor, onFailure } = startDiskMonitor(deps, options, directory, operations, events);
   const { disk } = diskMonitor;
   const { onStartupBlocked } = events;
@@ -55,13 +55,13 @@ function startDiskMonitor(
   { disk, clock, log, meter }: NodeDeps,
   { tuning }: NodeOptions,
   directory: string,
-  operations: StoreOperations,
+  operations: StoreOperationMetrics,
   events: NodeEvents,
 ): { readonly diskMonitor: DiskMonitor; readonly onFailure: (error: unknown) => void } {
   const onFailure = (error: unknown): void => {
     const detail = `data directory ${directory} is no longer usable: ${formatDiskError(error)}`;
     const isInUse = getDiskErrorCode(error) === 'DHT_ERR_DATA_DIR_IN_USE';
-    events.onEnd({ kind: 'failed', code: isInUse ? 'DHT_ERR_DATA_DIR_IN_USE' : 'DHT_ERR_DISK_FAILED', detail });
+    events.onTerminated({ kind: 'failed', code: isInUse ? 'DHT_ERR_DATA_DIR_IN_USE' : 'DHT_ERR_DISK_FAILED', detail });
   };
   const stallMessage = `I/O on data directory ${directory} is stalled; check its volume`;
   const diskMonitor = new DiskMonitor(

@@ -3,7 +3,7 @@
  * runs still roll over segments, paginate and exhaust pools.
  */
 import type { HotKeyHistoryOptions } from '../../kv/replication/hot-key-history.ts';
-import type { BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
+import type { BackgroundRateOptions } from '../../common/pacing/background-throttle.ts';
 import { BODY_LIMITS, type BodyLimits } from '../../common/domain/body-limits.ts';
 import { MEMBERSHIP_TIMES, type MembershipTimes } from '../../cluster/membership/membership-options.ts';
 import type { PeerOptions } from '../../rpc/peer/peer-options.ts';
@@ -42,7 +42,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly bodies: BodyLimits;
   readonly store: StoreTuning;
   readonly peer: PeerOptions;
-  readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
+  readonly operations: Omit<CoordinatorOptions, 'operationTimeoutMs' | 'bodies' | 'streams'>;
   readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressTimeoutMs'>;
   readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
   readonly pendingDownloads: PendingDownloadsOptions;
@@ -60,7 +60,7 @@ export interface NodeTuning extends BackgroundRateOptions {
    * After a rebalance, a previous replica uses Paxos to re-propose the records that the new replicas lack. This option
    * limits how many records it re-proposes per cleanup pass, to prevent a burst of Paxos rounds.
    */
-  readonly minorityRecordsMax: number;
+  readonly reproposalsPerPassMax: number;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
   readonly tombstoneGc: Omit<TombstoneGcOptions, 'callTimeoutMs'>;
   /** Token ranges streamed concurrently. Higher values rebalance faster at the expense of client latency. */
@@ -90,7 +90,7 @@ export interface NodeTuning extends BackgroundRateOptions {
 }
 
 export const NODE_TUNING: NodeTuning = {
-  hotKeys: { entriesPerKeyMax: 1_000, totalMax: 50_000 },
+  hotKeys: { entriesPerKeyMax: 1_000, totalEntriesMax: 50_000 },
   diskMonitor: {
     slowMs: 1_000,
     recoveryMs: 10_000,
@@ -129,7 +129,7 @@ export const NODE_TUNING: NodeTuning = {
     dialBackoffMaxMs: 800,
     dataConnectionsMax: 8,
     bodyConnectionsMax: 4,
-    spreadCallsMin: 64,
+    busyCallThreshold: 64,
     callsPerConnectionMax: 4_096,
     queuedBytesMax: 64 * 1024 * 1024,
     unresponsiveMs: 5_000,
@@ -147,21 +147,21 @@ export const NODE_TUNING: NodeTuning = {
     backOffMaxMs: 500,
     // Retries are limited to 10% of the successful operations. The burst allows five seconds' worth of retries, because
     // one node failure makes all operations in flight retry at once.
-    retries: { share: 0.1, perSecond: 100, burst: 500, waitMsMax: 2_000 },
+    retries: { tokensPerSuccess: 0.1, perSecond: 100, burst: 500, waitMsMax: 2_000 },
     readHedgeDelayMs: 20,
     operationsMax: 4_096,
-    keyWaitingMax: 256,
+    maxQueuedWritesPerKey: 256,
     listingsMax: 32,
     resolver: { pendingMax: 10_000, delayMinMs: 1_000, delayMaxMs: 60_000 },
-    unreachableDeadlineMs: 10_000,
+    unreachableTimeoutMs: 10_000,
     fanOutsMax: 256,
     fanOutBytesMax: 32 * 1024 * 1024,
     readAheadBytesMax: 32 * 1024 * 1024,
     senderRetryTimeoutMs: 10_000,
     senderRetryMs: 100,
   },
-  staging: { sessionsMax: 1_024, awaitedIdleMs: 2_000 },
-  downloads: { downloadsMax: 8, waitingMax: 10_000 },
+  staging: { sessionsMax: 1_024, contendedIdleTimeoutMs: 2_000 },
+  downloads: { downloadsMax: 8, maxQueuedDownloads: 10_000 },
   pendingDownloads: { tasksMax: 1_024, waitMs: 1_000 },
   // The maximum backoff equals the anti-entropy interval, because anti-entropy would retry the repair by then.
   keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 512 },
@@ -172,7 +172,7 @@ export const NODE_TUNING: NodeTuning = {
   pageEntriesMax: 512,
   recordKeysMax: 256,
   listing: { entriesMax: 4_096, scanLimit: 8_192 },
-  minorityRecordsMax: 64,
+  reproposalsPerPassMax: 64,
   // The minimum rate re-replicates 10 GiB per hour. The maximum is effectively unlimited.
   pacing: {
     rateMin: 3 * 2 ** 20,
@@ -190,7 +190,7 @@ export const NODE_TUNING: NodeTuning = {
     passDurationMs: 600_000,
     stepMs: 50,
     scanBatchSize: 512,
-    reconciledPerPass: 256,
+    maxWriteBacksPerPass: 256,
   },
   rangeConcurrency: 8,
   transferTimeoutMs: 3_000,

@@ -20,7 +20,7 @@ import { CEILING_LEAD_MS } from '../../storage/promise-ceiling.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import { LocalStore, type OpenOutcome } from '../../storage/local-store.ts';
 import { decideCorruptLogStartup, type CorruptLogDecision } from './corrupt-log-startup.ts';
-import { openWhenFree } from './lock-wait.ts';
+import { openWhenUnlocked } from './lock-wait.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 
@@ -49,7 +49,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     counters,
   } = context;
   const { lockWait } = context.options.tuning;
-  const outcome = await openWhenFree(
+  const outcome = await openWhenUnlocked(
     clock,
     lockWait,
     () => open(context),
@@ -176,7 +176,7 @@ async function queryCluster(
     versions: options.versions,
     identity: () => identity,
     clusterId: () => null,
-    position: () => ({ boot: 1, position: 0 }),
+    bootPosition: () => ({ boot: 1, position: 0 }),
     epoch: () => 0,
     isMember: () => false,
     onPeerSeen: () => undefined,

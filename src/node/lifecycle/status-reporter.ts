@@ -4,10 +4,10 @@ import { findOwner } from '../../cluster/ring/owner.ts';
 import { getEffectiveReplicas, findMember } from '../../cluster/ring/placement.ts';
 import { computeNeighbors } from '../../cluster/ring/neighbors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { hasher, nodeKey } from '../../common/domain/hasher.ts';
+import { hasher, computeNodeKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
-import { ringSize } from '../../common/domain/ring-position.ts';
+import { getRingSize } from '../../common/domain/ring-position.ts';
 import { toAddressView } from '../status/address-view.ts';
 import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
 import { planChange, previewChange } from '../status/change-preview.ts';
@@ -31,7 +31,7 @@ import type {
 import { buildRepairReport } from '../status/repair-report.ts';
 import { isLive, buildRingReport } from '../status/ring-report.ts';
 import { buildStorageView } from '../status/storage-view.ts';
-import type { NodeParts } from './node-assembly.ts';
+import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { formatLogSummary } from './maintenance-metrics.ts';
 
@@ -50,21 +50,21 @@ export class StatusReporter {
     this.#isLeaving = isLeaving;
   }
 
-  view(ports: Pick<NodeView, 'httpPort' | 'adminPort'>): NodeView {
+  getNodeView(ports: Pick<NodeView, 'httpPort' | 'adminPort'>): NodeView {
     const { store } = this.#parts;
     const { keyBits } = this.#node.options.ring;
     const view = this.#parts.member.driver.current();
     const neighbors = view === null ? null : computeNeighbors(view.layout, view.self, view.unreachable);
     const { state, detail } = this.state();
     // A node outside any cluster is its own successor and predecessor.
-    const self: AddressView = { ...this.#parts.address, key: nodeKey(this.#parts.address, keyBits) };
+    const self: AddressView = { ...this.#parts.address, key: computeNodeKey(this.#parts.address, keyBits) };
     return {
       host: this.#parts.address.host,
       port: this.#parts.address.port,
       httpPort: ports.httpPort,
       adminPort: ports.adminPort,
       M: keyBits,
-      N: ringSize(keyBits),
+      N: getRingSize(keyBits),
       key: self.key,
       nodeId: store.nodeId,
       protocolMin: this.#node.options.versions.min,
@@ -78,24 +78,24 @@ export class StatusReporter {
       predecessor: neighbors === null ? self : toAddressView(neighbors.predecessor),
       successors: neighbors === null ? [self] : neighbors.successors.map(toAddressView),
       replicationFactor: view === null ? 0 : getEffectiveReplicas(view.layout),
-      storage: this.storage(),
+      storage: this.getStorageView(),
       transport: this.#node.options.transport,
       progress: this.#getTransferProgress(),
       log: formatLogSummary(store.totals().logBytes, store.maintenanceStats()),
     };
   }
 
-  async files(cursor: string | null, limit: number): Promise<FilesPage> {
+  async listFiles(cursor: string | null, limit: number): Promise<FilesPage> {
     const view = this.#parts.member.driver.current();
     if (view === null) return { files: [], backUpFiles: [], cursor: null };
     return listFilesPage(this.#parts.store, view, cursor, Math.min(Math.max(limit, 1), MAX_FILES_PAGE_SIZE));
   }
 
-  ring(): RingView {
+  getRingView(): RingView {
     const layout = this.#parts.member.driver.current()?.layout ?? null;
     const catchUp = this.#parts.repair.catchUp.progress();
     const cleanup = this.#parts.repair.cleanup.progress();
-    const { detail } = this.storage();
+    const { detail } = this.getStorageView();
     return buildRingReport({
       layout,
       keyBits: this.#node.options.ring.keyBits,
@@ -112,12 +112,12 @@ export class StatusReporter {
         bytesLeft: (cleanup?.bytesLeft ?? 0) + (catchUp?.bytesLeft ?? 0),
         estimatedSeconds: catchUp?.estimatedSeconds ?? null,
       },
-      repair: this.repair(),
+      repair: this.getRepairView(),
     });
   }
 
   /** Returns this node's view of under-replicated data and pending repairs. */
-  repair(): RepairView {
+  getRepairView(): RepairView {
     const {
       store,
       transfers,
@@ -175,32 +175,32 @@ export class StatusReporter {
     return view;
   }
 
-  owns(name: string): boolean {
+  ownsKey(name: string): boolean {
     const view = this.#parts.member.driver.current();
     return view !== null && findOwner(view, hasher(name, view.layout.keyBits)) === view.self;
   }
 
   readiness(): HealthView {
     const { state, detail } = this.state();
-    const diskStatus = this.storage().detail;
+    const diskStatus = this.getStorageView().detail;
     return {
       isOk: state === 'serving' || state === 'leaving',
       reason: diskStatus === 'ok' ? detail : `${detail}. ${diskStatus}`,
     };
   }
 
-  startup(): HealthView {
-    return { isOk: this.#node.termination() === null, reason: this.state().detail };
+  getStartupHealth(): HealthView {
+    return { isOk: this.#node.getTermination() === null, reason: this.state().detail };
   }
 
   clusterHealth(): HealthView {
-    const ring = this.ring();
+    const ring = this.getRingView();
     return { isOk: ring.arcs.total > 0 && ring.arcs.unavailable === 0, reason: ring.safety };
   }
 
   state(): { state: NodeState; detail: string } {
     const { driver, confirmation, membership } = this.#parts.member;
-    const termination = this.#node.termination();
+    const termination = this.#node.getTermination();
     if (termination !== null) {
       if (termination.kind === 'left') return { state: 'left', detail: 'left the cluster after handing off all data' };
       if (termination.kind === 'stopped') return { state: 'stopped', detail: 'stopped' };
@@ -230,7 +230,7 @@ export class StatusReporter {
     return { state: 'serving', detail: `serving in epoch ${view.layout.epoch}` };
   }
 
-  storage(): StorageView {
+  getStorageView(): StorageView {
     const { store, diskMonitor, scrub, repair } = this.#parts;
     return buildStorageView(store.spaceView(), store.indexMemory(), diskMonitor.isSlow, {
       ...scrub.view(),
@@ -254,7 +254,7 @@ export class StatusReporter {
     return this.#node.options.isAutoJoinDisabled && this.#node.options.join.length === 0;
   }
 
-  get #parts(): NodeParts {
-    return this.#node.parts();
+  get #parts(): NodeComponents {
+    return this.#node.getComponents();
   }
 }

@@ -1,10 +1,10 @@
 /** Returns a member's host, port and `key`. As in Chord, `key` is a ring position: here, the member's first token. */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import type { LayoutMember } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { AddressView } from './node-service.ts';
 
 export function toAddressView(member: LayoutMember): AddressView {
-  const { host, port } = must(parseAddress(member.name), `address in member name ${member.name}`);
-  return { host, port, key: must(member.tokens[0], 'first token') };
+  const { host, port } = assertDefined(parseAddress(member.name), `address in member name ${member.name}`);
+  return { host, port, key: assertDefined(member.tokens[0], 'first token') };
 }

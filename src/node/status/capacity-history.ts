@@ -69,7 +69,7 @@ export class CapacityHistory {
     if (Math.abs(nowMs - this.#savedAtMs) < HOUR_MS) return;
     this.#savedAtMs = nowMs;
     this.#savePromise = this.#savePromise
-      .then(() => this.samples())
+      .then(() => this.getSamples())
       .then((samples) => this.#save(samples))
       .catch(() => undefined);
   }
@@ -80,7 +80,7 @@ export class CapacityHistory {
   }
 
   /** Returns the samples, oldest first. */
-  async samples(): Promise<readonly CapacitySample[]> {
+  async getSamples(): Promise<readonly CapacitySample[]> {
     await (this.#loadPromise ??= this.#load());
     return this.#samples;
   }

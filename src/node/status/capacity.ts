@@ -36,7 +36,7 @@ export async function buildCapacityReply(
     arcsLeft: incoming?.rangesLeft ?? 0,
     bytesLeft: (incoming?.bytesLeft ?? 0) + (cleanup.progress()?.bytesLeft ?? 0),
     copyBytesPerSecond: Math.round(catchUp.throughput ?? 0),
-    samples: await history.samples(),
+    samples: await history.getSamples(),
   };
 }
 

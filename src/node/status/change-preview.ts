@@ -124,7 +124,7 @@ function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangeP
     leaves: new Set(change.kind === 'remove' ? [change.member.nodeId] : []),
     removals: new Set(),
     live,
-    seen: new Map(layout.members.map(({ nodeId }) => [nodeId, layout.epoch])),
+    reportedEpochs: new Map(layout.members.map(({ nodeId }) => [nodeId, layout.epoch])),
     caughtUp: new Map(),
     layoutAgeMs: 0,
     caughtUpForMs: 0,

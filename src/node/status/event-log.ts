@@ -6,7 +6,7 @@
  * Listeners are called synchronously and must not throw. The caller must limit the number of listeners.
  */
 import type { RingEvent, RingEventSource } from './node-service.ts';
-import type { RingChange } from './ring-events.ts';
+import type { ClusterChange } from './ring-events.ts';
 
 /** Typically several hours of events. */
 const MAX_EVENTS = 256;
@@ -21,7 +21,7 @@ export class EventLog implements RingEventSource {
     this.#incarnation = incarnation;
   }
 
-  add(change: RingChange, atMs: number): void {
+  add(change: ClusterChange, atMs: number): void {
     this.#count += 1;
     const event: RingEvent = { id: `${this.#incarnation}-${this.#count}`, at: new Date(atMs).toISOString(), ...change };
     this.#events.push(event);
@@ -29,7 +29,7 @@ export class EventLog implements RingEventSource {
     for (const listener of [...this.#listeners]) listener(event);
   }
 
-  after(lastId: string | null): readonly RingEvent[] {
+  listEventsAfter(lastId: string | null): readonly RingEvent[] {
     return this.#events.slice(this.#events.findIndex(({ id }) => id === lastId) + 1);
   }
 

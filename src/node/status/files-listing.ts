@@ -8,7 +8,7 @@
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
-import { findRangesHeldBy } from '../../cluster/ring/replicated-ranges.ts';
+import { findRangesReplicatedBy } from '../../cluster/ring/replicated-ranges.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
 import type { FilesPage } from './node-service.ts';
@@ -27,7 +27,7 @@ export async function listFilesPage(
   const entries: ScanEntry[] = [];
   let lastKey: ObjectKey | null = null;
   let resumePoint = parseCursor(cursor);
-  for (const [i, range] of findRangesHeldBy(layout, self).entries()) {
+  for (const [i, range] of findRangesReplicatedBy(layout, self).entries()) {
     if (i < resumePoint.rangeIndex) continue;
     let after = i === resumePoint.rangeIndex ? resumePoint.after : null;
     for (;;) {
@@ -48,7 +48,8 @@ export async function listFilesPage(
     }
   }
   const hasMore =
-    lastKey !== null || (entries.length >= limit && resumePoint.rangeIndex < findRangesHeldBy(layout, self).length);
+    lastKey !== null ||
+    (entries.length >= limit && resumePoint.rangeIndex < findRangesReplicatedBy(layout, self).length);
   const files: string[] = [];
   const backUpFiles: string[] = [];
   for (let offset = 0; offset < entries.length; offset += RECORD_LOAD_CONCURRENCY) {

@@ -115,7 +115,7 @@ export interface RingEvent {
 
 export interface RingEventSource {
   /** Returns the buffered events after `lastId`, or all of them if it is null or no longer buffered. */
-  after(lastId: string | null): readonly RingEvent[];
+  listEventsAfter(lastId: string | null): readonly RingEvent[];
   /** Calls the listener synchronously for each new event. Returns a function that unsubscribes. */
   subscribe(listener: (event: RingEvent) => void): () => void;
 }
@@ -126,13 +126,13 @@ export interface NodeService {
   view(): NodeView;
   files(cursor: string | null, limit: number): Promise<FilesPage>;
   ring(): RingView;
-  explain(name: string): Promise<ExplainView>;
+  explainPlacement(name: string): Promise<ExplainView>;
   /** Whether this node is the primary replica of the object key, according to its current view. */
-  owns(name: string): boolean;
+  ownsKey(name: string): boolean;
   /** Joins a cluster, or bootstraps a single-node cluster if `seeds` is empty. Resolves on success or failure. */
   join(seeds: readonly string[]): Promise<JoinOutcome>;
   capacity(): Promise<CapacityView>;
-  preview(change: ChangeRequest): Promise<ChangePreview>;
+  previewChange(change: ChangeRequest): Promise<ChangePreview>;
   /** Starts the permanent removal of a member. A live member hands off its data first. */
   remove(name: string): Promise<LeaveOutcome>;
   /** Starts handing off this node's data. `view().state` reports the progress. The process exits after the handoff. */

@@ -22,7 +22,7 @@ export interface RepairReportInput {
     readonly nodes: () => readonly NodeId[];
     readonly countForNode: (nodeId: NodeId) => number;
   };
-  readonly keys: { readonly pendingCount: number; readonly oldestMs: number | null };
+  readonly keys: { readonly pendingCount: number; readonly oldestAgeMs: number | null };
   /** Number of peers with which this node must still run anti-entropy after an outage. */
   readonly peersLeft: number;
   /** Current rate limit for background transfers. */
@@ -50,7 +50,7 @@ export function buildRepairReport({
     .reduce((sum, nodeId) => sum + hints.countForNode(nodeId), 0);
   const underReplicatedObjects = degradedObjects + missedWrites + keys.pendingCount;
   const hintAgeMs = hints.oldestAt === null ? null : Math.max(0, nowMs - hints.oldestAt);
-  const ages = [hintAgeMs, keys.oldestMs].filter((age) => age !== null);
+  const ages = [hintAgeMs, keys.oldestAgeMs].filter((age) => age !== null);
   const oldestUnrepairedSeconds = ages.length === 0 ? null : Math.max(...ages) / 1000;
   return {
     underReplicatedObjects,

@@ -16,7 +16,7 @@ export interface ClusterSnapshot {
 export const EMPTY_CLUSTER_SNAPSHOT: ClusterSnapshot = { layout: null, liveness: new Map(), unrepaired: 0 };
 
 /** A cluster event without its ID and timestamp. See `RingEventKind` for the public event names. */
-export interface RingChange {
+export interface ClusterChange {
   readonly kind: RingEventKind;
   /** Name of the affected member, if any. */
   readonly member: string | null;
@@ -26,14 +26,14 @@ export interface RingChange {
   readonly message: string;
 }
 
-export function diffSnapshots(before: ClusterSnapshot, after: ClusterSnapshot): readonly RingChange[] {
+export function diffSnapshots(before: ClusterSnapshot, after: ClusterSnapshot): readonly ClusterChange[] {
   return [...diffLayouts(before.layout, after.layout), ...diffLiveness(before, after), ...diffRepair(before, after)];
 }
 
-function diffLayouts(before: Layout | null, after: Layout | null): readonly RingChange[] {
+function diffLayouts(before: Layout | null, after: Layout | null): readonly ClusterChange[] {
   if (after === null || before === after || (before !== null && before.epoch === after.epoch)) return [];
   const { epoch } = after;
-  const changes: RingChange[] = [
+  const changes: ClusterChange[] = [
     {
       kind: 'layout',
       member: null,
@@ -90,13 +90,13 @@ function diffLayouts(before: Layout | null, after: Layout | null): readonly Ring
   return changes;
 }
 
-function diffLiveness(before: ClusterSnapshot, after: ClusterSnapshot): readonly RingChange[] {
+function diffLiveness(before: ClusterSnapshot, after: ClusterSnapshot): readonly ClusterChange[] {
   const epoch = after.layout?.epoch ?? 0;
-  return (after.layout?.members ?? []).flatMap(({ nodeId, name }): readonly RingChange[] => {
+  return (after.layout?.members ?? []).flatMap(({ nodeId, name }): readonly ClusterChange[] => {
     const previous = before.liveness.get(nodeId) ?? 'alive';
     const current = after.liveness.get(nodeId) ?? 'unknown';
     if (previous === current) return [];
-    const createEvent = (kind: RingEventKind, message: string): readonly RingChange[] => [
+    const createEvent = (kind: RingEventKind, message: string): readonly ClusterChange[] => [
       { kind, member: name, epoch, count: null, message },
     ];
     switch (current) {
@@ -119,7 +119,7 @@ function diffLiveness(before: ClusterSnapshot, after: ClusterSnapshot): readonly
   });
 }
 
-function diffRepair(before: ClusterSnapshot, after: ClusterSnapshot): readonly RingChange[] {
+function diffRepair(before: ClusterSnapshot, after: ClusterSnapshot): readonly ClusterChange[] {
   if (before.unrepaired === 0 || after.unrepaired > 0) return [];
   return [
     {

@@ -8,14 +8,14 @@ import type { Layout } from '../../common/domain/layout.ts';
 import type { Counter, Meter } from '../../common/ports/meter.ts';
 import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 
-export interface RiskSample {
+export interface ReplicationSample {
   readonly self: NodeId;
   readonly layout: Layout | null;
   readonly isUp: (nodeId: NodeId) => boolean;
   readonly underReplicatedObjects: number;
 }
 
-export class TimeAtRisk {
+export class UnderReplicationTimer {
   readonly #underReplicatedSeconds: Counter;
   #sampledAt: MonotonicMs | null = null;
   #wasUnderReplicated = false;
@@ -29,7 +29,7 @@ export class TimeAtRisk {
   }
 
   /** Call periodically. Adds the elapsed interval to the counter if the previous sample was under-replicated. */
-  sample({ self, layout, isUp, underReplicatedObjects }: RiskSample, now: MonotonicMs): void {
+  sample({ self, layout, isUp, underReplicatedObjects }: ReplicationSample, now: MonotonicMs): void {
     if (this.#wasUnderReplicated && this.#sampledAt !== null)
       this.#underReplicatedSeconds.add(elapsedMs(this.#sampledAt, now) / 1000);
     this.#sampledAt = now;

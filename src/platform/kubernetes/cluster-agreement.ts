@@ -69,7 +69,7 @@ export class ClusterAgreement {
     const record = await this.#update('clusterId', async (current) => {
       if (current.clusterId === clusterId) return null;
       if (current.clusterId === null) return { clusterId, statefulSetUid: statefulSetUid ?? '' };
-      const claims = await this.#deps.info.retainedClaims();
+      const claims = await this.#deps.info.listRetainedClaims();
       if (claims.kind === 'unknown') reason = `its volumes could not be checked: ${claims.detail}`;
       else if (claims.names.length > 0) reason = `these claims may hold its data: ${claims.names.join(', ')}`;
       else if (current.statefulSetUid === null || current.statefulSetUid === claims.statefulSetUid)
@@ -124,11 +124,11 @@ export class ClusterAgreement {
     change: (record: ClusterRecord) => Changes | Promise<Changes>,
   ): Promise<ClusterRecord> {
     for (let retryMs = MIN_RETRY_MS; ; retryMs = Math.min(MAX_RETRY_MS, retryMs * 2)) {
-      const readResult = await this.#deps.info.record();
+      const readResult = await this.#deps.info.readRecord();
       if (readResult.kind === 'record') {
         const changes = await change(readResult.record);
         if (changes === null) return readResult.record;
-        const writeResult = await this.#deps.info.fill(changes, readResult.version);
+        const writeResult = await this.#deps.info.updateRecord(changes, readResult.version);
         if (writeResult.kind === 'updated') {
           this.#deps.log.info('Updated the Kubernetes Secret', { entry });
           return { ...readResult.record, ...changes };

@@ -26,7 +26,7 @@ export interface InstallationOptions {
   readonly podName: string;
   readonly statefulSet: string;
   readonly leavePolicy: LeavePolicy;
-  readonly reapAfterMs: number;
+  readonly orphanRemovalDelayMs: number;
 }
 
 const MAX_BOOTSTRAP_NODES = 3;
@@ -92,7 +92,7 @@ export class Installation {
   }
 
   /** Decides whether to leave the cluster or restart, based on a fresh read of the StatefulSet. */
-  async decide(ring: {
+  async decideShutdownAction(ring: {
     readonly isEveryRangeAvailable: boolean;
     readonly memberCount: number;
   }): Promise<ShutdownDecision> {
@@ -128,11 +128,11 @@ export class Installation {
     members: () => OrphanCheckInput['members'],
     onOrphans: (names: readonly string[]) => void,
   ): Promise<void> {
-    const { statefulSet, reapAfterMs } = this.#options;
+    const { statefulSet, orphanRemovalDelayMs: reapAfterMs } = this.#options;
     const latestRead = await this.#readDesiredNodes();
     const orphans = findOrphanMembers({
       statefulSet,
-      reapAfterMs,
+      orphanRemovalDelayMs: reapAfterMs,
       latestRead,
       previousRead: this.#previousRead,
       uidAtStart: this.#uidAtStart,
@@ -144,7 +144,7 @@ export class Installation {
   }
 
   async #readDesiredNodes(): Promise<DesiredNodes> {
-    const desiredNodes = await this.#deps.info.desired();
+    const desiredNodes = await this.#deps.info.getDesiredNodes();
     this.#desiredMembers = desiredNodes.kind === 'known' ? desiredNodes.replicas : null;
     return desiredNodes;
   }

@@ -107,7 +107,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
     );
   }
 
-  async desired(): Promise<DesiredNodes> {
+  async getDesiredNodes(): Promise<DesiredNodes> {
     const result = await this.#readStatefulSet();
     if (result.kind === 'http-error' && result.code === NOT_FOUND) return { kind: 'gone' };
     if (result.kind !== 'ok') return { kind: 'unknown', detail: result.detail };
@@ -123,7 +123,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
     };
   }
 
-  async retainedClaims(): Promise<RetainedClaims> {
+  async listRetainedClaims(): Promise<RetainedClaims> {
     const { namespace, statefulSet } = this.#options;
     const statefulSetResult = await this.#readStatefulSet();
     if (statefulSetResult.kind !== 'ok') return { kind: 'unknown', detail: statefulSetResult.detail };
@@ -147,7 +147,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
     return { kind: 'known', statefulSetUid: uid, names };
   }
 
-  async record(): Promise<ClusterRecordOutcome> {
+  async readRecord(): Promise<ClusterRecordOutcome> {
     const secretResult = await this.#readSecret();
     if (secretResult.kind !== 'ok') return { kind: 'unknown', detail: secretResult.detail };
     const { data, metadata } = secretResult.body;
@@ -162,7 +162,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
     return { kind: 'record', record, version };
   }
 
-  async fill(entries: Partial<ClusterRecord>, version: string): Promise<RecordUpdateOutcome> {
+  async updateRecord(entries: Partial<ClusterRecord>, version: string): Promise<RecordUpdateOutcome> {
     const { namespace, secret } = this.#options;
     const secretResult = await this.#readSecret();
     if (secretResult.kind !== 'ok') return { kind: 'unknown', detail: secretResult.detail };

@@ -13,7 +13,7 @@ export const ORPHAN_CHECK_INTERVAL_MS = 60_000;
 
 export interface OrphanCheckInput {
   readonly statefulSet: string;
-  readonly reapAfterMs: number;
+  readonly orphanRemovalDelayMs: number;
   readonly latestRead: DesiredNodes;
   /** At least ORPHAN_CHECK_INTERVAL_MS older than `latestRead`. Null if there has been only one read. */
   readonly previousRead: DesiredNodes | null;
@@ -23,7 +23,7 @@ export interface OrphanCheckInput {
 
 /** Returns the names of the members that may be removed now. */
 export function findOrphanMembers(input: OrphanCheckInput): readonly string[] {
-  const { latestRead, previousRead, uidAtStart, statefulSet, reapAfterMs, members } = input;
+  const { latestRead, previousRead, uidAtStart, statefulSet, orphanRemovalDelayMs: reapAfterMs, members } = input;
   const ordinalLimits = [latestRead, previousRead].map((desired) => {
     if (desired?.kind !== 'known' || desired.isDeleting || desired.replicas === 0) return null;
     if (uidAtStart !== null && desired.uid !== uidAtStart) return null;

@@ -6,7 +6,7 @@ import { isUtf8 } from 'node:buffer';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import type { FoundFile, SkippedFile } from '../../common/ports/local-files.ts';
-import { isPartName } from './part-file.ts';
+import { isPartialDownloadName } from './part-file.ts';
 
 const NODE_DATA_REASON = "it belongs to a node's data directory";
 /** Matches the start of `node.json` (storage/volume/identity-file.ts). */
@@ -15,10 +15,10 @@ const IDENTITY_PATTERN = /^\{"format":\d+,"name":.*"logSalt":"/;
 export async function* walkFiles(directory: string): AsyncGenerator<FoundFile | SkippedFile> {
   try {
     const root = await fs.realpath(directory);
-    if (await hasNodeIdentity(root)) yield { path: directory, skipped: NODE_DATA_REASON, isMissing: true };
+    if (await hasNodeIdentity(root)) yield { path: directory, skipReason: NODE_DATA_REASON, isError: true };
     else yield* walkDirectory(directory, [], root);
   } catch (error) {
-    yield { path: directory, skipped: getMessage(error), isMissing: true };
+    yield { path: directory, skipReason: getMessage(error), isError: true };
   }
 }
 
@@ -29,20 +29,20 @@ async function* walkDirectory(
 ): AsyncGenerator<FoundFile | SkippedFile> {
   const names = await fs.readdir(directory, { encoding: 'buffer' }).catch(getMessage);
   if (typeof names === 'string') {
-    yield { path: directory, skipped: names, isMissing: true };
+    yield { path: directory, skipReason: names, isError: true };
     return;
   }
   const nodeEntries = await findNodeEntries(directory, names.map(String));
   if (nodeEntries.size > 0 && nodeEntries.size === names.length) {
     // Skipping is an error only for the top-level directory, which the user explicitly requested.
-    yield { path: directory, skipped: NODE_DATA_REASON, isMissing: parentSegments.length === 0 };
+    yield { path: directory, skipReason: NODE_DATA_REASON, isError: parentSegments.length === 0 };
     return;
   }
   for (const bytes of names.sort((a, b) => Buffer.compare(a, b))) {
     const name = String(bytes);
     const file = path.join(directory, name);
-    if (!isUtf8(bytes)) yield { path: file, skipped: 'its name is not UTF-8; rename it', isMissing: true };
-    else if (nodeEntries.has(name)) yield { path: file, skipped: NODE_DATA_REASON, isMissing: false };
+    if (!isUtf8(bytes)) yield { path: file, skipReason: 'its name is not UTF-8; rename it', isError: true };
+    else if (nodeEntries.has(name)) yield { path: file, skipReason: NODE_DATA_REASON, isError: false };
     else yield* visitEntry(file, [...parentSegments, name], root);
   }
 }
@@ -55,20 +55,20 @@ async function* visitEntry(
   try {
     const isLink = (await fs.lstat(file)).isSymbolicLink();
     const stat = await fs.stat(file);
-    if (stat.isFile() && isPartName(path.basename(file)))
-      yield { path: file, skipped: 'it is a partial download from dht get', isMissing: false };
+    if (stat.isFile() && isPartialDownloadName(path.basename(file)))
+      yield { path: file, skipReason: 'it is a partial download from dht get', isError: false };
     else if (stat.isFile()) yield { path: file, segments, size: stat.size };
-    else if (!stat.isDirectory()) yield { path: file, skipped: 'it is not a regular file', isMissing: true };
+    else if (!stat.isDirectory()) yield { path: file, skipReason: 'it is not a regular file', isError: true };
     else if (!isLink) yield* walkDirectory(file, segments, root);
     // If the link's target is inside the root, the walk lists its files anyway, so nothing is omitted.
     else
       yield {
         path: file,
-        skipped: 'it is a symlink to a directory',
-        isMissing: !isWithinDirectory(await fs.realpath(file), root),
+        skipReason: 'it is a symlink to a directory',
+        isError: !isWithinDirectory(await fs.realpath(file), root),
       };
   } catch (error) {
-    yield { path: file, skipped: getMessage(error), isMissing: true };
+    yield { path: file, skipReason: getMessage(error), isError: true };
   }
 }
 

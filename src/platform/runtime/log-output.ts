@@ -12,7 +12,7 @@ export interface LineWriterDeps {
   /** Returns the number of bytes written. Throws if none could be written. */
   readonly write: (bytes: Buffer) => number;
   /** Called with the number of dropped lines once the output recovers. May itself write lines. */
-  readonly onLost: (count: number) => void;
+  readonly onLinesDropped: (count: number) => void;
 }
 
 const STDERR = 2;
@@ -21,11 +21,9 @@ const RETRY_MS = 100;
 
 /** @param fd - Standard error, standard output or an open file. */
 export function createLogSink(onLinesDropped: (count: number) => void, fd = STDERR): (line: string) => void {
-  if (fstatSync(fd).isFile())
-    return createLineWriter({ write: (bytes) => writeSync(fd, bytes), onLost: onLinesDropped });
+  if (fstatSync(fd).isFile()) return createLineWriter({ write: (bytes) => writeSync(fd, bytes), onLinesDropped });
   const output = openWithoutBlocking(fd);
-  if (output !== null)
-    return createBufferedLineWriter({ write: (bytes) => writeSync(output, bytes), onLost: onLinesDropped });
+  if (output !== null) return createBufferedLineWriter({ write: (bytes) => writeSync(output, bytes), onLinesDropped });
   const stream = fd === STDERR ? process.stderr : process.stdout;
   return createLineWriter({
     write: (bytes) => {
@@ -33,7 +31,7 @@ export function createLogSink(onLinesDropped: (count: number) => void, fd = STDE
       stream.write(bytes);
       return bytes.length;
     },
-    onLost: onLinesDropped,
+    onLinesDropped,
   });
 }
 
@@ -49,7 +47,7 @@ export function openWithoutBlocking(fd: number): number | null {
 }
 
 /** Returns a line writer that buffers on EAGAIN and never throws. Lines must include their newline. */
-export function createBufferedLineWriter({ write, onLost: onLinesDropped }: LineWriterDeps): (line: string) => void {
+export function createBufferedLineWriter({ write, onLinesDropped }: LineWriterDeps): (line: string) => void {
   let pending: Buffer[] = [];
   let pendingBytes = 0;
   let droppedCount = 0;
@@ -85,7 +83,7 @@ export function createBufferedLineWriter({ write, onLost: onLinesDropped }: Line
 }
 
 /** Returns a line writer that drops lines on failure and never throws. Lines must include their newline. */
-export function createLineWriter({ write, onLost: onLinesDropped }: LineWriterDeps): (line: string) => void {
+export function createLineWriter({ write, onLinesDropped }: LineWriterDeps): (line: string) => void {
   let droppedCount = 0;
   const tryWrite = (bytes: Buffer): boolean => {
     try {

@@ -21,7 +21,7 @@ export class LoopDelayMonitor {
   }
 
   /** Returns the delays since the previous call and resets the histogram. */
-  take(): LoopDelays {
+  readAndReset(): LoopDelays {
     const delays = { medianMs: this.#getPercentileMs(50), p99Ms: this.#getPercentileMs(99) };
     this.#histogram.reset();
     return delays;

@@ -20,7 +20,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
 import { getErrnoCode } from './error-code.ts';
 import { makeDirectory } from './make-directory.ts';
-import { retryOnShortage, toShortageError } from './resource-shortage.ts';
+import { retryOnResourceShortage, toShortageError } from './resource-shortage.ts';
 
 const LOCK_NAME = 'lock';
 const STALE_LOCK_NAME = 'lock.stale';
@@ -54,7 +54,7 @@ class NodeDiskFile implements DiskFile {
     const buffer = Buffer.allocUnsafe(length);
     let bytesFilled = 0;
     while (bytesFilled < length) {
-      const { bytesRead } = await retryOnShortage(() =>
+      const { bytesRead } = await retryOnResourceShortage(() =>
         this.#handle.read(buffer, bytesFilled, length - bytesFilled, position + bytesFilled),
       );
       if (bytesRead === 0) break;
@@ -70,7 +70,7 @@ class NodeDiskFile implements DiskFile {
         ? 0
         : await this.#writeDirect(position, firstUnaligned < 0 ? chunks : chunks.slice(0, firstUnaligned));
     const rest = skipBytes(chunks, written);
-    if (rest.length > 0) await retryOnShortage(() => writeAll(this.#handle, position + written, rest));
+    if (rest.length > 0) await retryOnResourceShortage(() => writeAll(this.#handle, position + written, rest));
   }
 
   /**
@@ -92,10 +92,10 @@ class NodeDiskFile implements DiskFile {
 
   /** Must not be called concurrently. */
   async writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    const syncHandle = (this.#syncHandle ??= await retryOnShortage(() =>
+    const syncHandle = (this.#syncHandle ??= await retryOnResourceShortage(() =>
       fs.open(this.#path, constants.O_WRONLY | constants.O_DSYNC),
     ));
-    await retryOnShortage(() => writeAll(syncHandle, position, chunks));
+    await retryOnResourceShortage(() => writeAll(syncHandle, position, chunks));
   }
 
   sync(): Promise<void> {
@@ -103,7 +103,7 @@ class NodeDiskFile implements DiskFile {
   }
 
   truncate(length: number): Promise<void> {
-    return retryOnShortage(() => this.#handle.truncate(length));
+    return retryOnResourceShortage(() => this.#handle.truncate(length));
   }
 
   async size(): Promise<number> {
@@ -155,7 +155,7 @@ function skipBytes(chunks: readonly Uint8Array[], byteCount: number): Uint8Array
 
 export class NodeDisk implements Disk {
   async makeDirectory(directory: string): Promise<void> {
-    const firstCreated = await retryOnShortage(() => makeDirectory(directory));
+    const firstCreated = await retryOnResourceShortage(() => makeDirectory(directory));
     if (firstCreated === null) return;
     let current = path.resolve(directory);
     const top = path.dirname(firstCreated);
@@ -167,7 +167,7 @@ export class NodeDisk implements Disk {
 
   async list(directory: string): Promise<string[]> {
     try {
-      return (await retryOnShortage(() => fs.readdir(directory))).sort();
+      return (await retryOnResourceShortage(() => fs.readdir(directory))).sort();
     } catch (error) {
       if (getErrnoCode(error) === 'ENOENT') return [];
       throw error;
@@ -175,19 +175,19 @@ export class NodeDisk implements Disk {
   }
 
   async open(file: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
-    return new NodeDiskFile(file, await retryOnShortage(() => fs.open(file, OPEN_FLAGS[mode], 0o640)));
+    return new NodeDiskFile(file, await retryOnResourceShortage(() => fs.open(file, OPEN_FLAGS[mode], 0o640)));
   }
 
   rename(from: string, to: string): Promise<void> {
-    return retryOnShortage(() => fs.rename(from, to));
+    return retryOnResourceShortage(() => fs.rename(from, to));
   }
 
   remove(file: string): Promise<void> {
-    return retryOnShortage(() => fs.unlink(file));
+    return retryOnResourceShortage(() => fs.unlink(file));
   }
 
   async syncDirectory(directory: string): Promise<void> {
-    const handle = await retryOnShortage(() => fs.open(directory, constants.O_RDONLY));
+    const handle = await retryOnResourceShortage(() => fs.open(directory, constants.O_RDONLY));
     try {
       await syncWithoutRetry(() => handle.sync());
     } catch (error) {
@@ -203,8 +203,8 @@ export class NodeDisk implements Disk {
     }
   }
 
-  async space(directory: string): Promise<DiskSpace> {
-    const { blocks, bavail, bsize, files, ffree } = await retryOnShortage(() => fs.statfs(directory));
+  async getSpace(directory: string): Promise<DiskSpace> {
+    const { blocks, bavail, bsize, files, ffree } = await retryOnResourceShortage(() => fs.statfs(directory));
     return { totalBytes: blocks * bsize, freeBytes: bavail * bsize, totalInodes: files, freeInodes: ffree };
   }
 

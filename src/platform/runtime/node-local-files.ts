@@ -46,7 +46,7 @@ export class NodeLocalFiles implements LocalFiles {
     return walkFiles(directory);
   }
 
-  destination(file: string): Promise<Destination> {
+  resolveDestination(file: string): Promise<Destination> {
     return resolveDestination(file);
   }
 

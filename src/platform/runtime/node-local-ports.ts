@@ -11,14 +11,14 @@ import { getErrnoCode } from './error-code.ts';
 const TCP_LISTEN_STATE = '0A';
 
 export class NodeLocalPorts implements LocalPorts {
-  async busy(ports: readonly number[]): Promise<readonly BusyPort[]> {
+  async findBusyPorts(ports: readonly number[]): Promise<readonly BusyPort[]> {
     const codes = await Promise.all(ports.map(async (port) => ({ port, code: await tryBind(port) })));
     const failures = codes.flatMap(({ port, code }) => (code === null ? [] : [{ port, code }]));
     const processesByPort =
       failures.length === 0
-        ? new Map<number, BusyPort['holder']>()
+        ? new Map<number, BusyPort['listeningProcess']>()
         : await findListeningProcesses(new Set(failures.map(({ port }) => port)));
-    return failures.map(({ port, code }) => ({ port, code, holder: processesByPort.get(port) ?? null }));
+    return failures.map(({ port, code }) => ({ port, code, listeningProcess: processesByPort.get(port) ?? null }));
   }
 }
 
@@ -35,7 +35,7 @@ async function tryBind(port: number): Promise<string | null> {
   }
 }
 
-async function findListeningProcesses(ports: ReadonlySet<number>): Promise<Map<number, BusyPort['holder']>> {
+async function findListeningProcesses(ports: ReadonlySet<number>): Promise<Map<number, BusyPort['listeningProcess']>> {
   const portsBySocket = new Map<string, number>();
   for (const table of ['/proc/net/tcp', '/proc/net/tcp6']) {
     for (const line of (await fs.readFile(table, 'utf8').catch(() => '')).split('\n').slice(1)) {
@@ -44,7 +44,7 @@ async function findListeningProcesses(ports: ReadonlySet<number>): Promise<Map<n
       if (state === TCP_LISTEN_STATE && ports.has(port)) portsBySocket.set(`socket:[${inode}]`, port);
     }
   }
-  const processesByPort = new Map<number, BusyPort['holder']>();
+  const processesByPort = new Map<number, BusyPort['listeningProcess']>();
   if (portsBySocket.size === 0) return processesByPort;
   for (const pid of (await fs.readdir('/proc')).filter((name) => /^\d+$/.test(name))) {
     // The directory is unreadable for other users' processes and for those that have just exited.

@@ -29,7 +29,7 @@ export class NodeRandom implements Random {
     return (this.#pool.readUIntBE(offset, 6) * 32 + ((this.#pool[offset + 6] ?? 0) & 31)) / 2 ** 53;
   }
 
-  below(bound: number): number {
+  intBelow(bound: number): number {
     assert(Number.isSafeInteger(bound) && bound > 0, 'bound must be a positive integer');
     return Math.floor(this.float() * bound);
   }

@@ -14,7 +14,7 @@ import { hash, randomBytes } from 'node:crypto';
 import type { Stats } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
-import type { FileTarget, OpenFile, PartFile } from '../../common/ports/local-files.ts';
+import type { FileTarget, OpenFile, PartialFile } from '../../common/ports/local-files.ts';
 import { openForReading, FILE_CHUNK_BYTES, readFileChunk } from './open-file.ts';
 import { SavedFiles } from './saved-files.ts';
 
@@ -32,7 +32,7 @@ const PERMISSION_MASK = 0o777;
  */
 export type ResolveTargetPath = (mode: 'lookup' | 'create') => Promise<string | null>;
 
-export function isPartName(name: string): boolean {
+export function isPartialDownloadName(name: string): boolean {
   return name.startsWith('.') && name.endsWith(PART_SUFFIX);
 }
 
@@ -67,7 +67,7 @@ export class NodeFileTarget implements FileTarget {
     return file === null ? null : ((await this.#listTags(path.dirname(file)))[0] ?? null);
   }
 
-  async begin(tag: string): Promise<PartFile> {
+  async openPartial(tag: string): Promise<PartialFile> {
     const file = (await this.#resolveTarget('create')) ?? this.path;
     const directory = path.dirname(file);
     return await this.#savedFiles.runExclusive(async () => {
@@ -84,7 +84,8 @@ export class NodeFileTarget implements FileTarget {
   async #resolveTarget(mode: 'lookup' | 'create'): Promise<string | null> {
     const file = await this.#resolvePath(mode);
     const name = path.basename(file ?? '');
-    if (isPartName(name)) throw new Error(`${name} is reserved for partial downloads; use -o with another name`);
+    if (isPartialDownloadName(name))
+      throw new Error(`${name} is reserved for partial downloads; use -o with another name`);
     return file;
   }
 
@@ -113,7 +114,7 @@ interface Target {
   readonly savedFiles: SavedFiles;
 }
 
-class NodePartFile implements PartFile {
+class NodePartFile implements PartialFile {
   readonly size: number;
   readonly #partPath: string;
   readonly #targetPath: string;

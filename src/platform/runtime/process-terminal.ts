@@ -31,7 +31,7 @@ export class ProcessTerminal implements Terminal {
     });
   }
 
-  note(text: string): void {
+  printToStderr(text: string): void {
     process.stderr.write(text);
   }
 

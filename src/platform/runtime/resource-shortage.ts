@@ -25,7 +25,7 @@ export function toShortageError(error: unknown): DhtError | null {
  *
  * @throws DhtError DHT_ERR_OVERLOADED if the exhaustion persists.
  */
-export async function retryOnShortage<T>(operation: () => Promise<T>): Promise<T> {
+export async function retryOnResourceShortage<T>(operation: () => Promise<T>): Promise<T> {
   for (let waitedMs = 0; ; waitedMs += RETRY_DELAY_MS) {
     try {
       return await operation();

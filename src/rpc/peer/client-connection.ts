@@ -60,7 +60,7 @@ export class ClientConnection {
     return this.#frames !== null && this.#frames.isReady;
   }
 
-  get load(): number {
+  get inFlightCount(): number {
     return this.#calls.size;
   }
 
@@ -71,7 +71,7 @@ export class ClientConnection {
 
   /** Whether new calls should prefer another connection. */
   get isBusy(): boolean {
-    return this.isBlocked || this.#calls.size >= this.#options.spreadCallsMin;
+    return this.isBlocked || this.#calls.size >= this.#options.busyCallThreshold;
   }
 
   /** Starts connecting. Call once. */
@@ -142,7 +142,7 @@ export class ClientConnection {
       return;
     }
     if (call.nodeId !== null && frames.peer !== null && call.nodeId !== frames.peer.nodeId) {
-      deadlines.settle(call, {
+      deadlines.complete(call, {
         kind: 'wrong-node',
         detail: `the node at ${frames.peer.advertise} has ID ${frames.peer.nodeId}`,
       });
@@ -162,14 +162,14 @@ export class ClientConnection {
     this.#lastUsedAt = clock.monotonicNow();
     this.#awaitingReplySince ??= this.#lastUsedAt;
     call.state = 'sent';
-    call.release = (isExpired) => {
+    call.detach = (isExpired) => {
       this.#calls.delete(id);
       if (isExpired) this.#closeIfUnresponsive();
     };
   }
 
   /** Call periodically. */
-  sweep(now: MonotonicMs): void {
+  closeIfIdleOrStalled(now: MonotonicMs): void {
     const frames = this.#frames;
     if (frames === null || !frames.isReady) return;
     if (this.#calls.size === 0 && elapsedMs(this.#lastUsedAt, now) >= this.#options.idleMs) {
@@ -200,7 +200,7 @@ export class ClientConnection {
     const { clock, deadlines, meters } = this.#deps;
     const call = this.#calls.get(frame.reqId);
     if (call === undefined) {
-      if (frame.reqId > this.#calls.last)
+      if (frame.reqId > this.#calls.lastId)
         this.#closeWithProtocolError(`received a reply to unknown request ${frame.reqId}`);
       else meters.drops.add('late_reply', 1);
       return;
@@ -213,7 +213,7 @@ export class ClientConnection {
       deadlines.fail(call, outcome.detail);
     } else if (isReplyTo(call.request.kind, outcome.message)) {
       const from = this.#frames?.peer?.nodeId;
-      if (from !== undefined) deadlines.settle(call, { kind: 'reply', from, reply: outcome.message });
+      if (from !== undefined) deadlines.complete(call, { kind: 'reply', from, reply: outcome.message });
     } else {
       deadlines.fail(call, `invalid reply ${outcome.message.kind} to request ${call.request.kind}`);
       this.#closeWithProtocolError(`invalid reply ${outcome.message.kind} to request ${call.request.kind}`);

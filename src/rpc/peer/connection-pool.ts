@@ -59,7 +59,10 @@ export function findLeastLoaded(pool: ConnectionPool): ClientConnection | null {
   let best: ClientConnection | null = null;
   for (const connection of pool.connections) {
     if (!connection.isReady) continue;
-    if (best === null || (connection.isBusy === best.isBusy ? connection.load < best.load : best.isBusy))
+    if (
+      best === null ||
+      (connection.isBusy === best.isBusy ? connection.inFlightCount < best.inFlightCount : best.isBusy)
+    )
       best = connection;
   }
   return best;
@@ -67,6 +70,6 @@ export function findLeastLoaded(pool: ConnectionPool): ClientConnection | null {
 
 function countCalls(pool: ConnectionPool): number {
   let calls = pool.waiting.size;
-  for (const { load } of pool.connections) calls += load;
+  for (const { inFlightCount: load } of pool.connections) calls += load;
   return calls;
 }

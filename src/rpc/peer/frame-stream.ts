@@ -174,7 +174,7 @@ export class FrameStream {
         detail: `${message.kind} is not supported by negotiated protocol version ${this.#version}`,
       };
     const { local, meters } = this.#deps;
-    const envelope: Envelope = { reqId, epoch: local.epoch(), deadlineMs: remainingMs };
+    const envelope: Envelope = { reqId, epoch: local.epoch(), timeoutMs: remainingMs };
     const outcome = encodeMessage(message, envelope);
     if (outcome.kind === 'too-large') return { kind: 'not-sent', detail: outcome.detail };
     if (local.clusterId() !== this.#announcedClusterId) this.#sendHello();

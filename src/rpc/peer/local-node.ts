@@ -16,7 +16,7 @@ export interface LocalNode {
    * The node's boot counter and the fsynced offset of its write-ahead log. Peers use them to detect a rolled-back
    * data directory (R16).
    */
-  position(): BootPosition;
+  bootPosition(): BootPosition;
   /** The epoch of the latest cluster layout that the node has persisted. */
   epoch(): Epoch;
   /** Whether `nodeId` is a member in the current layout. */
@@ -35,7 +35,7 @@ export function buildHello(local: LocalNode, channel: Channel): Hello {
     features: 0,
     clusterId: local.clusterId(),
     identity: local.identity(),
-    position: local.position(),
+    position: local.bootPosition(),
     epoch: local.epoch(),
     channel,
   };

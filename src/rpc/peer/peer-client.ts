@@ -42,7 +42,7 @@ export class PeerClient implements PeerCaller {
   ): Promise<CallOutcome<K>> {
     if (this.#stopping !== null) return Promise.resolve({ kind: 'not-sent', detail: 'the node is stopping' });
     const outcome = new Promise<CallOutcome<RequestKind>>((resolve) => {
-      const call = this.#deadlines.open(request, target.nodeId, timeoutMs, resolve);
+      const call = this.#deadlines.register(request, target.nodeId, timeoutMs, resolve);
       this.#start(call, target);
     });
     // The connection has already checked the reply kind with `isReplyTo`.
@@ -66,7 +66,7 @@ export class PeerClient implements PeerCaller {
     if (target.nodeId === self.nodeId || (target.nodeId === null && target.advertise === self.advertise)) {
       void this.#callSelf(call);
     } else if (target.advertise === self.advertise) {
-      this.#deadlines.settle(call, {
+      this.#deadlines.complete(call, {
         kind: 'wrong-node',
         detail: `${self.advertise} is the address of this node (${self.nodeId})`,
       });
@@ -86,7 +86,7 @@ export class PeerClient implements PeerCaller {
       this.#deadlines.remainingMs(call),
       this.#deps.local.epoch(),
     );
-    this.#deadlines.settle(call, { kind: 'reply', from: self.nodeId, reply });
+    this.#deadlines.complete(call, { kind: 'reply', from: self.nodeId, reply });
   }
 
   #getOrCreatePeer(address: string): RemotePeer {
@@ -111,7 +111,7 @@ export class PeerClient implements PeerCaller {
   #closeIdleAndStalledConnections(): void {
     const now = this.#deps.clock.monotonicNow();
     for (const [address, peer] of [...this.#peers]) {
-      peer.sweep(now);
+      peer.closeIdleOrStalled(now);
       if (peer.isEvictable(now)) this.#peers.delete(address);
     }
     this.#sweepTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {

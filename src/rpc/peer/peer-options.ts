@@ -19,7 +19,7 @@ export interface PeerOptions {
    * Another data connection is opened once every open connection has this many calls in flight. Higher values improve
    * batching; lower values reduce head-of-line blocking.
    */
-  readonly spreadCallsMin: number;
+  readonly busyCallThreshold: number;
   /** Maximum calls in flight on one connection, or queued in one pool. Further calls fail as `not-sent`. */
   readonly callsPerConnectionMax: number;
   /**

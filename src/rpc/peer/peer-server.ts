@@ -104,7 +104,12 @@ export class PeerServer {
       meters.connectionFailures.add('protocol', 1);
       if (connection.peer === null) meters.handshakeFailures.add('protocol', 1);
     }
-    this.#warn({ remote: connection.remote, peer: connection.peer?.name, code: reason.code, detail: reason.detail });
+    this.#warn({
+      remote: connection.remoteAddress,
+      peer: connection.peer?.name,
+      code: reason.code,
+      detail: reason.detail,
+    });
   }
 
   #warn(fields: LogFields): void {
@@ -115,7 +120,7 @@ export class PeerServer {
     this.#timeoutCheckTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
       this.#warningCount = 0;
       const now = this.#deps.clock.monotonicNow();
-      for (const connection of [...this.#allConnections]) connection.sweep(now);
+      for (const connection of [...this.#allConnections]) connection.closeIfTimedOut(now);
       this.#scheduleTimeoutCheck();
     });
   }

@@ -17,7 +17,7 @@ import type { PeerMeters } from './peer-meters.ts';
 
 export interface PendingCall {
   /** Unique among this node's pending calls. */
-  number: number;
+  callId: number;
   readonly request: PeerRequest;
   /** The expected ID of the remote node. Null accepts any node. */
   readonly nodeId: NodeId | null;
@@ -25,7 +25,7 @@ export interface PendingCall {
   readonly deadlineAt: MonotonicMs;
   state: 'waiting' | 'sent' | 'completed';
   /** Removes the call from the queue or connection that currently holds it. */
-  release: (isExpired: boolean) => void;
+  detach: (isExpired: boolean) => void;
   readonly resolve: (outcome: CallOutcome<RequestKind>) => void;
 }
 
@@ -46,7 +46,7 @@ export class CallDeadlines {
     this.#deps = deps;
   }
 
-  open(
+  register(
     request: PeerRequest,
     nodeId: NodeId | null,
     timeoutMs: number,
@@ -54,27 +54,27 @@ export class CallDeadlines {
   ): PendingCall {
     const startedAt = this.#deps.clock.monotonicNow();
     const call: PendingCall = {
-      number: 0,
+      callId: 0,
       request,
       nodeId,
       startedAt,
       deadlineAt: plusMs(startedAt, timeoutMs),
       state: 'waiting',
-      release: NOOP,
+      detach: NOOP,
       resolve,
     };
-    call.number = this.#pendingCalls.add(call);
+    call.callId = this.#pendingCalls.add(call);
     this.#deps.meters.callsInFlight++;
     if (call.deadlineAt < this.#timerDeadline) this.#scheduleTimer(call.deadlineAt);
     return call;
   }
 
   /** Completes the call with the given outcome. Has no effect if the call is already complete. */
-  settle(call: PendingCall, outcome: CallOutcome<RequestKind>): void {
+  complete(call: PendingCall, outcome: CallOutcome<RequestKind>): void {
     if (call.state === 'completed') return;
     call.state = 'completed';
     const { clock, meters } = this.#deps;
-    this.#pendingCalls.delete(call.number);
+    this.#pendingCalls.delete(call.callId);
     meters.callsInFlight--;
     meters.recordCall(call.request.kind, outcome, elapsedMs(call.startedAt, clock.monotonicNow()));
     call.resolve(outcome);
@@ -82,7 +82,7 @@ export class CallDeadlines {
 
   /** Fails the call as `not-sent` or `no-reply`, depending on its state. */
   fail(call: PendingCall, detail: string): void {
-    this.settle(call, { kind: call.state === 'waiting' ? 'not-sent' : 'no-reply', detail });
+    this.complete(call, { kind: call.state === 'waiting' ? 'not-sent' : 'no-reply', detail });
   }
 
   /** Returns the remaining timeout, which is sent along with the request. In whole milliseconds, and at least 1. */
@@ -119,7 +119,7 @@ export class CallDeadlines {
 
   #expire(call: PendingCall, detail: string): void {
     if (call.state === 'completed') return;
-    call.release(true);
+    call.detach(true);
     this.fail(call, detail);
   }
 }

@@ -70,13 +70,13 @@ export class RemotePeer {
       return;
     }
     pool.waiting.add(call);
-    call.release = () => {
+    call.detach = () => {
       pool.waiting.delete(call);
     };
   }
 
   #sendOn(connection: ClientConnection, pool: ConnectionPool, call: PendingCall): void {
-    if (connection.load >= this.#options.callsPerConnectionMax) {
+    if (connection.inFlightCount >= this.#options.callsPerConnectionMax) {
       this.#deps.deadlines.fail(call, 'too many calls in flight to this peer');
       return;
     }
@@ -102,9 +102,9 @@ export class RemotePeer {
     );
   }
 
-  sweep(now: MonotonicMs): void {
+  closeIdleOrStalled(now: MonotonicMs): void {
     for (const { connections } of this.#allPools) {
-      for (const connection of [...connections]) connection.sweep(now);
+      for (const connection of [...connections]) connection.closeIfIdleOrStalled(now);
     }
   }
 
@@ -174,7 +174,7 @@ export class RemotePeer {
     waiting.clear();
     for (const call of calls) {
       if (reason.code === 'DHT_ERR_CLUSTER_FOREIGN')
-        deadlines.settle(call, { kind: 'wrong-node', detail: reason.detail });
+        deadlines.complete(call, { kind: 'wrong-node', detail: reason.detail });
       else deadlines.fail(call, formatCloseReason(reason));
     }
   }

@@ -43,7 +43,7 @@ export interface ServerConnectionEvents {
 }
 
 export class ServerConnection {
-  readonly remote: string;
+  readonly remoteAddress: string;
   readonly #deps: ServerConnectionDeps;
   readonly #options: PeerOptions;
   readonly #frames: FrameStream;
@@ -54,7 +54,7 @@ export class ServerConnection {
   constructor(deps: ServerConnectionDeps, options: PeerOptions, stream: ByteStream, events: ServerConnectionEvents) {
     this.#deps = deps;
     this.#options = options;
-    this.remote = stream.remote;
+    this.remoteAddress = stream.remote;
     this.#acceptedAt = deps.clock.monotonicNow();
     const { local, clock, meters } = deps;
     this.#frames = new FrameStream(
@@ -91,7 +91,7 @@ export class ServerConnection {
   }
 
   /** Closes the connection if its handshake timed out or it is stalled or idle. Call periodically. */
-  sweep(now: MonotonicMs): void {
+  closeIfTimedOut(now: MonotonicMs): void {
     const { dialTimeoutMs, idleMs, stallMs } = this.#options;
     const { meters } = this.#deps;
     if (this.#frames.peer === null) {
@@ -134,8 +134,8 @@ export class ServerConnection {
       return;
     }
     const waitedMs = elapsedMs(this.#frames.lastReceivedAt, this.#deps.clock.monotonicNow());
-    // The `deadlineMs` wire field is a duration: the time that the sender is still willing to wait.
-    const remainingMs = frame.deadlineMs - waitedMs;
+    // The `timeoutMs` wire field is a duration: the time that the sender is still willing to wait.
+    const remainingMs = frame.timeoutMs - waitedMs;
     if (remainingMs <= 0) {
       meters.drops.add('expired', 1);
       return;

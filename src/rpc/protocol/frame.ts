@@ -41,7 +41,7 @@ export interface Envelope {
   /** The epoch (version) of the latest cluster layout that the sender has persisted. */
   readonly epoch: number;
   /** Milliseconds remaining until the caller times out. Always 0 in frames other than requests. */
-  readonly deadlineMs: number;
+  readonly timeoutMs: number;
 }
 
 export interface Frame extends Envelope {
@@ -75,7 +75,7 @@ export function writeFrameHeader(headerAndHead: Buffer, body: Uint8Array, type: 
   setU32(headerAndHead, 4, 0);
   setU64(headerAndHead, 8, envelope.reqId);
   setU64(headerAndHead, 16, envelope.epoch);
-  setU32(headerAndHead, 24, envelope.deadlineMs);
+  setU32(headerAndHead, 24, envelope.timeoutMs);
   setU32(headerAndHead, HEAD_LENGTH_OFFSET, headerAndHead.length - FRAME_HEADER_BYTES);
   setU32(headerAndHead, BODY_LENGTH_OFFSET, body.length);
   setU32(headerAndHead, CRC_OFFSET, 0);
@@ -248,7 +248,7 @@ export class FrameDecoder {
       type: headerAndHead[3] ?? 0,
       reqId: getU64(headerAndHead, 8),
       epoch: getU64(headerAndHead, 16),
-      deadlineMs: getU32(headerAndHead, 24),
+      timeoutMs: getU32(headerAndHead, 24),
       head: headerAndHead.subarray(FRAME_HEADER_BYTES),
       body,
     };

@@ -65,7 +65,7 @@ export function encodeHello(hello: Hello): Buffer {
   writer.u64(hello.identity.incarnation);
   field.bootPosition.write(writer, hello.position);
   channel.write(writer, hello.channel);
-  return finishFrame(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, deadlineMs: 0 });
+  return finishFrame(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, timeoutMs: 0 });
 }
 
 export function encodeRejection(rejection: HelloRejection): Buffer {
@@ -73,7 +73,7 @@ export function encodeRejection(rejection: HelloRejection): Buffer {
   writer.raw(HEADER_PLACEHOLDER);
   writer.text(rejection.code);
   writer.text(rejection.detail.slice(0, MAX_DETAIL_CHARS));
-  return finishFrame(writer, REJECTION_TYPE, { reqId: 0, epoch: 0, deadlineMs: 0 });
+  return finishFrame(writer, REJECTION_TYPE, { reqId: 0, epoch: 0, timeoutMs: 0 });
 }
 
 function finishFrame(writer: BinaryWriter, type: number, envelope: Envelope): Buffer {

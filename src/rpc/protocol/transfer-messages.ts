@@ -66,7 +66,7 @@ export const TRANSFER_MESSAGES = defineMessages({
     minVersion: 3,
     freesBody: true,
     fields: {
-      isHeld: field.bool,
+      hasBody: field.bool,
       /** Size of the entire body. */
       size: field.u64,
       body: field.optionalBody,

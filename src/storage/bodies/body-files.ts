@@ -20,7 +20,7 @@ import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { toBodyWriteError, isOutOfSpace, removeIfExists } from './disk-errors.ts';
-import { bodyPath, stagedPath, checksumsPath } from './body-format.ts';
+import { getBodyPath, getStagedPath, getChecksumsPath } from './body-format.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
 import { quarantineBody } from './body-quarantine.ts';
 import { BodyFileWriter } from './body-writer.ts';
@@ -150,8 +150,8 @@ export class BodyFiles {
   }
 
   /** Returns whether the body's file is unlinked but still readable through an open handle. */
-  isLingering(bodyId: BodyId): boolean {
-    return this.#handles.isLingering(bodyId);
+  isUnlinkedButOpen(bodyId: BodyId): boolean {
+    return this.#handles.isUnlinkedButOpen(bodyId);
   }
 
   /** Reads bytes [offset, offset + length). Disk errors propagate. */
@@ -168,7 +168,7 @@ export class BodyFiles {
         continue;
       }
       this.#unlinksInFlight.add(bodyId);
-      this.#handles.linger(bodyId);
+      this.#handles.markUnlinked(bodyId);
       this.#runInBackground(
         whenDurable
           .then(() => this.#unlink(bodyId))
@@ -220,7 +220,7 @@ export class BodyFiles {
     for (const bodyId of bodyIds) {
       this.#unlinksInFlight.add(bodyId);
       const remove = async (): Promise<void> => {
-        for (const path of [stagedPath(directory, bodyId), checksumsPath(directory, bodyId)])
+        for (const path of [getStagedPath(directory, bodyId), getChecksumsPath(directory, bodyId)])
           await removeIfExists(this.#deps.disk, path);
       };
       this.#runInBackground(
@@ -241,7 +241,7 @@ export class BodyFiles {
 
   async #unlink(bodyId: BodyId): Promise<void> {
     try {
-      await removeIfExists(this.#deps.disk, bodyPath(this.#options.directory, bodyId));
+      await removeIfExists(this.#deps.disk, getBodyPath(this.#options.directory, bodyId));
     } catch (error) {
       this.#deps.log.warn('Failed to remove a body file', { bodyId, error: String(error) });
       this.addOrphan(bodyId);
@@ -268,9 +268,9 @@ export class BodyFiles {
       this.#unlinksInFlight.add(bodyId);
       try {
         for (const path of [
-          stagedPath(directory, bodyId),
-          checksumsPath(directory, bodyId),
-          bodyPath(directory, bodyId),
+          getStagedPath(directory, bodyId),
+          getChecksumsPath(directory, bodyId),
+          getBodyPath(directory, bodyId),
         ])
           await removeIfExists(disk, path);
       } catch (error) {
@@ -299,7 +299,7 @@ export class BodyFiles {
   }
 
   async #describeShortfall(bytes: number): Promise<string | null> {
-    const { freeBytes, totalInodes, freeInodes } = await this.#deps.disk.space(this.#options.directory);
+    const { freeBytes, totalInodes, freeInodes } = await this.#deps.disk.getSpace(this.#options.directory);
     if (freeBytes < RESERVE_BYTES + bytes)
       return `the remaining ${Math.floor(freeBytes / 2 ** 20)} MiB on the volume are reserved for deletes`;
     if (totalInodes > 0 && freeInodes < RESERVE_INODES)

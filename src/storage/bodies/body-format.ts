@@ -39,28 +39,28 @@ export interface BodyFileMetadata {
   readonly table: Buffer;
 }
 
-export function stagingDirectory(directory: string): string {
+export function getStagingDirectory(directory: string): string {
   return `${directory}/staging`;
 }
 
-export function stagedPath(directory: string, bodyId: BodyId): string {
-  return `${stagingDirectory(directory)}/${bodyId}`;
+export function getStagedPath(directory: string, bodyId: BodyId): string {
+  return `${getStagingDirectory(directory)}/${bodyId}`;
 }
 
-export function checksumsPath(directory: string, bodyId: BodyId): string {
-  return `${stagedPath(directory, bodyId)}${CHECKSUMS_SUFFIX}`;
+export function getChecksumsPath(directory: string, bodyId: BodyId): string {
+  return `${getStagedPath(directory, bodyId)}${CHECKSUMS_SUFFIX}`;
 }
 
-export function bodiesDirectory(directory: string): string {
+export function getBodiesDirectory(directory: string): string {
   return `${directory}/bodies`;
 }
 
-export function bodyDirectory(directory: string, bodyId: BodyId): string {
-  return `${bodiesDirectory(directory)}/${bodyId.slice(0, 2)}/${bodyId.slice(2, 4)}`;
+export function getBodyDirectory(directory: string, bodyId: BodyId): string {
+  return `${getBodiesDirectory(directory)}/${bodyId.slice(0, 2)}/${bodyId.slice(2, 4)}`;
 }
 
-export function bodyPath(directory: string, bodyId: BodyId): string {
-  return `${bodyDirectory(directory, bodyId)}/${bodyId}`;
+export function getBodyPath(directory: string, bodyId: BodyId): string {
+  return `${getBodyDirectory(directory, bodyId)}/${bodyId}`;
 }
 
 /** Parses a file name under `staging/` or `bodies/`. Returns null for files that the store did not create. */
@@ -69,7 +69,7 @@ export function parseBodyFileName(name: string): BodyId | null {
   return isValidId(id) ? (id as BodyId) : null;
 }
 
-export function chunkCount(size: number, chunkBytes: number): number {
+export function countChunks(size: number, chunkBytes: number): number {
   return Math.ceil(size / chunkBytes);
 }
 
@@ -111,7 +111,7 @@ export async function readBodyMetadata(file: DiskFile, bodyId: BodyId): Promise<
   const writtenId = reader.hex(16);
   const sha256 = reader.hex(32);
   const tableBytes = fileBytes - BODY_FOOTER_BYTES - size;
-  if (writtenId !== bodyId || chunkBytes === 0 || tableBytes !== CHUNK_CHECKSUM_BYTES * chunkCount(size, chunkBytes))
+  if (writtenId !== bodyId || chunkBytes === 0 || tableBytes !== CHUNK_CHECKSUM_BYTES * countChunks(size, chunkBytes))
     return null;
   const table = await file.read(size, tableBytes);
   if (table.length !== tableBytes || crc32(footer.subarray(CRC_DATA_OFFSET), crc32(table)) !== crc) return null;

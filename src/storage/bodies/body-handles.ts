@@ -13,7 +13,7 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { openIfExists } from './disk-errors.ts';
-import { bodyPath, verifyChunks, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
+import { getBodyPath, verifyChunks, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
 
 export interface BodyHandlesDeps {
   readonly disk: Disk;
@@ -60,7 +60,7 @@ export class BodyHandles {
   }
 
   /** Returns whether the body's file is unlinked but still readable through an open handle. */
-  isLingering(bodyId: BodyId): boolean {
+  isUnlinkedButOpen(bodyId: BodyId): boolean {
     return this.#handles.get(bodyId)?.isUnlinked === true;
   }
 
@@ -108,7 +108,7 @@ export class BodyHandles {
   }
 
   /** Marks the file as unlinked. Its handle stays open for downloads in progress. */
-  linger(bodyId: BodyId): void {
+  markUnlinked(bodyId: BodyId): void {
     const handle = this.#handles.get(bodyId);
     if (handle === undefined) return;
     handle.isUnlinked = true;
@@ -139,7 +139,7 @@ export class BodyHandles {
   }
 
   async #open(bodyId: BodyId): Promise<OpenResult> {
-    const file = await openIfExists(this.#deps.disk, bodyPath(this.#options.directory, bodyId), 'read');
+    const file = await openIfExists(this.#deps.disk, getBodyPath(this.#options.directory, bodyId), 'read');
     if (file === null) return 'missing';
     try {
       const metadata = await readBodyMetadata(file, bodyId);

@@ -6,7 +6,7 @@
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { bodiesDirectory, parseBodyFileName, bodyPath, stagingDirectory } from './body-format.ts';
+import { getBodiesDirectory, parseBodyFileName, getBodyPath, getStagingDirectory } from './body-format.ts';
 
 export interface BodyInventory {
   /** Bodies that the log references but that have no file, mapped to their object key (null if not yet committed). */
@@ -25,18 +25,18 @@ export async function scanBodyFiles(
   directory: string,
   referenced: ReadonlyMap<BodyId, ObjectKey | null>,
 ): Promise<BodyInventory> {
-  await disk.makeDirectory(stagingDirectory(directory));
+  await disk.makeDirectory(getStagingDirectory(directory));
   const missing = new Map(referenced);
   const unreferenced = new Set<BodyId>();
   const stagedIds = new Set(
-    (await disk.list(stagingDirectory(directory))).map(parseBodyFileName).filter((bodyId) => bodyId !== null),
+    (await disk.list(getStagingDirectory(directory))).map(parseBodyFileName).filter((bodyId) => bodyId !== null),
   );
-  const bodiesRoot = bodiesDirectory(directory);
+  const bodiesRoot = getBodiesDirectory(directory);
   const firstLevelDirectories = (await listAll(disk, [bodiesRoot])).filter(isFanOutDirectory);
   const secondLevelDirectories = (await listAll(disk, firstLevelDirectories)).filter(isFanOutDirectory);
   for (const path of await listAll(disk, secondLevelDirectories)) {
     const bodyId = parseBodyFileName(basename(path));
-    if (bodyId === null || bodyPath(directory, bodyId) !== path) continue;
+    if (bodyId === null || getBodyPath(directory, bodyId) !== path) continue;
     if (!missing.delete(bodyId)) unreferenced.add(bodyId);
   }
   // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.

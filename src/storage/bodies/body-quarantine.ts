@@ -7,7 +7,7 @@
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { removeIfExists } from './disk-errors.ts';
-import { bodyPath } from './body-format.ts';
+import { getBodyPath } from './body-format.ts';
 
 /** Kept small because each file may be several gigabytes. */
 const MAX_QUARANTINED_FILES = 8;
@@ -18,5 +18,5 @@ export async function quarantineBody(disk: Disk, directory: string, bodyId: Body
   const existing = (await disk.list(quarantine)).filter((name) => name !== bodyId);
   for (const name of existing.slice(0, Math.max(0, existing.length + 1 - MAX_QUARANTINED_FILES)))
     await removeIfExists(disk, `${quarantine}/${name}`);
-  await disk.rename(bodyPath(directory, bodyId), `${quarantine}/${bodyId}`);
+  await disk.rename(getBodyPath(directory, bodyId), `${quarantine}/${bodyId}`);
 }

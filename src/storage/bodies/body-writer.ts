@@ -23,13 +23,13 @@ import { checksum } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { toBodyWriteError, isOutOfSpace, isTransientDiskError, openIfExists, removeIfExists } from './disk-errors.ts';
 import {
-  bodyDirectory,
-  bodyPath,
+  getBodyDirectory,
+  getBodyPath,
   encodeBodyTrailer,
-  stagedPath,
-  stagingDirectory,
+  getStagedPath,
+  getStagingDirectory,
   CHUNK_CHECKSUM_BYTES,
-  checksumsPath,
+  getChecksumsPath,
 } from './body-format.ts';
 import type { BodyCheck, BodyWriter } from '../register-store.ts';
 
@@ -87,7 +87,7 @@ export class BodyFileWriter implements BodyWriter {
 
   /** Opens or creates the staged file, truncating it after the last valid chunk. Disk errors propagate. */
   static async open(deps: BodyFileWriterDeps, options: BodyFileWriterOptions): Promise<BodyFileWriter> {
-    const path = stagedPath(options.directory, options.bodyId);
+    const path = getStagedPath(options.directory, options.bodyId);
     const existing = await openIfExists(deps.disk, path, 'update');
     const writer = new BodyFileWriter(deps, options, existing ?? (await deps.disk.open(path, 'create')));
     if (existing === null) return writer;
@@ -184,7 +184,7 @@ export class BodyFileWriter implements BodyWriter {
   async #resume(): Promise<void> {
     const { disk } = this.#deps;
     const { directory, bodyId, chunkBytes } = this.#options;
-    const checksumsFile = await openIfExists(disk, checksumsPath(directory, bodyId), 'read');
+    const checksumsFile = await openIfExists(disk, getChecksumsPath(directory, bodyId), 'read');
     let checksums: Buffer = Buffer.alloc(0);
     if (checksumsFile !== null) {
       try {
@@ -245,7 +245,7 @@ export class BodyFileWriter implements BodyWriter {
    */
   async #writeChecksums(): Promise<void> {
     const { disk } = this.#deps;
-    const path = checksumsPath(this.#options.directory, this.#options.bodyId);
+    const path = getChecksumsPath(this.#options.directory, this.#options.bodyId);
     let file = await openIfExists(disk, path, 'update');
     if (file === null) {
       file = await disk.open(path, 'create');
@@ -273,13 +273,13 @@ export class BodyFileWriter implements BodyWriter {
     await this.#file.write(this.#length, [trailer]);
     await this.#sync();
     await this.#close();
-    await disk.makeDirectory(bodyDirectory(directory, bodyId));
+    await disk.makeDirectory(getBodyDirectory(directory, bodyId));
     this.#mayBeRenamed = true;
-    await disk.rename(stagedPath(directory, bodyId), bodyPath(directory, bodyId));
-    await removeIfExists(disk, checksumsPath(directory, bodyId));
+    await disk.rename(getStagedPath(directory, bodyId), getBodyPath(directory, bodyId));
+    await removeIfExists(disk, getChecksumsPath(directory, bodyId));
     try {
-      await disk.syncDirectory(bodyDirectory(directory, bodyId));
-      await disk.syncDirectory(stagingDirectory(directory));
+      await disk.syncDirectory(getBodyDirectory(directory, bodyId));
+      await disk.syncDirectory(getStagingDirectory(directory));
     } catch (error) {
       this.#onSyncError(error);
       throw error;
@@ -294,8 +294,8 @@ export class BodyFileWriter implements BodyWriter {
     let leftover: 'keep' | 'nothing' = mode === 'keep' ? 'keep' : leftoverAfterDrop;
     if (mode === 'drop') {
       try {
-        await removeIfExists(disk, stagedPath(directory, bodyId));
-        await removeIfExists(disk, checksumsPath(directory, bodyId));
+        await removeIfExists(disk, getStagedPath(directory, bodyId));
+        await removeIfExists(disk, getChecksumsPath(directory, bodyId));
       } catch {
         leftover = 'keep';
       }

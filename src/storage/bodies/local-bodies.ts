@@ -38,7 +38,7 @@ export interface LocalBodiesDeps {
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
   /** Appends a log record stating that the body file is at its final path. Resolves when the record is durable. */
-  readonly logFile: (key: ObjectKey, bodyId: BodyId, size: number, sha256: string) => Promise<void>;
+  readonly logBodyFile: (key: ObjectKey, bodyId: BodyId, size: number, sha256: string) => Promise<void>;
 }
 
 export interface LocalBodiesOptions {
@@ -82,7 +82,8 @@ export class LocalBodies {
   /** Reads bytes [offset, offset + length). Returns null if the body is not stored. Disk errors propagate. */
   async read(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
-    if (location === null) return this.#files.isLingering(bodyId) ? this.#readFile(key, bodyId, offset, length) : null;
+    if (location === null)
+      return this.#files.isUnlinkedButOpen(bodyId) ? this.#readFile(key, bodyId, offset, length) : null;
     const { at, size } = location;
     if (at === BODY_IN_FILE) return this.#readFile(key, bodyId, offset, length);
     const cached = this.#cache.read(at, offset, offset + length);
@@ -101,7 +102,7 @@ export class LocalBodies {
     return this.#files.openWriter(
       bodyId,
       check,
-      (size, sha256) => this.#deps.logFile(key, bodyId, size, sha256),
+      (size, sha256) => this.#deps.logBodyFile(key, bodyId, size, sha256),
       () => this.locate(key, bodyId) !== null,
     );
   }

@@ -139,7 +139,7 @@ export function isValidBlock(block: Buffer, salt: Buffer): boolean {
   return block.readUInt32BE(0) === crc32(block.subarray(4), crc32(salt));
 }
 
-export function checkpointName(position: number): string {
+export function formatCheckpointName(position: number): string {
   return `${position.toString().padStart(16, '0')}.ckpt`;
 }
 

@@ -22,7 +22,7 @@ import {
 } from './checkpoint-format.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 import { WindowedReader } from '../log/windowed-reader.ts';
-import { COMPACT, FULL } from '../index/entry-format.ts';
+import { COMPACT_FORMAT, FULL_FORMAT } from '../index/entry-format.ts';
 import { KEY_BYTES } from '../index/name-block.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
 import { readLogRecord } from '../log/log-record.ts';
@@ -111,7 +111,7 @@ async function readBlocks(
   target: LoadTarget | null,
 ): Promise<CheckpointOutcome> {
   const { keyBits, salt } = options;
-  const parsed = parseCheckpointHeader(await source.view(0, CHECKPOINT_HEADER_BYTES), salt);
+  const parsed = parseCheckpointHeader(await source.read(0, CHECKPOINT_HEADER_BYTES), salt);
   if (parsed.kind === 'newer') return parsed;
   if (parsed.kind === 'invalid') return { kind: 'corrupt', offset: 0, detail: 'invalid header' };
   const { position, sequence } = parsed.header;
@@ -121,10 +121,10 @@ async function readBlocks(
   let offset = CHECKPOINT_HEADER_BYTES;
   for (let blockCount = 0; ; blockCount++) {
     const toCorruption = (detail: string): CheckpointOutcome => ({ kind: 'corrupt', offset, detail });
-    const header = parseBlockHeader(await source.view(offset, BLOCK_HEADER_BYTES));
+    const header = parseBlockHeader(await source.read(offset, BLOCK_HEADER_BYTES));
     if (header === null) return toCorruption('the checkpoint is truncated');
     const blockBytes = BLOCK_HEADER_BYTES + header.payloadBytes;
-    const block = await source.view(offset, blockBytes);
+    const block = await source.read(offset, blockBytes);
     if (block.length !== blockBytes || !isValidBlock(block, salt)) return toCorruption('block checksum mismatch');
     try {
       const reader = new BinaryReader(block, BLOCK_HEADER_BYTES);
@@ -203,7 +203,7 @@ function readItem(
  * Loads one hash bucket of the key index. `fullAt` is the offset where compact entries end and full-size ones begin.
  */
 function loadBucket({ index }: StoreState, bucket: number, bytes: Buffer, fullAt: number): void {
-  if (fullAt < 0 || fullAt % COMPACT.bytes !== 0 || (bytes.length - fullAt) % FULL.bytes !== 0)
+  if (fullAt < 0 || fullAt % COMPACT_FORMAT.bytes !== 0 || (bytes.length - fullAt) % FULL_FORMAT.bytes !== 0)
     throw new DecodeError('malformed bucket entries');
   index.loadBucket(bucket, { bytes, fullAt });
 }

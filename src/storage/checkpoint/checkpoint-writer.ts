@@ -25,14 +25,14 @@ import {
   CHECKPOINT_HEADER_BYTES,
   beginBlock,
   encodeCheckpointHeader,
-  checkpointName,
+  formatCheckpointName,
   endBlock,
   type BlockKind,
 } from './checkpoint-format.ts';
 import { IndexSnapshot } from '../index/index-snapshot.ts';
-import { COMPACT, FULL, type BucketEntries } from '../index/entry-format.ts';
+import { COMPACT_FORMAT, FULL_FORMAT, type BucketEntries } from '../index/entry-format.ts';
 import type { WriteAheadLog, LogBoundary } from '../log/write-ahead-log.ts';
-import { recordType, writeLogRecord, type LogRecord } from '../log/log-record.ts';
+import { getRecordTypeNumber, writeLogRecord, type LogRecord } from '../log/log-record.ts';
 import { SegmentUsage } from '../log/segment-usage.ts';
 import type { BodyLocation } from '../bodies/staged-bodies.ts';
 import type { StoreState } from '../store-state.ts';
@@ -72,7 +72,7 @@ export async function writeCheckpoint(
   options: CheckpointWriterOptions,
 ): Promise<{ readonly checkpoint: Checkpoint; readonly usage: SegmentUsage } | null> {
   const writer = await new Promise<CheckpointWriter | null>((resolve) => {
-    deps.log.atBoundary((boundary) => {
+    deps.log.runAtBatchBoundary((boundary) => {
       resolve(boundary === null ? null : new CheckpointWriter(deps, options, boundary));
     });
   });
@@ -104,7 +104,7 @@ class CheckpointWriter {
     this.#options = options;
     this.#boundary = { position: boundary.position, sequence: boundary.sequence };
     this.usage = new SegmentUsage(log.segments);
-    this.#records = state.node.records();
+    this.#records = state.node.toLogRecords();
     this.#watermarks = state.watermarks.runs();
     // Node IDs must precede the entries that reference them.
     for (const id of state.index.nodeIds()) this.#ensureBlock('node-ids').hex(id, 16);
@@ -118,7 +118,7 @@ class CheckpointWriter {
     const { disk } = this.#deps;
     const { directory, nodeId, keyBits, salt } = this.#options;
     const { position, sequence } = this.#boundary;
-    const path = `${directory}/${checkpointName(position)}`;
+    const path = `${directory}/${formatCheckpointName(position)}`;
     const tempPath = `${path}.tmp`;
     let file: DiskFile | null = null;
     try {
@@ -148,7 +148,7 @@ class CheckpointWriter {
     while (this.#index.advance(CHECKPOINT_BLOCK_BYTES) === 'more') await this.#flush(file);
     await this.#flush(file);
     await this.#writeItems(file, 'records', this.#records, (writer, record) => {
-      writer.u8(recordType(record.kind));
+      writer.u8(getRecordTypeNumber(record.kind));
       const offset = writer.length;
       writer.u32(0);
       writeLogRecord(writer, record);
@@ -159,7 +159,7 @@ class CheckpointWriter {
       writer.ballot(watermark);
     });
     for (let after: Buffer | null = null, isFirst = true; isFirst || after !== null; isFirst = false) {
-      after = state.names.copyFrom(after, CHECKPOINT_BLOCK_BYTES, (block) => {
+      after = state.names.exportBlocks(after, CHECKPOINT_BLOCK_BYTES, (block) => {
         this.#ensureBlock('name-blocks').bytes(block);
       });
       await this.#flush(file);
@@ -203,7 +203,7 @@ class CheckpointWriter {
     writer.u32(bytes.length);
     writer.u32(fullBytes);
     writer.raw(bytes);
-    this.#keyCount += fullEntriesOffset / COMPACT.bytes + fullBytes / FULL.bytes;
+    this.#keyCount += fullEntriesOffset / COMPACT_FORMAT.bytes + fullBytes / FULL_FORMAT.bytes;
     this.usage.addEntries(entries);
   }
 

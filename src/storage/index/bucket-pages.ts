@@ -3,7 +3,7 @@
  * count and first page number are adjacent array elements, so lookups follow few pointers and a small bucket needs no
  * heap object.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';
 
 /** Buckets are allocated in groups of 2^8, which keeps a sparse table small and lets scans skip empty groups. */
@@ -36,14 +36,14 @@ export class BucketPages {
     const { bucketHeaders, overflowPages } = this.#ensureGroup(bucket);
     const page =
       index === 0 ? bucketHeaders[2 * (bucket & GROUP_MASK) + 1] : overflowPages?.[bucket & GROUP_MASK]?.[index - 1];
-    return must(page, 'bucket page');
+    return assertDefined(page, 'bucket page');
   }
 
   /** Replaces the bucket's pages from `index` onward. */
   setPages(bucket: number, index: number, pages: readonly number[]): void {
     const group = this.#ensureGroup(bucket);
     const offset = bucket & GROUP_MASK;
-    if (index === 0) group.bucketHeaders[2 * offset + 1] = must(pages[0], 'first page');
+    if (index === 0) group.bucketHeaders[2 * offset + 1] = assertDefined(pages[0], 'first page');
     if (index + pages.length === 1) return;
     const overflow = (group.overflowPages ??= new Array<readonly number[] | null>(GROUP_BUCKETS).fill(null));
     // Allocate the exact size; `push` would reserve 16 extra slots per bucket.

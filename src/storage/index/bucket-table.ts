@@ -5,7 +5,7 @@
 import {
   alignPosition,
   parseHexDigits,
-  ringSize,
+  getRingSize,
   type ObjectKey,
   type TokenRange,
 } from '../../common/domain/ring-position.ts';
@@ -22,7 +22,7 @@ export interface Span {
 
 /** Converts a token range to ring positions scaled to 48 bits. A range that wraps around yields two spans. */
 export function toSpans(range: TokenRange, keyBits: number): readonly Span[] {
-  const last = ringSize(keyBits) - 1;
+  const last = getRingSize(keyBits) - 1;
   const pairs: (readonly [number, number])[] =
     range.from < range.to
       ? [[range.from + 1, range.to]]

@@ -11,7 +11,7 @@
  *
  * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -71,7 +71,7 @@ export interface EntryFormat {
 export const KEY_SUFFIX_BYTES = 18;
 const BODY_ID_BYTES = 16;
 
-export const COMPACT: EntryFormat = { bytes: 64, accepted: 18, recordAt: 31, bodyId: 43, kind: 63 };
+export const COMPACT_FORMAT: EntryFormat = { bytes: 64, accepted: 18, recordAt: 31, bodyId: 43, kind: 63 };
 const COMPACT_RECORD_LENGTH_OFFSET = 37;
 /**
  * Offset of the body distance: the record's log position minus the body's log position. The special body positions 0
@@ -80,7 +80,7 @@ const COMPACT_RECORD_LENGTH_OFFSET = 37;
 const COMPACT_BODY_DISTANCE_OFFSET = 39;
 const COMPACT_SIZE_OFFSET = 59;
 
-export const FULL: EntryFormat = { bytes: 96, accepted: 31, recordAt: 57, bodyId: 73, kind: 95 };
+export const FULL_FORMAT: EntryFormat = { bytes: 96, accepted: 31, recordAt: 57, bodyId: 73, kind: 95 };
 const FULL_PROMISED_OFFSET = 18;
 const FULL_VERSION_OFFSET = 44;
 const FULL_RECORD_LENGTH_OFFSET = 63;
@@ -100,7 +100,7 @@ export function selectEntryFormat(entry: IndexEntry): EntryFormat {
     recordBytes < 2 ** 16 &&
     size < 2 ** 32 &&
     (bodyAt <= BODY_IN_FILE || (bodyDistance > BODY_IN_FILE && bodyDistance < 2 ** 32));
-  return isCompact ? COMPACT : FULL;
+  return isCompact ? COMPACT_FORMAT : FULL_FORMAT;
 }
 
 /** Encodes every field except the key. */
@@ -117,7 +117,7 @@ export function writeEntry(
   if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[offset + format.bodyId + i] = 0;
   else setHex(bytes, offset + format.bodyId, bodyId, BODY_ID_BYTES);
   bytes[offset + format.kind] = KINDS.indexOf(entry.kind) | (bodyId === null ? 0 : HAS_BODY_ID);
-  if (format === COMPACT) {
+  if (format === COMPACT_FORMAT) {
     bytes.writeUInt16BE(recordBytes, offset + COMPACT_RECORD_LENGTH_OFFSET);
     bytes.writeUInt32BE(bodyAt <= BODY_IN_FILE ? bodyAt : recordAt - bodyAt, offset + COMPACT_BODY_DISTANCE_OFFSET);
     bytes.writeUInt32BE(size, offset + COMPACT_SIZE_OFFSET);
@@ -134,10 +134,10 @@ export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, no
   const flags = bytes[offset + format.kind] ?? 0;
   const accepted = readBallot(bytes, offset + format.accepted, nodeIds);
   return {
-    promised: format === COMPACT ? accepted : readBallot(bytes, offset + FULL_PROMISED_OFFSET, nodeIds),
+    promised: format === COMPACT_FORMAT ? accepted : readBallot(bytes, offset + FULL_PROMISED_OFFSET, nodeIds),
     accepted,
-    version: format === COMPACT ? accepted : readBallot(bytes, offset + FULL_VERSION_OFFSET, nodeIds),
-    kind: must(KINDS[flags & 0x0f], 'index entry kind'),
+    version: format === COMPACT_FORMAT ? accepted : readBallot(bytes, offset + FULL_VERSION_OFFSET, nodeIds),
+    kind: assertDefined(KINDS[flags & 0x0f], 'index entry kind'),
     recordAt: readU48(bytes, offset + format.recordAt),
     recordBytes: readRecordBytes(format, bytes, offset),
     bodyAt: readEntryBodyPosition(format, bytes, offset),
@@ -147,7 +147,7 @@ export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, no
 }
 
 export function readEntryKind(format: EntryFormat, bytes: Buffer, offset: number): RegisterKind {
-  return must(KINDS[(bytes[offset + format.kind] ?? 0) & 0x0f], 'index entry kind');
+  return assertDefined(KINDS[(bytes[offset + format.kind] ?? 0) & 0x0f], 'index entry kind');
 }
 
 export function readEntryBodyId(format: EntryFormat, bytes: Buffer, offset: number): BodyId {
@@ -155,19 +155,19 @@ export function readEntryBodyId(format: EntryFormat, bytes: Buffer, offset: numb
 }
 
 export function readEntryBodyPosition(format: EntryFormat, bytes: Buffer, offset: number): number {
-  if (format === FULL) return readU48(bytes, offset + FULL_BODY_POSITION_OFFSET);
+  if (format === FULL_FORMAT) return readU48(bytes, offset + FULL_BODY_POSITION_OFFSET);
   const bodyDistance = bytes.readUInt32BE(offset + COMPACT_BODY_DISTANCE_OFFSET);
-  return bodyDistance <= BODY_IN_FILE ? bodyDistance : readU48(bytes, offset + COMPACT.recordAt) - bodyDistance;
+  return bodyDistance <= BODY_IN_FILE ? bodyDistance : readU48(bytes, offset + COMPACT_FORMAT.recordAt) - bodyDistance;
 }
 
 export function readEntrySize(format: EntryFormat, bytes: Buffer, offset: number): number {
-  return format === COMPACT
+  return format === COMPACT_FORMAT
     ? bytes.readUInt32BE(offset + COMPACT_SIZE_OFFSET)
     : readU48(bytes, offset + FULL_SIZE_OFFSET);
 }
 
 function readRecordBytes(format: EntryFormat, bytes: Buffer, offset: number): number {
-  return format === COMPACT
+  return format === COMPACT_FORMAT
     ? bytes.readUInt16BE(offset + COMPACT_RECORD_LENGTH_OFFSET)
     : bytes.readUInt32BE(offset + FULL_RECORD_LENGTH_OFFSET);
 }
@@ -181,7 +181,7 @@ export function visitLogPositions(
   visit: (recordAt: number, recordBytes: number, bodyAt: number, bodyBytes: number, entryAt: number) => void,
 ): void {
   for (let offset = 0; offset < bytes.length;) {
-    const format = offset < fullAt ? COMPACT : FULL;
+    const format = offset < fullAt ? COMPACT_FORMAT : FULL_FORMAT;
     const recordAt = readU48(bytes, offset + format.recordAt);
     if (recordAt !== 0)
       visit(
@@ -203,7 +203,7 @@ export function readEntryIds(
 ): { readonly key: ObjectKey; readonly bodyId: BodyId } {
   return {
     key: readEntryKey(bucket, bytes, offset),
-    bodyId: readEntryBodyId(offset < fullAt ? COMPACT : FULL, bytes, offset),
+    bodyId: readEntryBodyId(offset < fullAt ? COMPACT_FORMAT : FULL_FORMAT, bytes, offset),
   };
 }
 

@@ -4,36 +4,37 @@
  * bucket. If the ring has fewer than 2^16 positions, no bucket is partial.
  */
 import { positionToBucket, type Span } from './bucket-table.ts';
-import { PAGE_BUCKETS } from './hash-tree.ts';
+import { BUCKETS_PER_PAGE } from './hash-tree.ts';
 
 const POSITIONS_PER_BUCKET = 2 ** 32;
 
 export interface IntervalVisitor {
   /** Visits a whole page. If null, pages are visited bucket by bucket. */
-  readonly page: ((page: number) => void) | null;
-  readonly bucket: (bucket: number) => void;
+  readonly visitPage: ((page: number) => void) | null;
+  readonly visitBucket: (bucket: number) => void;
   /** Visits a span of positions that covers only part of a bucket. */
-  readonly part: (span: Span) => void;
+  readonly visitPartialBucket: (span: Span) => void;
 }
 
 /** Visits the tree nodes that cover the spans, restricted to `page` if it is not null. */
 export function visitIntervals(spans: readonly Span[], page: number | null, visitor: IntervalVisitor): void {
   for (const span of spans) {
-    let position = page === null ? span.first : Math.max(span.first, page * PAGE_BUCKETS * POSITIONS_PER_BUCKET);
-    const last = page === null ? span.last : Math.min(span.last, (page + 1) * PAGE_BUCKETS * POSITIONS_PER_BUCKET - 1);
+    let position = page === null ? span.first : Math.max(span.first, page * BUCKETS_PER_PAGE * POSITIONS_PER_BUCKET);
+    const last =
+      page === null ? span.last : Math.min(span.last, (page + 1) * BUCKETS_PER_PAGE * POSITIONS_PER_BUCKET - 1);
     while (position <= last) {
       const bucket = positionToBucket(position);
       const isBucketStart = position === bucket * POSITIONS_PER_BUCKET;
-      const pageEnd = (bucket + PAGE_BUCKETS) * POSITIONS_PER_BUCKET - 1;
-      if (visitor.page !== null && isBucketStart && bucket % PAGE_BUCKETS === 0 && pageEnd <= last) {
-        visitor.page(bucket / PAGE_BUCKETS);
+      const pageEnd = (bucket + BUCKETS_PER_PAGE) * POSITIONS_PER_BUCKET - 1;
+      if (visitor.visitPage !== null && isBucketStart && bucket % BUCKETS_PER_PAGE === 0 && pageEnd <= last) {
+        visitor.visitPage(bucket / BUCKETS_PER_PAGE);
         position = pageEnd + 1;
         continue;
       }
       const bucketEnd = (bucket + 1) * POSITIONS_PER_BUCKET - 1;
       const end = Math.min(bucketEnd, last);
-      if (isBucketStart && end === bucketEnd) visitor.bucket(bucket);
-      else visitor.part({ first: position, last: end });
+      if (isBucketStart && end === bucketEnd) visitor.visitBucket(bucket);
+      else visitor.visitPartialBucket({ first: position, last: end });
       position = end + 1;
     }
   }

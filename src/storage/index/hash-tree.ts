@@ -23,8 +23,8 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';
 
-export const PAGE_BUCKETS = 256;
-export const PAGE_COUNT = BUCKET_COUNT / PAGE_BUCKETS;
+export const BUCKETS_PER_PAGE = 256;
+export const PAGE_COUNT = BUCKET_COUNT / BUCKETS_PER_PAGE;
 /** Number of 32-bit words in a digest. */
 export const DIGEST_WORDS = 2;
 /** Each tree node (bucket or page) stores a digest and an object count. */
@@ -40,7 +40,7 @@ export class HashTree {
    * @param objectDelta - The change in the live object count.
    */
   toggle(bucket: number, digest: Uint32Array, objectDelta: number): void {
-    const page = (this.#pages[bucket >>> 8] ??= new Uint32Array(PAGE_BUCKETS * TREE_NODE_WORDS));
+    const page = (this.#pages[bucket >>> 8] ??= new Uint32Array(BUCKETS_PER_PAGE * TREE_NODE_WORDS));
     updateTreeNode(page, bucket & 255, digest, objectDelta);
     updateTreeNode(this.#pageDigests, bucket >>> 8, digest, objectDelta);
   }

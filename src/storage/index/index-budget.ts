@@ -10,7 +10,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { NameIndex } from './name-index.ts';
-import type { ObjectSource } from '../register-store.ts';
+import type { WriteOrigin } from '../register-store.ts';
 
 export interface IndexMemory {
   readonly usedBytes: number;
@@ -51,7 +51,7 @@ export class IndexBudget {
     this.update();
   }
 
-  view(): IndexMemory {
+  getUsage(): IndexMemory {
     return { usedBytes: this.#usedBytes, budgetBytes: this.#budgetBytes, isFull: this.#isFull };
   }
 
@@ -68,7 +68,7 @@ export class IndexBudget {
   }
 
   /** Returns DHT_ERR_INDEX_FULL if a write of this key from `source` must be rejected, otherwise null. */
-  checkCapacity(key: ObjectKey, source: ObjectSource): DhtError | null {
+  checkCapacity(key: ObjectKey, source: WriteOrigin): DhtError | null {
     const isClient = source === 'client';
     if (isClient ? !this.#isFull : this.#usedBytes < this.#budgetBytes) return null;
     const entry = this.#index.find(key);

@@ -22,7 +22,7 @@ export class IndexSnapshot {
   constructor(index: KeyIndex, emit: (bucket: number, entries: BucketEntries) => void) {
     this.#index = index;
     this.#emit = emit;
-    index.watch((bucket) => {
+    index.setBeforeChangeHook((bucket) => {
       if (bucket < this.#nextBucket || this.#emittedEarly.has(bucket)) return;
       this.#emittedEarly.add(bucket);
       this.#emitBucket(bucket);
@@ -49,7 +49,7 @@ export class IndexSnapshot {
   end(): void {
     this.#nextBucket = BUCKET_COUNT;
     this.#emittedEarly.clear();
-    this.#index.watch(null);
+    this.#index.setBeforeChangeHook(null);
   }
 
   #emitBucket(bucket: number): number {

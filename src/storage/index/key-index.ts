@@ -19,9 +19,9 @@ import { BUCKET_COUNT, positionToBucket, type Span } from './bucket-table.ts';
 import {
   readEntryBodyPosition,
   readEntryBodyId,
-  COMPACT,
+  COMPACT_FORMAT,
   selectEntryFormat,
-  FULL,
+  FULL_FORMAT,
   KEY_SUFFIX_BYTES,
   readEntryKey,
   readEntryKind,
@@ -54,7 +54,7 @@ const PAGE_SHIFT = 2;
 interface EntryRef {
   readonly table: EntryTable;
   readonly bytes: Buffer;
-  readonly at: number;
+  readonly offset: number;
   /** Decoded lazily. */
   entry: IndexEntry | null;
 }
@@ -62,8 +62,8 @@ interface EntryRef {
 export class KeyIndex {
   /** Digests of the accepted entries, updated on every mutation. */
   readonly tree = new HashTree();
-  readonly #compactTable = new EntryTable(COMPACT, PAGE_SHIFT);
-  readonly #fullTable = new EntryTable(FULL, PAGE_SHIFT);
+  readonly #compactTable = new EntryTable(COMPACT_FORMAT, PAGE_SHIFT);
+  readonly #fullTable = new EntryTable(FULL_FORMAT, PAGE_SHIFT);
   readonly #nodeIds = new NodeIdTable();
   /** Node IDs as 32-bit words for hashing, indexed like `nodeIds()`. */
   readonly #nodeWords: Uint32Array[] = [];
@@ -121,7 +121,7 @@ export class KeyIndex {
   }
 
   /** Updates the position of the accepted record's body. 0 marks the body as not stored. */
-  setBodyAt(key: ObjectKey, bodyAt: number): void {
+  setBodyPosition(key: ObjectKey, bodyAt: number): void {
     const ref = this.#locate(key);
     const entry = this.#read(ref);
     if (ref === null || entry === null) return;
@@ -138,7 +138,7 @@ export class KeyIndex {
 
   isAccepted(key: ObjectKey): boolean {
     const ref = this.#locate(key);
-    return ref !== null && readEntryKind(ref.table.format, ref.bytes, ref.at) !== 'none';
+    return ref !== null && readEntryKind(ref.table.format, ref.bytes, ref.offset) !== 'none';
   }
 
   remove(key: ObjectKey): ReplacedEntry {
@@ -176,17 +176,17 @@ export class KeyIndex {
         if (ref === null) break;
         if (ref === compact) compactSlot++;
         else fullSlot++;
-        const key = readEntryKey(bucket, ref.bytes, ref.at);
+        const key = readEntryKey(bucket, ref.bytes, ref.offset);
         if (key.slice(0, 12) > lastKeyPrefix) return 'end';
         if (after !== null && key <= after) continue;
-        if (visit(key, readEntry(ref.table.format, ref.bytes, ref.at, this.#nodeIds)) === 'stop') return 'stopped';
+        if (visit(key, readEntry(ref.table.format, ref.bytes, ref.offset, this.#nodeIds)) === 'stop') return 'stopped';
       }
     }
     return 'end';
   }
 
   /** Sets the copy-on-write hook, called before a bucket is modified. Null removes it. */
-  watch(beforeChange: ((bucket: number) => void) | null): void {
+  setBeforeChangeHook(beforeChange: ((bucket: number) => void) | null): void {
     this.#beforeChange = beforeChange;
   }
 
@@ -197,7 +197,8 @@ export class KeyIndex {
 
   /** Returns a copy of the bucket's entries, valid until the next call. */
   readBucket(bucket: number): BucketEntries {
-    const bytes = this.#compactTable.getCount(bucket) * COMPACT.bytes + this.#fullTable.getCount(bucket) * FULL.bytes;
+    const bytes =
+      this.#compactTable.getCount(bucket) * COMPACT_FORMAT.bytes + this.#fullTable.getCount(bucket) * FULL_FORMAT.bytes;
     if (bytes > this.#bucketBuffer.length) this.#bucketBuffer = Buffer.allocUnsafeSlow(2 * bytes);
     const fullAt = this.#compactTable.copyBucket(bucket, this.#bucketBuffer, 0);
     this.#fullTable.copyBucket(bucket, this.#bucketBuffer, fullAt);
@@ -206,7 +207,7 @@ export class KeyIndex {
 
   /** Returns the node IDs. Entries refer to a node ID by its index in this array. */
   nodeIds(): readonly NodeId[] {
-    return this.#nodeIds.all();
+    return this.#nodeIds.getAll();
   }
 
   /** Loads node IDs from a checkpoint. The index must be empty. */
@@ -218,15 +219,15 @@ export class KeyIndex {
   loadBucket(bucket: number, { bytes, fullAt }: BucketEntries): void {
     const compact = bytes.subarray(0, fullAt);
     this.#compactTable.load(bucket, compact);
-    this.#registerCount += compact.length / COMPACT.bytes;
+    this.#registerCount += compact.length / COMPACT_FORMAT.bytes;
     this.#lastKey = null;
     this.#lookupKey.writeUInt16BE(bucket, 0);
-    for (let at = 0; at < fullAt; at += COMPACT.bytes)
-      this.#updateTotals({ table: this.#compactTable, bytes, at, entry: null }, 1);
-    for (let at = fullAt; at < bytes.length; at += FULL.bytes) {
+    for (let at = 0; at < fullAt; at += COMPACT_FORMAT.bytes)
+      this.#updateTotals({ table: this.#compactTable, bytes, offset: at, entry: null }, 1);
+    for (let at = fullAt; at < bytes.length; at += FULL_FORMAT.bytes) {
       // Re-encode, because version 1 checkpoints store every entry in the full format.
       bytes.copy(this.#lookupKey, KEY_BYTES - KEY_SUFFIX_BYTES, at, at + KEY_SUFFIX_BYTES);
-      this.#updateTotals(this.#put(null, readEntry(FULL, bytes, at, this.#nodeIds)), 1);
+      this.#updateTotals(this.#put(null, readEntry(FULL_FORMAT, bytes, at, this.#nodeIds)), 1);
     }
   }
 
@@ -243,33 +244,33 @@ export class KeyIndex {
   }
 
   #toRef(table: EntryTable, address: number): EntryRef | null {
-    return address < 0 ? null : { table, bytes: table.getSlab(address), at: table.getOffset(address), entry: null };
+    return address < 0 ? null : { table, bytes: table.getSlab(address), offset: table.getOffset(address), entry: null };
   }
 
   #read(ref: EntryRef | null): IndexEntry | null {
-    return ref === null ? null : (ref.entry ??= readEntry(ref.table.format, ref.bytes, ref.at, this.#nodeIds));
+    return ref === null ? null : (ref.entry ??= readEntry(ref.table.format, ref.bytes, ref.offset, this.#nodeIds));
   }
 
   /** Writes the entry for `#lookupKey`, in place if its format is unchanged and otherwise in the other table. */
   #put(existing: EntryRef | null, entry: IndexEntry): EntryRef {
     this.#beforeChange?.(this.#lookupKey.readUInt16BE(0));
     this.#lastKey = null;
-    const table = selectEntryFormat(entry) === COMPACT ? this.#compactTable : this.#fullTable;
+    const table = selectEntryFormat(entry) === COMPACT_FORMAT ? this.#compactTable : this.#fullTable;
     let ref = existing;
     if (ref?.table !== table) {
       if (ref === null) this.#registerCount++;
       else ref.table.remove(this.#lookupKey);
       const address = table.add(this.#lookupKey);
-      ref = { table, bytes: table.getSlab(address), at: table.getOffset(address), entry: null };
+      ref = { table, bytes: table.getSlab(address), offset: table.getOffset(address), entry: null };
     }
-    writeEntry(table.format, ref.bytes, ref.at, entry, this.#nodeIds);
+    writeEntry(table.format, ref.bytes, ref.offset, entry, this.#nodeIds);
     return ref;
   }
 
   /** Subtracts the entry from the totals and the hash tree, and returns a description of its accepted value. */
   #subtractFromTotals(ref: EntryRef | null): ReplacedEntry {
-    if (ref === null || readEntryKind(ref.table.format, ref.bytes, ref.at) === 'none') return NOTHING_REPLACED;
-    const { table, bytes, at } = ref;
+    if (ref === null || readEntryKind(ref.table.format, ref.bytes, ref.offset) === 'none') return NOTHING_REPLACED;
+    const { table, bytes, offset: at } = ref;
     this.#updateTotals(ref, -1);
     const isInFile = readEntryBodyPosition(table.format, bytes, at) === BODY_IN_FILE;
     return { wasAccepted: true, fileBodyId: isInFile ? readEntryBodyId(table.format, bytes, at) : null };
@@ -277,7 +278,7 @@ export class KeyIndex {
 
   /** Adds (1) or subtracts (-1) the entry in the totals and hash tree. The entry must be in `#lookupKey`'s bucket. */
   #updateTotals(ref: EntryRef, sign: 1 | -1): void {
-    const { table, bytes, at } = ref;
+    const { table, bytes, offset: at } = ref;
     const kind = readEntryKind(table.format, bytes, at);
     if (kind === 'none') return;
     const ballotOffset = at + table.format.accepted;
@@ -304,7 +305,7 @@ export class KeyIndex {
     this.#updateFileBytes(ref, sign);
   }
 
-  #updateFileBytes({ table, bytes, at }: EntryRef, sign: 1 | -1): void {
+  #updateFileBytes({ table, bytes, offset: at }: EntryRef, sign: 1 | -1): void {
     if (
       readEntryKind(table.format, bytes, at) === 'object' &&
       readEntryBodyPosition(table.format, bytes, at) === BODY_IN_FILE
@@ -320,5 +321,7 @@ function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {
 
 function minByKey(a: EntryRef | null, b: EntryRef | null): EntryRef | null {
   if (a === null || b === null) return a ?? b;
-  return a.bytes.compare(b.bytes, b.at, b.at + KEY_SUFFIX_BYTES, a.at, a.at + KEY_SUFFIX_BYTES) < 0 ? a : b;
+  return a.bytes.compare(b.bytes, b.offset, b.offset + KEY_SUFFIX_BYTES, a.offset, a.offset + KEY_SUFFIX_BYTES) < 0
+    ? a
+    : b;
 }

@@ -44,7 +44,7 @@ function writeEntry(target: Buffer, offset: number, shared: number, name: Buffer
 /** Cursor over the entries of a block. */
 export class NameReader {
   /** Start and end offsets of the current entry. */
-  at = 0;
+  start = 0;
   end = 0;
   /** Length of the prefix shared with the previous name. */
   shared = 0;
@@ -62,9 +62,9 @@ export class NameReader {
   next(): boolean {
     const block = this.#block;
     if (this.end >= block.length) return false;
-    this.at = this.end;
-    this.shared = readVarint(block, this.at);
-    const suffixHeaderOffset = this.at + varintLength(this.shared);
+    this.start = this.end;
+    this.shared = readVarint(block, this.start);
+    const suffixHeaderOffset = this.start + varintLength(this.shared);
     const suffixHeader = readVarint(block, suffixHeaderOffset);
     const from = suffixHeaderOffset + varintLength(suffixHeader);
     this.#keyOffset = from + (suffixHeader >>> 1);
@@ -77,7 +77,7 @@ export class NameReader {
 
   /** Advances to the entry that starts at `offset`. */
   skipTo(offset: number): boolean {
-    while (this.next()) if (this.at >= offset) return true;
+    while (this.next()) if (this.start >= offset) return true;
     return false;
   }
 
@@ -133,7 +133,7 @@ export class NameBlockBuilder {
   }
 
   /** Returns whether `name` is the most recently added name, even if that was in the previous block. */
-  isLast(name: Buffer): boolean {
+  isLastAdded(name: Buffer): boolean {
     return name.length === this.#lastBytes && this.#last.compare(name, 0, name.length, 0, name.length) === 0;
   }
 
@@ -147,7 +147,7 @@ export class NameBlockBuilder {
 
 /** Position or insertion point of a name in a block. */
 export interface NamePosition {
-  readonly at: number;
+  readonly offset: number;
   readonly isPresent: boolean;
   /** Lengths of the prefixes shared with the previous name and with the name at offset `at`. */
   readonly shared: number;
@@ -163,7 +163,7 @@ export function findName(block: Buffer, name: Buffer): NamePosition {
   let matched = 0;
   for (let offset = 0; offset < block.length;) {
     const shared = readVarint(block, offset);
-    if (shared < matched) return { at: offset, isPresent: false, shared: matched, sharedWithNext: shared };
+    if (shared < matched) return { offset, isPresent: false, shared: matched, sharedWithNext: shared };
     const suffixHeaderOffset = offset + varintLength(shared);
     const suffixHeader = readVarint(block, suffixHeaderOffset);
     const from = suffixHeaderOffset + varintLength(suffixHeader);
@@ -174,13 +174,13 @@ export function findName(block: Buffer, name: Buffer): NamePosition {
         i++;
         matched++;
       }
-      if (i === end && matched === name.length) return { at: offset, isPresent: true, shared, sharedWithNext: matched };
+      if (i === end && matched === name.length) return { offset, isPresent: true, shared, sharedWithNext: matched };
       if (i < end && (matched === name.length || (block[i] ?? 0) > (name[matched] ?? 0)))
-        return { at: offset, isPresent: false, shared, sharedWithNext: matched };
+        return { offset, isPresent: false, shared, sharedWithNext: matched };
     }
     offset = end + (suffixHeader & 1) * KEY_BYTES;
   }
-  return { at: block.length, isPresent: false, shared: matched, sharedWithNext: 0 };
+  return { offset: block.length, isPresent: false, shared: matched, sharedWithNext: 0 };
 }
 
 /** Compares the first name of a block with `name`. */
@@ -203,7 +203,7 @@ const REPLACEMENT = Buffer.alloc(MAX_NAME_ENTRY_BYTES + MAX_HEADER_BYTES);
  */
 export function encodeInsertion(
   block: Buffer,
-  { at: offset, shared, sharedWithNext }: NamePosition,
+  { offset, shared, sharedWithNext }: NamePosition,
   name: Buffer,
   key: Buffer | null,
 ): { readonly from: number; readonly to: number; readonly bytes: Buffer } {

@@ -14,7 +14,7 @@
  * Cost: O(log blocks + entries per block) per insert or lookup. A sorted array of strings was rejected because it uses
  * ten times the memory and sorts in UTF-16 order.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import {
   compareFirstName,
@@ -111,11 +111,11 @@ export class NameIndex {
    *
    * @returns The cursor for the next call, or null at the end.
    */
-  copyFrom(after: Buffer | null, maxBytes: number, emit: (block: Buffer) => void): Buffer | null {
+  exportBlocks(after: Buffer | null, maxBytes: number, emit: (block: Buffer) => void): Buffer | null {
     let index = after === null ? 0 : this.#findBlock(after);
     let bytes = 0;
     for (let isFirst = after !== null; index < this.#blocks.length; index++, isFirst = false) {
-      const fullBlock = must(this.#blocks[index], 'block');
+      const fullBlock = assertDefined(this.#blocks[index], 'block');
       const block = isFirst && after !== null ? this.#sliceAfter(fullBlock, after) : fullBlock;
       if (block === null) continue;
       emit(block);
@@ -129,8 +129,8 @@ export class NameIndex {
   }
 
   /** Ends bulk loading and indexes the pending names, skipping stale ones. */
-  seal(): void {
-    const pending = must(this.#pending, 'pending names');
+  finishLoading(): void {
+    const pending = assertDefined(this.#pending, 'pending names');
     this.#pending = null;
     if (pending.length * INSERT_DIVISOR > this.#bytes) {
       this.#merge(pending);
@@ -157,7 +157,7 @@ export class NameIndex {
       remainingBlocks--, blocks++
     ) {
       if (this.#sweepCursor >= this.#blocks.length) this.#sweepCursor = 0;
-      const block = must(this.#blocks[this.#sweepCursor], 'block');
+      const block = assertDefined(this.#blocks[this.#sweepCursor], 'block');
       const builder = new NameBlockBuilder(block.length);
       let staleNames = 0;
       this.#reader.open(block);
@@ -191,7 +191,7 @@ export class NameIndex {
     if (first === undefined) return 'end';
     const position = findName(first, start);
     reader.open(first);
-    let hasEntry = reader.skipTo(position.at);
+    let hasEntry = reader.skipTo(position.offset);
     if (hasEntry && position.isPresent && from?.isInclusive === false && start.equals(fromBytes))
       hasEntry = reader.next();
     let matchesPrefix = false;
@@ -245,7 +245,7 @@ export class NameIndex {
       this.#blocks.push(builder.take());
     };
     const appendName = (name: Buffer, key: Buffer | null): void => {
-      if (builder.isLast(name)) return;
+      if (builder.isLastAdded(name)) return;
       builder.add(name, key);
       if (builder.length >= BLOCK_FILL_BYTES) flush();
     };
@@ -275,7 +275,7 @@ export class NameIndex {
     let high = this.#blocks.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (compareFirstName(must(this.#blocks[middle], 'block'), name) <= 0) low = middle + 1;
+      if (compareFirstName(assertDefined(this.#blocks[middle], 'block'), name) <= 0) low = middle + 1;
       else high = middle;
     }
     return Math.max(0, low - 1);
@@ -283,7 +283,7 @@ export class NameIndex {
 
   /** Returns a block with the entries after `name`, or null if there are none. */
   #sliceAfter(block: Buffer, name: Buffer): Buffer | null {
-    const { at: offset, isPresent } = findName(block, name);
+    const { offset, isPresent } = findName(block, name);
     this.#reader.open(block);
     const hasEntry = this.#reader.skipTo(offset) && (!isPresent || this.#reader.next());
     return hasEntry ? this.#reader.tail() : null;
@@ -295,8 +295,8 @@ export class NameIndex {
     reader.open(block);
     reader.next();
     while (reader.next()) {
-      if (reader.at >= block.length / 2 || reader.end === block.length)
-        return [copyUnpooled(block.subarray(0, reader.at)), copyUnpooled(reader.tail())];
+      if (reader.start >= block.length / 2 || reader.end === block.length)
+        return [copyUnpooled(block.subarray(0, reader.start)), copyUnpooled(reader.tail())];
     }
     return [block];
   }

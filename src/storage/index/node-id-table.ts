@@ -3,7 +3,7 @@
  * node ID of ZERO_BALLOT ("no ballot"). New IDs appear only when a node is added or wiped, so 65,535 is ample. Overflow
  * is fatal, since reusing a number would corrupt ballots.
  */
-import { assert, must } from '../../common/domain/assert.ts';
+import { assert, assertDefined } from '../../common/domain/assert.ts';
 import { ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 
@@ -24,11 +24,11 @@ export class NodeIdTable {
   }
 
   /** Returns all IDs, indexed by number. */
-  all(): readonly NodeId[] {
+  getAll(): readonly NodeId[] {
     return this.#ids;
   }
 
   resolve(number: number): NodeId {
-    return must(this.#ids[number], 'interned node ID');
+    return assertDefined(this.#ids[number], 'interned node ID');
   }
 }

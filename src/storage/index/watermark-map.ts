@@ -9,7 +9,7 @@
  * Source: protocol#registers, L10.
  */
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { BUCKET_COUNT, type Span } from './bucket-table.ts';
 
 export class WatermarkMap {
@@ -17,7 +17,7 @@ export class WatermarkMap {
   #watermarks: Ballot[] = [ZERO_BALLOT];
 
   get(bucket: number): Ballot {
-    return must(this.#watermarks[this.#findRun(bucket)], 'bucket watermark');
+    return assertDefined(this.#watermarks[this.#findRun(bucket)], 'bucket watermark');
   }
 
   getMax({ first, last }: Span): Ballot {
@@ -38,7 +38,7 @@ export class WatermarkMap {
 
   /** Returns the first bucket and watermark of each run. */
   runs(): readonly (readonly [firstBucket: number, watermark: Ballot])[] {
-    return this.#starts.map((start, run) => [start, must(this.#watermarks[run], 'run watermark')]);
+    return this.#starts.map((start, run) => [start, assertDefined(this.#watermarks[run], 'run watermark')]);
   }
 
   /** Loads runs from a checkpoint, in ascending order. */
@@ -64,7 +64,7 @@ export class WatermarkMap {
     const run = this.#findRun(bucket);
     if (this.#starts[run] === bucket) return run;
     this.#starts.splice(run + 1, 0, bucket);
-    this.#watermarks.splice(run + 1, 0, must(this.#watermarks[run], 'run watermark'));
+    this.#watermarks.splice(run + 1, 0, assertDefined(this.#watermarks[run], 'run watermark'));
     return run + 1;
   }
 
@@ -72,12 +72,17 @@ export class WatermarkMap {
     const from = this.#split(first);
     const to = this.#split(last + 1);
     for (let run = from; run < to; run++)
-      this.#watermarks[run] = transform(must(this.#watermarks[run], 'run watermark'));
+      this.#watermarks[run] = transform(assertDefined(this.#watermarks[run], 'run watermark'));
     for (let run = Math.min(to, this.#starts.length - 1); run >= Math.max(1, from); run--) this.#mergeWithPrevious(run);
   }
 
   #mergeWithPrevious(run: number): void {
-    if (!equalBallots(must(this.#watermarks[run - 1], 'run watermark'), must(this.#watermarks[run], 'run watermark')))
+    if (
+      !equalBallots(
+        assertDefined(this.#watermarks[run - 1], 'run watermark'),
+        assertDefined(this.#watermarks[run], 'run watermark'),
+      )
+    )
       return;
     this.#starts.splice(run, 1);
     this.#watermarks.splice(run, 1);

@@ -27,7 +27,7 @@ import { BODY_IN_FILE, BODY_PREFIX_BYTES, SEGMENT_HEADER_BYTES } from './log-for
 import type { LogRecord } from './log-record.ts';
 import type { Segment } from './log-segments.ts';
 import type { StoreState } from '../store-state.ts';
-import { parseAccepted } from './stored-record.ts';
+import { parseAcceptedRecord } from './stored-record.ts';
 import { catchUnreadable } from '../unreadable.ts';
 
 export interface LogCompactionDeps {
@@ -45,7 +45,7 @@ export interface LogCompactionDeps {
 export interface CompactionResult {
   readonly copiedBytes: number;
   /** Segments that must be kept because they contain an unreadable record. */
-  readonly corrupt: ReadonlySet<number>;
+  readonly corruptSegments: ReadonlySet<number>;
 }
 
 /** Bytes of a segment read into memory at a time. */
@@ -60,7 +60,7 @@ const SCAN_BATCH_BUCKETS = 256;
 const SCAN_COST_DIVISOR = 16;
 
 interface LiveItem {
-  readonly at: number;
+  readonly position: number;
   readonly bytes: number;
   /** Null for a staged body. */
   readonly key: ObjectKey | null;
@@ -138,7 +138,7 @@ class Compaction {
     }
     // The copies must be durable before they are reported.
     await this.#deps.log.commit();
-    return { copiedBytes: this.#copiedBytes, corrupt: this.#corruptSegments };
+    return { copiedBytes: this.#copiedBytes, corruptSegments: this.#corruptSegments };
   }
 
   async #copyWindow(segment: Segment, from: number, items: LiveItemList): Promise<void> {
@@ -151,12 +151,13 @@ class Compaction {
     for (let i = 0; i < items.count; i++) {
       const item = items.get(i);
       const length = item.bodyId === null ? item.bytes : BODY_PREFIX_BYTES + item.bytes;
-      const inWindow = window.subarray(item.at - from, item.at - from + length);
-      const storedBytes = inWindow.length === length ? inWindow : await catchUnreadable(log.read(item.at, length));
+      const inWindow = window.subarray(item.position - from, item.position - from + length);
+      const storedBytes =
+        inWindow.length === length ? inWindow : await catchUnreadable(log.read(item.position, length));
       if (storedBytes === null) {
         // Keep the segment: the error may be transient, and scrub detects whether live data was lost.
         this.#corruptSegments.add(segment.number);
-        this.#deps.onCorruption(`the log is unreadable at position ${item.at}`, item.key);
+        this.#deps.onCorruption(`the log is unreadable at position ${item.position}`, item.key);
         continue;
       }
       while (!this.#move(item, storedBytes, segment)) await log.commit();
@@ -183,7 +184,7 @@ class Compaction {
    */
   #move(item: LiveItem, storedBytes: Buffer, segment: Segment): boolean {
     const { state } = this.#deps;
-    const { at, key, bodyId } = item;
+    const { position: at, key, bodyId } = item;
     if (bodyId !== null) {
       if (!state.isBodyAt(key, bodyId, at)) return true;
       const body = verifyInlineBody(storedBytes, item.bytes);
@@ -194,7 +195,7 @@ class Compaction {
     }
     const entry = key === null ? null : state.index.find(key);
     if (key === null || entry === null || entry.recordAt !== at) return true;
-    const loaded = parseAccepted(storedBytes, item.bytes);
+    const loaded = parseAcceptedRecord(storedBytes, item.bytes);
     if (loaded !== null)
       return this.#append(
         { kind: 'move-record', key, name: loaded.name, ballot: entry.accepted, from: at, record: loaded.record },
@@ -267,7 +268,7 @@ class LiveItemList {
     const start = index * ITEM_BYTES;
     const flags = this.#buffer[start + 10] ?? 0;
     return {
-      at: this.#buffer.readUIntBE(start, 6),
+      position: this.#buffer.readUIntBE(start, 6),
       bytes: this.#buffer.readUInt32BE(start + 6),
       key:
         (flags & HAS_KEY) === 0

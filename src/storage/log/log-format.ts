@@ -134,7 +134,7 @@ export function parseBatchHeader(bytes: Buffer, offset: number, salt: Buffer): B
 }
 
 /** Formats a segment file name, such as `000123.seg`. */
-export function segmentName(number: number): string {
+export function formatSegmentName(number: number): string {
   return `${number.toString().padStart(6, '0')}.seg`;
 }
 
@@ -145,7 +145,7 @@ export function parseSegmentName(name: string): number | null {
 }
 
 /** Computes the CRC of a record's header and metadata, excluding the leading CRC field. */
-export function recordCrc(record: Buffer): number {
+export function computeRecordCrc(record: Buffer): number {
   return crc32(record.subarray(4));
 }
 

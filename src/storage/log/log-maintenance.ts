@@ -25,12 +25,12 @@ import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { isTransientDiskError } from '../bodies/disk-errors.ts';
-import { checkpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
+import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { verifyCheckpoint } from '../checkpoint/checkpoint-reader.ts';
 import { writeCheckpoint, type Checkpoint } from '../checkpoint/checkpoint-writer.ts';
 import { compactSegments, type CompactionResult } from './log-compaction.ts';
 import type { WriteAheadLog } from './write-ahead-log.ts';
-import { segmentName } from './log-format.ts';
+import { formatSegmentName } from './log-format.ts';
 import type { Segment } from './log-segments.ts';
 import { computeLiveFraction, findUnreferencedSegments, type SegmentUsage } from './segment-usage.ts';
 import type { StoreState } from '../store-state.ts';
@@ -51,7 +51,7 @@ export interface LogMaintenanceDeps {
   readonly log: WriteAheadLog;
   readonly state: StoreState;
   /** Rejects if another process has taken over the data directory. */
-  readonly confirmOwner: () => Promise<void>;
+  readonly verifyDirectoryOwnership: () => Promise<void>;
   readonly onFailure: (error: unknown) => void;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
@@ -91,7 +91,7 @@ const MIN_DELAY_MS = 5;
 
 /** Segment bytes compacted per index scan. Equals the default segment size. */
 const COMPACTION_GROUP_BYTES = 64 * 1024 * 1024;
-const NOTHING_COPIED: CompactionResult = { copiedBytes: 0, corrupt: new Set() };
+const NOTHING_COPIED: CompactionResult = { copiedBytes: 0, corruptSegments: new Set() };
 
 /** Aborts a round when the store is closing. */
 class AbortedError extends Error {}
@@ -175,7 +175,7 @@ export class LogMaintenance {
     let isIntact = true;
     const positions = (await disk.list(directory)).map(parseCheckpointName).filter((position) => position !== null);
     for (const position of positions.sort((a, b) => a - b)) {
-      const file = `${directory}/${checkpointName(position)}`;
+      const file = `${directory}/${formatCheckpointName(position)}`;
       const read = await verifyCheckpoint({ disk, delay }, file, this.#options);
       if (read?.kind === 'read') intactCheckpoint = read;
       if (read?.kind !== 'corrupt') continue;
@@ -227,7 +227,7 @@ export class LogMaintenance {
 
   /** Returns false if the log has failed. */
   async #checkpoint(): Promise<boolean> {
-    const { disk, log, state, clock, confirmOwner } = this.#deps;
+    const { disk, log, state, clock, verifyDirectoryOwnership: confirmOwner } = this.#deps;
     await confirmOwner();
     // Checkpoints are named by log position, so advance an idle log with a no-op record (a `release` of no keys).
     if (log.durablePosition === (this.#newestCheckpoint?.position ?? 0))
@@ -261,7 +261,7 @@ export class LogMaintenance {
     let reclaimedBytes = 0;
     for (const group of groupSegments(candidates.map(({ segment }) => segment))) {
       const liveSegments = group.filter(({ number }) => usage.liveBytes(number) > 0);
-      const { copiedBytes, corrupt } =
+      const { copiedBytes, corruptSegments: corrupt } =
         liveSegments.length === 0
           ? NOTHING_COPIED
           : await compactSegments(
@@ -302,7 +302,7 @@ export class LogMaintenance {
       ? []
       : findUnreferencedSegments(log.segments, usage, previousCheckpoint.position)) {
       await log.segments.remove(number);
-      await disk.remove(`${directory}/${segmentName(number)}`);
+      await disk.remove(`${directory}/${formatSegmentName(number)}`);
       this.#removedSegments++;
     }
     await disk.syncDirectory(directory);

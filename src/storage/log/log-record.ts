@@ -138,7 +138,7 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
 
 const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));
 
-export function recordType(kind: Kind): number {
+export function getRecordTypeNumber(kind: Kind): number {
   return FORMATS[kind][0];
 }
 

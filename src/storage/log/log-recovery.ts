@@ -21,7 +21,7 @@
  * applications recover from fsync failures?".
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { SegmentExtent } from '../checkpoint/checkpoint-reader.ts';
@@ -36,8 +36,8 @@ import {
   parseBatchHeader,
   parseSegmentHeader,
   parseSegmentName,
-  recordCrc,
-  segmentName,
+  computeRecordCrc,
+  formatSegmentName,
   type BatchHeader,
   type SegmentHeader,
 } from './log-format.ts';
@@ -80,7 +80,7 @@ export interface RecoveredLog {
    * Segment files to delete: a last segment whose header never became durable, and segments whose deletion was undone
    * by a crash.
    */
-  readonly leftovers: readonly string[];
+  readonly orphanedFiles: readonly string[];
 }
 
 export interface BatchBytes {
@@ -151,7 +151,7 @@ class LogRecovery {
       if (opened.kind !== 'opened') return opened;
       // If the file is shorter than the checkpoint records, end the segment at the actual end of the file.
       const dataBytes = Math.max(0, opened.source.size - SEGMENT_HEADER_BYTES);
-      must(this.segments.at(-1), 'opened segment').end = Math.min(extent.end, extent.position + dataBytes);
+      assertDefined(this.segments.at(-1), 'opened segment').end = Math.min(extent.end, extent.position + dataBytes);
     }
     return this.#replay(
       numbers.filter((number) => number >= firstSegment),
@@ -176,7 +176,7 @@ class LogRecovery {
       truncateTo,
       lastBatch,
       corruptBodies: this.#corruptBodies,
-      leftovers: this.#orphanedFiles,
+      orphanedFiles: this.#orphanedFiles,
     });
     if (numbers.length === 0 && start !== null)
       return this.#toCorruption(firstSegment, 0, `segment ${firstSegment} is missing`);
@@ -224,7 +224,7 @@ class LogRecovery {
       lastBatch =
         read.lastAt === null
           ? null
-          : { offset: read.lastAt, bytes: Buffer.from(await source.view(read.lastAt, offset - read.lastAt)) };
+          : { offset: read.lastAt, bytes: Buffer.from(await source.read(read.lastAt, offset - read.lastAt)) };
     }
     return buildResult();
   }
@@ -256,7 +256,7 @@ class LogRecovery {
   }
 
   #path(number: number): string {
-    return `${this.#options.directory}/${segmentName(number)}`;
+    return `${this.#options.directory}/${formatSegmentName(number)}`;
   }
 }
 
@@ -290,7 +290,7 @@ async function replayBatches(
   for (;;) {
     const header = await readBatchHeader(source, task, at);
     if (header === null) return { kind: 'read', lastAt: lastBatchOffset, end: at };
-    const payload = await source.view(at.offset + BATCH_HEADER_BYTES, header.payloadBytes);
+    const payload = await source.read(at.offset + BATCH_HEADER_BYTES, header.payloadBytes);
     const records = splitRecords(payload, header);
     if (records === null) return { kind: 'read', lastAt: lastBatchOffset, end: at };
     const batchBytes = BATCH_HEADER_BYTES + header.payloadBytes;
@@ -331,7 +331,7 @@ async function readBatchHeader(
   task: ReplayTask,
   cursor: BatchCursor,
 ): Promise<BatchHeader | null> {
-  const header = parseBatchHeader(await source.view(cursor.offset, BATCH_HEADER_BYTES), 0, task.salt);
+  const header = parseBatchHeader(await source.read(cursor.offset, BATCH_HEADER_BYTES), 0, task.salt);
   if (header?.segment !== task.segment) return null;
   return header.position === cursor.position && header.sequence === cursor.sequence ? header : null;
 }
@@ -353,7 +353,7 @@ function splitRecords(payload: Buffer, header: BatchHeader): readonly RecordSlic
   for (let i = 0; i < header.count; i++) {
     if (at + RECORD_HEADER_BYTES > payload.length) return null;
     const end = at + RECORD_HEADER_BYTES + payload.readUInt32BE(at + 6);
-    if (end > payload.length || recordCrc(payload.subarray(at, end)) !== payload.readUInt32BE(at)) return null;
+    if (end > payload.length || computeRecordCrc(payload.subarray(at, end)) !== payload.readUInt32BE(at)) return null;
     let bodyBytes: number | null = null;
     let isBodyCorrupt = false;
     let next = end;
@@ -380,7 +380,7 @@ async function classifyTail(
   let tail: 'zeros' | 'torn' = 'zeros';
   // Windows overlap so that a header spanning two of them is not missed.
   for (let offset = from; offset < source.size; offset += WINDOW_BYTES - BATCH_HEADER_BYTES) {
-    const window = await source.view(offset, Math.min(WINDOW_BYTES, source.size - offset));
+    const window = await source.read(offset, Math.min(WINDOW_BYTES, source.size - offset));
     if (!isZeros(window)) tail = 'torn';
     for (let at = window.indexOf(BATCH_MAGIC); at >= 0; at = window.indexOf(BATCH_MAGIC, at + 1)) {
       const header = parseBatchHeader(window, at, salt);

@@ -7,7 +7,7 @@
  *
  * Source: protocol#log.
  */
-import { assert, must } from '../../common/domain/assert.ts';
+import { assert, assertDefined } from '../../common/domain/assert.ts';
 import type { DiskFile } from '../../common/ports/disk.ts';
 import { SEGMENT_HEADER_BYTES } from './log-format.ts';
 
@@ -73,7 +73,7 @@ export class LogSegments {
   }
 
   async read(position: number, length: number): Promise<Buffer> {
-    const segment = must(this.#find(position), 'segment for log position');
+    const segment = assertDefined(this.#find(position), 'segment for log position');
     segment.readers++;
     try {
       return await segment.file.read(SEGMENT_HEADER_BYTES + position - segment.position, length);
@@ -86,7 +86,7 @@ export class LogSegments {
   /** Removes a segment, closing its file once no reads are in flight. The caller unlinks the file. */
   async remove(number: number): Promise<void> {
     const index = this.#segments.findIndex((segment) => segment.number === number);
-    const segment = must(this.#segments[index], 'segment to remove');
+    const segment = assertDefined(this.#segments[index], 'segment to remove');
     assert(segment.end !== null, 'the active segment must not be removed');
     this.#segments.splice(index, 1);
     this.#bytes -= getSegmentBytes(segment, segment.end);

@@ -6,7 +6,7 @@
  * Once a closed segment is unreferenced, it stays unreferenced, because a later change can reference only new log
  * positions or bodies that are already counted.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { visitLogPositions, type BucketEntries } from '../index/entry-format.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log-format.ts';
 import type { LogSegments, Segment } from './log-segments.ts';
@@ -45,7 +45,7 @@ export class SegmentUsage {
   }
 
   /** The first referenced position that is not in any segment, or null if there is none. */
-  get dangling(): number | null {
+  get danglingPosition(): number | null {
     return this.#firstDanglingPosition;
   }
 
@@ -81,5 +81,8 @@ export function findUnreferencedSegments(
 
 /** Returns the live fraction of a closed segment. */
 export function computeLiveFraction(segment: Segment, usage: SegmentUsage): number {
-  return usage.liveBytes(segment.number) / Math.max(1, must(segment.end, 'end of a closed segment') - segment.position);
+  return (
+    usage.liveBytes(segment.number) /
+    Math.max(1, assertDefined(segment.end, 'end of a closed segment') - segment.position)
+  );
 }

@@ -31,7 +31,7 @@ export class WindowedReader {
   }
 
   /** Returns up to `length` bytes starting at `offset`. */
-  async view(offset: number, length: number): Promise<Buffer> {
+  async read(offset: number, length: number): Promise<Buffer> {
     const available = Math.max(0, Math.min(length, this.size - offset));
     if (offset < this.#windowOffset || offset + available > this.#windowOffset + this.#window.length) {
       const bytes = Math.min(Math.max(available, WINDOW_BYTES), Math.max(0, this.size - offset));

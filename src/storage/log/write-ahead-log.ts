@@ -24,11 +24,11 @@ import {
   RECORD_HEADER_BYTES,
   SEGMENT_HEADER_BYTES,
   patchBatchHeader,
-  recordCrc,
+  computeRecordCrc,
   encodeSegmentHeader,
-  segmentName,
+  formatSegmentName,
 } from './log-format.ts';
-import { recordType, writeLogRecord, type LogRecord } from './log-record.ts';
+import { getRecordTypeNumber, writeLogRecord, type LogRecord } from './log-record.ts';
 import type { LogSegments, Segment } from './log-segments.ts';
 
 export interface LogDeps {
@@ -154,7 +154,7 @@ export class WriteAheadLog {
    * boundary, which may not be durable yet. Passes null if the log has failed. Forces a commit, since the open batch
    * might otherwise never be written.
    */
-  atBoundary(callback: (boundary: LogBoundary | null) => void): void {
+  runAtBatchBoundary(callback: (boundary: LogBoundary | null) => void): void {
     if (this.#failure !== null) callback(null);
     else if (this.#openBatch.count > 0) {
       this.#boundaryCallbacks.push(callback);
@@ -179,13 +179,13 @@ export class WriteAheadLog {
     const start = writer.length;
     try {
       writer.u32(0);
-      writer.u8(recordType(record.kind));
+      writer.u8(getRecordTypeNumber(record.kind));
       writer.bool(body !== null);
       writer.u32(0);
       writeLogRecord(writer, record);
       const recordBytes = writer.length - start;
       writer.patchU32(start + 6, recordBytes - RECORD_HEADER_BYTES);
-      writer.patchU32(start, recordCrc(writer.view(start)));
+      writer.patchU32(start, computeRecordCrc(writer.view(start)));
       if (body !== null) writeBody(writer, body);
       if (body !== null && writer.length > MAX_LOG_BATCH_BYTES)
         throw new DhtError('DHT_ERR_OVERLOADED', 'too many bodies are queued for the disk');
@@ -217,7 +217,7 @@ export class WriteAheadLog {
   }
 
   /** Leaves the appended records for the next commit, or commits now if they exceed MAX_DEFERRED_BYTES. */
-  defer(): void {
+  deferCommit(): void {
     if (this.#failure === null && this.#openBatch.writer.length > MAX_DEFERRED_BYTES) void this.commit();
   }
 
@@ -334,7 +334,7 @@ export class WriteAheadLog {
   async #createSegment(number: number, { position, sequence }: LogBoundary): Promise<Segment> {
     await this.#deps.confirmOwner();
     const { directory, nodeId, keyBits, salt } = this.#options;
-    const path = `${directory}/${segmentName(number)}`;
+    const path = `${directory}/${formatSegmentName(number)}`;
     const file = await this.#deps.disk.open(path, 'create');
     try {
       await file.write(0, [encodeSegmentHeader({ number, keyBits, position, sequence, nodeId }, salt)]);

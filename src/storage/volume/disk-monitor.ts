@@ -276,8 +276,8 @@ class TimedDisk implements Disk {
   syncDirectory(path: string): Promise<void> {
     return this.#hooks.time(() => this.#hooks.track(path, () => this.#disk.syncDirectory(path)));
   }
-  space(path: string): Promise<DiskSpace> {
-    return this.#hooks.track(path, () => this.#disk.space(path));
+  getSpace(path: string): Promise<DiskSpace> {
+    return this.#hooks.track(path, () => this.#disk.getSpace(path));
   }
   lock(directory: string): Promise<DiskLock> {
     return this.#hooks.track(directory, () => this.#disk.lock(directory));

@@ -38,7 +38,7 @@ export class OwnershipMonitor {
    *
    * @throws DHT_ERR_DATA_DIR_IN_USE if another process has opened the directory.
    */
-  async confirm(): Promise<void> {
+  async verifyOwnership(): Promise<void> {
     // A read error is not evidence of a takeover.
     const stored = await readIdentity(this.#deps.disk, this.#directory).catch(() => null);
     if (stored?.kind !== 'identity') return;
@@ -58,7 +58,7 @@ export class OwnershipMonitor {
 
   #scheduleCheck(): Timer {
     return this.#deps.clock.after(CHECK_INTERVAL_MS, () => {
-      this.#pendingCheck = this.confirm().then(
+      this.#pendingCheck = this.verifyOwnership().then(
         () => {
           if (!this.#isStopped) this.#timer = this.#scheduleCheck();
         },

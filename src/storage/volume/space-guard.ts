@@ -37,7 +37,7 @@ import {
   removeIfExists,
 } from '../bodies/disk-errors.ts';
 import { hasIdentityFile } from './identity-file.ts';
-import type { ObjectSource } from '../register-store.ts';
+import type { WriteOrigin } from '../register-store.ts';
 
 export interface SpaceGuardDeps {
   readonly disk: Disk;
@@ -99,7 +99,7 @@ export function formatFreeSpace({
 
 export const BALLAST_NAME = 'ballast';
 
-export function ballastPath(directory: string): string {
+export function getBallastPath(directory: string): string {
   return `${directory}/${BALLAST_NAME}`;
 }
 
@@ -165,7 +165,7 @@ export class SpaceGuard {
   }
 
   /** Returns DHT_ERR_DISK_FULL if the volume is too full for writes from `source` (client or repair), or else null. */
-  checkCapacity(source: ObjectSource): DhtError | null {
+  checkCapacity(source: WriteOrigin): DhtError | null {
     const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : acceptsRepairs(this.level);
     return isAllowed
       ? null
@@ -238,7 +238,7 @@ export class SpaceGuard {
   }
 
   get #path(): string {
-    return ballastPath(this.#options.directory);
+    return getBallastPath(this.#options.directory);
   }
 
   async #dropBallast(): Promise<void> {
@@ -272,7 +272,7 @@ export class SpaceGuard {
       onFailure(new Error('the data directory was deleted or its volume was unmounted'));
       return;
     }
-    const space = await disk.space(directory);
+    const space = await disk.getSpace(directory);
     this.#space = space;
     const previousLevel = this.level;
     const missingBallastBytes = Math.max(0, this.#getBallastTarget() - this.#ballastBytes);

@@ -23,7 +23,7 @@ import { isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
 import { INITIAL_LOG_NAME, readIdentity, writeIdentity, type Identity } from './identity-file.ts';
 import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { parseSegmentName, SALT_BYTES } from '../log/log-format.ts';
-import { BALLAST_NAME, ballastPath } from './space-guard.ts';
+import { BALLAST_NAME, getBallastPath } from './space-guard.ts';
 import { recoverStore, type RecoveredStore } from '../store-recovery.ts';
 import type { StoreState } from '../store-state.ts';
 
@@ -205,7 +205,7 @@ async function writeReclaimingBallast(
 /** Returns false if there was no ballast file. */
 async function removeBallast(disk: Disk, directory: string): Promise<boolean> {
   if (!(await disk.list(directory)).includes(BALLAST_NAME)) return false;
-  await disk.remove(ballastPath(directory));
+  await disk.remove(getBallastPath(directory));
   return true;
 }
 

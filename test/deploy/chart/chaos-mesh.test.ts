@@ -5,7 +5,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
-import { BASE, parseManifests, readText, ROOT, readValues, type Manifest } from './chart-files.ts';
+import { BASE_MANIFEST_PATH, parseManifests, readText, ROOT, readValues, type Manifest } from './chart-files.ts';
 
 const CHAOS_DIRECTORY = path.join(ROOT, 'k8s/chaos');
 /** Name of the field that embeds each experiment kind in a Schedule or Workflow. */
@@ -55,7 +55,9 @@ const files = readdirSync(CHAOS_DIRECTORY).filter((name) => name.endsWith('.yaml
 const resources = files
   .filter((name) => name !== 'kustomization.yaml')
   .flatMap((name) => parseManifests(readText(path.join(CHAOS_DIRECTORY, name))));
-const statefulSet = parseManifests(readText(BASE)).find(({ kind }) => kind === 'StatefulSet') as Manifest & {
+const statefulSet = parseManifests(readText(BASE_MANIFEST_PATH)).find(
+  ({ kind }) => kind === 'StatefulSet',
+) as Manifest & {
   readonly spec: { readonly template: PodTemplate };
 };
 const { metadata: pod, spec } = statefulSet.spec.template;

@@ -9,7 +9,7 @@ import { parse, parseAllDocuments } from 'yaml';
 
 export const ROOT = path.resolve(import.meta.dirname, '../../..');
 export const CHART = path.join(ROOT, 'charts/dht');
-export const BASE = path.join(ROOT, 'k8s/base/dht.yaml');
+export const BASE_MANIFEST_PATH = path.join(ROOT, 'k8s/base/dht.yaml');
 
 export interface Manifest {
   readonly apiVersion: string;

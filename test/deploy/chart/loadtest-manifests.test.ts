@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { BASE, parseManifests, readText, ROOT, type Manifest } from './chart-files.ts';
+import { BASE_MANIFEST_PATH, parseManifests, readText, ROOT, type Manifest } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
 
 const LOADTEST_DIRECTORY = path.join(ROOT, 'loadtest');
@@ -132,7 +132,7 @@ test('sets only variables that the scripts read, and targets the k8s/base Servic
   );
   const env = new Map((testRun.spec.runner.env ?? []).map(({ name, value }) => [name, value]));
   expect([...env.keys()].filter((name) => !scriptVariables.has(name))).toEqual([]);
-  const resources = parseManifests(readText(BASE));
+  const resources = parseManifests(readText(BASE_MANIFEST_PATH));
   const services = resources.filter(({ kind }) => kind === 'Service').map(({ metadata }) => metadata.name);
   const secrets = (testRun.spec.runner.env ?? []).flatMap(({ valueFrom }) => valueFrom?.secretKeyRef.name ?? []);
   expect(secrets).toEqual(resources.filter(({ kind }) => kind === 'Secret').map(({ metadata }) => metadata.name));

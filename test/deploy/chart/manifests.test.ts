@@ -7,7 +7,7 @@ import path from 'node:path';
 import { readdirSync } from 'node:fs';
 import { COMMAND_LINE_ENVIRONMENT, SETTINGS } from '../../../src/app/config/settings.ts';
 import { parseSettings } from '../../../src/app/config/parse-settings.ts';
-import { BASE, ROOT, parseManifests, readText, readValues, type Manifest } from './chart-files.ts';
+import { BASE_MANIFEST_PATH, ROOT, parseManifests, readText, readValues, type Manifest } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
 
 interface Env {
@@ -69,7 +69,7 @@ interface Role extends Manifest {
   }[];
 }
 
-const baseManifests = parseManifests(readText(BASE));
+const baseManifests = parseManifests(readText(BASE_MANIFEST_PATH));
 const getManifest = <T extends Manifest>(kind: string, name: string): T => {
   const match = baseManifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name);
   if (match === undefined) throw new Error(`${kind} ${name} not found`);
@@ -242,7 +242,7 @@ test('the pod meets the restricted Pod Security Standard', () => {
   // With a shared process namespace, the node is not PID 1. PID 1 ignores SIGTERM until it installs a handler.
   expect(pod.shareProcessNamespace).toBe(true);
   expect(Object.keys(container.resources.limits)).toEqual(['memory']);
-  const text = readText(BASE);
+  const text = readText(BASE_MANIFEST_PATH);
   for (const forbidden of ['hostPath', 'hostNetwork', 'hostPort', 'privileged', 'ClusterRole'])
     expect(text).not.toContain(forbidden);
 });

@@ -14,7 +14,7 @@ import {
   type Manifest,
 } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
-import { RENDERS } from '../../../scripts/generate/k8s-base.ts';
+import { RENDER_TARGETS } from '../../../scripts/generate/k8s-base.ts';
 
 const describeIfHelm = HELM === null ? describe.skip : describe;
 if (HELM === null) console.warn('Skipping chart rendering tests: helm is not on the PATH');
@@ -29,7 +29,7 @@ function renderOrThrow(args: readonly string[], release = 'dht'): string {
 const withoutBlankLines = (text: string): string => text.replace(/\n\s*\n+/g, '\n');
 
 describeIfHelm('rendering', () => {
-  test.each(RENDERS.map(({ file, args }) => [path.basename(file), file, args] as const))(
+  test.each(RENDER_TARGETS.map(({ file, args }) => [path.basename(file), file, args] as const))(
     'matches the committed %s',
     (_name, file, args) => {
       expect(withoutBlankLines(renderOrThrow(args))).toBe(withoutBlankLines(readText(file)));

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { Ajv, type ValidateFunction } from 'ajv';
 import path from 'node:path';
 import { CHART, listCiValuesFiles, readText, readValues } from './chart-files.ts';
-import { documentedValues, withTable } from '../../../scripts/generate/chart-readme.ts';
+import { listDocumentedValues, updateValuesTable } from '../../../scripts/generate/chart-readme.ts';
 
 const schema = JSON.parse(readText(path.join(CHART, 'values.schema.json'))) as object;
 const validate: ValidateFunction = new Ajv({ allErrors: true, strict: true, allowUnionTypes: true }).compile(schema);
@@ -40,9 +40,9 @@ test('accepts the global and enabled keys set by a parent chart', () => {
 });
 
 test('every value is documented and the README table is current', () => {
-  expect(documentedValues().filter(({ help }) => help === null)).toEqual([]);
+  expect(listDocumentedValues().filter(({ help }) => help === null)).toEqual([]);
   const readme = readText(path.join(CHART, 'README.md'));
-  expect(withTable(readme)).toBe(readme);
+  expect(updateValuesTable(readme)).toBe(readme);
 });
 
 test('the schema covers every key in values.yaml', () => {

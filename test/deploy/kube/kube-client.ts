@@ -48,13 +48,13 @@ export class KubeClient {
   }
 
   /** Creates the namespace with the restricted Pod Security Standard enforced. */
-  async create(): Promise<void> {
+  async createNamespace(): Promise<void> {
     await this.core.createNamespace({
       body: { metadata: { name: this.namespace, labels: { 'pod-security.kubernetes.io/enforce': 'restricted' } } },
     });
   }
 
-  async remove(): Promise<void> {
+  async deleteNamespace(): Promise<void> {
     await this.core.deleteNamespace({ name: this.namespace, gracePeriodSeconds: 0 }).catch(() => undefined);
   }
 
@@ -78,7 +78,7 @@ export class KubeClient {
   }
 
   async waitUntilReady(release: string, count: number, timeoutMs: number): Promise<readonly PodState[]> {
-    await until(
+    await pollUntil(
       async () => {
         const pods = await this.listPods(release);
         return pods.length === count && pods.every(({ isReady, isTerminating }) => isReady && !isTerminating);
@@ -90,7 +90,10 @@ export class KubeClient {
   }
 
   async getServiceUrl(release: string): Promise<string> {
-    const service = await this.core.readNamespacedService({ namespace: this.namespace, name: fullname(release) });
+    const service = await this.core.readNamespacedService({
+      namespace: this.namespace,
+      name: getHelmFullName(release),
+    });
     return `http://${service.spec?.clusterIP ?? ''}:${service.spec?.ports?.[0]?.port ?? 0}`;
   }
 
@@ -110,13 +113,13 @@ export class KubeClient {
    * Returns the first gateway token of a release. "anonymous" or an empty string means that authentication is disabled.
    */
   async readToken(release: string): Promise<string> {
-    const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
+    const tokens = await this.readSecretEntry(`${getHelmFullName(release)}-cluster`, 'tokens').catch(() => null);
     return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
   }
 
   /** Returns the first `name:token` line of the cluster Secret, or "" if there is none. It is also an S3 key pair. */
   async readNamedToken(release: string): Promise<string> {
-    const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
+    const tokens = await this.readSecretEntry(`${getHelmFullName(release)}-cluster`, 'tokens').catch(() => null);
     return /^[\w.-]+:\S+/.exec(tokens ?? '')?.[0] ?? '';
   }
 
@@ -125,14 +128,14 @@ export class KubeClient {
   }
 
   async scale(release: string, replicas: number): Promise<void> {
-    const statefulSet = { namespace: this.namespace, name: fullname(release) };
+    const statefulSet = { namespace: this.namespace, name: getHelmFullName(release) };
     // Without a resourceVersion the update cannot conflict with the controller's status updates.
     const body = { metadata: statefulSet, spec: { replicas } };
     await this.apps.replaceNamespacedStatefulSetScale({ ...statefulSet, body });
   }
 }
 
-export function fullname(release: string): string {
+export function getHelmFullName(release: string): string {
   return release.includes('dht') ? release : `${release}-dht`;
 }
 
@@ -141,7 +144,7 @@ export function fullname(release: string): string {
  *
  * @throws Error with the output if Helm fails.
  */
-export async function helm(...args: readonly string[]): Promise<string> {
+export async function runHelm(...args: readonly string[]): Promise<string> {
   return await runCommand(HELM ?? 'helm', args);
 }
 
@@ -150,7 +153,7 @@ export async function install(
   release: string,
   ...valueOverrides: readonly string[]
 ): Promise<void> {
-  await helm(
+  await runHelm(
     'upgrade',
     '--install',
     release,
@@ -166,7 +169,7 @@ export async function install(
 }
 
 export async function uninstall(client: KubeClient, release: string): Promise<void> {
-  await helm('uninstall', release, '--namespace', client.namespace, '--wait', '--timeout', '5m');
+  await runHelm('uninstall', release, '--namespace', client.namespace, '--wait', '--timeout', '5m');
 }
 
 /** Returns the Helm arguments that select the image under test. */
@@ -198,7 +201,7 @@ export function isCommandSet(name: string): boolean {
   return (process.env[name] ?? '') !== '';
 }
 
-export async function until(
+export async function pollUntil(
   condition: () => Promise<boolean>,
   timeoutMs: number,
   description: string,

@@ -10,18 +10,24 @@ import { computeWorstCaseMovedBytes, type SizedObject } from '../../support/reba
 import {
   KubeClient,
   runCommand,
-  helm,
+  runHelm,
   buildImageArguments,
   install,
   isCommandSet,
   toNodeArgument,
   uninstall,
-  until,
+  pollUntil,
   findMissingPrerequisite,
 } from './kube-client.ts';
-import { sha256Hex, http, Load, requestWithRetry, setBearerToken } from '../../support/retrying-load.ts';
+import {
+  sha256Hex,
+  sendRequest,
+  BackgroundLoad,
+  requestWithRetry,
+  setBearerToken,
+} from '../../support/retrying-load.ts';
 import { CHART } from '../chart/chart-files.ts';
-import { fetchAdminJson, adminUrl, RingWatch } from './ring-watch.ts';
+import { fetchAdminJson, adminUrl, ClusterMonitor } from './cluster-monitor.ts';
 
 const RELEASE = 'dht';
 const READY_TIMEOUT_MS = 120_000;
@@ -46,10 +52,10 @@ describe('Helm chart on Kubernetes', () => {
   let url = '';
 
   beforeAll(async () => {
-    await client.create();
+    await client.createNamespace();
   });
   afterAll(async () => {
-    await client.remove();
+    await client.deleteNamespace();
   });
 
   async function storeObjects(): Promise<void> {
@@ -78,7 +84,7 @@ describe('Helm chart on Kubernetes', () => {
 
   async function waitUntilStable(members: number, timeoutMs = TERMINATION_TIMEOUT_MS): Promise<RingView> {
     let view: RingView | null = null;
-    await until(
+    await pollUntil(
       async () => {
         const pods = await client.listPods(RELEASE);
         const rings = await Promise.all(
@@ -111,22 +117,25 @@ describe('Helm chart on Kubernetes', () => {
     label: string,
     action: () => Promise<void>,
   ): Promise<{ unavailable: readonly number[]; movedBytes: number; requiredBytes: number }> {
-    const load = new Load(url, `load/${label.replaceAll(' ', '-')}`);
-    const watch = await RingWatch.start(client, RELEASE);
+    const load = new BackgroundLoad(url, `load/${label.replaceAll(' ', '-')}`);
+    const watch = await ClusterMonitor.start(client, RELEASE);
     await action();
     const result = await watch.stop();
     const report = await load.stop();
     console.log(
       `${label}: ${report.operations} operations, ${report.retries} retries, longest ` +
-        `${report.longestMs.toFixed(0)} ms, ${result.unavailable.length} scrapes, ${result.stable.length} ` +
-        `layouts, ${result.movedBytes} bytes moved`,
+        `${report.longestMs.toFixed(0)} ms, ${result.unavailableRangeCounts.length} scrapes, ${result.stableLayouts.length} ` +
+        `layouts, ${result.streamedBytes} bytes moved`,
     );
     expect(report.failures).toEqual([]);
     expect(await findLostKeys(url, load.acknowledged)).toEqual([]);
-    const requiredBytes = result.stable
+    const requiredBytes = result.stableLayouts
       .slice(1)
-      .reduce((sum, after, i) => sum + computeWorstCaseMovedBytes(result.stable[i] as RingView, after, sizes), 0);
-    return { unavailable: result.unavailable, movedBytes: result.movedBytes, requiredBytes };
+      .reduce(
+        (sum, after, i) => sum + computeWorstCaseMovedBytes(result.stableLayouts[i] as RingView, after, sizes),
+        0,
+      );
+    return { unavailable: result.unavailableRangeCounts, movedBytes: result.streamedBytes, requiredBytes };
   }
 
   test('is ready within two minutes with the defaults', async () => {
@@ -139,9 +148,9 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('requires the token generated at install', async () => {
-    expect((await http('GET', `${url}/v1/objects`)).status).toBe(401);
+    expect((await sendRequest('GET', `${url}/v1/objects`)).status).toBe(401);
     setBearerToken(await client.readToken(RELEASE));
-    expect((await http('GET', `${url}/v1/objects`)).status).toBe(200);
+    expect((await sendRequest('GET', `${url}/v1/objects`)).status).toBe(200);
   });
 
   test('serves objects written through the Service from every pod', async () => {
@@ -150,7 +159,7 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('passes helm test', async () => {
-    expect(await helm('test', RELEASE, '--namespace', client.namespace)).toContain('Succeeded');
+    expect(await runHelm('test', RELEASE, '--namespace', client.namespace)).toContain('Succeeded');
   });
 
   test.each<[string, (replicas: number) => Promise<void>]>([
@@ -165,7 +174,7 @@ describe('Helm chart on Kubernetes', () => {
       );
       const { unavailable, movedBytes, requiredBytes } = await runUnderLoad(`${method} to ${replicas}`, async () => {
         await scale(replicas);
-        await until(
+        await pollUntil(
           async () => (await client.listPods(RELEASE)).length === replicas,
           TERMINATION_TIMEOUT_MS,
           `${replicas} pods exist`,
@@ -193,7 +202,7 @@ describe('Helm chart on Kubernetes', () => {
     const before = (await client.listPods(RELEASE)).map(({ uid }) => uid);
     await runUnderLoad('rolling restart', async () => {
       await install(client, RELEASE, `podAnnotations.restarted=${randomBytes(4).toString('hex')}x`);
-      await until(
+      await pollUntil(
         async () => (await client.listPods(RELEASE)).every(({ uid, isReady }) => isReady && !before.includes(uid)),
         TERMINATION_TIMEOUT_MS,
         'every pod is replaced',
@@ -206,7 +215,11 @@ describe('Helm chart on Kubernetes', () => {
   test('stays available when a pod is force-deleted', async () => {
     await runUnderLoad('kill a pod', async () => {
       await client.deletePod(`${RELEASE}-1`, 0);
-      await until(async () => (await client.listPods(RELEASE)).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+      await pollUntil(
+        async () => (await client.listPods(RELEASE)).length === 3,
+        READY_TIMEOUT_MS,
+        'the pod is recreated',
+      );
       await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     });
     await waitUntilStable(3);
@@ -221,7 +234,7 @@ describe('Helm chart on Kubernetes', () => {
         name: `data-${RELEASE}-2`,
       });
       await client.deletePod(`${RELEASE}-2`, 0);
-      await until(
+      await pollUntil(
         async () => {
           const pod = (await client.listPods(RELEASE)).find(({ name }) => name === `${RELEASE}-2`);
           return (
@@ -254,7 +267,7 @@ describe('Helm chart on Kubernetes', () => {
       const initial = await client.listPods(RELEASE);
       expect(await evict(`${RELEASE}-0`)).toBe(201);
       expect(await evict(`${RELEASE}-1`)).toBe(429);
-      await until(
+      await pollUntil(
         async () =>
           (await client.listPods(RELEASE)).every(({ name, uid }) => name !== `${RELEASE}-0` || uid !== initial[0]?.uid),
         TERMINATION_TIMEOUT_MS,
@@ -267,7 +280,11 @@ describe('Helm chart on Kubernetes', () => {
 
   test('keeps all data when scaled to zero and back', async () => {
     await client.scale(RELEASE, 0);
-    await until(async () => (await client.listPods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
+    await pollUntil(
+      async () => (await client.listPods(RELEASE)).length === 0,
+      TERMINATION_TIMEOUT_MS,
+      'no pod is left',
+    );
     await client.scale(RELEASE, 3);
     await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     await waitUntilStable(3);
@@ -285,7 +302,7 @@ describe('Helm chart on Kubernetes', () => {
     const s3 = (): S3Client => new S3Client({ endpoint: url, region: 'us-east-1', forcePathStyle: true, credentials });
     const object = { Bucket: 'encrypted', Key: 'a' };
     // A new key or bucket takes a few seconds to reach every node's cache.
-    await until(
+    await pollUntil(
       () =>
         s3()
           .send(new CreateBucketCommand({ Bucket: object.Bucket }))
@@ -294,10 +311,14 @@ describe('Helm chart on Kubernetes', () => {
       'bucket',
     );
     const put = new PutObjectCommand({ ...object, Body: 'plaintext', ServerSideEncryption: 'AES256' });
-    await until(() => s3().send(put).then(Boolean), READY_TIMEOUT_MS, 'the encrypted object is stored');
+    await pollUntil(() => s3().send(put).then(Boolean), READY_TIMEOUT_MS, 'the encrypted object is stored');
 
     await uninstall(client, RELEASE);
-    await until(async () => (await client.listPods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
+    await pollUntil(
+      async () => (await client.listPods(RELEASE)).length === 0,
+      TERMINATION_TIMEOUT_MS,
+      'no pod is left',
+    );
     await install(client, RELEASE);
     await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     url = await client.getServiceUrl(RELEASE);
@@ -338,13 +359,13 @@ describe('Helm chart on Kubernetes', () => {
     ids.add((await client.readSecretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
     expect(otherPods.length).toBe(2);
     expect(ids.size).toBe(2);
-    expect((await http('GET', `${await client.getServiceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
+    expect((await sendRequest('GET', `${await client.getServiceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
     const { members } = await fetchAdminJson<RingView>(otherPods[0]?.ip ?? '', '/v1/ring').catch(() => ({
       members: [],
     }));
     // The network policy may block the admin port from this machine, in which case the zone check is skipped.
     for (const { zone } of members) expect(zone).toBe('zone-x');
-    expect(await helm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
+    expect(await runHelm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
     await waitUntilStable(3);
     await uninstall(client, 'other');
   });
@@ -359,18 +380,18 @@ describe('Helm chart on Kubernetes', () => {
           () => false,
           () => true,
         );
-      await until(isGone, TERMINATION_TIMEOUT_MS, `${name} is deleted`);
+      await pollUntil(isGone, TERMINATION_TIMEOUT_MS, `${name} is deleted`);
     };
     // The previous test left the Secret and two volumes of the release "other".
     const oldId = await readRecordedId();
     expect(oldId).not.toBeNull();
     await deleteClaim('data-other-dht-0');
     const helmValues = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
-    await helm('install', 'other', CHART, '--namespace', client.namespace, ...buildImageArguments(), ...helmValues);
-    await until(
+    await runHelm('install', 'other', CHART, '--namespace', client.namespace, ...buildImageArguments(), ...helmValues);
+    await pollUntil(
       async () => {
         const [pod] = await client.listPods('other');
-        return (await http('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
+        return (await sendRequest('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
       },
       READY_TIMEOUT_MS,
       'the empty pod reports the remaining claim',
@@ -397,10 +418,14 @@ describe('Helm chart on Kubernetes', () => {
       'gateway.auth.existingSecret=existing',
     );
     await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
-    expect(await helm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
+    expect(await runHelm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
     // Without the API, SIGTERM is treated as a restart and the node remains a member.
     await client.deletePod('no-api-dht-0', 30);
-    await until(async () => (await client.listPods('no-api')).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+    await pollUntil(
+      async () => (await client.listPods('no-api')).length === 3,
+      READY_TIMEOUT_MS,
+      'the pod is recreated',
+    );
     const pods = await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
     expect((await fetchAdminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
     await uninstall(client, 'no-api');
@@ -411,21 +436,21 @@ describe('Helm chart on Kubernetes', () => {
       (await fetch(`${await client.getServiceUrl('old')}/v1/objects`)).status === 200;
     await install(client, 'old', 'replicaCount=1', 'gateway.auth.anonymous=true');
     const [before] = await client.waitUntilReady('old', 1, READY_TIMEOUT_MS);
-    await until(
+    await pollUntil(
       async () => (await client.readSecretEntry('old-dht-cluster', 'clusterId')) !== null,
       READY_TIMEOUT_MS,
       'the cluster ID is recorded',
     );
     await client.removeSecretEntry('old-dht-cluster', 'tokens');
     await install(client, 'old', 'replicaCount=1');
-    await until(
+    await pollUntil(
       async () => (await client.listPods('old')).every(({ uid, isReady }) => isReady && uid !== before?.uid),
       READY_TIMEOUT_MS,
       'the pod is replaced',
     );
     expect(await allowsAnonymous()).toBe(true);
-    expect(await helm('get', 'notes', 'old', '--namespace', client.namespace)).toContain('predates tokens');
-    expect(await helm('test', 'old', '--namespace', client.namespace)).toContain('Succeeded');
+    expect(await runHelm('get', 'notes', 'old', '--namespace', client.namespace)).toContain('predates tokens');
+    expect(await runHelm('test', 'old', '--namespace', client.namespace)).toContain('Succeeded');
     await uninstall(client, 'old');
   });
 

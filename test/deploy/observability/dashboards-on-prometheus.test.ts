@@ -7,8 +7,8 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { Load, http } from '../../support/retrying-load.ts';
-import { RealRing, reservePorts, until, type RealNode } from '../../support/real-ring.ts';
+import { BackgroundLoad, sendRequest } from '../../support/retrying-load.ts';
+import { RealCluster, reservePorts, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { listQueryPanels, readDashboards } from './dashboard-files.ts';
 import { HAS_PROMETHEUS, OTHER_JOB, PrometheusServer } from './prometheus-server.ts';
 
@@ -50,7 +50,7 @@ async function sendOtherRequests(url: string): Promise<void> {
     ['DELETE', '/large', null],
     ['GET', '/large', null],
   ] as const) {
-    statuses.push((await http(method, `${url}/v1/objects${route}`, body)).status);
+    statuses.push((await sendRequest(method, `${url}/v1/objects${route}`, body)).status);
   }
   expect(statuses).toEqual([201, 200, 200, 204, 404]);
 }
@@ -58,13 +58,13 @@ async function sendOtherRequests(url: string): Promise<void> {
 if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is not on the PATH');
 
 (HAS_PROMETHEUS ? describe : describe.skip)('dashboard queries against a real Prometheus', () => {
-  let cluster: RealRing;
+  let cluster: RealCluster;
   let prometheus: PrometheusServer;
   let canary: ChildProcess;
   let startMs: number;
 
   beforeAll(async () => {
-    cluster = await RealRing.create({ flags: ['--metrics-per-peer'] });
+    cluster = await RealCluster.create({ flags: ['--metrics-per-peer'] });
     const bootstrapNode = await cluster.startNew([]);
     const secondNode = await cluster.startNew([bootstrapNode]);
     const thirdNode = await cluster.add();
@@ -93,11 +93,11 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       { address: `localhost:${canaryPort}`, labels: { job: `${JOB}-canary` } },
     ]);
     startMs = Date.now();
-    const load = new Load(bootstrapNode.url, 'load');
+    const load = new BackgroundLoad(bootstrapNode.url, 'load');
     await sleepSeconds(3);
     cluster.start(thirdNode, ['--join', bootstrapNode.name]);
     await cluster.waitUntilReady(thirdNode, 60_000);
-    await until(
+    await waitUntil(
       async () => (await bootstrapNode.ring()).phase === 'stable' && (await bootstrapNode.ring()).members.length === 3,
       60_000,
       'the third node has joined',
@@ -108,7 +108,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       node.ring().then((view) => view.members.some((member) => member.liveness === 'down'));
     thirdNode.kill('SIGKILL');
     await thirdNode.exited;
-    await until(
+    await waitUntil(
       async () => (await reportsDownMember(bootstrapNode)) && reportsDownMember(secondNode),
       60_000,
       'both surviving nodes mark the third as down',
@@ -135,7 +135,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
   )('%s: %s', async (_uid, title, { targets }) => {
     const emptyQueries: string[] = [];
     for (const { expr } of targets) {
-      const series = await prometheus.range(substituteVariables(expr), (Date.now() - startMs) / 1000);
+      const series = await prometheus.queryRange(substituteVariables(expr), (Date.now() - startMs) / 1000);
       // Selecting all jobs must not include unrelated targets.
       expect(
         series.filter(({ metric }) => metric['job'] === OTHER_JOB || metric['instance'] === prometheus.address),
@@ -155,7 +155,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
           /^label_values\((.*), (\w+)\)$/.exec(
             templating.list.find((variable) => variable.name === name)?.definition ?? '',
           ) ?? [];
-        return prometheus.labelValues(label, substituteVariables(selector));
+        return prometheus.getLabelValues(label, substituteVariables(selector));
       };
       expect(await queryVariable('job')).toEqual([JOB]);
       expect(await queryVariable('instance')).toHaveLength(3);
@@ -163,7 +163,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       for (const { expr } of annotations.list)
         if (expr !== undefined)
           expect(
-            (await prometheus.range(substituteVariables(expr), (Date.now() - startMs) / 1000)).length,
+            (await prometheus.queryRange(substituteVariables(expr), (Date.now() - startMs) / 1000)).length,
           ).toBeGreaterThan(0);
     },
   );

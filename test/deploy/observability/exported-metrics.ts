@@ -7,18 +7,18 @@ import path from 'node:path';
 import { CanaryMetrics } from '../../../src/cli/canary/canary-metrics.ts';
 import { PromMeter } from '../../../src/platform/metrics/prom-meter.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
-import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
+import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { parseExposition, type Family } from './exposition.ts';
 
 const POD_SCRIPT = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node.ts');
 export const TOKEN = 'a-token-of-the-tests';
 
 export class MetricsCluster {
-  readonly #cluster: RealRing;
+  readonly #cluster: RealCluster;
   readonly #api: MockApi;
   readonly node: RealNode;
 
-  private constructor(realCluster: RealRing, api: MockApi, node: RealNode) {
+  private constructor(realCluster: RealCluster, api: MockApi, node: RealNode) {
     this.#cluster = realCluster;
     this.#api = api;
     this.node = node;
@@ -28,7 +28,7 @@ export class MetricsCluster {
   static async start(): Promise<MetricsCluster> {
     const api = await MockApi.start();
     api.statefulSet = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 1 } };
-    const realCluster = await RealRing.create({ hasSecretFile: false });
+    const realCluster = await RealCluster.create({ hasSecretFile: false });
     await writeFile(getTokensFile(realCluster), `tests:${TOKEN}\n`, { mode: 0o600 });
     const cluster = new MetricsCluster(realCluster, api, await realCluster.add());
     await cluster.#start(cluster.node).catch(async (error: unknown) => {
@@ -41,7 +41,7 @@ export class MetricsCluster {
   /** Adds a second node and waits for it to appear in the per-peer metrics. */
   async addNode(): Promise<void> {
     await this.#start(await this.#cluster.add());
-    await until(
+    await waitUntil(
       async () =>
         parseExposition(await this.scrape()).every(
           ({ name, series }) =>
@@ -86,12 +86,18 @@ export class MetricsCluster {
   }
 }
 
-const getTokensFile = (realCluster: RealRing): string => path.join(realCluster.directory, 'tokens');
+const getTokensFile = (realCluster: RealCluster): string => path.join(realCluster.directory, 'tokens');
 
 /** Returns the initial metrics of an idle canary. */
 export function scrapeCanary(): Promise<string> {
   const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
-  new CanaryMetrics(meter, () => ({ objects: 0, anomalies: 0, usesS3: 0, unknownWrites: 0, oldestVerified: 0 }));
+  new CanaryMetrics(meter, () => ({
+    objects: 0,
+    anomalies: 0,
+    usesS3: 0,
+    unknownWrites: 0,
+    oldestVerifiedAtSeconds: 0,
+  }));
   return meter.text();
 }
 

@@ -6,7 +6,7 @@ import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import { reservePorts, until } from '../../support/real-ring.ts';
+import { reservePorts, waitUntil } from '../../support/real-cluster.ts';
 
 export const HAS_PROMETHEUS = spawnSync('prometheus', ['--version']).status === 0;
 
@@ -71,7 +71,7 @@ export class PrometheusServer {
       { stdio: ['ignore', 'ignore', 'pipe'] },
     );
     const server = new PrometheusServer(`http://127.0.0.1:${port}`, child, directory);
-    await until(
+    await waitUntil(
       async () => {
         if (child.exitCode !== null) throw new Error(`Prometheus exited: ${server.#output}`);
         return (await fetch(`${server.url}/-/ready`).catch(() => null))?.ok === true;
@@ -80,8 +80,8 @@ export class PrometheusServer {
       'Prometheus is ready',
     );
     // Target discovery starts several seconds after readiness.
-    await until(
-      async () => (await server.range('up', 5)).length === targets.length + 1,
+    await waitUntil(
+      async () => (await server.queryRange('up', 5)).length === targets.length + 1,
       60_000,
       'Prometheus has scraped every target',
     );
@@ -98,13 +98,13 @@ export class PrometheusServer {
    *
    * @throws Error if Prometheus rejects the query.
    */
-  async range(query: string, seconds: number): Promise<readonly Series[]> {
+  async queryRange(query: string, seconds: number): Promise<readonly Series[]> {
     const end = Date.now() / 1000;
     const body = new URLSearchParams({ query, start: String(end - seconds), end: String(end), step: '1' });
     return (await this.#request<{ readonly result: readonly Series[] }>('query_range', body)).result;
   }
 
-  async labelValues(label: string, selector: string): Promise<readonly string[]> {
+  async getLabelValues(label: string, selector: string): Promise<readonly string[]> {
     return this.#request(`label/${label}/values?${new URLSearchParams({ 'match[]': selector }).toString()}`, null);
   }
 

@@ -9,7 +9,7 @@
  */
 import { PassThrough } from 'node:stream';
 import { Exec, type V1ContainerStatus, type V1Pod } from '@kubernetes/client-node';
-import { runCommand, toNodeArgument, until, type KubeClient } from '../../deploy/kube/kube-client.ts';
+import { runCommand, toNodeArgument, pollUntil, type KubeClient } from '../../deploy/kube/kube-client.ts';
 
 export type KillMethod = 'hook' | 'exec' | 'delete';
 
@@ -81,7 +81,7 @@ async function execKill(client: KubeClient, name: string): Promise<boolean> {
 async function confirmExit(client: KubeClient, pod: V1Pod, containerId: string, method: KillMethod): Promise<void> {
   const { name = '', uid } = pod.metadata ?? {};
   let exitCode: number | undefined;
-  await until(
+  await pollUntil(
     async () => {
       const { items } = await client.core.listNamespacedPod({
         namespace: client.namespace,

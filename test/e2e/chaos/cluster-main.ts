@@ -10,10 +10,10 @@ import { VersionApi } from '@kubernetes/client-node';
 import { findK6 } from '../../../loadtest/runner/k6-binary.ts';
 import { APIS } from '../histories/target.ts';
 import { IMAGE, KubeClient, findMissingPrerequisite } from '../../deploy/kube/kube-client.ts';
-import { http, setBearerToken } from '../../support/retrying-load.ts';
+import { sendRequest, setBearerToken } from '../../support/retrying-load.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { KILL_METHOD_TEXT } from './cluster-kill.ts';
-import { ClusterRing } from './cluster-ring.ts';
+import { KubernetesCluster } from './kubernetes-cluster.ts';
 import { findMissingHooks, listClusterScenarios, type ClusterScenario } from './cluster-scenarios.ts';
 import { K6Load } from './k6-load.ts';
 import { runScenario, type OracleResult } from './oracle.ts';
@@ -108,10 +108,10 @@ const startedAt = new Date().toISOString();
 const results: ScenarioResult[] = [];
 console.log(`${setupText}; seed ${seed}; histories and logs in ${directory}`);
 
-if (ownsRelease) await client.create();
+if (ownsRelease) await client.createNamespace();
 const replicas = ownsRelease ? (selected[0]?.replicas ?? 3) : (await client.listPods(release)).length;
 if (replicas === 0) fail(`Release ${release} has no pods in namespace ${client.namespace}`);
-const cluster = new ClusterRing(client, release, replicas, HELM_VALUES, values['port-forward']);
+const cluster = new KubernetesCluster(client, release, replicas, HELM_VALUES, values['port-forward']);
 if (ownsRelease) await cluster.install();
 else await cluster.watch();
 // Tunnels through the API server add latency and failures of their own.
@@ -120,7 +120,7 @@ const route = cluster.usesPortForward ? 'pods reached by port forwarding' : 'pod
 console.log(`${route}; timing limits are ${enforcesTiming ? '' : 'not '}enforced`);
 const token = process.env['TOKEN'] ?? (await client.readNamedToken(release));
 if (token !== '') setBearerToken(token);
-if ((await http('GET', `${cluster.serviceUrl}/v1/objects?limit=1`)).status === 401)
+if ((await sendRequest('GET', `${cluster.serviceUrl}/v1/objects?limit=1`)).status === 401)
   fail('The release requires authentication: set TOKEN to NAME:TOKEN');
 for (const scenario of selected) {
   console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.description}`);
@@ -158,14 +158,14 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
   const k6Load =
     k6Program === null ? null : await K6Load.begin({ program: k6Program, url, api, token, directory: k6Directory });
   cluster.killMethods.clear();
-  const watch = await PodWatch.begin(client, release, path.join(directory, `logs-${scenario.name}`));
-  cluster.follow(watch);
+  const watch = await PodWatch.start(client, release, path.join(directory, `logs-${scenario.name}`));
+  cluster.setPodWatch(watch);
   const outcome = await runScenario(
     cluster,
     // Stop k6 before the oracle counts open files, or its connections would look like a leak.
     {
       ...scenario,
-      needs: [],
+      requiredCapabilities: [],
       steps: (_cluster, context) => scenario.steps(cluster, context).finally(() => k6Load?.stop()),
     },
     {
@@ -180,7 +180,7 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
       print: console.log,
     },
   );
-  await watch.end();
+  await watch.stop();
   const load = (await k6Load?.check()) ?? { violations: [], summary: [] };
   for (const line of load.violations) console.error(`VIOLATION: ${line}`);
   const exits = [...watch.exitCounts].map(([code, count]) => `${code}: ${count}`).join(', ');

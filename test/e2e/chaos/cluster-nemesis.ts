@@ -5,7 +5,7 @@
 import { between, chance, pick, shuffled, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import { isCommandSet } from '../../deploy/kube/kube-client.ts';
 import { FaultLoops, type Fault } from '../../support/fault-loops.ts';
-import type { ClusterRing } from './cluster-ring.ts';
+import type { KubernetesCluster } from './kubernetes-cluster.ts';
 
 export interface ClusterNemesisOptions {
   readonly minReplicas: number;
@@ -14,7 +14,7 @@ export interface ClusterNemesisOptions {
 
 /** The operations that the nemesis performs on a Helm release. */
 export type NemesisTarget = Pick<
-  ClusterRing,
+  KubernetesCluster,
   | 'replicas'
   | 'ordinals'
   | 'pods'
@@ -23,7 +23,7 @@ export type NemesisTarget = Pick<
   | 'evict'
   | 'killContainer'
   | 'scale'
-  | 'loseVolume'
+  | 'wipeVolume'
   | 'rollingRestart'
   | 'upgrade'
   | 'partition'
@@ -85,7 +85,7 @@ export class ClusterNemesis extends FaultLoops {
   #logErrors(name: string, fault: Fault): Fault {
     return (random) =>
       fault(random).catch((error: unknown) => {
-        this.note(`${name}: ${error instanceof Error ? error.message.slice(-300) : String(error)}`);
+        this.logEvent(`${name}: ${error instanceof Error ? error.message.slice(-300) : String(error)}`);
       });
   }
 
@@ -114,7 +114,7 @@ export class ClusterNemesis extends FaultLoops {
             break;
           case 'evict':
             if (!(await this.#cluster.evict(ordinal)))
-              this.note(`eviction of ${this.#cluster.podName(ordinal)} rejected by the disruption budget`);
+              this.logEvent(`eviction of ${this.#cluster.podName(ordinal)} rejected by the disruption budget`);
             break;
           default:
             await this.#cluster.killContainer(ordinal);
@@ -136,7 +136,7 @@ export class ClusterNemesis extends FaultLoops {
       );
       await this.sleep(durationMs);
       await this.#cluster.restoreHosts();
-      this.note('node reconnected');
+      this.logEvent('node reconnected');
       return;
     }
     if (roll < 0.25 && isCommandSet('DHT_TEST_NODE_KILL')) {
@@ -146,7 +146,7 @@ export class ClusterNemesis extends FaultLoops {
       );
       await this.sleep(durationMs);
       await this.#cluster.restoreHosts();
-      this.note('node powered on');
+      this.logEvent('node powered on');
       return;
     }
     const isolated = chance(random, 0.2) ? [victim, other] : [victim];
@@ -157,7 +157,7 @@ export class ClusterNemesis extends FaultLoops {
     for (const ordinal of isolated) await this.#cluster.partition(ordinal);
     await this.sleep(durationMs);
     await this.#cluster.healPartitions();
-    this.note('network policies removed');
+    this.logEvent('network policies removed');
   }
 
   async #injectMembershipFault(random: SimRandom): Promise<void> {
@@ -183,7 +183,7 @@ export class ClusterNemesis extends FaultLoops {
     } else if (roll < 0.9) {
       this.recordFault('rolling restart', '');
       await this.#cluster.rollingRestart();
-      this.note('rolled out');
+      this.logEvent('rolled out');
     } else {
       const isDrain = chance(random, 0.5);
       if (isDrain) {
@@ -194,7 +194,7 @@ export class ClusterNemesis extends FaultLoops {
         this.recordFault('helm upgrade', `log level ${level}`);
         await this.#cluster.upgrade(`logging.level=${level}`);
       }
-      this.note(isDrain ? 'drained' : 'upgraded');
+      this.logEvent(isDrain ? 'drained' : 'upgraded');
     }
   }
 
@@ -205,7 +205,7 @@ export class ClusterNemesis extends FaultLoops {
       async () => {
         const victim = pick(random, [...this.#cluster.ordinals]);
         this.recordFault('lost volume', `of ${this.#cluster.podName(victim)}`);
-        await this.#cluster.loseVolume(victim);
+        await this.#cluster.wipeVolume(victim);
       },
     );
   }

@@ -2,11 +2,11 @@
  * Chaos scenarios that need Kubernetes or the DHT_TEST_NODE_* hooks (shell commands that control a machine). Each
  * scenario starts on a healthy cluster.
  */
-import { isCommandSet, until } from '../../deploy/kube/kube-client.ts';
+import { isCommandSet, pollUntil } from '../../deploy/kube/kube-client.ts';
 import { SCENARIOS } from './catalog.ts';
 import { KILL_METHOD_TEXT } from './cluster-kill.ts';
 import { ClusterNemesis } from './cluster-nemesis.ts';
-import { CLUSTER_CAPABILITIES, type ClusterRing } from './cluster-ring.ts';
+import { CLUSTER_CAPABILITIES, type KubernetesCluster } from './kubernetes-cluster.ts';
 import { formatKillStats, measureKill, type KillStats } from './kill-stats.ts';
 import { formatAvailability } from './oracle.ts';
 import { STRICT_LIMITS, type AvailabilityLimits, type ScenarioContext } from './scenario.ts';
@@ -18,7 +18,7 @@ export interface ClusterScenario {
   readonly replicas: number;
   /** The DHT_TEST_* hook variables that must be set. */
   readonly hooks: readonly string[];
-  readonly steps: (cluster: ClusterRing, context: ScenarioContext) => Promise<void>;
+  readonly steps: (cluster: KubernetesCluster, context: ScenarioContext) => Promise<void>;
 }
 
 const KILLS = 10;
@@ -42,11 +42,11 @@ function createKillScenario(count: number): ClusterScenario {
       const kills: KillStats[] = [];
       for (let i = 0; i < count; i++) {
         const ordinal = i % cluster.replicas;
-        context.note(`kill ${cluster.podName(ordinal)}`);
+        context.logAction(`kill ${cluster.podName(ordinal)}`);
         const stats = await measureKill(cluster, context.target, ordinal, context.enforcesTiming);
         kills.push(stats);
         const { method, detection, restartMs, recoveryMs, availability } = stats;
-        context.note(
+        context.logAction(
           `death confirmed after ${KILL_METHOD_TEXT[method]}; suspect after ${formatSeconds(detection.suspectMs)}, ` +
             `down after ${formatSeconds(detection.downMs)}, ready after ${(restartMs / 1000).toFixed(1)} s, fully ` +
             `replicated ${(recoveryMs / 1000).toFixed(1)} s later; ${formatAvailability(availability)}`,
@@ -72,19 +72,19 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 3,
     hooks: [],
     steps: async (cluster, context) => {
-      await context.observe(
+      await context.measureAvailability(
         'three pods deleted',
         async () => {
           for (const [ordinal, gracePeriodSeconds] of [
             [0, 0],
             [1, undefined],
           ] as const) {
-            context.note(`delete ${cluster.podName(ordinal)}${gracePeriodSeconds === 0 ? ' with grace 0' : ''}`);
+            context.logAction(`delete ${cluster.podName(ordinal)}${gracePeriodSeconds === 0 ? ' with grace 0' : ''}`);
             await cluster.deletePod(ordinal, gracePeriodSeconds);
             await cluster.waitUntilReady([ordinal], HEALTHY_TIMEOUT_MS);
             await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
           }
-          context.note(`evict ${cluster.podName(2)}`);
+          context.logAction(`evict ${cluster.podName(2)}`);
           if (!(await cluster.evict(2))) context.fail('the eviction was rejected');
           await cluster.waitUntilReady([2], HEALTHY_TIMEOUT_MS);
         },
@@ -99,10 +99,10 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 3,
     hooks: [],
     steps: async (cluster, context) => {
-      await context.observe(
+      await context.measureAvailability(
         'rollout restart',
         async () => {
-          context.note('rollout restart');
+          context.logAction('rollout restart');
           await cluster.rollingRestart();
         },
         STRICT_LIMITS,
@@ -117,10 +117,10 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     hooks: [],
     steps: async (cluster, context) => {
       for (const replicas of [5, 3]) {
-        await context.observe(
+        await context.measureAvailability(
           `scaling to ${replicas}`,
           async () => {
-            context.note(`scale to ${replicas}`);
+            context.logAction(`scale to ${replicas}`);
             await cluster.scale(replicas);
             await cluster.waitUntilHealthy(SCALE_IN_TIMEOUT_MS);
           },
@@ -136,7 +136,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 4,
     hooks: [],
     steps: async (cluster, context) => {
-      context.note('scale to three and delete the leaving pod with grace period 0');
+      context.logAction('scale to three and delete the leaving pod with grace period 0');
       await cluster.scale(3);
       await context.sleep(2_000);
       await cluster.deletePod(3, 0);
@@ -150,14 +150,14 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 3,
     hooks: [],
     steps: async (cluster, context) => {
-      context.note('scale to zero');
+      context.logAction('scale to zero');
       await cluster.scale(0);
-      await until(
+      await pollUntil(
         async () => (await cluster.client.listPods(cluster.release)).length === 0,
         SCALE_IN_TIMEOUT_MS,
         'all pods have terminated',
       );
-      context.note('scale to three');
+      context.logAction('scale to three');
       await cluster.scale(3);
       await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
@@ -169,10 +169,10 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 5,
     hooks: [],
     steps: async (cluster, context) => {
-      context.note('scale to three');
+      context.logAction('scale to three');
       await cluster.scale(3);
       await context.sleep(12_000);
-      context.note('scale to five');
+      context.logAction('scale to five');
       await cluster.scale(5);
       await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
@@ -184,11 +184,11 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 3,
     hooks: [],
     steps: async (cluster, context) => {
-      await context.observe(
+      await context.measureAvailability(
         'claim and pod deleted',
         async () => {
-          context.note(`claim and pod of ${cluster.podName(0)} deleted`);
-          await cluster.loseVolume(0);
+          context.logAction(`claim and pod of ${cluster.podName(0)} deleted`);
+          await cluster.wipeVolume(0);
           await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         },
         STRICT_LIMITS,
@@ -203,7 +203,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     hooks: [],
     steps: async (cluster, context) => {
       for (const isolatedOrdinals of [[2], [0, 1, 2]]) {
-        context.note(`isolate ${isolatedOrdinals.map((ordinal) => cluster.podName(ordinal)).join(', ')}`);
+        context.logAction(`isolate ${isolatedOrdinals.map((ordinal) => cluster.podName(ordinal)).join(', ')}`);
         for (const ordinal of isolatedOrdinals) await cluster.partition(ordinal);
         await context.sleep(20_000);
         await cluster.healPartitions();
@@ -219,7 +219,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 3,
     hooks: ['DHT_TEST_NODE_CUT', 'DHT_TEST_NODE_HEAL'],
     steps: async (cluster, context) => {
-      context.note(`${await cluster.disconnectHost(1)} is disconnected`);
+      context.logAction(`${await cluster.disconnectHost(1)} is disconnected`);
       await context.sleep(30_000);
       await cluster.restoreHosts();
       context.report(
@@ -234,7 +234,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 3,
     hooks: ['DHT_TEST_NODE_KILL', 'DHT_TEST_NODE_START'],
     steps: async (cluster, context) => {
-      context.note(`${await cluster.powerOffHost(1)} is powered off`);
+      context.logAction(`${await cluster.powerOffHost(1)} is powered off`);
       await context.sleep(30_000);
       await cluster.restoreHosts();
       context.report(
@@ -249,10 +249,10 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 3,
     hooks: [],
     steps: async (cluster, context) => {
-      await context.observe(
+      await context.measureAvailability(
         'drain',
         async () => {
-          context.note(`${await cluster.drainHost(0)} is drained`);
+          context.logAction(`${await cluster.drainHost(0)} is drained`);
           await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         },
         STRICT_LIMITS,
@@ -266,17 +266,17 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     replicas: 3,
     hooks: [],
     steps: async (cluster, context) => {
-      await context.observe(
+      await context.measureAvailability(
         'helm upgrade',
         async () => {
-          context.note('helm upgrade');
+          context.logAction('helm upgrade');
           await cluster.upgrade('logging.level=debug');
         },
         STRICT_LIMITS,
       );
-      context.note('helm uninstall');
+      context.logAction('helm uninstall');
       await cluster.uninstall();
-      context.note('helm install');
+      context.logAction('helm install');
       await cluster.install();
       await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     },
@@ -285,7 +285,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
 
 /** Scenarios from the local-process suite that also run unchanged on Kubernetes. */
 const SHARED_SCENARIOS: readonly ClusterScenario[] = SCENARIOS.filter(
-  ({ number, needs }) =>
+  ({ number, requiredCapabilities: needs }) =>
     !CLUSTER_SCENARIOS.some((kubernetesScenario) => kubernetesScenario.number === number) &&
     needs.every((capability) => CLUSTER_CAPABILITIES.has(capability)),
 ).map((scenario) => ({ ...scenario, hooks: [] }));
@@ -333,12 +333,12 @@ function createRandomScenario(minutes: number): ClusterScenario {
         context.random,
         { minReplicas: MIN_REPLICAS, maxReplicas: MAX_REPLICAS },
         (label) => {
-          context.note(label);
+          context.logAction(label);
         },
       );
       const run = nemesis.run();
       await Promise.race([context.sleep(minutes * 60_000), run]);
-      nemesis.end();
+      nemesis.stop();
       await run;
       // If two nodes were killed while leaving, some token ranges have no quorum until those nodes return.
       const isHealthy = await cluster.waitUntilHealthy(SELF_RECOVERY_TIMEOUT_MS).then(
@@ -346,7 +346,7 @@ function createRandomScenario(minutes: number): ClusterScenario {
         () => false,
       );
       if (!isHealthy) {
-        context.note(`scale to ${MAX_REPLICAS} to restore the nodes that were killed while leaving`);
+        context.logAction(`scale to ${MAX_REPLICAS} to restore the nodes that were killed while leaving`);
         await cluster.scale(MAX_REPLICAS);
       }
       context.report(`faults: ${[...nemesis.counts].map(([kind, count]) => `${kind} ${count}`).join(', ')}`);

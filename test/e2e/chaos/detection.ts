@@ -1,6 +1,6 @@
 /** Measures failure detection: the time until each peer marks a member as suspect, and then as down. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ChaosRing } from './chaos-ring.ts';
+import type { ChaosCluster } from './chaos-cluster.ts';
 import { quantile } from './probe.ts';
 
 const POLL_INTERVAL_MS = 40;
@@ -12,18 +12,18 @@ export interface Detection {
 
 export interface DetectionWatch {
   /** Starts the timer. */
-  begin(): void;
-  end(): Promise<Detection>;
+  start(): void;
+  stop(): Promise<Detection>;
 }
 
-export function watchDetection(cluster: ChaosRing, victimOrdinal: number, timeoutMs: number): DetectionWatch {
+export function watchDetection(cluster: ChaosCluster, victimOrdinal: number, timeoutMs: number): DetectionWatch {
   const suspectMs: number[] = [];
   const downMs: number[] = [];
   const name = cluster.nodes[victimOrdinal]?.name ?? '';
   let isStopped = false;
   let pollers: readonly Promise<void>[] = [];
   return {
-    begin: () => {
+    start: () => {
       const startedAt = performance.now();
       pollers = cluster.nodes
         .filter(({ ordinal }) => ordinal !== victimOrdinal)
@@ -44,7 +44,7 @@ export function watchDetection(cluster: ChaosRing, victimOrdinal: number, timeou
           }
         });
     },
-    end: async () => {
+    stop: async () => {
       isStopped = true;
       await Promise.all(pollers);
       return { suspectMs, downMs };

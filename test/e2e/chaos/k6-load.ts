@@ -8,11 +8,11 @@ import { once } from 'node:events';
 import { createWriteStream } from 'node:fs';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { CORRECTNESS } from '../../../loadtest/lib/thresholds.ts';
+import { CORRECTNESS_THRESHOLDS } from '../../../loadtest/lib/thresholds.ts';
 import { AcknowledgedWrites, PREPARED_LINE } from '../../../loadtest/lib/log-lines.ts';
 import type { Report } from '../../../loadtest/lib/report.ts';
 import { ROOT } from '../../deploy/chart/chart-files.ts';
-import { until } from '../../deploy/kube/kube-client.ts';
+import { pollUntil } from '../../deploy/kube/kube-client.ts';
 
 /** Longer than any scenario; k6 is interrupted when the scenario ends. */
 const DURATION_SECONDS = 6 * 3600;
@@ -57,7 +57,7 @@ export class K6Load {
     const k6 = new K6Load(options);
     const hasExited = (): boolean => (k6.#load.child.exitCode ?? k6.#load.child.signalCode) !== null;
     const isPrepared = async (): Promise<boolean> => (await k6.#readConsole()).includes(PREPARED_LINE);
-    await until(async () => hasExited() || (await isPrepared()), SETUP_TIMEOUT_MS, 'k6 has finished its setup');
+    await pollUntil(async () => hasExited() || (await isPrepared()), SETUP_TIMEOUT_MS, 'k6 has finished its setup');
     if (hasExited()) throw new Error(`k6 exited during setup; see ${k6.#resolvePath('during-chaos.log')}`);
     return k6;
   }
@@ -79,7 +79,7 @@ export class K6Load {
       return { violations: [`k6 wrote no report; see the logs in ${this.#options.directory}`], summary: [] };
 
     const getMetric = (name: string, field = 'count'): number => loadReport.metrics[name]?.[field] ?? 0;
-    const correctnessMetrics = Object.keys(CORRECTNESS);
+    const correctnessMetrics = Object.keys(CORRECTNESS_THRESHOLDS);
     // In the report file, `limits` lists the thresholds, `what` is the description and `isKept` means passed.
     const violations = [
       ...loadReport.limits.filter(({ what }) => correctnessMetrics.some((n) => what.startsWith(n))),
@@ -104,9 +104,9 @@ export class K6Load {
 
   async #verify(): Promise<Report | null> {
     const writes = new AcknowledgedWrites();
-    for (const line of await this.#readConsole()) writes.read(line);
+    for (const line of await this.#readConsole()) writes.consumeLine(line);
     const keysFile = this.#resolvePath('acknowledged.json');
-    await writeFile(keysFile, JSON.stringify(writes.all()));
+    await writeFile(keysFile, JSON.stringify(writes.listNewest()));
     await this.#spawn('verify', { KEYS_FILE: keysFile }).exited;
     return await this.#readReport('verify');
   }

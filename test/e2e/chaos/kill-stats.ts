@@ -3,9 +3,9 @@
  * replication after the restart.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { until } from '../../deploy/kube/kube-client.ts';
+import { pollUntil } from '../../deploy/kube/kube-client.ts';
 import type { KillMethod } from './cluster-kill.ts';
-import type { ClusterRing } from './cluster-ring.ts';
+import type { KubernetesCluster } from './kubernetes-cluster.ts';
 import { watchDetection, type Detection } from './detection.ts';
 import type { Target } from '../histories/target.ts';
 import { Probe, quantile, type Availability } from './probe.ts';
@@ -40,13 +40,13 @@ export interface KillStats {
  * @param enforcesTiming - If false, timeouts are relaxed and the availability probe is shorter and slower.
  */
 export async function measureKill(
-  cluster: ClusterRing,
+  cluster: KubernetesCluster,
   target: Target,
   ordinal: number,
   enforcesTiming: boolean,
 ): Promise<KillStats> {
   const detection = watchDetection(cluster, ordinal, RESTART_TIMEOUT_MS);
-  const probe = await Probe.begin(
+  const probe = await Probe.start(
     cluster.serviceUrl,
     target,
     enforcesTiming ? PROBES_PER_SECOND : LIGHT_PROBES_PER_SECOND,
@@ -70,27 +70,27 @@ export async function measureKill(
   try {
     await sleep(1_000);
     const kill = await cluster.sendKill(ordinal);
-    detection.begin();
+    detection.start();
     const [restartMs] = await Promise.all([cluster.waitUntilReady([ordinal], RESTART_TIMEOUT_MS), kill.confirm()]);
     const isRepaired = async (): Promise<boolean> =>
       (await isFullyReplicated(cluster)) && (await cluster.findHealthProblem()) === null;
-    const recoveryMs = await until(
+    const recoveryMs = await pollUntil(
       isRepaired,
       enforcesTiming ? HEALTHY_TIMEOUT_MS : RESTART_TIMEOUT_MS,
       'all objects are fully replicated',
     );
     recovery = { method: kill.method, restartMs, recoveryMs };
-    await detection.end();
+    await detection.stop();
     await sleep(Math.max(COOLDOWN_MS, enforcesTiming ? MIN_WINDOW_MS - (performance.now() - startedAt) : 0));
   } finally {
     isStopped = true;
-    measurements = await Promise.all([detection.end(), probe.end(), poller]);
+    measurements = await Promise.all([detection.stop(), probe.stop(), poller]);
   }
   const [detectionTimes, availability] = measurements;
   return { victim: cluster.podName(ordinal), ...recovery, detection: detectionTimes, availability, maxUnderReplicated };
 }
 
-async function isFullyReplicated(cluster: ClusterRing): Promise<boolean> {
+async function isFullyReplicated(cluster: KubernetesCluster): Promise<boolean> {
   const underReplicated = await Promise.all(cluster.nodes.map((node) => node.metric(UNDER_REPLICATED_METRIC)));
   return underReplicated.every((objects) => objects === 0);
 }

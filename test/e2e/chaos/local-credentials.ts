@@ -14,8 +14,8 @@ import {
   RENEWED_CERTIFICATE_KEY,
 } from '../../support/gateway-certificate.ts';
 import type { MockApi } from '../../support/mock-kubernetes-api.ts';
-import type { RealNode } from '../../support/real-ring.ts';
-import type { CertificateStep, SecretStep } from './chaos-ring.ts';
+import type { RealNode } from '../../support/real-cluster.ts';
+import type { CertificateStep, SecretStep } from './chaos-cluster.ts';
 
 export class LocalCredentials {
   readonly #directory: string;
@@ -78,7 +78,7 @@ export class LocalCredentials {
       'new-and-old': [newSecret, oldSecret],
       new: [newSecret],
     }[step];
-    this.#api.write({ secret: lines.join('\n') });
+    this.#api.updateSecret({ secret: lines.join('\n') });
     if (step === 'new') this.#rotation = null;
   }
 

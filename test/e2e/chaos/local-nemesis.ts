@@ -5,8 +5,8 @@
  */
 import { between, chance, pick, shuffled, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import { FaultLoops } from '../../support/fault-loops.ts';
-import type { LinkFault } from './chaos-ring.ts';
-import type { LocalRing } from './local-ring.ts';
+import type { LinkFault } from './chaos-cluster.ts';
+import type { LocalCluster } from './local-cluster.ts';
 
 /** The wipe is skipped if the cluster is not healthy within this time. */
 const HEALTHY_TIMEOUT_MS = 30_000;
@@ -16,12 +16,12 @@ const BLOCKED: LinkFault = { kind: 'blocked' };
 const RESET: LinkFault = { kind: 'reset' };
 
 export class LocalNemesis extends FaultLoops {
-  readonly #cluster: LocalRing;
+  readonly #cluster: LocalCluster;
   readonly #maxNodes: number;
   /** Ordinals of the nodes that are the target of an active fault. */
   readonly #targetedOrdinals = new Set<number>();
 
-  constructor(cluster: LocalRing, random: SimRandom, logEvent: (event: string) => void) {
+  constructor(cluster: LocalCluster, random: SimRandom, logEvent: (event: string) => void) {
     super(random, logEvent);
     this.#cluster = cluster;
     this.#maxNodes = cluster.replicas + 2;
@@ -67,7 +67,7 @@ export class LocalNemesis extends FaultLoops {
         for (const ordinal of victims) await this.#cluster.pause(ordinal);
         await this.sleep(between(random, 100, 8_000));
         for (const ordinal of victims) await this.#cluster.resume(ordinal);
-        this.note(`SIGCONT ${formatNodes(victims)}`);
+        this.logEvent(`SIGCONT ${formatNodes(victims)}`);
       }
     });
   }
@@ -116,7 +116,7 @@ export class LocalNemesis extends FaultLoops {
     }
     if (kind !== 'reset') await this.sleep(between(random, 300, 7_000));
     cluster.healLinks();
-    this.note('network healed');
+    this.logEvent('network healed');
   }
 
   async #injectMembershipFault(random: SimRandom): Promise<void> {
@@ -129,7 +129,7 @@ export class LocalNemesis extends FaultLoops {
         async () => {
           const victims = this.#pickNodes(random, 1);
           this.recordFault('disk wipe', formatNodes(victims));
-          await cluster.loseVolumes(victims, between(random, 0, 3_000));
+          await cluster.wipeVolumes(victims, between(random, 0, 3_000));
         },
       );
     } else if (roll < 0.7 || cluster.replicas >= this.#maxNodes) {
@@ -146,7 +146,7 @@ export class LocalNemesis extends FaultLoops {
   }
 
   readonly #logError = (error: Error): void => {
-    this.note(error.message);
+    this.logEvent(error.message);
   };
 }
 

@@ -1,5 +1,5 @@
 /** Starts a local cluster, runs one chaos scenario while checking invariants, and tears the cluster down. */
-import { LocalRing } from './local-ring.ts';
+import { LocalCluster } from './local-cluster.ts';
 import { runScenario, formatChaosError, type OracleOptions } from './oracle.ts';
 import type { ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
@@ -11,15 +11,15 @@ export async function runLocally(
   options: OracleOptions,
   environment: Readonly<Record<string, string>> = {},
 ): Promise<ScenarioResult> {
-  const cluster = await LocalRing.create({
+  const cluster = await LocalCluster.create({
     replicas: scenario.replicas,
     environment,
-    hasOwnVolumes: scenario.needs.includes('full-disk') && process.getuid?.() === 0,
-    hasCertificate: scenario.needs.includes('certificate'),
+    hasOwnVolumes: scenario.requiredCapabilities.includes('full-disk') && process.getuid?.() === 0,
+    hasCertificate: scenario.requiredCapabilities.includes('certificate'),
     ...(scenario.allowedExitCodes !== undefined && { allowedExitCodes: scenario.allowedExitCodes }),
   });
   try {
-    const missingCapability = scenario.needs.find((capability) => !cluster.capabilities.has(capability));
+    const missingCapability = scenario.requiredCapabilities.find((capability) => !cluster.capabilities.has(capability));
     if (missingCapability !== undefined) {
       await cluster.stop(false);
       return { kind: 'skipped', scenario: scenario.name, reason: cluster.explainUnsupported(missingCapability) };

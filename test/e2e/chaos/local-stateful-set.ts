@@ -5,8 +5,8 @@
  * `isOrdered` selects the OrderedReady pod management policy instead of Parallel.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RealNode } from '../../support/real-ring.ts';
-import { until } from '../../support/real-ring.ts';
+import type { RealNode } from '../../support/real-cluster.ts';
+import { waitUntil } from '../../support/real-cluster.ts';
 
 export interface StatefulSetOptions {
   readonly isOrdered: boolean;
@@ -28,7 +28,7 @@ export interface Pod {
   isLeaving: boolean;
   /** Earliest time of the next start, on the `performance.now()` clock. */
   startAt: number;
-  starts: number;
+  startCount: number;
 }
 
 const RECONCILE_INTERVAL_MS = 50;
@@ -100,15 +100,15 @@ export class LocalStatefulSet {
   async rollingRestart(readyTimeoutMs: number): Promise<void> {
     for (let ordinal = this.#replicas - 1; ordinal >= 0; ordinal--) {
       const pod = this.pod(ordinal);
-      await until(
+      await waitUntil(
         () => Promise.resolve(this.pods.slice(0, this.#replicas).every(({ isReady }) => isReady)),
         readyTimeoutMs,
         'all pods are ready before the next restart',
       );
-      const { starts } = pod;
+      const { startCount: starts } = pod;
       await this.terminate(pod);
-      await until(
-        () => Promise.resolve(pod.isReady && pod.starts > starts),
+      await waitUntil(
+        () => Promise.resolve(pod.isReady && pod.startCount > starts),
         readyTimeoutMs,
         `${pod.node.name} is ready again`,
       );
@@ -139,7 +139,7 @@ export class LocalStatefulSet {
         isKilled: false,
         isLeaving: false,
         startAt: 0,
-        starts: 0,
+        startCount: 0,
       });
     }
     for (const pod of this.pods) {
@@ -158,7 +158,7 @@ export class LocalStatefulSet {
     const { node } = pod;
     pod.isKilled = false;
     pod.isTerminating = false;
-    pod.starts += 1;
+    pod.startCount += 1;
     this.#options.start(node);
     const { process: child } = node;
     void node.exited.then((code) => {
@@ -181,7 +181,7 @@ export class LocalStatefulSet {
     await Promise.all(
       this.pods.map(async (pod) => {
         if (!pod.node.isRunning) return;
-        const { starts } = pod;
+        const { startCount: starts } = pod;
         const isProbeOk = await fetch(`${pod.node.adminUrl}/readyz`, {
           signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
         }).then(
@@ -191,7 +191,7 @@ export class LocalStatefulSet {
           },
           () => false,
         );
-        pod.isReady = isProbeOk && pod.node.isRunning && pod.starts === starts;
+        pod.isReady = isProbeOk && pod.node.isRunning && pod.startCount === starts;
       }),
     );
   }

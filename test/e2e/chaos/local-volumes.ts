@@ -5,7 +5,7 @@ import { execFile } from 'node:child_process';
 import { mkdir, readdir, rm, stat, truncate, unlink, open } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import type { CorruptionKind } from './chaos-ring.ts';
+import type { CorruptionKind } from './chaos-cluster.ts';
 
 const run = promisify(execFile);
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { APIS, type Api } from '../histories/target.ts';
-import { BuggyRing, type InjectedBug } from './buggy-ring.ts';
+import { BuggyCluster, type InjectedBug } from './buggy-cluster.ts';
 import { runScenario, type OracleResult } from './oracle.ts';
 import { renderChaosReport } from './report.ts';
 import { STRICT_LIMITS, type Scenario } from './scenario.ts';
@@ -13,9 +13,9 @@ const NO_FAULTS: Scenario = {
   name: 'no-faults',
   description: 'no faults',
   replicas: 3,
-  needs: [],
+  requiredCapabilities: [],
   steps: async (_cluster, context) => {
-    await context.observe('nothing', () => context.sleep(100), STRICT_LIMITS);
+    await context.measureAvailability('nothing', () => context.sleep(100), STRICT_LIMITS);
   },
 };
 const TEST_TIMEOUT_MS = 60_000;
@@ -29,7 +29,7 @@ afterEach(() => {
 });
 
 async function runOracle(api: Api, bug: InjectedBug | null): Promise<OracleResult> {
-  const cluster = await BuggyRing.start(bug);
+  const cluster = await BuggyCluster.start(bug);
   try {
     return await runScenario(cluster, NO_FAULTS, {
       api,

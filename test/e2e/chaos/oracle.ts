@@ -15,9 +15,9 @@ import { describeOperations, HistoryRecorder } from '../histories/history-file.t
 import type { ClientDeps } from '../histories/register-client.ts';
 import { prepareTarget, type Api, type Target } from '../histories/target.ts';
 import { OutcomeStats, runWorkload } from '../histories/workload.ts';
-import type { ChaosRing } from './chaos-ring.ts';
+import type { ChaosCluster } from './chaos-cluster.ts';
 import { Probe, type Availability } from './probe.ts';
-import { RingMonitor } from './ring-monitor.ts';
+import { ClusterMonitor } from './cluster-monitor.ts';
 import { LOOSE_LIMITS, type AvailabilityLimits, type Scenario, type ScenarioContext } from './scenario.ts';
 
 export interface OracleOptions {
@@ -80,7 +80,7 @@ const PROBE_MARGIN_MS = 500;
 const OPEN_FILES_SLACK = 64;
 
 export async function runScenario(
-  cluster: ChaosRing,
+  cluster: ChaosCluster,
   scenario: Scenario,
   options: OracleOptions,
 ): Promise<OracleResult> {
@@ -108,7 +108,7 @@ export async function runScenario(
   };
   let endpoints = cluster.nodes;
   // After scaling to zero, clients keep using the last known endpoints.
-  const getEndpoints = (): ChaosRing['nodes'] => (endpoints = cluster.nodes.length > 0 ? cluster.nodes : endpoints);
+  const getEndpoints = (): ChaosCluster['nodes'] => (endpoints = cluster.nodes.length > 0 ? cluster.nodes : endpoints);
   const deps: ClientDeps = {
     target,
     history,
@@ -134,7 +134,7 @@ export async function runScenario(
     reportViolation,
     options.enforcesTiming ?? true,
   );
-  const monitor = new RingMonitor(cluster);
+  const monitor = new ClusterMonitor(cluster);
   const filesBefore = await cluster.countOpenFiles();
   let isStopped = false;
   let operationCount: number;
@@ -172,7 +172,7 @@ export async function runScenario(
     operationCount = ok + failed + unknown;
     summary.push(
       `${operationCount} recorded operations: ${ok} ok, ${failed} failed, ${unknown} unknown; longest ` +
-        `unavailability of a key ${(outcomes.longestMs / 1000).toFixed(1)} s`,
+        `unavailability of a key ${(outcomes.longestOutageMs / 1000).toFixed(1)} s`,
       `API ${target.api}, ${describeOperations(history.lines)}`,
     );
     try {
@@ -209,7 +209,7 @@ export async function runScenario(
   } finally {
     isStopped = true;
     clearInterval(progressTimer);
-    await monitor.end();
+    await monitor.stop();
     await history.close();
   }
   for (const text of [...monitor.violations, ...cluster.unexpectedExits, ...(await cluster.findFatalLogLines())])
@@ -233,7 +233,7 @@ export async function runScenario(
 }
 
 function createContext(
-  cluster: ChaosRing,
+  cluster: ChaosCluster,
   target: Target,
   random: SimRandom,
   logAction: (text: string) => void,
@@ -249,21 +249,21 @@ function createContext(
   return {
     target,
     random,
-    note: logAction,
+    logAction,
     report,
     fail: reportViolation,
     reportLimitExceeded,
     enforcesTiming,
     sleep,
-    observe: async (text, action, limits = LOOSE_LIMITS) => {
-      const probe = await Probe.begin(cluster.serviceUrl, target, PROBES_PER_SECOND);
+    measureAvailability: async (text, action, limits = LOOSE_LIMITS) => {
+      const probe = await Probe.start(cluster.serviceUrl, target, PROBES_PER_SECOND);
       await sleep(PROBE_MARGIN_MS);
       let stats: Availability;
       try {
         await action();
         await sleep(PROBE_MARGIN_MS);
       } finally {
-        stats = await probe.end();
+        stats = await probe.stop();
       }
       report(`${text}: ${formatAvailability(stats)}`);
       checkAvailability(text, stats, limits, reportLimitExceeded);
@@ -286,7 +286,7 @@ function checkAvailability(
 
 /** Detects file descriptor leaks in the processes that ran throughout the scenario. */
 async function checkOpenFiles(
-  cluster: ChaosRing,
+  cluster: ChaosCluster,
   before: ReadonlyMap<string, number>,
   reportViolation: (text: string) => void,
 ): Promise<void> {
@@ -297,7 +297,14 @@ async function checkOpenFiles(
   }
 }
 
-export function formatAvailability({ requests, failed, longestOutageMs, median, p99, reasons }: Availability): string {
+export function formatAvailability({
+  requests,
+  failed,
+  longestOutageMs,
+  medianMs: median,
+  p99Ms: p99,
+  failureCountsByReason: reasons,
+}: Availability): string {
   const causes = [...reasons].map(([reason, count]) => `${reason} ${count}`).join(', ');
   return (
     `${failed} of ${requests} requests failed (${((100 * failed) / Math.max(1, requests)).toFixed(2)} ` +

@@ -50,7 +50,7 @@ test('a link forwards bytes in both directions', async () => {
   const socket = dial();
   socket.write('hello');
   expect(await readReply(socket)).toBe('hello');
-  expect(links.connections).toBe(1);
+  expect(links.connectionCount).toBe(1);
   socket.end('bye');
   expect(await readReply(socket)).toBe('bye');
   await once(socket, 'end');
@@ -80,7 +80,7 @@ test.each([
   // Open three more connections, which gives the proxy enough time to forward the byte if the link were open.
   for (let i = 2; i <= 4; i++) {
     dial().write('x');
-    while (links.connections < i) await nextTick();
+    while (links.connectionCount < i) await nextTick();
   }
   expect(isDelivered).toBe(false);
   links.openAll();

@@ -37,7 +37,7 @@ export class PeerLinks {
   /** The destination port of each node's proxy. */
   readonly #targetPorts: number[] = [];
   readonly #identifyDialer: (address: string) => number | null;
-  connections = 0;
+  connectionCount = 0;
 
   /** @param identifyDialer - Maps a source address to its node, or to null if unknown. */
   constructor(identifyDialer: (address: string) => number | null) {
@@ -91,7 +91,7 @@ export class PeerLinks {
 
   #accept(dialer: Socket, to: number): void {
     const from = this.#identifyDialer(dialer.remoteAddress ?? '') ?? UNKNOWN_NODE;
-    this.connections += 1;
+    this.connectionCount += 1;
     if (this.#getState(from, to).kind === 'reset' || this.#getState(to, from).kind === 'reset') {
       dialer.resetAndDestroy();
       return;

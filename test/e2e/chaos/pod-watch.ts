@@ -46,7 +46,7 @@ export class PodWatch {
   }
 
   /** @param directory - Where the logs are saved. */
-  static async begin(client: KubeClient, releaseName: string, directory: string): Promise<PodWatch> {
+  static async start(client: KubeClient, releaseName: string, directory: string): Promise<PodWatch> {
     await mkdir(directory, { recursive: true });
     return new PodWatch(client, releaseName, directory);
   }
@@ -61,7 +61,7 @@ export class PodWatch {
       .map(({ text }) => text);
   }
 
-  async end(): Promise<void> {
+  async stop(): Promise<void> {
     this.#isRunning = false;
     await this.#loop;
   }

@@ -16,9 +16,9 @@ export interface Availability {
   /** The longest time between two successful requests that had only failed requests between them. */
   readonly longestOutageMs: number;
   /** Latency of successful requests, in milliseconds. */
-  readonly median: number;
-  readonly p99: number;
-  readonly reasons: ReadonlyMap<string, number>;
+  readonly medianMs: number;
+  readonly p99Ms: number;
+  readonly failureCountsByReason: ReadonlyMap<string, number>;
 }
 
 const PRELOAD_CONCURRENCY = 8;
@@ -55,7 +55,7 @@ export class Probe {
   }
 
   /** Preloads every key, so that any 404 counts as a failure, and starts the probe. */
-  static async begin(url: string, target: Target, perSecond: number): Promise<Probe> {
+  static async start(url: string, target: Target, perSecond: number): Promise<Probe> {
     const putKey = (i: number): Promise<string | null> => sendOnce(buildRequest('PUT', url, target, i));
     let next = 0;
     const deadline = performance.now() + PRELOAD_TIMEOUT_MS;
@@ -71,7 +71,7 @@ export class Probe {
     return new Probe(url, target, perSecond);
   }
 
-  async end(): Promise<Availability> {
+  async stop(): Promise<Availability> {
     clearInterval(this.#timer);
     await Promise.all(this.#inFlight);
     return computeAvailability(this.#samples);
@@ -110,9 +110,9 @@ export function computeAvailability(samples: readonly Sample[]): Availability {
     requests: sortedSamples.length,
     failed: sortedSamples.length - latenciesMs.length,
     longestOutageMs,
-    median: quantile(latenciesMs, 0.5),
-    p99: quantile(latenciesMs, 0.99),
-    reasons,
+    medianMs: quantile(latenciesMs, 0.5),
+    p99Ms: quantile(latenciesMs, 0.99),
+    failureCountsByReason: reasons,
   };
 }
 

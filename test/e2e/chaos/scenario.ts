@@ -5,7 +5,7 @@
 import type { Availability } from './probe.ts';
 import type { Api, Target } from '../histories/target.ts';
 import type { SimRandom } from '../../simulation/harness/sim-random.ts';
-import type { Capability, ChaosRing } from './chaos-ring.ts';
+import type { Capability, ChaosCluster } from './chaos-cluster.ts';
 
 export interface ScenarioContext {
   /** The API and credentials of this run. */
@@ -14,7 +14,7 @@ export interface ScenarioContext {
   /** Whether `reportLimitExceeded` fails the run. */
   readonly enforcesTiming: boolean;
   /** Adds an action to the timeline. */
-  note(text: string): void;
+  logAction(text: string): void;
   /** Adds a measurement to the report. */
   report(text: string): void;
   /** Records a violation. */
@@ -22,7 +22,7 @@ export interface ScenarioContext {
   /** Records an exceeded timing or availability limit. It is a violation only if `enforcesTiming` is set. */
   reportLimitExceeded(text: string): void;
   /** Runs the availability probe during `action`, reports its statistics and checks them against `limits`. */
-  observe(text: string, action: () => Promise<void>, limits?: AvailabilityLimits): Promise<Availability>;
+  measureAvailability(text: string, action: () => Promise<void>, limits?: AvailabilityLimits): Promise<Availability>;
   sleep(ms: number): Promise<void>;
 }
 
@@ -44,12 +44,12 @@ export interface Scenario {
   readonly name: string;
   readonly description: string;
   readonly replicas: number;
-  readonly needs: readonly Capability[];
+  readonly requiredCapabilities: readonly Capability[];
   /** Set if the scenario works with only one API. */
   readonly api?: Api;
   /** Whether the scenario belongs to the short set that CI runs. */
   readonly isShort?: boolean;
   /** Exit codes that the scenario may cause. For example, a decommissioned node exits with 0. */
   readonly allowedExitCodes?: readonly number[];
-  readonly steps: (cluster: ChaosRing, context: ScenarioContext) => Promise<void>;
+  readonly steps: (cluster: ChaosCluster, context: ScenarioContext) => Promise<void>;
 }

@@ -19,23 +19,23 @@ export const REPEATED_KILLS: Scenario = {
   name: 'repeated-kills',
   description: 'kills a node ten times and measures detection, availability and time to full replication',
   replicas: 3,
-  needs: [],
+  requiredCapabilities: [],
   steps: async (cluster, context) => {
     const suspectMs: number[] = [];
     const downMs: number[] = [];
     const recoveryMs: number[] = [];
-    await context.observe(
+    await context.measureAvailability(
       'ten kills',
       async () => {
         for (let i = 0; i < KILL_COUNT; i++) {
           const victim = i % cluster.replicas;
           const detection = watchDetection(cluster, victim, HEALTHY_TIMEOUT_MS);
-          context.note(`SIGKILL of node ${victim}`);
-          detection.begin();
+          context.logAction(`SIGKILL of node ${victim}`);
+          detection.start();
           await cluster.kill([victim], DOWN_MS);
           await cluster.waitUntilReady([victim], READY_TIMEOUT_MS);
           recoveryMs.push(await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS));
-          const detectionTimes = await detection.end();
+          const detectionTimes = await detection.stop();
           suspectMs.push(...detectionTimes.suspectMs);
           downMs.push(...detectionTimes.downMs);
           await context.sleep(KILL_INTERVAL_MS);
@@ -65,26 +65,26 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     name: 'kill-pod',
     description: 'kills one node of three; the failure is detected, no data is lost, and the node keeps its ID',
     replicas: 3,
-    needs: [],
+    requiredCapabilities: [],
     isShort: true,
     steps: async (cluster, context) => {
-      const victim = context.random.below(3);
+      const victim = context.random.intBelow(3);
       const before = await cluster.nodes[victim]?.view();
       const detection = watchDetection(cluster, victim, HEALTHY_TIMEOUT_MS);
-      await context.observe(
+      await context.measureAvailability(
         'one of three killed',
         async () => {
-          context.note(`SIGKILL of node ${victim}`);
-          detection.begin();
+          context.logAction(`SIGKILL of node ${victim}`);
+          detection.start();
           await cluster.kill([victim], DOWN_MS);
           await cluster.waitUntilReady([victim], READY_TIMEOUT_MS);
-          context.note(`node ${victim} is ready`);
+          context.logAction(`node ${victim} is ready`);
           const recoveryMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
           context.report(`fully replicated ${(recoveryMs / 1000).toFixed(1)} s after the restart`);
         },
         LOOSE_LIMITS,
       );
-      const detectionTimes = await detection.end();
+      const detectionTimes = await detection.stop();
       context.report(formatDetection(detectionTimes));
       if (detectionTimes.suspectMs.length === 0) context.reportLimitExceeded('no peer detected the failure');
       // MAX_DETECTION_MS assumes an idle machine, so this scenario allows three times as long.
@@ -100,19 +100,19 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     name: 'restart-node',
     description: 'restarts a node with SIGTERM; the membership does not change',
     replicas: 3,
-    needs: [],
+    requiredCapabilities: [],
     isShort: true,
     steps: async (cluster, context) => {
       const before = await cluster.nodes[0]?.ring();
       const detection = watchDetection(cluster, 1, HEALTHY_TIMEOUT_MS);
-      await context.observe('one of three restarted', async () => {
-        context.note('SIGTERM of node 1');
-        detection.begin();
+      await context.measureAvailability('one of three restarted', async () => {
+        context.logAction('SIGTERM of node 1');
+        detection.start();
         await cluster.restart(1);
         await cluster.waitUntilReady([1], READY_TIMEOUT_MS);
-        context.note('node 1 is ready');
+        context.logAction('node 1 is ready');
       });
-      const detectionTimes = await detection.end();
+      const detectionTimes = await detection.stop();
       context.report(formatDetection(detectionTimes));
       const after = await cluster.nodes[0]?.ring();
       if (after?.members.some(({ nodeId }) => before?.members.every((member) => member.nodeId !== nodeId)) !== false)
@@ -124,9 +124,9 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     name: 'kill-majority',
     description: 'kills two nodes of three; writes fail promptly with 503, and no data is lost',
     replicas: 3,
-    needs: ['delayed-restart'],
+    requiredCapabilities: ['delayed-restart'],
     steps: async (cluster, context) => {
-      context.note('SIGKILL of nodes 1 and 2');
+      context.logAction('SIGKILL of nodes 1 and 2');
       const downMs = 15_000;
       const killedAt = performance.now();
       await cluster.kill([1, 2], downMs);
@@ -155,11 +155,11 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     name: 'kill-all',
     description: 'kills all nodes at once; the same cluster is ready within a minute with all its data',
     replicas: 3,
-    needs: [],
+    requiredCapabilities: [],
     isShort: true,
     steps: async (cluster, context) => {
       await context.sleep(1_500);
-      context.note('SIGKILL of all nodes');
+      context.logAction('SIGKILL of all nodes');
       await cluster.kill([0, 1, 2]);
       const readyMs = await cluster.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
       context.report(`all ready ${(readyMs / 1000).toFixed(1)} s after the kill`);
@@ -172,18 +172,18 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     name: 'rolling-restart',
     description: 'restarts the nodes one at a time under load; at most one is unavailable at any time',
     replicas: 3,
-    needs: [],
+    requiredCapabilities: [],
     isShort: true,
     steps: async (cluster, context) => {
-      await context.observe('rolling restart', async () => {
-        context.note('rolling restart');
+      await context.measureAvailability('rolling restart', async () => {
+        context.logAction('rolling restart');
         let minReady = cluster.replicas;
         const timer = setInterval(() => {
           minReady = Math.min(minReady, cluster.nodes.filter(({ isReady }) => isReady).length);
         }, 20);
         await cluster.rollingRestart();
         clearInterval(timer);
-        context.note('all nodes restarted');
+        context.logAction('all nodes restarted');
         if (minReady < cluster.replicas - 1)
           context.reportLimitExceeded(`the number of ready nodes dropped to ${minReady}`);
       });

@@ -1,6 +1,6 @@
 /** Scenarios 16 to 26: network, process, disk and clock faults, and evictions. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ChaosRing } from './chaos-ring.ts';
+import type { ChaosCluster } from './chaos-cluster.ts';
 import { NO_LIMITS, type Scenario } from './scenario.ts';
 
 const READY_TIMEOUT_MS = 300_000;
@@ -18,13 +18,13 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     name: 'swapped-addresses',
     description: 'swaps the addresses of two nodes; peers do not confuse their identities',
     replicas: 3,
-    needs: ['swap-addresses'],
+    requiredCapabilities: ['swap-addresses'],
     steps: async (cluster, context) => {
       const nodeIdsBefore = await listNodeIds(cluster);
-      context.note('the addresses of nodes 1 and 2 are swapped');
+      context.logAction('the addresses of nodes 1 and 2 are swapped');
       await cluster.swapAddresses(1, 2);
       await context.sleep(8_000);
-      context.note('addresses restored');
+      context.logAction('addresses restored');
       await cluster.heal();
       await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       if ((await listNodeIds(cluster)) !== nodeIdsBefore) context.fail('a node ID changed');
@@ -37,13 +37,13 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
       "puts a node from another cluster at a member's address; peers reject that node and the membership does " +
       'not change',
     replicas: 3,
-    needs: ['foreign-node'],
+    requiredCapabilities: ['foreign-node'],
     isShort: true,
     steps: async (cluster, context) => {
       const nodeIdsBefore = await listNodeIds(cluster);
       const rejectionsBefore = await countRejectedHandshakes(cluster);
-      context.note('node 2 is replaced by a node of another cluster');
-      await cluster.impersonate(2);
+      context.logAction('node 2 is replaced by a node of another cluster');
+      await cluster.replaceWithForeignNode(2);
       await context.sleep(FOREIGN_NODE_MIN_RUN_MS);
       let rejections = (await countRejectedHandshakes(cluster)) - rejectionsBefore;
       for (
@@ -58,7 +58,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
         const view = await node.ring();
         if (view.members.length !== 3) context.fail(`${node.name} sees ${view.members.length} members`);
       }
-      context.note('the foreign node is stopped');
+      context.logAction('the foreign node is stopped');
       await cluster.heal();
       await cluster.waitUntilReady([0, 1, 2], READY_TIMEOUT_MS);
       await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
@@ -71,7 +71,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     description:
       'minority, complete and one-way partitions; a minority acknowledges no writes, and the cluster reconverges',
     replicas: 3,
-    needs: ['links'],
+    requiredCapabilities: ['links'],
     isShort: true,
     steps: async (cluster, context) => {
       const partitions: readonly (readonly [string, readonly (readonly [readonly number[], readonly number[]])[]])[] = [
@@ -94,7 +94,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
         ['inbound traffic to node 1 blocked', [[[0, 2], [1]]]],
       ];
       for (const [kind, links] of partitions) {
-        context.note(`partition: ${kind}`);
+        context.logAction(`partition: ${kind}`);
         for (const [from, to] of links) await cluster.setLinkFault(from, to, BLOCKED);
         await context.sleep(1_000);
         const isolatedOrdinal = kind === 'inbound traffic to node 1 blocked' ? 1 : 2;
@@ -107,7 +107,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
         if (response.status < 500) context.fail(`an isolated node returned ${response.status} for a PUT`);
         await context.sleep(2_000);
         await cluster.heal();
-        context.note('partition healed');
+        context.logAction('partition healed');
         const ms = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         if (ms > 30_000) context.reportLimitExceeded(`${kind}: convergence took ${ms.toFixed(0)} ms`);
         context.report(`${kind}: converged ${(ms / 1000).toFixed(1)} s after healing`);
@@ -121,14 +121,14 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
       'pauses a process for one second, then for one minute; the long pause is detected, and the node keeps its ' +
       'ID',
     replicas: 3,
-    needs: ['pause'],
+    requiredCapabilities: ['pause'],
     steps: async (cluster, context) => {
       const nodeIdsBefore = await listNodeIds(cluster);
       for (const ms of [1_000, 60_000]) {
-        await context.observe(
+        await context.measureAvailability(
           `a pause of ${ms / 1000} s`,
           async () => {
-            context.note(`SIGSTOP of node 1 for ${ms / 1000} s`);
+            context.logAction(`SIGSTOP of node 1 for ${ms / 1000} s`);
             await cluster.pause(1);
             await context.sleep(ms);
             const liveness = (await cluster.nodes[0]?.ring())?.members.find(
@@ -151,12 +151,12 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     name: 'slow-node',
     description: "blocks one node's event loop 90% of the time; no healthy node is marked down",
     replicas: 3,
-    needs: ['slow'],
+    requiredCapabilities: ['slow'],
     steps: async (cluster, context) => {
-      await context.observe(
+      await context.measureAvailability(
         'a slow node',
         async () => {
-          context.note('node 2 is busy');
+          context.logAction('node 2 is busy');
           await cluster.slowDown(2, 0.9);
           const deadline = performance.now() + 15_000;
           let falsePositives = 0;
@@ -181,9 +181,9 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     name: 'full-disk',
     description: "fills one node's volume; the node becomes read-only, loses no data and recovers automatically",
     replicas: 3,
-    needs: ['full-disk'],
+    requiredCapabilities: ['full-disk'],
     steps: async (cluster, context) => {
-      context.note('the volume of node 1 is full');
+      context.logAction('the volume of node 1 is full');
       await cluster.fillDisk(1);
       await context.sleep(8_000);
       const view = await cluster.nodes[1]?.view();
@@ -197,7 +197,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
       });
       await response.arrayBuffer();
       context.report(`a PUT through the node returned ${response.status}`);
-      context.note('space freed');
+      context.logAction('space freed');
       await cluster.freeDisk(1);
       const ms = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       context.report(`healthy ${(ms / 1000).toFixed(1)} s after freeing space`);
@@ -208,14 +208,14 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     name: 'corrupt-files',
     description: 'corrupts or deletes the body files and log of one node; all data is repaired from peers',
     replicas: 3,
-    needs: ['corruption'],
+    requiredCapabilities: ['corruption'],
     isShort: true,
     allowedExitCodes: [1],
     steps: async (cluster, context) => {
       for (let i = 0; i < 4; i++) await putFixture(cluster, `fixture/${i}`);
       for (const kind of ['bodies', 'missing-body', 'log-tail', 'log'] as const) {
         const fileCount = await cluster.corruptFiles(2, kind);
-        context.note(`node 2 is killed; corruption "${kind}" applied to ${fileCount} files`);
+        context.logAction(`node 2 is killed; corruption "${kind}" applied to ${fileCount} files`);
         if (fileCount === 0) context.fail(`${kind}: no files to corrupt`);
         await cluster.waitUntilReady([2], READY_TIMEOUT_MS);
         const ms = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
@@ -238,20 +238,20 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     name: 'clock',
     description: 'skews two wall clocks by an hour in opposite directions; timeouts and ordering are unaffected',
     replicas: 3,
-    needs: ['clock'],
+    requiredCapabilities: ['clock'],
     // A node whose clock is more than 15 minutes off must reject signed requests (RequestTimeTooSkewed).
     api: 'v1',
     steps: async (cluster, context) => {
-      await context.observe('one hour of clock skew', async () => {
-        context.note('node 0 is an hour ahead, node 1 an hour behind');
+      await context.measureAvailability('one hour of clock skew', async () => {
+        context.logAction('node 0 is an hour ahead, node 1 an hour behind');
         await cluster.shiftClock(0, 3_600_000);
         await cluster.shiftClock(1, -3_600_000);
         await context.sleep(5_000);
-        context.note('SIGKILL of node 0');
+        context.logAction('SIGKILL of node 0');
         await cluster.kill([0]);
         await cluster.waitUntilReady([0], READY_TIMEOUT_MS);
         await context.sleep(2_000);
-        context.note('clocks restored');
+        context.logAction('clocks restored');
         await cluster.shiftClock(0, 0);
         await cluster.shiftClock(1, 0);
         await context.sleep(3_000);
@@ -268,16 +268,16 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     name: 'drain',
     description: 'evicts each pod in turn; the disruption budget allows one eviction at a time',
     replicas: 3,
-    needs: ['evict'],
+    requiredCapabilities: ['evict'],
     steps: async (cluster, context) => {
-      await context.observe('a drain', async () => {
+      await context.measureAvailability('a drain', async () => {
         let rejectedEvictions = 0;
         for (const ordinal of [0, 1, 2]) {
           while (!(await cluster.evict(ordinal))) {
             rejectedEvictions += 1;
             await context.sleep(250);
           }
-          context.note(`node ${ordinal} is evicted`);
+          context.logAction(`node ${ordinal} is evicted`);
           await context.sleep(100);
           if (await cluster.evict((ordinal + 1) % 3)) context.fail('a second concurrent eviction was allowed');
         }
@@ -288,13 +288,13 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-async function listNodeIds(cluster: ChaosRing): Promise<string> {
+async function listNodeIds(cluster: ChaosCluster): Promise<string> {
   return (await Promise.all(cluster.nodes.map(async (node) => `${node.name} ${(await node.view()).nodeId}`))).join(
     ', ',
   );
 }
 
-async function countRejectedHandshakes(cluster: ChaosRing): Promise<number> {
+async function countRejectedHandshakes(cluster: ChaosCluster): Promise<number> {
   const counts = await Promise.all(
     cluster.nodes.slice(0, 2).map((node) => node.metric('dht_peer_handshake_failures_total')),
   );
@@ -303,7 +303,7 @@ async function countRejectedHandshakes(cluster: ChaosRing): Promise<number> {
 
 const createFixture = (name: string): Buffer => Buffer.alloc(FIXTURE_BYTES, `${name} `);
 
-async function putFixture(cluster: ChaosRing, name: string): Promise<void> {
+async function putFixture(cluster: ChaosCluster, name: string): Promise<void> {
   const { status } = await fetchWithRetry(`${cluster.serviceUrl}/v1/objects/${name}`, 'PUT', createFixture(name));
   if (status > 201) throw new Error(`PUT ${name}: ${status}`);
 }

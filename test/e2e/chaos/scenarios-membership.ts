@@ -1,7 +1,7 @@
 /** Chaos scenarios for scaling, bootstrap, volume loss and Kubernetes API failures. */
 import type { RingView } from '../../../src/node/status/node-service.ts';
-import { until } from '../../support/real-ring.ts';
-import type { ChaosRing } from './chaos-ring.ts';
+import { waitUntil } from '../../support/real-cluster.ts';
+import type { ChaosCluster } from './chaos-cluster.ts';
 import { LOOSE_LIMITS, type Scenario, type ScenarioContext } from './scenario.ts';
 
 const READY_TIMEOUT_MS = 300_000;
@@ -24,7 +24,7 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     name: 'scale-out',
     description: 'scales from three to five under load; ownership stays balanced',
     replicas: 3,
-    needs: [],
+    requiredCapabilities: [],
     steps: async (cluster, context) => {
       await context.sleep(PRELOAD_MS);
       const before = await sumTransferredBytes(cluster);
@@ -52,7 +52,7 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
       'scales from five to three in one step; both nodes leave within the grace period and no token range loses ' +
       'quorum',
     replicas: 5,
-    needs: [],
+    requiredCapabilities: [],
     isShort: true,
     steps: async (cluster, context) => {
       await scaleTo(cluster, context, 3);
@@ -65,14 +65,14 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
       'kills a scaled-in node, once while it is leaving and once before it starts to leave; both times the ' +
       'cluster becomes healthy with three nodes',
     replicas: 4,
-    needs: ['delayed-restart'],
+    requiredCapabilities: ['delayed-restart'],
     allowedExitCodes: [0],
     steps: async (cluster, context) => {
       await killLeavingNodes(cluster, context, [3], 3, true);
       context.report(
         `leave completed after ${((await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`,
       );
-      context.note('scale to 4');
+      context.logAction('scale to 4');
       await cluster.scale(4);
       await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       await killLeavingNodes(cluster, context, [3], 3, false);
@@ -88,14 +88,14 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
       'kills two scaled-in nodes of five before they leave; their shared token ranges lose quorum, and scaling ' +
       'back up restores all data',
     replicas: 5,
-    needs: ['delayed-restart'],
+    requiredCapabilities: ['delayed-restart'],
     allowedExitCodes: [0],
     steps: async (cluster, context) => {
       await killLeavingNodes(cluster, context, [3, 4], 3, false);
       await context.sleep(DETECTION_MS);
       const ranges = await cluster.nodes[0]?.metric('dht_ring_ranges', 'status="unavailable"');
       context.report(`${ranges ?? 'unknown'} token ranges without quorum`);
-      context.note('scale to 5');
+      context.logAction('scale to 5');
       await cluster.scale(5);
       context.report(
         `healthy with five nodes after ${((await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS)) / 1000).toFixed(1)} s`,
@@ -107,15 +107,15 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     name: 'scale-to-zero',
     description: 'scales to zero and back; no node leaves and no data is lost',
     replicas: 3,
-    needs: [],
+    requiredCapabilities: [],
     isShort: true,
     steps: async (cluster, context) => {
       const before = await listMemberIds(cluster);
       await context.sleep(1_000);
-      context.note('scale to 0');
+      context.logAction('scale to 0');
       await cluster.scale(0);
       await context.sleep(8_000);
-      context.note('scale to 3');
+      context.logAction('scale to 3');
       await cluster.scale(3);
       const elapsedMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
       context.report(`healthy ${(elapsedMs / 1000).toFixed(1)} s after scaling up`);
@@ -130,7 +130,7 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
       'scales from five to three and back on the old volumes; returning nodes reuse their data as a cache and ' +
       'resurrect no deleted objects',
     replicas: 5,
-    needs: [],
+    requiredCapabilities: [],
     steps: async (cluster, context) => {
       await scaleTo(cluster, context, 3);
       await context.sleep(PRELOAD_MS);
@@ -142,13 +142,13 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     name: 'cancel-scale-in',
     description: 'scales from five to three, then back to five while two nodes are leaving',
     replicas: 5,
-    needs: [],
+    requiredCapabilities: [],
     steps: async (cluster, context) => {
       for (const afterMs of [300, 1_500]) {
-        context.note('scale to 3');
+        context.logAction('scale to 3');
         await cluster.scale(3);
         await context.sleep(afterMs);
-        context.note('scale to 5');
+        context.logAction('scale to 5');
         await cluster.scale(5);
         const elapsedMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         context.report(`healthy with five nodes after ${(elapsedMs / 1000).toFixed(1)} s`);
@@ -160,14 +160,14 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     name: 'no-api',
     description: 'sends SIGTERM while the Kubernetes API hangs or fails; the node restarts instead of leaving',
     replicas: 3,
-    needs: ['api-faults'],
+    requiredCapabilities: ['api-faults'],
     isShort: true,
     steps: async (cluster, context) => {
       const before = await listMemberIds(cluster);
       for (const [i, fault] of (['silent', 403, 404, 500] as const).entries()) {
         const ordinal = i % 3;
         await cluster.setApiFault(fault);
-        context.note(`API fault ${String(fault)}; SIGTERM of node ${ordinal}`);
+        context.logAction(`API fault ${String(fault)}; SIGTERM of node ${ordinal}`);
         const startedAt = performance.now();
         await cluster.restart(ordinal);
         const elapsedMs = performance.now() - startedAt;
@@ -191,11 +191,11 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     name: 'cold-start',
     description: 'bootstraps five times with random pod and DNS delays; each attempt forms exactly one cluster',
     replicas: 3,
-    needs: ['bootstrap'],
+    requiredCapabilities: ['bootstrap'],
     isShort: true,
     steps: async (cluster, context) => {
       for (let i = 0; i < 5; i++) {
-        context.note(`bootstrap ${i + 1} of 5`);
+        context.logAction(`bootstrap ${i + 1} of 5`);
         const ids = await cluster.bootstrapNewCluster(() => context.random.float());
         if (ids.size !== 1) context.fail(`bootstrap formed ${ids.size} clusters: ${[...ids].join(', ')}`);
       }
@@ -206,15 +206,15 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     name: 'lose-volume',
     description: "wipes the first node's volume while its peers are up; it rejoins as a new node",
     replicas: 3,
-    needs: [],
+    requiredCapabilities: [],
     isShort: true,
     steps: async (cluster, context) => {
       const before = await cluster.nodes[0]?.view();
-      await context.observe(
+      await context.measureAvailability(
         'volume loss',
         async () => {
-          context.note('node 0 loses its volume');
-          await cluster.loseVolumes([0]);
+          context.logAction('node 0 loses its volume');
+          await cluster.wipeVolumes([0]);
           await cluster.waitUntilReady([0], READY_TIMEOUT_MS);
           const elapsedMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
           context.report(`fully replicated ${(elapsedMs / 1000).toFixed(1)} s after the node was ready`);
@@ -231,11 +231,11 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     description:
       "wipes the first node's volume while its peers are down; it waits instead of bootstrapping a new cluster",
     replicas: 3,
-    needs: ['delayed-restart'],
+    requiredCapabilities: ['delayed-restart'],
     steps: async (cluster, context) => {
       const downMs = 20_000;
-      context.note('node 0 loses its volume, 1 and 2 are killed');
-      await Promise.all([cluster.kill([1, 2], downMs), cluster.loseVolumes([0])]);
+      context.logAction('node 0 loses its volume, 1 and 2 are killed');
+      await Promise.all([cluster.kill([1, 2], downMs), cluster.wipeVolumes([0])]);
       const deadline = performance.now() + downMs - 3_000;
       while (performance.now() < deadline) {
         const view = await cluster.nodes[0]?.view().catch(() => null);
@@ -250,9 +250,9 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-async function scaleTo(cluster: ChaosRing, context: ScenarioContext, replicas: number): Promise<void> {
-  await context.observe(`scaling to ${replicas}`, async () => {
-    context.note(`scale to ${replicas}`);
+async function scaleTo(cluster: ChaosCluster, context: ScenarioContext, replicas: number): Promise<void> {
+  await context.measureAvailability(`scaling to ${replicas}`, async () => {
+    context.logAction(`scale to ${replicas}`);
     await cluster.scale(replicas);
     const elapsedMs = await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
     context.report(`healthy with ${replicas} nodes after ${(elapsedMs / 1000).toFixed(1)} s`);
@@ -264,14 +264,14 @@ async function scaleTo(cluster: ChaosRing, context: ScenarioContext, replicas: n
  * as leaving. Otherwise they are killed before they request to leave.
  */
 async function killLeavingNodes(
-  cluster: ChaosRing,
+  cluster: ChaosCluster,
   context: ScenarioContext,
   ordinals: readonly number[],
   replicas: number,
   waitsForLeave: boolean,
 ): Promise<void> {
   const names = ordinals.map((ordinal) => cluster.nodes[ordinal]?.name);
-  context.note(`scale to ${replicas}`);
+  context.logAction(`scale to ${replicas}`);
   await cluster.scale(replicas);
   let states: readonly string[] = [];
   const areLeaving = async (): Promise<boolean> => {
@@ -281,24 +281,24 @@ async function killLeavingNodes(
     );
     return states.every((state) => state !== 'member');
   };
-  if (waitsForLeave) await until(areLeaving, LEAVE_REQUEST_TIMEOUT_MS, 'the layout marks the nodes as leaving');
+  if (waitsForLeave) await waitUntil(areLeaving, LEAVE_REQUEST_TIMEOUT_MS, 'the layout marks the nodes as leaving');
   else await context.sleep(EARLY_KILL_MS);
   await cluster.kill(ordinals);
   if (!waitsForLeave) await areLeaving();
-  context.note(`SIGKILL of ${ordinals.join(' and ')} (layout state: ${states.join(' and ')})`);
+  context.logAction(`SIGKILL of ${ordinals.join(' and ')} (layout state: ${states.join(' and ')})`);
 }
 
-async function fetchRingView(cluster: ChaosRing): Promise<RingView> {
+async function fetchRingView(cluster: ChaosCluster): Promise<RingView> {
   const [node] = cluster.nodes;
   if (node === undefined) throw new Error('The cluster has no nodes.');
   return await node.ring();
 }
 
-async function listMemberIds(cluster: ChaosRing): Promise<readonly string[]> {
+async function listMemberIds(cluster: ChaosCluster): Promise<readonly string[]> {
   return (await fetchRingView(cluster)).members.map(({ nodeId }) => nodeId).sort();
 }
 
-async function sumTransferredBytes(cluster: ChaosRing): Promise<number> {
+async function sumTransferredBytes(cluster: ChaosCluster): Promise<number> {
   const counts = await Promise.all(
     cluster.nodes.map((node) => node.metric('dht_rebalance_transferred_bytes_total', 'direction="in"')),
   );

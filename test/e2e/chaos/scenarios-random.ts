@@ -13,11 +13,11 @@ export const API_OUTAGE: Scenario = {
   name: 'api-outage',
   description: 'the Kubernetes API hangs or returns 410 or 500; the running cluster is unaffected',
   replicas: 3,
-  needs: ['api-faults'],
+  requiredCapabilities: ['api-faults'],
   steps: async (cluster, context) => {
-    await context.observe('API outage', async () => {
+    await context.measureAvailability('API outage', async () => {
       for (const fault of ['silent', 410, 500] as const) {
-        context.note(`API fault ${String(fault)}`);
+        context.logAction(`API fault ${String(fault)}`);
         await cluster.setApiFault(fault);
         await context.sleep(API_OUTAGE_MS / 3);
         if (fault === 'silent') await cluster.kill([1]);
@@ -40,11 +40,11 @@ export function createLocalRandomScenario(minutes: number): Scenario {
     name: 'random',
     description: `runs randomly chosen scenarios for ${minutes} minutes`,
     replicas: 3,
-    needs: [],
+    requiredCapabilities: [],
     allowedExitCodes: [1],
     steps: async (cluster, context) => {
       const supported = candidates.filter(
-        ({ needs }) =>
+        ({ requiredCapabilities: needs }) =>
           needs.every((capability) => cluster.capabilities.has(capability)) && !needs.includes('full-disk'),
       );
       const deadline = performance.now() + minutes * 60_000;
@@ -52,9 +52,9 @@ export function createLocalRandomScenario(minutes: number): Scenario {
       while (performance.now() < deadline) {
         const scenario = pick(context.random, supported);
         counts.set(scenario.name, (counts.get(scenario.name) ?? 0) + 1);
-        context.note(`${scenario.name}:`);
+        context.logAction(`${scenario.name}:`);
         if (cluster.replicas !== scenario.replicas) {
-          context.note(`scale to ${scenario.replicas}`);
+          context.logAction(`scale to ${scenario.replicas}`);
           await cluster.scale(scenario.replicas);
           await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
         }

@@ -1,7 +1,7 @@
 /** Chaos scenarios for rolling upgrades, certificate renewal and cluster secret rotation under load. */
 import { connect } from 'node:tls';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
-import type { ChaosRing } from './chaos-ring.ts';
+import type { ChaosCluster } from './chaos-cluster.ts';
 import { LOOSE_LIMITS, STRICT_LIMITS, type Scenario, type ScenarioContext } from './scenario.ts';
 
 const READY_TIMEOUT_MS = 300_000;
@@ -22,7 +22,7 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
       'a rolling upgrade that is rolled back halfway and then repeated; every node serves all operations while ' +
       'versions are mixed',
     replicas: 3,
-    needs: ['versions'],
+    requiredCapabilities: ['versions'],
     steps: async (cluster, context) => {
       const { min: oldVersion, max: newVersion } = PROTOCOL_VERSIONS;
       for (const [phase, steps] of [
@@ -52,11 +52,11 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
           ],
         ],
       ] as const) {
-        await context.observe(
+        await context.measureAvailability(
           phase,
           async () => {
             for (const [ordinal, version] of steps) {
-              context.note(`node ${ordinal} restarts with version ${version}`);
+              context.logAction(`node ${ordinal} restarts with version ${version}`);
               await cluster.setProtocolVersion(ordinal, version);
               await cluster.restart(ordinal);
               await cluster.waitUntilReady([ordinal], READY_TIMEOUT_MS);
@@ -78,14 +78,14 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
     name: 'renewed-certificate',
     description: 'replaces the gateway certificate and then its key; no handshake fails and no process restarts',
     replicas: 3,
-    needs: ['certificate'],
+    requiredCapabilities: ['certificate'],
     steps: async (cluster, context) => {
       const oldFingerprints = await fetchFingerprints(cluster);
-      await context.observe(
+      await context.measureAvailability(
         'certificate renewal',
         async () => {
           for (const step of CERTIFICATE_STEPS) {
-            context.note(`certificate step on all nodes: ${step}`);
+            context.logAction(`certificate step on all nodes: ${step}`);
             for (const { ordinal } of cluster.nodes) await cluster.replaceCertificate(ordinal, step);
             await context.sleep(CERTIFICATE_STEP_MS);
           }
@@ -107,13 +107,13 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
     name: 'rotated-secret',
     description: 'rotates the cluster secret in three rolling restarts; no handshake is rejected',
     replicas: 3,
-    needs: ['secret'],
+    requiredCapabilities: ['secret'],
     steps: async (cluster, context) => {
       for (const step of SECRET_STEPS) {
-        await context.observe(
+        await context.measureAvailability(
           `secret: ${step}`,
           async () => {
-            context.note(`the secret is ${step}`);
+            context.logAction(`the secret is ${step}`);
             await cluster.rotateSecret(step);
             for (const { ordinal } of cluster.nodes) {
               await checkNoRejectedHandshakes(cluster, context, step);
@@ -131,7 +131,7 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
 ];
 
 /** Writes a key through each node, reads it through all nodes, and deletes it through another node. */
-async function checkOperations(cluster: ChaosRing, context: ScenarioContext, label: string): Promise<void> {
+async function checkOperations(cluster: ChaosCluster, context: ScenarioContext, label: string): Promise<void> {
   const { nodes } = cluster;
   const key = (i: number): string => `mixed/${i}`;
   const sendRequest = async (
@@ -165,7 +165,7 @@ async function checkOperations(cluster: ChaosRing, context: ScenarioContext, lab
 }
 
 /** Returns the fingerprint of the certificate that each gateway serves. */
-function fetchFingerprints(cluster: ChaosRing): Promise<readonly string[]> {
+function fetchFingerprints(cluster: ChaosCluster): Promise<readonly string[]> {
   return Promise.all(
     cluster.nodes.map(
       ({ url }) =>
@@ -181,7 +181,7 @@ function fetchFingerprints(cluster: ChaosRing): Promise<readonly string[]> {
   );
 }
 
-async function checkNoRejectedHandshakes(cluster: ChaosRing, context: ScenarioContext, step: string): Promise<void> {
+async function checkNoRejectedHandshakes(cluster: ChaosCluster, context: ScenarioContext, step: string): Promise<void> {
   for (const node of cluster.nodes) {
     const rejections = await node.metric('dht_peer_handshake_failures_total', 'reason="auth"');
     if (rejections !== 0) context.fail(`${step}: ${node.name} rejected ${rejections ?? 'unknown'} handshakes`);

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
+import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { KEY_BITS, type ExerciseRing, type ChordNodeState } from './exercise-ring.ts';
 
 const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
@@ -11,15 +11,15 @@ const START_TIMEOUT_MS = 15_000;
 
 export class ProcessRing implements ExerciseRing {
   readonly names: readonly string[];
-  readonly #cluster: RealRing;
+  readonly #cluster: RealCluster;
 
-  private constructor(cluster: RealRing) {
+  private constructor(cluster: RealCluster) {
     this.#cluster = cluster;
     this.names = cluster.nodes.map(({ name }) => name);
   }
 
   static async open(): Promise<ProcessRing> {
-    const cluster = await RealRing.create({
+    const cluster = await RealCluster.create({
       flags: ['--key-bits', `${KEY_BITS}`, '--tokens', '1', '--candidates', '1'],
     });
     for (let i = 0; i < NODE_COUNT; i++) await cluster.add();
@@ -30,11 +30,11 @@ export class ProcessRing implements ExerciseRing {
   async start(name: string, seed: string | null): Promise<void> {
     const node = this.#getNode(name);
     this.#cluster.start(node, seed === null ? [] : ['--join', seed]);
-    await until(async () => (await node.view().catch(() => null)) !== null, START_TIMEOUT_MS, `${name} responds`);
+    await waitUntil(async () => (await node.view().catch(() => null)) !== null, START_TIMEOUT_MS, `${name} responds`);
   }
 
   getState(name: string): Promise<ChordNodeState> {
-    return this.#getNode(name).admin('/v1/node?files=true');
+    return this.#getNode(name).requestAdmin('/v1/node?files=true');
   }
 
   async put(gateway: string, file: string, body: Buffer): Promise<void> {
@@ -52,7 +52,7 @@ export class ProcessRing implements ExerciseRing {
   }
 
   async leave(name: string): Promise<void> {
-    await this.#getNode(name).admin('/v1/node/leave', { method: 'POST' });
+    await this.#getNode(name).requestAdmin('/v1/node/leave', { method: 'POST' });
   }
 
   async kill(name: string): Promise<void> {
@@ -67,7 +67,7 @@ export class ProcessRing implements ExerciseRing {
 
   async waitFor(timeoutMs: number, findProblem: () => Promise<string | null>): Promise<void> {
     let problem: string | null = null;
-    await until(async () => (problem = await findProblem()) === null, timeoutMs, 'the step completes').catch(
+    await waitUntil(async () => (problem = await findProblem()) === null, timeoutMs, 'the step completes').catch(
       (error: unknown) => {
         throw new Error(`${String(error)}: ${String(problem)}`, { cause: error });
       },

@@ -3,7 +3,7 @@
  * responses. Each seed determines one sequence. Set DIFFERENTIAL_SEEDS=FIRST-LAST to select the seeds.
  */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { reservePorts } from '../../support/real-ring.ts';
+import { reservePorts } from '../../support/real-cluster.ts';
 import { startServer } from './background-server.ts';
 import { compare } from './differential/compare.ts';
 import { findUnexplainedFields } from './differential/differences.ts';

@@ -8,7 +8,7 @@ import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { RealRing, type RealNode } from '../../support/real-ring.ts';
+import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 import { requireProgram, run } from './installed.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
@@ -34,14 +34,17 @@ for (const file of await readdir(path.join(ROOT, 'docs/guides'))) {
 
 let aws: string;
 let directory: string;
-let guideCluster: RealRing;
+let guideCluster: RealCluster;
 let guideNode: RealNode;
 
 beforeAll(async () => {
   aws = requireProgram('aws');
   directory = await mkdtemp(path.join(os.tmpdir(), 'dht-guides-'));
   await writeFile(`${directory}/root-key`, 'root:example-secret', { mode: 0o600 });
-  guideCluster = await RealRing.create({ isBuilt: true, flags: ['--root-key-file', `${directory}/root-key`] });
+  guideCluster = await RealCluster.create({
+    usesCompiledBuild: true,
+    flags: ['--root-key-file', `${directory}/root-key`],
+  });
   guideNode = await guideCluster.startNew([]);
 });
 
@@ -103,7 +106,7 @@ test.concurrent.each(pages)('the examples in %s produce the documented output', 
 });
 
 test('the README quick start stores an object in a bucket that the console lists', async () => {
-  const cluster = await RealRing.create({ isBuilt: true });
+  const cluster = await RealCluster.create({ usesCompiledBuild: true });
   try {
     await cluster.startStable(2);
     const [first, second] = cluster.nodes as [RealNode, RealNode];

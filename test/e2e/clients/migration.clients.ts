@@ -6,7 +6,7 @@ import path from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { S3, type PutObjectRequest } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { reservePorts, RealRing } from '../../support/real-ring.ts';
+import { reservePorts, RealCluster } from '../../support/real-cluster.ts';
 import { requireProgram, run } from './installed.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
@@ -23,7 +23,7 @@ const COMPRESSED = gzipSync('body {}');
 const SPECIAL_CHARACTER_KEY = 'a b+%é?#';
 
 let directory: string;
-let cluster: RealRing;
+let cluster: RealCluster;
 let minio: ChildProcess;
 let endpoints: { readonly source: string; readonly target: string };
 let source: S3;
@@ -43,7 +43,7 @@ beforeAll(async () => {
     stdio: 'ignore',
   });
   await writeFile(`${directory}/root-key`, `${KEY}:${SECRET}`, { mode: 0o600 });
-  cluster = await RealRing.create({ flags: ['--root-key-file', `${directory}/root-key`] });
+  cluster = await RealCluster.create({ flags: ['--root-key-file', `${directory}/root-key`] });
   const node = await cluster.startNew([]);
   endpoints = { source: `http://127.0.0.1:${port}`, target: node.url };
   [source, target] = [connect(endpoints.source), connect(endpoints.target)];

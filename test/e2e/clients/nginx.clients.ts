@@ -4,8 +4,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { request, type IncomingHttpHeaders } from 'node:http';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { reservePorts } from '../../support/real-ring.ts';
-import { signedHeaders, signedQuery } from '../../support/sign-request.ts';
+import { reservePorts } from '../../support/real-cluster.ts';
+import { buildSignedHeaders, buildPresignedQuery } from '../../support/sign-request.ts';
 import { startServer } from './background-server.ts';
 import { requirePythonProgram, requireProgram, run } from './installed.ts';
 import { S3Cluster } from './s3-cluster.ts';
@@ -52,7 +52,7 @@ function send(
   body: Buffer | string = '',
   extraHeaders: Readonly<Record<string, string>> = {},
 ): Promise<{ status: number; headers: IncomingHttpHeaders; body: Buffer }> {
-  const headers = signedHeaders(credential, { method, host, path: target, body, headers: extraHeaders });
+  const headers = buildSignedHeaders(credential, { method, host, path: target, body, headers: extraHeaders });
   return new Promise((resolve, reject) => {
     const outgoing = request(
       `http://${host}`,
@@ -94,7 +94,7 @@ test.each([
 
 test('presigned URLs work', async () => {
   const url = (method: string): string =>
-    `http://${host}/proxied/presigned?${signedQuery(credential, { method, host, path: '/proxied/presigned' })}`;
+    `http://${host}/proxied/presigned?${buildPresignedQuery(credential, { method, host, path: '/proxied/presigned' })}`;
   expect((await fetch(url('PUT'), { method: 'PUT', body: 'text' })).status).toBe(200);
   expect(await (await fetch(url('GET'))).text()).toBe('text');
 });

@@ -5,7 +5,7 @@ import os from 'node:os';
 import path from 'node:path';
 import type { Credential } from '../../../src/model/identity/identities.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
-import { RealRing, type RealNode } from '../../support/real-ring.ts';
+import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 import { run } from './installed.ts';
 
 const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
@@ -15,10 +15,10 @@ export class S3Cluster {
   readonly scheme: 'http' | 'https';
   /** Path of the CA certificate that clients must trust. */
   readonly certificate: string;
-  readonly #cluster: RealRing;
+  readonly #cluster: RealCluster;
   #key: { readonly accessKey: string; readonly secretKey: string } = { accessKey: '', secretKey: '' };
 
-  private constructor(scheme: 'http' | 'https', certificate: string, cluster: RealRing) {
+  private constructor(scheme: 'http' | 'https', certificate: string, cluster: RealCluster) {
     this.scheme = scheme;
     this.certificate = certificate;
     this.#cluster = cluster;
@@ -45,7 +45,7 @@ export class S3Cluster {
         '--tls-key-file',
         await writeSecretFile('certificate-key.pem', CERTIFICATE_KEY),
       );
-    const cluster = await RealRing.create({ directory, flags });
+    const cluster = await RealCluster.create({ directory, flags });
     const s3 = new S3Cluster(scheme, certificate, cluster);
     try {
       await s3.#bootstrap();

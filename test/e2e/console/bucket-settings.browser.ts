@@ -3,15 +3,15 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
 import {
   findA11yViolations,
-  BROWSER,
+  BROWSER_PATH,
   ConsoleFixture,
   createBucket,
-  ROOT,
+  ROOT_CREDENTIALS,
   createTextFile,
   upload,
 } from './console-fixture.ts';
 
-const describeWithBrowser = BROWSER === null ? describe.skip : describe;
+const describeWithBrowser = BROWSER_PATH === null ? describe.skip : describe;
 const TAG_FILTER_RULE =
   '<Rule><ID>by-tag</ID><Status>Enabled</Status><Filter><Tag><Key>state</Key><Value>old</Value></Tag></Filter>' +
   '<Expiration><Days>7</Days></Expiration></Rule>';
@@ -41,8 +41,8 @@ describeWithBrowser('console bucket settings', () => {
     return page.locator('details', { hasText: section });
   };
   const request = async (path: string, init: RequestInit = {}): Promise<string> => {
-    const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
-    return await (await fetch(`${fixture.ring.nodes[0]?.url ?? ''}${path}`, { headers, ...init })).text();
+    const headers = { authorization: `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}` };
+    return await (await fetch(`${fixture.cluster.nodes[0]?.url ?? ''}${path}`, { headers, ...init })).text();
   };
   const requestSubresource = (bucket: string, name: string, body?: string): Promise<string> =>
     request(`/${bucket}?${name}`, body === undefined ? {} : { method: 'PUT', body });
@@ -147,7 +147,7 @@ describeWithBrowser('console bucket settings', () => {
 
   test('renaming preserves encryption and does not delete a write that arrives after the copy', async () => {
     await request('/moves', { method: 'PUT' });
-    const authorization = `Bearer ${ROOT.id}:${ROOT.secret}`;
+    const authorization = `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}`;
     const headers = { authorization, 'x-amz-server-side-encryption': 'AES256' };
     await request('/moves/a.txt', { method: 'PUT', body: 'old', headers });
     await page.goto(`${fixture.url}#/files/moves/`);
@@ -166,7 +166,7 @@ describeWithBrowser('console bucket settings', () => {
     await page.getByRole('button', { name: 'Rename' }).click();
     await deletion;
     expect(await request('/moves/a.txt')).toBe('new');
-    const copy = await fetch(`${fixture.ring.nodes[0]?.url ?? ''}/moves/b.txt`, { headers: { authorization } });
+    const copy = await fetch(`${fixture.cluster.nodes[0]?.url ?? ''}/moves/b.txt`, { headers: { authorization } });
     expect([await copy.text(), copy.headers.get('x-amz-server-side-encryption')]).toEqual(['old', 'AES256']);
   });
 
@@ -268,7 +268,7 @@ describeWithBrowser('console bucket settings', () => {
     expect(storedConfiguration).toContain(
       'https://b.example</AllowedOrigin><AllowedHeader>x-one</AllowedHeader><MaxAgeSeconds>60',
     );
-    const preflight = await fetch(`${fixture.ring.nodes[0]?.url ?? ''}/site/a.txt`, {
+    const preflight = await fetch(`${fixture.cluster.nodes[0]?.url ?? ''}/site/a.txt`, {
       method: 'OPTIONS',
       headers: { origin: 'https://shop.example.org', 'access-control-request-method': 'PUT' },
     });

@@ -2,33 +2,33 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { chromium, type Browser, type Page } from 'playwright-core';
-import { reservePorts, RealRing, type RealNode } from '../../support/real-ring.ts';
+import { reservePorts, RealCluster, type RealNode } from '../../support/real-cluster.ts';
 
 const AXE_CORE_SOURCE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
-export const ROOT = { id: 'rootkey', secret: 'root-secret' };
-const ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT.id, DHT_ROOT_SECRET_KEY: ROOT.secret };
+export const ROOT_CREDENTIALS = { id: 'rootkey', secret: 'root-secret' };
+const ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT_CREDENTIALS.id, DHT_ROOT_SECRET_KEY: ROOT_CREDENTIALS.secret };
 const BROWSER_PATHS = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'];
 const START_TIMEOUT_MS = 90_000;
 const UI_TIMEOUT_MS = 30_000;
 
 /** Path of the Chromium executable, or null if none is installed. */
-export const BROWSER: string | null =
+export const BROWSER_PATH: string | null =
   [process.env['DHT_TEST_BROWSER'] ?? '', ...BROWSER_PATHS].find((path) => path !== '' && existsSync(path)) ?? null;
 
 export class ConsoleFixture {
-  readonly ring: RealRing;
+  readonly cluster: RealCluster;
   readonly browser: Browser;
   readonly #ports: readonly number[];
 
-  private constructor(cluster: RealRing, browser: Browser, ports: readonly number[]) {
-    this.ring = cluster;
+  private constructor(cluster: RealCluster, browser: Browser, ports: readonly number[]) {
+    this.cluster = cluster;
     this.browser = browser;
     this.#ports = ports;
   }
 
   static async start(nodeCount: number): Promise<ConsoleFixture> {
-    const cluster = await RealRing.create();
-    const browser = await chromium.launch({ executablePath: BROWSER ?? '', args: ['--no-sandbox'] });
+    const cluster = await RealCluster.create();
+    const browser = await chromium.launch({ executablePath: BROWSER_PATH ?? '', args: ['--no-sandbox'] });
     const fixture = new ConsoleFixture(cluster, browser, await reservePorts(nodeCount));
     try {
       for (let i = 0; i < nodeCount; i++) {
@@ -45,10 +45,10 @@ export class ConsoleFixture {
 
   /** Starts or restarts a node. */
   startNode(node: RealNode): void {
-    const [bootstrapNode] = this.ring.nodes;
+    const [bootstrapNode] = this.cluster.nodes;
     const seeds = bootstrapNode === undefined || bootstrapNode === node ? [] : ['--join', bootstrapNode.name];
     const flags = ['--console-port', String(this.#ports[node.index]), '--s3-domain', 's3.localhost'];
-    this.ring.start(node, [...flags, ...seeds], null, ENVIRONMENT);
+    this.cluster.start(node, [...flags, ...seeds], null, ENVIRONMENT);
   }
 
   get url(): string {
@@ -64,7 +64,7 @@ export class ConsoleFixture {
     return page;
   }
 
-  async openSignedIn(options: Parameters<Browser['newContext']>[0] = {}, key = ROOT): Promise<Page> {
+  async openSignedIn(options: Parameters<Browser['newContext']>[0] = {}, key = ROOT_CREDENTIALS): Promise<Page> {
     const page = await this.open(options);
     await signIn(page, key);
     await page.getByRole('heading', { name: 'Buckets' }).waitFor();
@@ -73,11 +73,11 @@ export class ConsoleFixture {
 
   async stop(): Promise<void> {
     await this.browser.close();
-    await this.ring.stop();
+    await this.cluster.stop();
   }
 }
 
-export async function signIn(page: Page, { id, secret }: typeof ROOT): Promise<void> {
+export async function signIn(page: Page, { id, secret }: typeof ROOT_CREDENTIALS): Promise<void> {
   await page.getByLabel('Access key', { exact: true }).fill(id);
   await page.getByLabel('Secret key').fill(secret);
   await page.getByRole('button', { name: 'Sign in' }).click();

@@ -10,18 +10,18 @@ import type { Page } from 'playwright-core';
 import type { CapacityView } from '../../../src/node/status/node-service.ts';
 import {
   findA11yViolations,
-  BROWSER,
+  BROWSER_PATH,
   ConsoleFixture,
   createBucket,
-  ROOT,
+  ROOT_CREDENTIALS,
   signIn,
   createTextFile,
   upload,
 } from './console-fixture.ts';
 import { buildPlaybackScript, recordVideo, createSilentWav } from './media.ts';
 
-const describeWithBrowser = BROWSER === null ? describe.skip : describe;
-if (BROWSER === null) console.warn('Skipping browser tests: Chromium not found');
+const describeWithBrowser = BROWSER_PATH === null ? describe.skip : describe;
+if (BROWSER_PATH === null) console.warn('Skipping browser tests: Chromium not found');
 
 /** Uploading 1 GiB takes about 50 s of CPU time; the rest is headroom for a loaded machine. */
 const LARGE_UPLOAD_TIMEOUT_MS = 240_000;
@@ -53,9 +53,9 @@ describeWithBrowser('console', () => {
 
   test('rejects invalid credentials, signs in, and signs out', async () => {
     const page = await fixture.open();
-    await signIn(page, { id: ROOT.id, secret: 'wrong' });
+    await signIn(page, { id: ROOT_CREDENTIALS.id, secret: 'wrong' });
     await page.getByText('Invalid access key or secret key.').waitFor();
-    await signIn(page, ROOT);
+    await signIn(page, ROOT_CREDENTIALS);
     await page.getByRole('heading', { name: 'Buckets' }).waitFor();
     await page.getByRole('button', { name: 'Sign out' }).click();
     await page.getByRole('heading', { name: 'Sign in' }).waitFor();
@@ -63,8 +63,8 @@ describeWithBrowser('console', () => {
   });
 
   test('a sign-in link works only once', async () => {
-    const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
-    const response = await fetch(`${fixture.ring.nodes[0]?.adminUrl}/v1/sign-in-link`, { method: 'POST', headers });
+    const headers = { authorization: `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}` };
+    const response = await fetch(`${fixture.cluster.nodes[0]?.adminUrl}/v1/sign-in-link`, { method: 'POST', headers });
     const { path: link } = (await response.json()) as { path: string };
     const [first, second] = [await fixture.open(), await fixture.open()];
     const openLink = async (page: Page): Promise<void> => {
@@ -130,7 +130,7 @@ describeWithBrowser('console', () => {
   test('does not treat its own hostname as a virtual-hosted bucket', async () => {
     const page = await fixture.open();
     await page.goto(fixture.url.replace('localhost', 'console.s3.localhost'));
-    await signIn(page, ROOT);
+    await signIn(page, ROOT_CREDENTIALS);
     await createBucket(page, 'hosted');
     await upload(page, [createTextFile('a.txt', '1')]);
     await findEntry(page, 'a.txt').click();
@@ -239,7 +239,7 @@ describeWithBrowser('console', () => {
       const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-console-'));
       const file = path.join(directory, 'video.bin');
       await writeLargeFile(file);
-      const [node, other] = fixture.ring.nodes;
+      const [node, other] = fixture.cluster.nodes;
       if (node === undefined || other === undefined) throw new Error('the cluster has fewer than two nodes');
       let partCount = 0;
       const tenPartsUploaded = new Promise<void>((resolve) => {
@@ -254,7 +254,7 @@ describeWithBrowser('console', () => {
       await page.getByText('Retrying').waitFor();
       fixture.startNode(node);
       await page.getByText('1 file uploaded').waitFor({ timeout: LARGE_UPLOAD_TIMEOUT_MS });
-      const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
+      const headers = { authorization: `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}` };
       const stored = await fetch(other.objectUrl('videos/video.bin'), { headers });
       if (stored.body === null) throw new Error('the response has no body');
       expect(await computeSha256(stored.body)).toBe(await computeSha256(createReadStream(file)));
@@ -307,7 +307,7 @@ describeWithBrowser('console', () => {
     const page = await fixture.openSignedIn();
     await page.getByRole('link', { name: 'Cluster' }).click();
     await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
-    const node = fixture.ring.nodes[2];
+    const node = fixture.cluster.nodes[2];
     if (node === undefined) throw new Error('the cluster has no third node');
     node.kill('SIGKILL');
     await node.exited;
@@ -330,7 +330,7 @@ describeWithBrowser('console', () => {
     const page = await fixture.openSignedIn();
     await page.getByRole('link', { name: 'Cluster' }).click();
     await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
-    const names = fixture.ring.nodes.map(({ name }) => name);
+    const names = fixture.cluster.nodes.map(({ name }) => name);
     await page.getByRole('button', { name: `Remove ${names[1]}` }).click();
     await page.getByText('Only 2 nodes would remain, but the replication factor is 3.').waitFor();
     expect(await page.getByRole('button', { name: 'Remove node' }).count()).toBe(0);
@@ -394,10 +394,10 @@ describeWithBrowser('console', () => {
     const sendAsRoot = async (method: string, path: string, value: object): Promise<void> => {
       const init = {
         method,
-        headers: { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` },
+        headers: { authorization: `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}` },
         body: JSON.stringify(value),
       };
-      expect((await fetch(`${fixture.ring.nodes[0]?.url}${path}`, init)).ok).toBe(true);
+      expect((await fetch(`${fixture.cluster.nodes[0]?.url}${path}`, init)).ok).toBe(true);
     };
     // `see` is the API's name for the viewer role.
     await sendAsRoot('PUT', '/v1/users/reader', { roles: ['see'] });
@@ -416,7 +416,7 @@ describeWithBrowser('console', () => {
       const page = await fixture.open({ colorScheme, viewport: { width: 390, height: 800 } });
       await page.getByLabel('Access key').waitFor();
       expect(await findA11yViolations(page)).toEqual([]);
-      await signIn(page, ROOT);
+      await signIn(page, ROOT_CREDENTIALS);
       const checkPage = async (): Promise<void> => {
         expect(await findA11yViolations(page)).toEqual([]);
         expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(390);

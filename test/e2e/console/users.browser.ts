@@ -1,9 +1,9 @@
 /** Tests user management and switching between users in one browser session. */
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Page } from 'playwright-core';
-import { BROWSER, ConsoleFixture, createBucket, ROOT, signIn } from './console-fixture.ts';
+import { BROWSER_PATH, ConsoleFixture, createBucket, ROOT_CREDENTIALS, signIn } from './console-fixture.ts';
 
-const describeWithBrowser = BROWSER === null ? describe.skip : describe;
+const describeWithBrowser = BROWSER_PATH === null ? describe.skip : describe;
 
 describeWithBrowser('console users', () => {
   let fixture: ConsoleFixture;
@@ -39,8 +39,8 @@ describeWithBrowser('console users', () => {
   });
 
   test('a sign-in link works while the console is already loaded, and is removed from the URL', async () => {
-    const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
-    const response = await fetch(`${fixture.ring.nodes[0]?.adminUrl}/v1/sign-in-link`, { method: 'POST', headers });
+    const headers = { authorization: `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}` };
+    const response = await fetch(`${fixture.cluster.nodes[0]?.adminUrl}/v1/sign-in-link`, { method: 'POST', headers });
     const { path: link } = (await response.json()) as { path: string };
     await page.goto(fixture.url + link.slice(1));
     await page.getByRole('link', { name: 'Users' }).waitFor();

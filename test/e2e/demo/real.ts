@@ -8,8 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
 import { compareNames } from '../../../src/common/domain/name-order.ts';
 import { computeMinMovedBytes } from '../../support/rebalance-bytes.ts';
-import { peakResidentMiB } from '../../support/process-memory.ts';
-import { RealRing, type RealNode } from '../../support/real-ring.ts';
+import { readPeakRssMiB } from '../../support/process-memory.ts';
+import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import { parseToolArguments } from '../../support/tool-arguments.ts';
 import { generateHugeBody, selectLocalFiles, hashStream, type Source } from './sources.ts';
@@ -48,7 +48,7 @@ const { values: args } = parseToolArguments(USAGE, {
   },
 });
 
-const cluster = await RealRing.create();
+const cluster = await RealCluster.create();
 const stored = new Map<string, { readonly sha256: string; readonly version: string }>();
 let failureCount = 0;
 
@@ -122,7 +122,7 @@ async function checkReplicas(source: Source, index: number): Promise<void> {
 
 async function checkMemory(): Promise<void> {
   for (const node of listLiveNodes()) {
-    const peak = await peakResidentMiB(node.process?.pid ?? 0);
+    const peak = await readPeakRssMiB(node.process?.pid ?? 0);
     console.log(`  ${node.name}: peak RSS ${peak.toFixed(0)} MiB`);
     check(peak < MAX_RESIDENT_MIB, `${node.name} stays below ${MAX_RESIDENT_MIB} MiB`);
   }
@@ -146,7 +146,9 @@ async function checkListing(): Promise<void> {
 }
 
 async function sumReceivedBytes(nodes: readonly RealNode[]): Promise<number> {
-  const counts = await pMap(nodes, (node) => node.metric('dht_rebalance_transferred_bytes_total', 'direction="in"'));
+  const counts = await pMap(nodes, (node) =>
+    node.readMetric('dht_rebalance_transferred_bytes_total', 'direction="in"'),
+  );
   return counts.reduce((sum, count) => sum + count, 0);
 }
 
@@ -155,7 +157,7 @@ async function waitForRebalance(nodeCount: number): Promise<void> {
 }
 
 async function leave(node: RealNode): Promise<void> {
-  await node.admin('/v1/node/leave', { method: 'POST' });
+  await node.requestAdmin('/v1/node/leave', { method: 'POST' });
   const exitCode = await Promise.race([node.exited, sleep(REBALANCE_TIMEOUT_MS, -1)]);
   check(exitCode === 0, 'the leaving node exits with code 0');
 }

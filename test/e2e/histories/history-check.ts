@@ -10,12 +10,12 @@ import {
   type LinearizabilityResult,
   type SequentialModel,
 } from '../../simulation/harness/checkers/linearizability.ts';
-import { OBJECT_MODEL, type ModelOp, type ObjectCell } from '../../simulation/harness/checkers/object-model.ts';
+import { OBJECT_MODEL, type ModelOp, type ObjectModelState } from '../../simulation/harness/checkers/object-model.ts';
 import {
   AUDITOR,
   toHistoryEntries,
   formatHistoryEntry,
-  type FileEntry,
+  type RecordedOperation,
   type HistoryLine,
   type HistoryOp,
   type HistoryResult,
@@ -25,7 +25,7 @@ import { analyzeVersions } from './version-check.ts';
 /** Search budget per key. A key has a few hundred operations, a handful of them with unknown outcomes. */
 const MAX_SEARCH_STEPS = 2_000_000;
 
-const REGISTER_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
+const REGISTER_MODEL: SequentialModel<ObjectModelState, HistoryOp, HistoryResult> = {
   initial: OBJECT_MODEL.initial,
   serialize: OBJECT_MODEL.serialize,
   step(state, op, result) {
@@ -78,14 +78,14 @@ export function checkHistory(lines: readonly HistoryLine[]): HistoryCheckResult 
   return { keys: byKey.size, operations: entries.length, violations: [...checkLengths(lines, entries), ...violations] };
 }
 
-function checkRegister(key: string, entries: readonly FileEntry[]): readonly string[] {
+function checkRegister(key: string, entries: readonly RecordedOperation[]): readonly string[] {
   return [
     ...describeViolations(checkLinearizability(entries, REGISTER_MODEL, MAX_SEARCH_STEPS)),
     ...checkFinalState(key, entries),
   ];
 }
 
-function checkVersionedKey(key: string, keyEntries: readonly FileEntry[]): readonly string[] {
+function checkVersionedKey(key: string, keyEntries: readonly RecordedOperation[]): readonly string[] {
   const { violations, entries, model } = analyzeVersions(key, keyEntries);
   return [...violations, ...describeViolations(checkLinearizability(entries, model, MAX_SEARCH_STEPS))];
 }
@@ -106,7 +106,7 @@ function describeViolations(result: LinearizabilityResult<HistoryOp, HistoryResu
 }
 
 /** Detects truncated reads. A body is its value repeated many times, so truncation changes only its length. */
-function checkLengths(lines: readonly HistoryLine[], entries: readonly FileEntry[]): readonly string[] {
+function checkLengths(lines: readonly HistoryLine[], entries: readonly RecordedOperation[]): readonly string[] {
   const writtenLengths = collectWrittenLengths(lines);
   return entries.flatMap((entry) => {
     const { key, result } = entry;
@@ -126,7 +126,7 @@ export function collectWrittenLengths(lines: readonly HistoryLine[]): ReadonlyMa
 }
 
 /** Checks the audit reads against the last acknowledged writes. */
-function checkFinalState(key: string, entries: readonly FileEntry[]): readonly string[] {
+function checkFinalState(key: string, entries: readonly RecordedOperation[]): readonly string[] {
   const reads = entries.flatMap(({ client, result }) =>
     client === AUDITOR && result?.kind === 'value' ? [result.value] : [],
   );

@@ -70,7 +70,7 @@ export type HistoryLine =
   | { readonly type: 'unknown'; readonly op: number; readonly ms: number; readonly why: string }
   | { readonly type: 'fault'; readonly ms: number; readonly what: string };
 
-export type FileEntry = HistoryEntry<HistoryOp, HistoryResult>;
+export type RecordedOperation = HistoryEntry<HistoryOp, HistoryResult>;
 
 export class HistoryRecorder {
   readonly #file: WriteStream;
@@ -159,8 +159,8 @@ export function parseHistory(text: string): HistoryLine[] {
 }
 
 /** Pairs invocations with responses, using line indexes as timestamps. Omits failed operations and incomplete reads. */
-export function toHistoryEntries(lines: readonly HistoryLine[]): FileEntry[] {
-  const operations = new Map<number, { entry: FileEntry; isCompleted: boolean }>();
+export function toHistoryEntries(lines: readonly HistoryLine[]): RecordedOperation[] {
+  const operations = new Map<number, { entry: RecordedOperation; isCompleted: boolean }>();
   for (const [index, line] of lines.entries()) {
     switch (line.type) {
       case 'head':
@@ -168,7 +168,7 @@ export function toHistoryEntries(lines: readonly HistoryLine[]): FileEntry[] {
         break;
       case 'invoke': {
         if (operations.has(line.op)) throw new Error(`operation ${line.op} is invoked twice`);
-        const entry: FileEntry = {
+        const entry: RecordedOperation = {
           client: line.client,
           key: line.key,
           op: line.call,
@@ -211,7 +211,7 @@ function isRead({ f }: HistoryOp): boolean {
 }
 
 /** Formats an operation as one indented line of a violation report. */
-export function formatHistoryEntry({ client, op, result, invokeAt, returnAt }: FileEntry): string {
+export function formatHistoryEntry({ client, op, result, invokeAt, returnAt }: RecordedOperation): string {
   const argument = 'value' in op ? ` ${op.value}` : 'versionId' in op ? ` ${op.versionId}` : '';
   const condition =
     !('condition' in op) || op.condition.kind === 'none'

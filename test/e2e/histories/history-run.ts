@@ -5,7 +5,7 @@
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LocalNemesis } from '../chaos/local-nemesis.ts';
-import { LocalRing } from '../chaos/local-ring.ts';
+import { LocalCluster } from '../chaos/local-cluster.ts';
 import { runScenario, type OracleResult } from '../chaos/oracle.ts';
 import type { Scenario } from '../chaos/scenario.ts';
 import type { Api } from './target.ts';
@@ -33,23 +33,23 @@ const HEALTHY_TIMEOUT_MS = 120_000;
 const S3_IDLE_TIMEOUT_MS = 5_000;
 
 export async function runHistory(options: HistoryRunOptions): Promise<HistoryRunResult> {
-  const cluster = await LocalRing.create({ replicas: options.nodes, environment: options.environment });
+  const cluster = await LocalCluster.create({ replicas: options.nodes, environment: options.environment });
   let faultCount = 0;
   const scenario: Scenario = {
     number: 0,
     name: 'histories',
     description: 'overlapping process, network and membership faults',
     replicas: options.nodes,
-    needs: [],
+    requiredCapabilities: [],
     steps: async (_, context) => {
       const nemesis = new LocalNemesis(cluster, context.random, (event) => {
-        context.note(event);
+        context.logAction(event);
       });
       const faults = nemesis.run();
       try {
         await Promise.race([faults, sleep(options.seconds * 1000)]);
       } finally {
-        nemesis.end();
+        nemesis.stop();
       }
       await faults;
       faultCount = [...nemesis.counts.values()].reduce((sum, count) => sum + count, 0);

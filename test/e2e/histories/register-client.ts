@@ -28,7 +28,7 @@ export interface GatewayEndpoint {
 
 export interface WorkloadClient {
   /** Runs one random operation on the key. */
-  operate(key: string): Promise<void>;
+  runRandomOperation(key: string): Promise<void>;
   /** Returns whether the read succeeded. */
   get(key: string, endpoint: GatewayEndpoint): Promise<boolean>;
   /** Writes a new unique value. */
@@ -86,14 +86,14 @@ export function decodeWorkloadBody(body: Buffer): string | null {
 /**
  * Returns a body length in bytes: mostly tiny, sometimes near or above the size at which the server starts streaming.
  */
-export function drawBodySize(random: SimRandom): number {
+export function pickBodySize(random: SimRandom): number {
   return chance(random, LARGE_BODY_PROBABILITY)
     ? Math.floor(between(random, MAX_INLINE_BYTES - 500, MAX_LARGE_BYTES))
-    : random.below(300);
+    : random.intBelow(300);
 }
 
 /** Returns a client timeout. For one request in ten, it is shorter than the server's deadline. */
-export function drawTimeoutMs(random: SimRandom, { idleTimeoutMs = IDLE_TIMEOUT_MS }: ClientDeps): number {
+export function pickTimeoutMs(random: SimRandom, { idleTimeoutMs = IDLE_TIMEOUT_MS }: ClientDeps): number {
   return chance(random, 0.1) ? SHORT_TIMEOUT_MS : idleTimeoutMs;
 }
 
@@ -153,7 +153,7 @@ export class RegisterClient implements WorkloadClient {
     this.#observed = known;
   }
 
-  async operate(key: string): Promise<void> {
+  async runRandomOperation(key: string): Promise<void> {
     const roll = this.#random.float();
     if (roll < 0.45) await this.get(key, pick(this.#random, this.#deps.endpoints()));
     else if (roll < 0.88) await this.put(key, this.#pickCondition(key, true));
@@ -184,7 +184,7 @@ export class RegisterClient implements WorkloadClient {
 
   async put(key: string, condition: ModelCondition): Promise<void> {
     const value = `${this.#name}.${this.#putCount++}`;
-    const body = encodeWorkloadBody(value, drawBodySize(this.#random));
+    const body = encodeWorkloadBody(value, pickBodySize(this.#random));
     const op = this.#deps.history.invoke(this.#name, key, { f: 'put', value, condition }, body.length);
     const response = await this.#write(op, key, 'PUT', condition, body);
     if (response === null) return;
@@ -268,7 +268,7 @@ export class RegisterClient implements WorkloadClient {
       body,
     };
     try {
-      const response = await sendRequest(request, drawTimeoutMs(this.#random, this.#deps));
+      const response = await sendRequest(request, pickTimeoutMs(this.#random, this.#deps));
       return { kind: 'response', response: { ...response, etag: response.headers.get('etag') ?? null } };
     } catch (error) {
       if (!(error instanceof NoResponseError)) throw error;

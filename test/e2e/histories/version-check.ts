@@ -11,14 +11,20 @@
  */
 import type { HistoryEntry, SequentialModel } from '../../simulation/harness/checkers/linearizability.ts';
 import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
-import { AUDITOR, formatHistoryEntry, type FileEntry, type HistoryOp, type HistoryResult } from './history-file.ts';
+import {
+  AUDITOR,
+  formatHistoryEntry,
+  type RecordedOperation,
+  type HistoryOp,
+  type HistoryResult,
+} from './history-file.ts';
 
 /** Version IDs, oldest first. */
 type Stack = readonly string[];
 /** The value of each version ID; null for a delete marker. */
 type Contents = ReadonlyMap<string, string | null>;
-/** `creates` is the ID of the version that a put or delete adds if it takes effect. */
-export type ResolvedOp = HistoryOp & { readonly creates?: string };
+/** `createdVersionId` is the ID of the version that a put or delete adds if it takes effect. */
+export type ResolvedOp = HistoryOp & { readonly createdVersionId?: string };
 
 export interface VersionAnalysis {
   /** Violations found before the linearizability search. */
@@ -28,9 +34,9 @@ export interface VersionAnalysis {
   readonly model: SequentialModel<Stack, ResolvedOp, HistoryResult>;
 }
 
-export function analyzeVersions(key: string, entries: readonly FileEntry[]): VersionAnalysis {
+export function analyzeVersions(key: string, entries: readonly RecordedOperation[]): VersionAnalysis {
   const violations: string[] = [];
-  const report = (text: string, entry: FileEntry): void => {
+  const report = (text: string, entry: RecordedOperation): void => {
     violations.push(`"${key}": ${text}\n${formatHistoryEntry(entry)}`);
   };
   const contents = collectContents(entries, report);
@@ -42,19 +48,19 @@ export function analyzeVersions(key: string, entries: readonly FileEntry[]): Ver
   };
 }
 
-type ReportViolation = (text: string, entry: FileEntry) => void;
+type ReportViolation = (text: string, entry: RecordedOperation) => void;
 
 /** Returns the version IDs that the operation created, read or listed. */
-export function extractVersionIds({ result }: FileEntry): readonly string[] {
+export function extractVersionIds({ result }: RecordedOperation): readonly string[] {
   if (result === null || result.kind === 'precondition-failed') return [];
   if (result.kind === 'versions') return result.versions.map(({ versionId }) => versionId);
   return result.versionId === undefined ? [] : [result.versionId];
 }
 
-function collectContents(entries: readonly FileEntry[], report: ReportViolation): Contents {
+function collectContents(entries: readonly RecordedOperation[], report: ReportViolation): Contents {
   const contents = new Map<string, string | null>();
   const idByValue = new Map<string, string>();
-  const add = (id: string | undefined, value: string | null, entry: FileEntry): void => {
+  const add = (id: string | undefined, value: string | null, entry: RecordedOperation): void => {
     if (id === undefined) return report('the response has no version ID', entry);
     if (!contents.has(id)) contents.set(id, value);
     else if (contents.get(id) !== value)
@@ -80,7 +86,7 @@ function collectContents(entries: readonly FileEntry[], report: ReportViolation)
   return contents;
 }
 
-function checkListings(entries: readonly FileEntry[], report: ReportViolation): void {
+function checkListings(entries: readonly RecordedOperation[], report: ReportViolation): void {
   const firstSeenAt = new Map<string, number>();
   const writeInvokedAt = new Map<string, number>();
   for (const entry of entries)
@@ -115,7 +121,7 @@ function checkListings(entries: readonly FileEntry[], report: ReportViolation): 
  * observed and is not in the final listing was never created.
  */
 function resolveUnknowns(
-  entries: readonly FileEntry[],
+  entries: readonly RecordedOperation[],
   contents: Contents,
   report: ReportViolation,
 ): VersionAnalysis['entries'] {
@@ -132,14 +138,15 @@ function resolveUnknowns(
   const resolved = entries.flatMap((entry): VersionAnalysis['entries'] => {
     const { op, result } = entry;
     if (op.f === 'list-versions') return [];
-    if (result !== null) return [{ ...entry, op: { ...op, creates: extractVersionIds(entry)[0] ?? '' } }];
+    if (result !== null) return [{ ...entry, op: { ...op, createdVersionId: extractVersionIds(entry)[0] ?? '' } }];
     if (op.f === 'put') {
       const id = idByValue.get(op.value);
       return id === undefined && finalListing !== undefined
         ? []
-        : [{ ...entry, op: { ...op, creates: id ?? op.value } }];
+        : [{ ...entry, op: { ...op, createdVersionId: id ?? op.value } }];
     }
-    if (op.f === 'delete') return finalListing === undefined ? [{ ...entry, op: { ...op, creates: '?' } }] : [];
+    if (op.f === 'delete')
+      return finalListing === undefined ? [{ ...entry, op: { ...op, createdVersionId: '?' } }] : [];
     // If several deletes of one version have unknown outcomes, keep only the earliest. Its time window contains the
     // windows of the others.
     if (op.f !== 'delete-version' || survivingIds.has(op.versionId) || pendingDeletes.has(op.versionId)) return [];
@@ -154,7 +161,7 @@ function resolveUnknowns(
  * outcome. The actual delete cannot be identified, so this uses the earliest candidate without its precondition.
  */
 function attributeMarkers(
-  entries: readonly FileEntry[],
+  entries: readonly RecordedOperation[],
   contents: Contents,
   report: ReportViolation,
 ): VersionAnalysis['entries'] {
@@ -168,10 +175,13 @@ function attributeMarkers(
   if (excessEntry !== undefined) report('there are more delete markers than deletes', excessEntry);
   const [earliest] = unknownDeletes;
   if (earliest === undefined) return [];
-  return markers.map((creates) => ({ ...earliest, op: { f: 'delete', condition: { kind: 'none' }, creates } }));
+  return markers.map((createdVersionId) => ({
+    ...earliest,
+    op: { f: 'delete', condition: { kind: 'none' }, createdVersionId },
+  }));
 }
 
-function createStackModel(contents: Contents, entries: readonly FileEntry[]): VersionAnalysis['model'] {
+function createStackModel(contents: Contents, entries: readonly RecordedOperation[]): VersionAnalysis['model'] {
   // The linearization must agree with the order in every listing. This also prunes the search.
   const newerThan = new Map<string, Set<string>>();
   for (const entry of entries)
@@ -202,8 +212,10 @@ function createStackModel(contents: Contents, entries: readonly FileEntry[]): Ve
         case 'delete': {
           const isRejected = result?.kind === 'precondition-failed';
           if (!isConditionMet(op.condition, getValue(current))) return result === null || isRejected ? stack : null;
-          const { creates = '' } = op;
-          return isRejected || stack.some((id) => newerThan.get(creates)?.has(id)) ? null : [...stack, creates];
+          const { createdVersionId = '' } = op;
+          return isRejected || stack.some((id) => newerThan.get(createdVersionId)?.has(id))
+            ? null
+            : [...stack, createdVersionId];
         }
       }
     },

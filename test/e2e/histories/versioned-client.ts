@@ -19,8 +19,8 @@ import type { HistoryResult } from './history-file.ts';
 import {
   encodeWorkloadBody,
   buildConditionHeaders,
-  drawBodySize,
-  drawTimeoutMs,
+  pickBodySize,
+  pickTimeoutMs,
   decodeWorkloadBody,
   type ClientDeps,
   type GatewayEndpoint,
@@ -50,7 +50,7 @@ export class VersionedClient implements WorkloadClient {
     this.#knownVersions = known;
   }
 
-  async operate(key: string): Promise<void> {
+  async runRandomOperation(key: string): Promise<void> {
     const randomValue = this.#random.float();
     const versionId = this.#pickVersionId(key);
     if (randomValue < 0.35) await this.put(key, this.#pickCondition(key, true));
@@ -97,7 +97,7 @@ export class VersionedClient implements WorkloadClient {
     const value = `${this.#name}.${this.#putCount++}`;
     const isMultipart = chance(this.#random, MULTIPART_FRACTION);
     const firstPartBytes = isMultipart && chance(this.#random, TWO_PART_FRACTION) ? MIN_PART_BYTES + 1 : 0;
-    const body = encodeWorkloadBody(value, firstPartBytes + drawBodySize(this.#random));
+    const body = encodeWorkloadBody(value, firstPartBytes + pickBodySize(this.#random));
     const headers = buildConditionHeaders(condition, this.#knownVersions.get(key));
     const call = { f: 'put', value, condition, ...(isMultipart && { isMultipart }) } as const;
     const op = this.#deps.history.invoke(this.#name, key, call, body.length);
@@ -185,7 +185,7 @@ export class VersionedClient implements WorkloadClient {
     return createS3Client(
       this.#target,
       () => (endpoint ?? pick(this.#random, this.#deps.endpoints())).url,
-      (request) => sendRequest(request, drawTimeoutMs(this.#random, this.#deps)),
+      (request) => sendRequest(request, pickTimeoutMs(this.#random, this.#deps)),
     );
   }
 }

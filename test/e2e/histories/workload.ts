@@ -18,7 +18,7 @@ const WARM_UP_TIMEOUT_MS = 60_000;
 
 /** Counts operation outcomes and tracks the longest time from a key's first failure to its next success. */
 export class OutcomeStats {
-  longestMs = 0;
+  longestOutageMs = 0;
   readonly counts = { ok: 0, fail: 0, unknown: 0 };
   readonly #failingSince = new Map<string, number>();
 
@@ -40,7 +40,7 @@ export class OutcomeStats {
     const failingSinceMs = this.#failingSince.get(key);
     if (failingSinceMs === undefined) return;
     this.#failingSince.delete(key);
-    this.longestMs = Math.max(this.longestMs, performance.now() - failingSinceMs);
+    this.longestOutageMs = Math.max(this.longestOutageMs, performance.now() - failingSinceMs);
   }
 }
 
@@ -81,7 +81,7 @@ export async function runWorkload(
     const client = createClient(name, deps, clientRandom, knownVersions);
     while (!isStopped()) {
       await sleep(clientRandom.float() * maxThinkTimeMs);
-      await client.operate(nextKey(clientRandom.below(ACTIVE_KEY_COUNT)));
+      await client.runRandomOperation(nextKey(clientRandom.intBelow(ACTIVE_KEY_COUNT)));
     }
   };
   const runSetClient = async (): Promise<void> => {

@@ -5,7 +5,7 @@ import { createWriteStream, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
-import { RealRing } from '../../support/real-ring.ts';
+import { RealCluster } from '../../support/real-cluster.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { EXPECTED_FAILURES } from './expected-failures.ts';
 
@@ -34,7 +34,7 @@ const { values } = parseToolArguments(USAGE, {
 if (values.suite === undefined) exitWithUsage(USAGE, '--suite is missing');
 
 /** Starts one node and returns its S3 endpoint as host:port. */
-async function startNode(cluster: RealRing): Promise<string> {
+async function startNode(cluster: RealCluster): Promise<string> {
   const node = await cluster.add();
   node.authorization = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   const flags: string[] = [];
@@ -111,7 +111,7 @@ function printReport(results: readonly Result[]): number {
   return unexpected;
 }
 
-const cluster = await RealRing.create();
+const cluster = await RealCluster.create();
 try {
   const program = path.join(cluster.directory, 'functional-tests');
   execFileSync('go', ['build', '-o', program, 'functional_tests.go'], { cwd: values.suite, stdio: 'inherit' });

@@ -8,7 +8,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
-import { RealRing } from '../../support/real-ring.ts';
+import { RealCluster } from '../../support/real-cluster.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { summarizeByGroup, getLogPath, runSuite, type SuiteUser } from './suite.ts';
 
@@ -57,7 +57,7 @@ async function createUser(url: string, name: string): Promise<SuiteUser> {
   return { name, accessKey, secretKey };
 }
 
-const cluster = await RealRing.create({ flags: ['--lifecycle-day', String(DAY_SECONDS)] });
+const cluster = await RealCluster.create({ flags: ['--lifecycle-day', String(DAY_SECONDS)] });
 try {
   const flags: string[] = [];
   if (values.tls) {
@@ -91,7 +91,7 @@ try {
   };
   console.log(`Running the suite against ${url}. Log: ${getLogPath(values.suite)}`);
   const { passed, failed } = await runSuite({
-    suite: path.resolve(values.suite),
+    suiteDirectory: path.resolve(values.suite),
     directory: cluster.directory,
     url,
     users,

@@ -10,7 +10,7 @@ export interface SuiteUser {
 }
 
 export interface SuiteOptions {
-  readonly suite: string;
+  readonly suiteDirectory: string;
   /** Scratch directory for the generated configuration. */
   readonly directory: string;
   readonly url: string;
@@ -53,7 +53,7 @@ const GROUPS: readonly (readonly [group: string, names: RegExp])[] = [
 ];
 
 export async function runSuite(options: SuiteOptions): Promise<SuiteOutcome> {
-  const { suite, directory, url, users, jobs, filter, print } = options;
+  const { suiteDirectory: suite, directory, url, users, jobs, filter, print } = options;
   const python = path.join(suite, '.venv/bin/python');
   if (!existsSync(python)) {
     print("Installing the suite's dependencies.");
@@ -150,7 +150,7 @@ export function getLogPath(suite: string): string {
 function run(
   command: string,
   args: readonly string[],
-  { suite }: SuiteOptions,
+  { suiteDirectory: suite }: SuiteOptions,
   environment: Readonly<Record<string, string>>,
 ): Promise<string> {
   const file = getLogPath(suite);

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
-import { testSimDisk } from '../../unit/storage/test-disk.ts';
+import { createTestDisk } from '../../unit/storage/test-disk.ts';
 
 const tempRoot = mkdtempSync(path.join(tmpdir(), 'dht-disk-'));
 let directoryCount = 0;
@@ -15,7 +15,7 @@ afterAll(() => {
 
 const disks: readonly (readonly [string, () => { readonly disk: Disk; readonly directory: string }])[] = [
   ['NodeDisk', () => ({ disk: new NodeDisk(), directory: path.join(tempRoot, `d${++directoryCount}`) })],
-  ['SimDisk', () => ({ disk: testSimDisk('contract').boot(), directory: '/data/node' })],
+  ['SimDisk', () => ({ disk: createTestDisk('contract').boot(), directory: '/data/node' })],
 ];
 
 describe.each(disks)('%s', (_name, open) => {
@@ -118,7 +118,7 @@ describe.each(disks)('%s', (_name, open) => {
   });
 
   test('reports total and free space', async () => {
-    const { totalBytes, freeBytes } = await disk.space(directory);
+    const { totalBytes, freeBytes } = await disk.getSpace(directory);
     expect(totalBytes).toBeGreaterThan(0);
     expect(freeBytes).toBeGreaterThan(0);
     expect(freeBytes).toBeLessThanOrEqual(totalBytes);

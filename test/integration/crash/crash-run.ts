@@ -16,13 +16,13 @@ import {
   tokenRange,
   ballot,
   bodyId,
-  keyAt,
-  liveRecord,
+  buildKeyAt,
+  buildLiveRecord,
   openStore,
   tombstone,
   makeSingleNodeLayout,
 } from '../../unit/storage/store-fixture.ts';
-import { testClock, testRandom, testSimDisk, tick } from '../../unit/storage/test-disk.ts';
+import { createTestClock, createTestRandom, createTestDisk, tick } from '../../unit/storage/test-disk.ts';
 
 const KEY_COUNT = 8;
 const CHUNK_BYTES = 300;
@@ -91,7 +91,7 @@ type Change =
   | { readonly kind: 'remove'; readonly k: number; readonly accepted: number }
   | { readonly kind: 'watermark' | 'layout'; readonly n: number };
 
-const makeKey = (k: number): ObjectKey => keyAt(k * 2 ** 45 + 1000, k);
+const makeKey = (k: number): ObjectKey => buildKeyAt(k * 2 ** 45 + 1000, k);
 const isLarge = (n: number): boolean => n % 4 === 3;
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 const FULL_RING = tokenRange(0, 0);
@@ -108,11 +108,11 @@ function makeBody(n: number): Buffer {
 const makeLayout = (epoch: number): Layout => makeSingleNodeLayout(epoch, null);
 
 function generateChange(model: Model, random: Random, n: number): Change {
-  const k = random.below(KEY_COUNT);
+  const k = random.intBelow(KEY_COUNT);
   const staged = [...model.staged].filter(([, keyNumber]) => keyNumber < KEY_COUNT);
-  const [body, owner] = staged[random.below(Math.max(1, staged.length))] ?? [0, 0];
+  const [body, owner] = staged[random.intBelow(Math.max(1, staged.length))] ?? [0, 0];
   const register = model.registers.get(k);
-  switch (random.below(12)) {
+  switch (random.intBelow(12)) {
     case 0:
       return { kind: 'promise', k, n };
     case 1:
@@ -120,9 +120,9 @@ function generateChange(model: Model, random: Random, n: number): Change {
     case 2:
       return register === undefined ? { kind: 'watermark', n } : { kind: 'remove', k, accepted: register.accepted };
     case 3:
-      return random.below(3) === 0 ? { kind: 'layout', n } : { kind: 'watermark', n };
+      return random.intBelow(3) === 0 ? { kind: 'layout', n } : { kind: 'watermark', n };
     default:
-      return body === 0 || random.below(3) === 0
+      return body === 0 || random.intBelow(3) === 0
         ? { kind: isLarge(n) ? 'stage-large' : 'stage', k, n }
         : { kind: 'accept', k: owner, n, body };
   }
@@ -195,7 +195,7 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
     }
     case 'accept': {
       const bytes = makeBody(change.body);
-      const record = liveRecord(ballot(change.n), bodyId(change.body), bytes.length);
+      const record = buildLiveRecord(ballot(change.n), bodyId(change.body), bytes.length);
       return store.accept(makeKey(change.k), `key ${change.k}`, ballot(change.n), {
         ...record,
         body: { ...record.body, where: isLarge(change.body) ? 'file' : 'inline', sha256: sha256(bytes) },
@@ -203,7 +203,9 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
     }
     case 'remove': {
       const accepted = change.accepted < 1000 ? change.accepted : Math.floor(change.accepted / 1000);
-      return store.release([{ key: makeKey(change.k), accepted: accepted === 0 ? ZERO_BALLOT : ballot(accepted) }]);
+      return store.dropRegisters([
+        { key: makeKey(change.k), accepted: accepted === 0 ? ZERO_BALLOT : ballot(accepted) },
+      ]);
     }
     case 'watermark':
       return store.raiseWatermark(FULL_RING, ballot(change.n));
@@ -218,13 +220,13 @@ async function findDifference(store: LocalStore, model: Model): Promise<string |
     return `epoch ${store.layout()?.epoch ?? 0}, expected ${model.epoch}`;
   // The watermark is the highest ballot of a purged tombstone. This key is outside DISCARDED_RANGE, so layout changes
   // do not clear its watermark. A ballot's `hlc` (hybrid logical clock) field holds the step number.
-  if (store.watermark(keyAt(5)).hlc !== model.watermark)
-    return `watermark ${store.watermark(keyAt(5)).hlc}, expected ${model.watermark}`;
+  if (store.watermark(buildKeyAt(5)).hlc !== model.watermark)
+    return `watermark ${store.watermark(buildKeyAt(5)).hlc}, expected ${model.watermark}`;
   const actual = store.scan(FULL_RING, null, 1000).entries.map(({ key }) => key);
   const expected = [...model.registers.keys()].map(makeKey).sort();
   if (actual.toSorted().join() !== expected.join()) return `registers ${actual.join()}, expected ${expected.join()}`;
   for (const [k, register] of model.registers) {
-    const entry = store.head(makeKey(k));
+    const entry = store.getSummary(makeKey(k));
     const body = register.accepted >= 1000 && !register.isTombstone ? register.accepted % 1000 : null;
     const accepted = body === null ? register.accepted : Math.floor(register.accepted / 1000);
     if (entry?.promised.hlc !== register.promised || entry.accepted.hlc !== accepted) {
@@ -277,7 +279,7 @@ export class CrashRun {
       ...options,
     };
     this.#crashAt = this.#options.crashAt;
-    this.#disk = testSimDisk(seed, (operation, count) => {
+    this.#disk = createTestDisk(seed, (operation, count) => {
       this.#operationCount = count;
       this.#counts.set(operation, (this.#counts.get(operation) ?? 0) + 1);
       if (count !== this.#crashAt) return;
@@ -328,7 +330,7 @@ export class CrashRun {
     let outcome: string | null = null;
     let isFinished = false;
     // Keep advancing the clock, because a log that is out of space retries on a timer.
-    const clock = testClock();
+    const clock = createTestClock();
     const run = (async () => {
       const opened = await openStore(this.#options.wrapDisk(this.#disk.boot()), OPTIONS, {
         clock,
@@ -360,7 +362,7 @@ export class CrashRun {
   }
 
   async #runWorkload(store: LocalStore, lifetime: Lifetime, steps = this.#options.steps): Promise<string | null> {
-    const random = testRandom(`${this.#seed} workload ${this.#operationCount}`);
+    const random = createTestRandom(`${this.#seed} workload ${this.#operationCount}`);
     const first = this.#model === EMPTY_MODEL ? 1 : 500;
     for (let n = first; n < first + steps; n++) {
       const change = generateChange(this.#model, random, n);

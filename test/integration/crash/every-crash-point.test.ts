@@ -33,7 +33,7 @@ function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk:
     remove: (path) => disk.remove(path),
     syncDirectory: (path) =>
       skippedFsync === 'directory fsync' && path.endsWith('/log') ? Promise.resolve() : disk.syncDirectory(path),
-    space: (path) => disk.space(path),
+    getSpace: (path) => disk.getSpace(path),
     lock: (directory) => disk.lock(directory),
   });
 }

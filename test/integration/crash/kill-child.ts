@@ -5,24 +5,24 @@
  * Usage: `node kill-child.ts <directory> <first write number>`.
  */
 import { writeSync } from 'node:fs';
-import { ballot, bodyId, keyAt, liveRecord } from '../../unit/storage/store-fixture.ts';
-import { KILL_KEYS, makeKillBody, openKillStore } from './kill-store.ts';
+import { ballot, bodyId, buildKeyAt, buildLiveRecord } from '../../unit/storage/store-fixture.ts';
+import { CRASH_TEST_KEY_COUNT, createCrashTestBody, openCrashTestStore } from './kill-store.ts';
 
 const [directory = '', firstWrite = '1'] = process.argv.slice(2);
-const store = await openKillStore(directory);
+const store = await openCrashTestStore(directory);
 for (let batchStart = Number(firstWrite); ; batchStart += 8) {
   await Promise.all(
     Array.from({ length: 8 }, async (_, i) => {
-      const keyIndex = ((batchStart + i) * 7919) % KILL_KEYS;
-      void store.promise(keyAt(keyIndex), `key ${keyIndex}`, ballot(batchStart + i), {
+      const keyIndex = ((batchStart + i) * 7919) % CRASH_TEST_KEY_COUNT;
+      void store.promise(buildKeyAt(keyIndex), `key ${keyIndex}`, ballot(batchStart + i), {
         bodyId: bodyId(batchStart + i),
-        bytes: makeKillBody(batchStart + i),
+        bytes: createCrashTestBody(batchStart + i),
       });
       await store.accept(
-        keyAt(keyIndex),
+        buildKeyAt(keyIndex),
         `key ${keyIndex}`,
         ballot(batchStart + i),
-        liveRecord(ballot(batchStart + i), bodyId(batchStart + i), makeKillBody(batchStart + i).length),
+        buildLiveRecord(ballot(batchStart + i), bodyId(batchStart + i), createCrashTestBody(batchStart + i).length),
       );
       writeSync(1, `${keyIndex} ${batchStart + i}\n`);
     }),

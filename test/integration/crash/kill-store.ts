@@ -1,17 +1,17 @@
 /** Opens the store for the SIGKILL crash test, on the real disk, with small log segments and frequent checkpoints. */
 import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { mustOpenStore } from '../../unit/storage/store-fixture.ts';
+import { openStoreOrThrow } from '../../unit/storage/store-fixture.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 
-export const KILL_KEYS = 300;
+export const CRASH_TEST_KEY_COUNT = 300;
 
-export function makeKillBody(sequence: number): Buffer {
+export function createCrashTestBody(sequence: number): Buffer {
   return Buffer.alloc(100 + (sequence % 900), sequence & 255);
 }
 
-export function openKillStore(directory: string): Promise<LocalStore> {
-  return mustOpenStore(
+export function openCrashTestStore(directory: string): Promise<LocalStore> {
+  return openStoreOrThrow(
     new NodeDisk(),
     {
       directory,

@@ -8,8 +8,8 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { keyAt } from '../../unit/storage/store-fixture.ts';
-import { makeKillBody, openKillStore } from './kill-store.ts';
+import { buildKeyAt } from '../../unit/storage/store-fixture.ts';
+import { createCrashTestBody, openCrashTestStore } from './kill-store.ts';
 
 const ROUNDS = Number(process.env['KILL_ROUNDS'] ?? 8);
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-kill-'));
@@ -47,15 +47,15 @@ test(
         lastAckedWriteByKey.set(keyIndex, Math.max(writeNumber, lastAckedWriteByKey.get(keyIndex) ?? 0));
         nextWriteNumber = Math.max(nextWriteNumber, writeNumber + 100);
       }
-      const store = await openKillStore(directory);
+      const store = await openCrashTestStore(directory);
       if (store.maintenanceStats().checkpointBytes > 0) checkpoints++;
       for (const [keyIndex, writeNumber] of lastAckedWriteByKey) {
-        const summary = store.head(keyAt(keyIndex));
+        const summary = store.getSummary(buildKeyAt(keyIndex));
         // The workload stores its write number in the ballot's `hlc` (hybrid logical clock) field.
         expect(summary?.accepted.hlc ?? 0).toBeGreaterThanOrEqual(writeNumber);
         if (summary?.bodyId === undefined || summary.bodyId === null) throw new Error('no body');
-        const body = await store.readBody(keyAt(keyIndex), summary.bodyId, 0, 1e6);
-        expect(body?.bytes.equals(makeKillBody(summary.accepted.hlc))).toBe(true);
+        const body = await store.readBody(buildKeyAt(keyIndex), summary.bodyId, 0, 1e6);
+        expect(body?.bytes.equals(createCrashTestBody(summary.accepted.hlc))).toBe(true);
       }
       await store.close();
     }

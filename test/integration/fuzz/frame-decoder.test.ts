@@ -19,7 +19,7 @@ import { FRAME_HEADER_BYTES, FrameDecoder, writeFrameHeader, type Envelope } fro
 import type { PeerMessage } from '../../../src/rpc/protocol/message.ts';
 import { anyMessage, messageByKind } from '../../unit/rpc/protocol/arbitrary-messages.ts';
 
-const ENVELOPE: Envelope = { reqId: 1, epoch: 1, deadlineMs: 1 };
+const ENVELOPE: Envelope = { reqId: 1, epoch: 1, timeoutMs: 1 };
 
 function encodeFrame(message: PeerMessage): Buffer {
   const outcome = encodeMessage(message, ENVELOPE);

@@ -24,7 +24,7 @@ import { chance, pick, SimRandom } from '../../simulation/harness/sim-random.ts'
 import { HttpFixture } from '../http-fixture.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { generateFuzzedRequest, PATHS, type Port } from '../../support/fuzz-requests.ts';
-import { until } from '../../support/real-ring.ts';
+import { waitUntil } from '../../support/real-cluster.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 
@@ -63,7 +63,7 @@ beforeAll(async () => {
       tuning: NODE_TUNING,
     },
   );
-  await until(() => Promise.resolve(node.readiness().isOk), 10_000, 'the node is ready');
+  await waitUntil(() => Promise.resolve(node.readiness().isOk), 10_000, 'the node is ready');
 }, 60_000);
 
 afterEach(() => fixture.stop());
@@ -89,16 +89,16 @@ function generateClient(seed: string): Client {
   // Stop at an event stream request. The stream never ends, so later requests are not read, and a disconnect is
   // detected only at the next heartbeat.
   for (
-    let remaining = 1 + random.below(5);
+    let remaining = 1 + random.intBelow(5);
     remaining > 0 && requests.at(-1)?.includes(EVENTS_PATH) !== true;
     remaining--
   )
     requests.push(generateFuzzedRequest(random, port));
   let bytes = Buffer.concat(requests);
-  if (chance(random, 0.15)) bytes = bytes.subarray(0, random.below(bytes.length));
+  if (chance(random, 0.15)) bytes = bytes.subarray(0, random.intBelow(bytes.length));
   const splitPoints = chance(random, 0.8)
     ? []
-    : Array.from({ length: 1 + random.below(4) }, () => random.below(bytes.length + 1)).sort((a, b) => a - b);
+    : Array.from({ length: 1 + random.intBelow(4) }, () => random.intBelow(bytes.length + 1)).sort((a, b) => a - b);
   const chunks = [0, ...splitPoints].map((from, i) => bytes.subarray(from, splitPoints[i] ?? bytes.length));
   const closeMode = bytes.includes(EVENTS_PATH)
     ? 'linger'
@@ -247,9 +247,13 @@ test.each([
       }),
     );
     await expectHealthy(CLIENT_COUNT);
-    await until(() => Promise.resolve(countSockets() <= socketsBefore), 15_000, 'all fuzzed connections are closed');
+    await waitUntil(
+      () => Promise.resolve(countSockets() <= socketsBefore),
+      15_000,
+      'all fuzzed connections are closed',
+    );
     expect([await measureCapacity('gateway'), await measureCapacity('admin')]).toEqual(capacityBefore);
-    await until(() => Promise.resolve(countSockets() <= socketsBefore), 15_000, 'all connections are closed');
+    await waitUntil(() => Promise.resolve(countSockets() <= socketsBefore), 15_000, 'all connections are closed');
     expect(await sendRaw('admin', 'GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n')).toMatch(
       /^dht_gateway_inflight_requests 0$/m,
     );

@@ -78,7 +78,7 @@ describe('request smuggling', () => {
   ])('rejects a request with %s and does not execute the smuggled request', async (_label, bytes) => {
     const response = await fixture.sendRaw(bytes, { end: true });
     for (const status of parseStatuses(response)) expect([400, 404, 413, 501, 505]).toContain(status);
-    expect([...fixture.node.stored.keys()]).toEqual([]);
+    expect([...fixture.node.storedObjects.keys()]).toEqual([]);
     expect(fixture.logLines).toEqual([]);
     await expectAlive();
   });
@@ -117,7 +117,7 @@ describe('request smuggling', () => {
     ],
   ])('does not parse the body as a request: %s', async (_label, bytes, status) => {
     expect(parseStatuses(await fixture.sendRaw(bytes, { end: true }))).toEqual([status]);
-    expect([...fixture.node.stored.keys()]).toEqual([]);
+    expect([...fixture.node.storedObjects.keys()]).toEqual([]);
   });
 
   test('does not drop a precondition that follows thousands of headers', async () => {
@@ -128,7 +128,7 @@ describe('request smuggling', () => {
       { end: true },
     );
     expect(parseStatuses(response)).not.toContain(200);
-    expect(fixture.node.stored.get('x')?.body.toString()).toBe('old');
+    expect(fixture.node.storedObjects.get('x')?.body.toString()).toBe('old');
   });
 
   test('does not store a body with an unsupported transfer coding', async () => {
@@ -137,7 +137,7 @@ describe('request smuggling', () => {
       { end: true },
     );
     expect(parseStatuses(response).every((status) => status >= 400)).toBe(true);
-    expect([...fixture.node.stored.keys()]).toEqual([]);
+    expect([...fixture.node.storedObjects.keys()]).toEqual([]);
   });
 });
 
@@ -163,7 +163,7 @@ describe('connection', () => {
     expect(statuses).toHaveLength(count);
     expect(names).toEqual([...names].sort((a, b) => a - b));
     expect(names).toHaveLength(statuses.filter((status) => status === 201).length);
-    expect(fixture.node.stored.size).toBe(names.length);
+    expect(fixture.node.storedObjects.size).toBe(names.length);
   });
 
   test.each([
@@ -230,7 +230,7 @@ describe('object key', () => {
   test('round-trips through PUT, GET and listing, or is rejected with a DHT_ERR_NAME code', async () => {
     await fc.assert(
       fc.asyncProperty(names, async (name) => {
-        fixture.node.stored.clear();
+        fixture.node.storedObjects.clear();
         const isAllowed =
           Buffer.byteLength(name) <= MAX_OBJECT_NAME_BYTES &&
           !name.includes('\0') &&
@@ -240,7 +240,7 @@ describe('object key', () => {
         );
         if (!isAllowed) {
           expect(response).toMatch(/^HTTP\/1\.1 400 [^]*"code":"DHT_ERR_NAME_/);
-          expect(fixture.node.stored.size).toBe(0);
+          expect(fixture.node.storedObjects.size).toBe(0);
           return;
         }
         expect(response).toMatch(/^HTTP\/1\.1 201 /);
@@ -382,7 +382,7 @@ describe('randomly mutated requests', () => {
             });
             if (response !== '') expect(response).toMatch(/^HTTP\/1\.1 \d{3} /);
             expect(parseStatuses(response)).not.toContain(500);
-            for (const name of fixture.node.stored.keys())
+            for (const name of fixture.node.storedObjects.keys())
               expect(name.split('/').some((part) => part === '.' || part === '..') || name.includes('\0')).toBe(false);
           },
         ),

@@ -13,15 +13,15 @@ import { FrameDecoder } from '../../../src/rpc/protocol/frame.ts';
 import { encodeHello } from '../../../src/rpc/protocol/hello.ts';
 import { isRequest, type Channel, type PeerMessage } from '../../../src/rpc/protocol/message.ts';
 import { messageByKind } from '../../unit/rpc/protocol/arbitrary-messages.ts';
-import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
+import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 
-let cluster: RealRing;
+let cluster: RealCluster;
 let node: RealNode;
 let clusterId: ClusterId;
 let epoch = 0;
 
 beforeAll(async () => {
-  cluster = await RealRing.create({ isInsecure: true });
+  cluster = await RealCluster.create({ isInsecure: true });
   node = await cluster.startNew([]);
   clusterId = (await node.ring()).clusterId as ClusterId;
 }, 60_000);
@@ -85,7 +85,7 @@ async function sendRequests(requests: readonly PeerMessage[], channel: Channel, 
   });
   socket.write(buildHello(channel));
   for (const [i, request] of requests.entries()) {
-    const outcome = encodeMessage(request, { reqId: i + 1, epoch: requestEpoch, deadlineMs: 2_000 });
+    const outcome = encodeMessage(request, { reqId: i + 1, epoch: requestEpoch, timeoutMs: 2_000 });
     if (outcome.kind === 'encoded') for (const chunk of outcome.chunks) socket.write(chunk);
     else replyCount += 1;
   }
@@ -101,7 +101,7 @@ function expectRunning(): void {
 async function expectAlive(): Promise<void> {
   expectRunning();
   // Fuzzed join requests add nonexistent nodes to the cluster, so writes may lack a quorum until those joins time out.
-  await until(
+  await waitUntil(
     async () => {
       const response = await fetch(node.objectUrl('alive'), { method: 'PUT', body: 'yes' });
       await response.arrayBuffer();
@@ -144,7 +144,7 @@ describe('peer port', () => {
         fc.nat(),
         fc.uint8Array({ minLength: 1, maxLength: 20 }),
         async (message, byteOffset, bytes) => {
-          const outcome = encodeMessage(message, { reqId: 1, epoch, deadlineMs: 1_000 });
+          const outcome = encodeMessage(message, { reqId: 1, epoch, timeoutMs: 1_000 });
           if (outcome.kind !== 'encoded') return;
           const frame = Buffer.concat([...outcome.chunks]);
           const start = byteOffset % frame.length;

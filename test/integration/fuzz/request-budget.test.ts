@@ -7,7 +7,7 @@
  */
 import { createHmac } from 'node:crypto';
 import { expect, test } from '@jest/globals';
-import { peakResidentMiB, resetPeakResident, residentMiB } from '../../support/process-memory.ts';
+import { readPeakRssMiB, resetPeakRss, readRssMiB } from '../../support/process-memory.ts';
 import { readCpuSeconds } from '../../support/process-time.ts';
 import { fc } from '../../support/property-testing.ts';
 import {
@@ -19,7 +19,7 @@ import {
   type RawRequest,
 } from '../../support/raw-request.ts';
 import { NODE_KEY, signRequest, startSecuredNode, type SecuredNode } from '../../support/secured-node.ts';
-import { signedQuery } from '../../support/sign-request.ts';
+import { buildPresignedQuery } from '../../support/sign-request.ts';
 
 const RUNS = Number(process.env['FUZZ_RUNS'] ?? 100);
 const SEED = process.env['FUZZ_SEED'] === 'random' ? Date.now() % 2 ** 31 : Number(process.env['FUZZ_SEED'] ?? 1);
@@ -142,7 +142,11 @@ const XML_BODIES = [
 /** Request generators by fuzz target. They are called lazily so that signatures have not expired when sent. */
 const TARGETS: Readonly<Record<string, () => fc.Arbitrary<FuzzRequest>>> = {
   signatures: () => {
-    const presigned = signedQuery(NODE_KEY, { method: 'GET', host: 'localhost', path: '/files/a' }, { 'x-amz-a': 'b' });
+    const presigned = buildPresignedQuery(
+      NODE_KEY,
+      { method: 'GET', host: 'localhost', path: '/files/a' },
+      { 'x-amz-a': 'b' },
+    );
     const date = new Date().toUTCString();
     return fc.oneof(
       mutateUriOrHeader(signRequest('GET', '/files/a?versionId=null', '', { 'x-amz-meta-a': 'b  c' })),
@@ -282,15 +286,15 @@ let requestCount = 0;
 /** Sends the request and returns a description of the budget violation, or null. */
 async function findBudgetViolation({ program, ports }: SecuredNode, fuzzRequest: FuzzRequest): Promise<string | null> {
   const pid = program.process.pid ?? 0;
-  await resetPeakResident(pid);
-  const [cpuBefore, memoryBefore] = await Promise.all([readCpuSeconds(pid), residentMiB(pid)]);
+  await resetPeakRss(pid);
+  const [cpuBefore, memoryBefore] = await Promise.all([readCpuSeconds(pid), readRssMiB(pid)]);
   // Use a new source address for each request so that sign-in throttling does not mask the code under test.
   const localAddress = `127.1.${(++requestCount >> 7) & 255}.${1 + (requestCount & 127)}`;
   const { status, text } = await sendRaw(ports[fuzzRequest.port ?? 'gateway'], { ...fuzzRequest, localAddress });
   const cpuMs = 1000 * ((await readCpuSeconds(pid)) - cpuBefore);
-  const memoryMiB = (await peakResidentMiB(pid)) - memoryBefore;
-  if (program.hasExited) throw new Error(`The node crashed: ${program.errors.slice(-2000)}`);
-  if (status === 500) return `status 500: ${text} ${program.errors.slice(-1000)}`;
+  const memoryMiB = (await readPeakRssMiB(pid)) - memoryBefore;
+  if (program.hasExited) throw new Error(`The node crashed: ${program.stderr.slice(-2000)}`);
+  if (status === 500) return `status 500: ${text} ${program.stderr.slice(-1000)}`;
   const bytes = encodeRequest(fuzzRequest).length;
   if (cpuMs > cpuBudgetMs(bytes)) return `${Math.round(cpuMs)} ms of CPU for ${bytes} bytes`;
   return memoryMiB > memoryBudgetMiB(bytes) ? `${Math.round(memoryMiB)} MiB for ${bytes} bytes` : null;

@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto';
 import type { Shape } from './api-model.ts';
 
-export type Invoke = (operation: string, input: Shape) => Promise<Shape>;
+export type InvokeS3Operation = (operation: string, input: Shape) => Promise<Shape>;
 
 type ReadBack = readonly (readonly [operation: string, input: Shape])[];
 
@@ -34,7 +34,7 @@ const EXPIRATION_RULE = { ID: 'rule', Status: 'Enabled', Expiration: { Days: 30 
 const ABORT_UPLOAD_RULE = { AbortIncompleteMultipartUpload: { DaysAfterInitiation: 30 } };
 
 /** Starts a multipart upload with two parts. Returns a CompleteMultipartUpload input that lists only the first part. */
-async function startUpload(s3: Invoke, target: Shape, options: Shape = {}, key: Shape = {}): Promise<Shape> {
+async function startUpload(s3: InvokeS3Operation, target: Shape, options: Shape = {}, key: Shape = {}): Promise<Shape> {
   const { UploadId } = await s3('CreateMultipartUpload', { ...target, ...options, ...key });
   const upload = { ...target, UploadId, ...key };
   const { ETag } = await s3('UploadPart', { ...upload, PartNumber: 1, Body: 'part one' });
@@ -46,7 +46,7 @@ async function startUpload(s3: Invoke, target: Shape, options: Shape = {}, key: 
  * Creates the test buckets and objects. Returns the ID of the noncurrent version of "key", which is under GOVERNANCE
  * retention.
  */
-export async function createFixture(s3: Invoke): Promise<unknown> {
+export async function createFixture(s3: InvokeS3Operation): Promise<unknown> {
   await s3('CreateBucket', { Bucket, ObjectLockEnabledForBucket: true, ObjectOwnership: 'ObjectWriter' });
   await s3('CreateBucket', { Bucket: 'empty' });
   const Rules = [{ ...EXPIRATION_RULE, ...ABORT_UPLOAD_RULE, Filter: {} }];
@@ -77,7 +77,7 @@ const READ_TARGET: ReadBack = [
 ];
 const LIST_VERSIONS: ReadBack = [['ListObjectVersions', { Bucket }]];
 
-type ScenarioFactory = (s3: Invoke, VersionId: unknown) => Scenario | Promise<Scenario>;
+type ScenarioFactory = (s3: InvokeS3Operation, VersionId: unknown) => Scenario | Promise<Scenario>;
 
 const staticScenario =
   (input: Shape, readBack: ReadBack = []): ScenarioFactory =>
@@ -221,7 +221,12 @@ export function getScenarios(operation: string): readonly ScenarioFactory[] {
 }
 
 /** After CreateMultipartUpload, completes the new upload so that the resulting object can be read back. */
-export async function completeStartedUpload(s3: Invoke, operation: string, input: Shape, output: Shape): Promise<void> {
+export async function completeStartedUpload(
+  s3: InvokeS3Operation,
+  operation: string,
+  input: Shape,
+  output: Shape,
+): Promise<void> {
   if (operation !== 'CreateMultipartUpload') return;
   const { SSECustomerAlgorithm, SSECustomerKey } = input;
   const upload = {

@@ -10,14 +10,20 @@ import { OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 import { S3Gateway } from '../../support/s3-gateway.ts';
 import { invoke, listPaths, MODEL_OPERATIONS, withMember, type Shape } from './api-model.ts';
 import { IGNORED_INPUTS, OMITTED_OUTPUTS, type Exemption } from './exemptions.ts';
-import { createFixture, completeStartedUpload, getSampleValues, getScenarios, type Invoke } from './requests.ts';
+import {
+  createFixture,
+  completeStartedUpload,
+  getSampleValues,
+  getScenarios,
+  type InvokeS3Operation,
+} from './requests.ts';
 
 const IMPLEMENTED_OPERATIONS = MODEL_OPERATIONS.filter(({ name }) =>
   OPERATIONS.some((operation) => operation.name === name),
 );
 
 let gateway: S3Gateway;
-let s3: Invoke;
+let s3: InvokeS3Operation;
 let versionId: unknown;
 let restoreFixture: () => Promise<void>;
 const seenOutputs = new Set<string>();

@@ -1,13 +1,13 @@
 /** A node started without the root key still enforces the cluster's authentication, and accepts the root key. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
+import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 
 const ROOT_ENV = { DHT_ROOT_ACCESS_KEY: 'root', DHT_ROOT_SECRET_KEY: 'secret-of-the-root' };
 const ROOT_AUTH = { headers: { authorization: 'Bearer root:secret-of-the-root' } };
-let cluster: RealRing;
+let cluster: RealCluster;
 
 beforeEach(async () => {
-  cluster = await RealRing.create();
+  cluster = await RealCluster.create();
 });
 afterEach(() => cluster.stop());
 
@@ -21,8 +21,12 @@ async function startNode(flags: readonly string[], environment: Readonly<Record<
 test('a node started without the root key requires authentication unless --anonymous is set', async () => {
   const first = await startNode([], ROOT_ENV);
   const url = first.objectUrl('secret');
-  await until(async () => (await fetch(url, { method: 'PUT', body: 'x', ...ROOT_AUTH })).ok, 10_000, 'the first write');
-  await until(async () => (await fetch(url)).status === 401, 10_000, 'authentication is enabled');
+  await waitUntil(
+    async () => (await fetch(url, { method: 'PUT', body: 'x', ...ROOT_AUTH })).ok,
+    10_000,
+    'the first write',
+  );
+  await waitUntil(async () => (await fetch(url)).status === 401, 10_000, 'authentication is enabled');
 
   const nodeWithoutKey = await startNode(['--join', first.name], {});
   for (const method of ['GET', 'PUT', 'DELETE'])
@@ -30,7 +34,7 @@ test('a node started without the root key requires authentication unless --anony
   expect((await fetch(`${nodeWithoutKey.url}/v1/users`)).status).toBe(401);
   expect((await fetch(`${nodeWithoutKey.url}/photos`, { method: 'PUT' })).status).toBe(403);
 
-  await until(
+  await waitUntil(
     async () => (await fetch(nodeWithoutKey.objectUrl('secret'), ROOT_AUTH)).ok,
     10_000,
     'the root key is accepted',

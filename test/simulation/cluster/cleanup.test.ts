@@ -3,15 +3,15 @@
  * exit, and no committed value may be lost.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { KEY_BITS, Scenario, SYNC_MS, TRANSIT_MS } from '../../support/scenario.ts';
+import { KEY_BITS, Scenario, SYNC_MS, NETWORK_LATENCY_MS } from '../../support/scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 /** Time from the start of a put until its Paxos ACCEPT is halfway to the other replicas. */
-const ACCEPT_IN_FLIGHT_MS = 2 * TRANSIT_MS + SYNC_MS + TRANSIT_MS / 2;
+const ACCEPT_IN_FLIGHT_MS = 2 * NETWORK_LATENCY_MS + SYNC_MS + NETWORK_LATENCY_MS / 2;
 
 interface Fixture {
   readonly scenario: Scenario;
@@ -29,19 +29,25 @@ async function putOnLeavingNodeOnly({ scenario, leavingNode, others, name }: Fix
   await scenario.sleep(50);
   leavingNode.crash();
   leavingNode.start();
-  await scenario.until(() => leavingNode.program() !== null, 'the leaving node is up');
+  await scenario.waitUntil(() => leavingNode.program() !== null, 'the leaving node is up');
 }
 
 /** Keeps the leaving node down during the rebalance, so that the new replicas cannot stream its record. */
 async function leaveWithoutCatchUp({ scenario, leavingNode, others: [other] }: Fixture): Promise<void> {
-  const indexEntry = must(scenario.program(leavingNode).store.head(objectKey('the name', KEY_BITS)), 'the record');
+  const indexEntry = assertDefined(
+    scenario.getProgram(leavingNode).store.getSummary(objectKey('the name', KEY_BITS)),
+    'the record',
+  );
   expect(indexEntry.kind).toBe('object');
   for (const node of scenario.cluster.nodes()) if (node !== leavingNode) scenario.heal(leavingNode, node);
-  await scenario.until(() => leavingNode.program()?.service.view().state === 'serving', 'the leaving node is serving');
-  await scenario.program(leavingNode).service.leave();
-  await scenario.until(() => other.program()?.layout()?.phase === 'moving', 'the rebalance starts');
+  await scenario.waitUntil(
+    () => leavingNode.program()?.service.view().state === 'serving',
+    'the leaving node is serving',
+  );
+  await scenario.getProgram(leavingNode).service.leave();
+  await scenario.waitUntil(() => other.program()?.layout()?.phase === 'moving', 'the rebalance starts');
   leavingNode.crash();
-  await scenario.until(() => other.program()?.layout()?.phase === 'stable', 'the rebalance completes');
+  await scenario.waitUntil(() => other.program()?.layout()?.phase === 'stable', 'the rebalance completes');
   leavingNode.start();
 }
 
@@ -53,13 +59,13 @@ async function runScenario(steps: (fixture: Fixture) => Promise<void>): Promise<
       const nodes = await scenario.bootstrap(NODE_NAMES);
       for (const node of nodes) await scenario.put(node, 'something else', 'to warm up');
       const [first, second, last] = scenario
-        .findReplicas(name, must(nodes[0], 'a node'))
+        .findReplicas(name, assertDefined(nodes[0], 'a node'))
         .map((replica) => scenario.getNode(replica));
       await steps({
         scenario,
         name,
-        leavingNode: must(last, 'a replica'),
-        others: [must(first, 'a replica'), must(second, 'a replica')],
+        leavingNode: assertDefined(last, 'a replica'),
+        others: [assertDefined(first, 'a replica'), assertDefined(second, 'a replica')],
       });
     }),
   ).toEqual([]);
@@ -78,7 +84,7 @@ describe('a leaving node that is the only replica to have accepted a write', () 
       }
       await putOnLeavingNodeOnly(fixture);
       await leaveWithoutCatchUp(fixture);
-      await scenario.until(() => leavingNode.isGone() && !leavingNode.isUp(), 'the leaving node exits');
+      await scenario.waitUntil(() => leavingNode.isGone() && !leavingNode.isUp(), 'the leaving node exits');
       await scenario.waitUntilQuiescent();
       expect(await scenario.get(others[0], name)).toBe(committed);
     });

@@ -21,15 +21,15 @@ async function readAll(scenario: Scenario, coordinator: SimNode): Promise<void> 
 describe('a node with a corrupt log', () => {
   test('rejoins as a new member and is repopulated if the other nodes have a quorum for every range', async () => {
     await runScenario(async (scenario, [a, b, c]) => {
-      const oldNodeId = scenario.program(c).service.view().nodeId;
+      const oldNodeId = scenario.getProgram(c).service.view().nodeId;
       c.crash();
       expect(c.corruptLog()).toBe(true);
       c.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.program(c).service.view().nodeId).not.toBe(oldNodeId);
-      expect(scenario.program(a).service.view().clusterId).toBe(scenario.program(c).service.view().clusterId);
-      await scenario.until(
-        () => scenario.program(c).store.totals().objects === OBJECT_KEYS.length,
+      expect(scenario.getProgram(c).service.view().nodeId).not.toBe(oldNodeId);
+      expect(scenario.getProgram(a).service.view().clusterId).toBe(scenario.getProgram(c).service.view().clusterId);
+      await scenario.waitUntil(
+        () => scenario.getProgram(c).store.totals().objects === OBJECT_KEYS.length,
         'all objects are replicated to the node',
       );
       // Stop another node so that reads depend on the rebuilt replica.
@@ -42,7 +42,7 @@ describe('a node with a corrupt log', () => {
 
   test('does not start or modify its disk while another member is down', async () => {
     await runScenario(async (scenario, [a, b, c]) => {
-      const oldNodeId = scenario.program(c).service.view().nodeId;
+      const oldNodeId = scenario.getProgram(c).service.view().nodeId;
       b.crash();
       c.crash();
       c.corruptLog();
@@ -53,10 +53,10 @@ describe('a node with a corrupt log', () => {
       expect(c.program()).toBeNull();
       for (const [path, bytes] of disk) expect(c.disk.snapshot().get(path)?.equals(bytes)).toBe(true);
       b.start();
-      await scenario.until(() => c.program() !== null, 'the node starts once its peers are up');
+      await scenario.waitUntil(() => c.program() !== null, 'the node starts once its peers are up');
       c.expectExits(false);
       await scenario.waitUntilQuiescent();
-      expect(scenario.program(c).service.view().nodeId).not.toBe(oldNodeId);
+      expect(scenario.getProgram(c).service.view().nodeId).not.toBe(oldNodeId);
       await readAll(scenario, a);
     });
   });

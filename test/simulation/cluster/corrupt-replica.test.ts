@@ -3,7 +3,7 @@
  * a missing value.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';
 import { runOnThreeNodes } from './run-scenario.ts';
@@ -26,12 +26,12 @@ function injectCorruption(node: SimNode, text: string): number {
 
 // `unhealed` is the API's field name for corrupt objects not yet repaired.
 const getScrubStats = (scenario: Scenario, node: SimNode): { unhealed: number; corrupt: number } =>
-  scenario.program(node).service.view().storage.scrub;
+  scenario.getProgram(node).service.view().storage.scrub;
 
 const waitForDetection = (scenario: Scenario, node: SimNode): Promise<void> =>
-  scenario.until(() => getScrubStats(scenario, node).corrupt > 0, 'the scrub detects the corruption');
+  scenario.waitUntil(() => getScrubStats(scenario, node).corrupt > 0, 'the scrub detects the corruption');
 const waitForRepair = (scenario: Scenario, node: SimNode): Promise<void> =>
-  scenario.until(() => getScrubStats(scenario, node).unhealed === 0, 'the replica is repaired');
+  scenario.waitUntil(() => getScrubStats(scenario, node).unhealed === 0, 'the replica is repaired');
 
 describe('corruption on one replica', () => {
   test('the scrub detects and repairs a corrupt small object that is stored inline in the log', async () => {
@@ -39,7 +39,7 @@ describe('corruption on one replica', () => {
       await scenario.put(nodeA, 'file', SMALL_BODY);
       await scenario.sleep(1_000);
       expect(injectCorruption(nodeC, SMALL_BODY)).toBeGreaterThan(0);
-      await scenario.until(() => getScrubStats(scenario, nodeC).corrupt === 1, 'the scrub detects the corruption');
+      await scenario.waitUntil(() => getScrubStats(scenario, nodeC).corrupt === 1, 'the scrub detects the corruption');
       await waitForRepair(scenario, nodeC);
       await scenario.checkBodies(nodeC);
       nodeB.crash();
@@ -70,7 +70,7 @@ describe('corruption on one replica', () => {
       const name = 'a name that is easy to find';
       await scenario.put(nodeA, name, SMALL_BODY);
       await scenario.sleep(1_000);
-      const nodeId = scenario.program(nodeC).service.view().nodeId;
+      const nodeId = scenario.getProgram(nodeC).service.view().nodeId;
       expect(injectCorruption(nodeC, name)).toBeGreaterThan(0);
       await waitForDetection(scenario, nodeC);
       await waitForRepair(scenario, nodeC);
@@ -78,7 +78,7 @@ describe('corruption on one replica', () => {
       nodeC.kill();
       nodeC.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.program(nodeC).service.view().nodeId).toBe(nodeId);
+      expect(scenario.getProgram(nodeC).service.view().nodeId).toBe(nodeId);
       expect(await scenario.get(nodeC, name)).toBe(SMALL_BODY);
     });
   });
@@ -89,7 +89,7 @@ describe('corruption on one replica', () => {
       const body = Buffer.alloc(300 * 1024, 'x');
       body.write(marker, 200 * 1024);
       const source = new TestSource(body, body.length);
-      const outcome = await scenario.program(nodeA).service.objects.putStream(buildStreamingPut('large', source));
+      const outcome = await scenario.getProgram(nodeA).service.objects.putStream(buildStreamingPut('large', source));
       expect(outcome.kind).toBe('stored');
       await scenario.sleep(2_000);
       expect(injectCorruption(nodeC, marker)).toBe(1);
@@ -98,7 +98,7 @@ describe('corruption on one replica', () => {
       const paths = [...nodeC.disk.snapshot().keys()];
       expect(paths.filter((path) => path.includes('/quarantine/')).length).toBe(1);
       expect(
-        must(
+        assertDefined(
           [...nodeC.disk.snapshot()].find(([path]) => path.includes('/bodies/')),
           'the file',
         )[1].includes(marker),

@@ -136,7 +136,7 @@ describe('a cloned disk', () => {
         const second = await cluster.start(clone, ['localhost:7400']);
         const exitReasons: string[] = [];
         for (const node of [first, second])
-          void node.ended.then((end) => {
+          void node.whenTerminated.then((end) => {
             exitReasons.push(end.kind === 'identity-lost' ? end.detail : end.kind);
           });
         await cluster.waitUntil('one of the two processes has exited', () => exitReasons.length > 0);

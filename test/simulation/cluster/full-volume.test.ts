@@ -17,7 +17,7 @@ function putLarge(scenario: Scenario, coordinator: SimNode, name: string, onRead
       return Promise.resolve(remaining-- > 0 ? Buffer.alloc(128 * 1024, remaining) : null);
     },
   };
-  return scenario.program(coordinator).service.objects.putStream(buildStreamingPut(name, source));
+  return scenario.getProgram(coordinator).service.objects.putStream(buildStreamingPut(name, source));
 }
 
 describe('a cluster with nearly full volumes', () => {
@@ -31,8 +31,8 @@ describe('a cluster with nearly full volumes', () => {
       expect(await scenario.put(c, 'file 2', 'content')).toBe('stored');
       await scenario.sleep(1000);
       for (const node of [a, b, c]) await scenario.checkBodies(node);
-      expect(scenario.program(c).service.view().storage.level).toBe('full');
-      expect(scenario.program(a).service.ring().warnings.join()).toContain('Nearly full: node:3');
+      expect(scenario.getProgram(c).service.view().storage.level).toBe('full');
+      expect(scenario.getProgram(a).service.ring().warnings.join()).toContain('Nearly full: node:3');
     });
   });
 
@@ -46,8 +46,8 @@ describe('a cluster with nearly full volumes', () => {
       await scenario.sleep(20_000);
       for (const other of [a, b]) scenario.heal(other, c);
       await scenario.sleep(60_000);
-      expect(scenario.program(c).service.view().storage.level).not.toBe('ample');
-      expect(scenario.program(c).service.ring().repair.underReplicatedObjects).toBe(0);
+      expect(scenario.getProgram(c).service.view().storage.level).not.toBe('ample');
+      expect(scenario.getProgram(c).service.ring().repair.underReplicatedObjects).toBe(0);
       await scenario.waitUntilQuiescent();
     });
   });
@@ -69,7 +69,7 @@ describe('a cluster with nearly full volumes', () => {
       expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(100);
       expect((await scenario.get(b, 'file'))?.length).toBe(50_000);
       expect(
-        (await scenario.program(c).service.objects.delete({ name: 'file', condition: { kind: 'none' }, opId: null }))
+        (await scenario.getProgram(c).service.objects.delete({ name: 'file', condition: { kind: 'none' }, opId: null }))
           .kind,
       ).toBe('deleted');
       for (const node of [b, c]) node.fillVolume(null);

@@ -4,7 +4,7 @@
  * idempotency key contains a timestamp. Without a timestamp, the retry is applied as a new write.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { OpId } from '../../../src/common/domain/ids.ts';
 import type { DeleteOutcome, PutOutcome, WriteCondition } from '../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -33,7 +33,7 @@ class Clients {
   }
 
   node(index: number): SimNode {
-    return must(this.nodes[index % this.nodes.length], 'a node');
+    return assertDefined(this.nodes[index % this.nodes.length], 'a node');
   }
 
   put(
@@ -43,12 +43,14 @@ class Clients {
     condition = UNCONDITIONAL,
     firstSentMs: number | null = null,
   ): Promise<PutOutcome> {
-    const { objects } = this.scenario.program(coordinator).service;
+    const { objects } = this.scenario.getProgram(coordinator).service;
     return objects.put(buildPut('file', text, { contentType: 'text/plain', condition, opId, firstSentMs }));
   }
 
   remove(coordinator: SimNode, opId: OpId): Promise<DeleteOutcome> {
-    return this.scenario.program(coordinator).service.objects.delete({ name: 'file', condition: UNCONDITIONAL, opId });
+    return this.scenario
+      .getProgram(coordinator)
+      .service.objects.delete({ name: 'file', condition: UNCONDITIONAL, opId });
   }
 
   /** Performs `count` unrelated writes, rotating the coordinator. */
@@ -67,7 +69,7 @@ class Clients {
 
   async readText(): Promise<string | null> {
     const outcome = await this.scenario
-      .program(this.node(0))
+      .getProgram(this.node(0))
       .service.objects.get({ name: 'file', consistency: 'linearizable', wantBody: true });
     if (outcome.kind === 'found') return String(outcome.body);
     expect(outcome.kind).toBe('absent');
@@ -188,8 +190,8 @@ describe('a write retried with the same idempotency key', () => {
         const sentAt = scenario.sim.clock.wallNow();
         await clients.put(clients.node(0), RETRIED_OP_ID, 'original', IF_ABSENT, sentAt);
         await clients.remove(clients.node(1), 'b'.repeat(32) as OpId);
-        await scenario.until(
-          () => nodes.every((node) => scenario.program(node).store.totals().tombstones === 0),
+        await scenario.waitUntil(
+          () => nodes.every((node) => scenario.getProgram(node).store.totals().tombstones === 0),
           'the tombstone is purged',
         );
         expect(await clients.put(clients.node(2), RETRIED_OP_ID, 'original', IF_ABSENT, sentAt)).toMatchObject({
@@ -206,15 +208,15 @@ describe('a write retried with the same idempotency key', () => {
       const { scenario, nodes } = clients;
       const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original', IF_ABSENT);
       await clients.writeOthers(2);
-      const newNodes = ['node:4', 'node:5', 'node:6'].map((name) => scenario.add(name, NODE_NAMES, 3));
-      await scenario.until(
+      const newNodes = ['node:4', 'node:5', 'node:6'].map((name) => scenario.addNode(name, NODE_NAMES, 3));
+      await scenario.waitUntil(
         () => newNodes.every((node) => (node.program()?.layout()?.members.length ?? 0) === 6),
         'the new nodes have joined',
       );
       await scenario.waitUntilQuiescent();
       for (const node of nodes) {
-        await scenario.program(node).service.leave();
-        await scenario.until(() => node.isGone() && !node.isUp(), 'the node has left');
+        await scenario.getProgram(node).service.leave();
+        await scenario.waitUntil(() => node.isGone() && !node.isUp(), 'the node has left');
         await scenario.waitUntilQuiescent();
       }
       const newClients = new Clients(scenario, newNodes);

@@ -3,7 +3,7 @@
  * `moving` means that a rebalance is in progress.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes } from './run-scenario.ts';
@@ -23,14 +23,14 @@ function listMemberNames(node: SimNode): readonly string[] {
 describe('an interrupted rebalance', () => {
   test('a leaving node resumes leaving after a crash, then exits', async () => {
     await runOnNodes(4, async (scenario, nodes) => {
-      const leavingNode = must(nodes[3], 'a node');
-      const otherNode = must(nodes[0], 'a node');
+      const leavingNode = assertDefined(nodes[3], 'a node');
+      const otherNode = assertDefined(nodes[0], 'a node');
       await scenario.put(otherNode, 'file', 'content');
-      await scenario.program(leavingNode).service.leave();
-      await scenario.until(() => getLayout(otherNode)?.phase === 'moving', 'the rebalance starts');
+      await scenario.getProgram(leavingNode).service.leave();
+      await scenario.waitUntil(() => getLayout(otherNode)?.phase === 'moving', 'the rebalance starts');
       leavingNode.crash();
       leavingNode.start();
-      await scenario.until(() => leavingNode.isGone() && !leavingNode.isUp(), 'the leaving node exits');
+      await scenario.waitUntil(() => leavingNode.isGone() && !leavingNode.isUp(), 'the leaving node exits');
       await scenario.waitUntilQuiescent();
       expect(listMemberNames(otherNode)).toEqual(NODE_NAMES.slice(0, 3));
       expect(await scenario.get(otherNode, 'file')).toBe('content');
@@ -39,12 +39,12 @@ describe('an interrupted rebalance', () => {
 
   test('a wiped node retries an aborted join and replaces its old identity', async () => {
     await runOnNodes(4, async (scenario, nodes) => {
-      const wipedNode = must(nodes[3], 'a node');
-      const otherNode = must(nodes[0], 'a node');
-      const oldNodeId = scenario.program(wipedNode).service.view().nodeId;
+      const wipedNode = assertDefined(nodes[3], 'a node');
+      const otherNode = assertDefined(nodes[0], 'a node');
+      const oldNodeId = scenario.getProgram(wipedNode).service.view().nodeId;
       wipedNode.wipe(NODE_NAMES.slice(0, 3));
       wipedNode.start();
-      await scenario.until(() => getLayout(wipedNode)?.phase === 'moving', 'the rebalance starts');
+      await scenario.waitUntil(() => getLayout(wipedNode)?.phase === 'moving', 'the rebalance starts');
       wipedNode.crash();
       await scenario.sleep(REBALANCE_ABORT_WAIT_MS);
       expect(getLayout(otherNode)?.members.map(({ nodeId }) => nodeId)).toContain(oldNodeId);
@@ -57,30 +57,30 @@ describe('an interrupted rebalance', () => {
 
   test('a joining node cannot leave until it is a member', async () => {
     await runOnNodes(4, async (scenario, nodes) => {
-      const joiningNode = scenario.add('node:5', NODE_NAMES, 1);
-      await scenario.until(() => getLayout(joiningNode)?.phase === 'moving', 'the rebalance starts');
-      expect(await scenario.program(joiningNode).service.leave()).toMatchObject({
+      const joiningNode = scenario.addNode('node:5', NODE_NAMES, 1);
+      await scenario.waitUntil(() => getLayout(joiningNode)?.phase === 'moving', 'the rebalance starts');
+      expect(await scenario.getProgram(joiningNode).service.leave()).toMatchObject({
         kind: 'failed',
         code: 'DHT_ERR_CONFLICT',
       });
       await scenario.waitUntilQuiescent();
-      expect(listMemberNames(must(nodes[0], 'a node'))).toContain('node:5');
+      expect(listMemberNames(assertDefined(nodes[0], 'a node'))).toContain('node:5');
     });
   });
 
   test('two members that leave in quick succession both exit without data loss', async () => {
     await runOnNodes(4, async (scenario, nodes) => {
-      const [a, b, c, d] = nodes.map((node) => must(node, 'a node'));
-      for (let i = 0; i < 8; i++) await scenario.put(must(a, 'a'), `file ${i}`, `content ${i}`);
-      await scenario.program(must(c, 'c')).service.leave();
+      const [a, b, c, d] = nodes.map((node) => assertDefined(node, 'a node'));
+      for (let i = 0; i < 8; i++) await scenario.put(assertDefined(a, 'a'), `file ${i}`, `content ${i}`);
+      await scenario.getProgram(assertDefined(c, 'c')).service.leave();
       await scenario.sleep(300);
-      await scenario.program(must(d, 'd')).service.leave();
-      await scenario.until(
+      await scenario.getProgram(assertDefined(d, 'd')).service.leave();
+      await scenario.waitUntil(
         () => [c, d].every((node) => node?.isGone() === true && !node.isUp()),
         'both leaving nodes exit',
       );
       await scenario.waitUntilQuiescent();
-      for (let i = 0; i < 8; i++) expect(await scenario.get(must(b, 'b'), `file ${i}`)).toBe(`content ${i}`);
+      for (let i = 0; i < 8; i++) expect(await scenario.get(assertDefined(b, 'b'), `file ${i}`)).toBe(`content ${i}`);
     });
   });
 });

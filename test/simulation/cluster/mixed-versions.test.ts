@@ -1,6 +1,6 @@
 /** All operations work in a cluster that mixes the oldest and newest supported peer protocol versions. */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
@@ -36,7 +36,7 @@ describe.each([
         for (const { name } of nodes)
           expect(await scenario.get(reader, `file of ${name}`)).toBe(`stored through ${name}`);
       for (const [i, node] of nodes.entries())
-        await scenario.remove(node, `file of ${must(nodes[(i + 1) % 3], 'the next node').name}`);
+        await scenario.remove(node, `file of ${assertDefined(nodes[(i + 1) % 3], 'the next node').name}`);
       for (const reader of nodes)
         for (const { name } of nodes) expect(await scenario.get(reader, `file of ${name}`)).toBe(null);
     });
@@ -45,10 +45,10 @@ describe.each([
   test('data stays readable when one node joins and another leaves', async () => {
     await runScenario(oldNodes, async (scenario, [a, b]) => {
       for (let i = 0; i < 10; i++) await scenario.put(a, `file ${i}`, `body ${i}`);
-      const joiningNode = scenario.add('node:4', NODE_NAMES, 1);
+      const joiningNode = scenario.addNode('node:4', NODE_NAMES, 1);
       await scenario.waitUntilQuiescent();
-      await scenario.program(b).service.leave();
-      await scenario.until(() => b.isGone(), 'the node has left');
+      await scenario.getProgram(b).service.leave();
+      await scenario.waitUntil(() => b.isGone(), 'the node has left');
       await scenario.waitUntilQuiescent();
       for (let i = 0; i < 10; i++) expect(await scenario.get(joiningNode, `file ${i}`)).toBe(`body ${i}`);
     });

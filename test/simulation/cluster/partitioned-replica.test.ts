@@ -1,6 +1,6 @@
 /** Reads must not block on a partitioned replica, even before the failure detector marks that replica as suspect. */
 import { expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
@@ -13,7 +13,7 @@ const MAX_READ_MS = 100;
 
 async function read(scenario: Scenario, reader: SimNode, i: number, bytes: number): Promise<void> {
   const result = await scenario
-    .program(reader)
+    .getProgram(reader)
     .service.objects.get({ name: `file ${i}`, consistency: 'linearizable', wantBody: true });
   if (result.kind !== 'found') throw new Error(`file ${i} through ${reader.name}: ${result.kind}`);
   expect([result.record.body.size, result.body?.length ?? null]).toEqual([
@@ -35,7 +35,7 @@ test.each([
     for (let i = 0; i < 24; i++) {
       const chunks: (Buffer | null)[] = [Buffer.alloc(bytes, i), null];
       const outcome = await scenario
-        .program(must(first, 'a node'))
+        .getProgram(assertDefined(first, 'a node'))
         .service.objects.putStream(
           buildStreamingPut(
             `file ${i}`,

@@ -1,6 +1,6 @@
 /** Disaster recovery after permanent quorum loss. Any object stored on a surviving node must be readable afterward. */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
@@ -12,35 +12,35 @@ const FAILURE_DETECTION_MS = 12_000;
 const OBJECT_KEYS = Array.from({ length: 24 }, (_, i) => `file ${i}`);
 
 function recover(scenario: Scenario, node: SimNode, acceptDataLoss = true): Promise<RecoverOutcome> {
-  return scenario.program(node).service.recover(acceptDataLoss);
+  return scenario.getProgram(node).service.recover(acceptDataLoss);
 }
 
 function hasObject(scenario: Scenario, node: SimNode, name: string): boolean {
-  const program = scenario.program(node);
-  const { keyBits } = must(program.layout(), 'a layout');
-  return program.store.head(objectKey(name, keyBits))?.kind === 'object';
+  const program = scenario.getProgram(node);
+  const { keyBits } = assertDefined(program.layout(), 'a layout');
+  return program.store.getSummary(objectKey(name, keyBits))?.kind === 'object';
 }
 
 describe('recovery after permanent quorum loss', () => {
   test('one of two nodes lost: the survivor serves all objects and admits new nodes', async () => {
     await runOnNodes(2, async (scenario, [survivor, lost]) => {
-      const [nodeA, nodeB] = [must(survivor, 'a node'), must(lost, 'a node')];
+      const [nodeA, nodeB] = [assertDefined(survivor, 'a node'), assertDefined(lost, 'a node')];
       for (const name of OBJECT_KEYS) await scenario.put(nodeA, name, `body of ${name}`);
-      expect(scenario.program(nodeA).service.ring().warnings.join()).toContain(
+      expect(scenario.getProgram(nodeA).service.ring().warnings.join()).toContain(
         'one node failure makes its data unavailable',
       );
-      nodeB.lose();
+      nodeB.destroyPermanently();
       await scenario.sleep(FAILURE_DETECTION_MS);
       const rejection = await recover(scenario, nodeA, false);
       expect(rejection).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
       expect(rejection.kind === 'failed' ? rejection.detail : '').toContain('Members to remove permanently: node:2.');
       expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'recovered' });
       await scenario.waitUntilQuiescent();
-      const clusterStatus = scenario.program(nodeA).service.ring();
+      const clusterStatus = scenario.getProgram(nodeA).service.ring();
       expect(clusterStatus.warnings.join()).toContain('recovered with possible data loss');
       expect(clusterStatus.recoveries).toMatchObject([{ by: 'node:1', lost: ['node:2'] }]);
       for (const name of OBJECT_KEYS) expect(await scenario.get(nodeA, name)).toBe(`body of ${name}`);
-      const nodeC = scenario.add('node:3', ['node:1'], 1);
+      const nodeC = scenario.addNode('node:3', ['node:1'], 1);
       await scenario.waitUntilQuiescent();
       nodeA.crash();
       nodeA.start();
@@ -52,12 +52,12 @@ describe('recovery after permanent quorum loss', () => {
 
   test('one of two nodes lost: recovery succeeds after the survivor restarts', async () => {
     await runOnNodes(2, async (scenario, [survivor, lost]) => {
-      const [nodeA, nodeB] = [must(survivor, 'a node'), must(lost, 'a node')];
+      const [nodeA, nodeB] = [assertDefined(survivor, 'a node'), assertDefined(lost, 'a node')];
       for (const name of OBJECT_KEYS) await scenario.put(nodeA, name, `body of ${name}`);
-      nodeB.lose();
+      nodeB.destroyPermanently();
       nodeA.crash();
       nodeA.start();
-      await scenario.until(() => nodeA.program() !== null, 'the survivor starts');
+      await scenario.waitUntil(() => nodeA.program() !== null, 'the survivor starts');
       expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'failed' });
       await scenario.sleep(FAILURE_DETECTION_MS);
       expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'recovered' });
@@ -68,13 +68,17 @@ describe('recovery after permanent quorum loss', () => {
 
   test('two of three nodes lost: every object on the survivor is readable', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
-      const [nodeA, nodeB, nodeC] = [must(nodes[0], 'a node'), must(nodes[1], 'a node'), must(nodes[2], 'a node')];
+      const [nodeA, nodeB, nodeC] = [
+        assertDefined(nodes[0], 'a node'),
+        assertDefined(nodes[1], 'a node'),
+        assertDefined(nodes[2], 'a node'),
+      ];
       // nodeC will survive with every object. nodeB misses the second half of them.
       for (const name of OBJECT_KEYS.slice(0, 12)) await scenario.put(nodeA, name, `body of ${name}`);
       scenario.partition(nodeA, nodeB);
       for (const name of OBJECT_KEYS.slice(12)) await scenario.put(nodeA, name, `body of ${name}`);
-      nodeA.lose();
-      nodeB.lose();
+      nodeA.destroyPermanently();
+      nodeB.destroyPermanently();
       await scenario.sleep(FAILURE_DETECTION_MS);
       expect(await recover(scenario, nodeC)).toMatchObject({ kind: 'recovered' });
       await scenario.waitUntilQuiescent();
@@ -84,9 +88,9 @@ describe('recovery after permanent quorum loss', () => {
 
   test('two of five nodes lost: the newest surviving write wins, and a returning node drops its data', async () => {
     await runOnNodes(5, async (scenario, nodes) => {
-      const [firstLostNode, secondLostNode] = [must(nodes[3], 'a node'), must(nodes[4], 'a node')];
+      const [firstLostNode, secondLostNode] = [assertDefined(nodes[3], 'a node'), assertDefined(nodes[4], 'a node')];
       const survivors = nodes.slice(0, 3);
-      const coordinator = must(survivors[0], 'a node');
+      const coordinator = assertDefined(survivors[0], 'a node');
       for (const name of OBJECT_KEYS) await scenario.put(coordinator, name, `old body of ${name}`);
       await scenario.sleep(2_000);
       // Partition the coordinator from the other survivors so that at most one survivor gets the overwrites.
@@ -105,7 +109,7 @@ describe('recovery after permanent quorum loss', () => {
       for (const node of survivors.slice(1)) scenario.heal(coordinator, node);
       await scenario.sleep(FAILURE_DETECTION_MS);
       expect(await recover(scenario, coordinator)).toMatchObject({ kind: 'recovered' });
-      await scenario.until(
+      await scenario.waitUntil(
         () =>
           survivors.every(
             (node) => node.program()?.layout()?.phase === 'stable' && node.program()?.layout()?.members.length === 3,
@@ -115,7 +119,7 @@ describe('recovery after permanent quorum loss', () => {
       expect(survivingWrites.length).toBeGreaterThan(0);
       for (const name of survivingWrites) expect(await scenario.get(coordinator, name)).toBe(`new body of ${name}`);
       firstLostNode.start();
-      await scenario.until(
+      await scenario.waitUntil(
         () =>
           firstLostNode.program()?.layout()?.members.length === 4 &&
           firstLostNode.program()?.layout()?.phase === 'stable',
@@ -129,9 +133,9 @@ describe('recovery after permanent quorum loss', () => {
 
   test('recovery is rejected while cluster metadata and every token range still have a quorum', async () => {
     await runOnNodes(3, async (scenario, nodes) => {
-      const nodeA = must(nodes[0], 'a node');
+      const nodeA = assertDefined(nodes[0], 'a node');
       expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'failed', code: 'DHT_ERR_CONFLICT' });
-      must(nodes[2], 'a node').crash();
+      assertDefined(nodes[2], 'a node').crash();
       await scenario.sleep(FAILURE_DETECTION_MS);
       const outcome = await recover(scenario, nodeA);
       expect(outcome.kind === 'failed' ? outcome.detail : '').toContain('nothing to recover');

@@ -50,7 +50,7 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
     await restoreSnapshot(disk, snapshot);
 
     const restoredNode = await start(2, SEEDS);
-    const exitReason = await restoredNode.ended;
+    const exitReason = await restoredNode.whenTerminated;
     expect(exitReason.kind).toBe('identity-lost');
     expect(restoredNode.readiness().isOk).toBe(false);
     await restoredNode.stop();

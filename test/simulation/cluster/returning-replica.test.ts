@@ -10,22 +10,25 @@ const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 
 /** Counts the keys whose accepted ballots differ between two nodes. */
 function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number {
-  const [storeA, storeB] = [scenario.program(a).store, scenario.program(b).store];
+  const [storeA, storeB] = [scenario.getProgram(a).store, scenario.getProgram(b).store];
   const keys = new Set(
     [storeA, storeB].flatMap((store) => store.scan(FULL_RING, null, 10_000).entries.map(({ key }) => key)),
   );
   return [...keys].filter(
-    (key) => !equalBallots(storeA.head(key)?.accepted ?? ZERO_BALLOT, storeB.head(key)?.accepted ?? ZERO_BALLOT),
+    (key) =>
+      !equalBallots(storeA.getSummary(key)?.accepted ?? ZERO_BALLOT, storeB.getSummary(key)?.accepted ?? ZERO_BALLOT),
   ).length;
 }
 
 function haveSameDigests(scenario: Scenario, ...nodes: readonly SimNode[]): boolean {
-  const [first, ...others] = nodes.map((node) => Buffer.from(scenario.program(node).store.digests([FULL_RING], null)));
+  const [first, ...others] = nodes.map((node) =>
+    Buffer.from(scenario.getProgram(node).store.digests([FULL_RING], null)),
+  );
   return others.every((other) => first?.equals(other) === true);
 }
 
 async function waitForConvergence(scenario: Scenario, a: SimNode, b: SimNode, c: SimNode): Promise<void> {
-  await scenario.until(
+  await scenario.waitUntil(
     () => haveSameDigests(scenario, a, b, c),
     () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
   );
@@ -61,7 +64,7 @@ describe('a replica that missed individual writes', () => {
       await putDuringPartition(scenario, a, c, ['file 3', 'file 7', 'another']);
       expect(countDivergentKeys(scenario, a, c)).toBe(3);
       await waitForConvergence(scenario, a, b, c);
-      const { repair } = scenario.program(a).service.ring();
+      const { repair } = scenario.getProgram(a).service.ring();
       expect(repair).toMatchObject({ underReplicatedObjects: 0, hintsQueued: 0, oldestUnrepairedSeconds: null });
     });
   });
@@ -74,16 +77,16 @@ describe('a replica that missed individual writes', () => {
       await scenario.sleep(3_000);
       await scenario.put(a, 'file 3', 'during outage');
       await scenario.sleep(3_000);
-      const status = scenario.program(a).service.ring();
+      const status = scenario.getProgram(a).service.ring();
       expect(status).toMatchObject({ isSafe: false, repair: { underReplicatedObjects: 20, hintsQueued: 1 } });
       expect(status.repair.summary).toMatch(
         /20 objects are under-replicated; the oldest repair has been pending for \d+ s/,
       );
       c.start();
       await scenario.waitUntilQuiescent();
-      await scenario.until(
-        () => scenario.program(a).service.ring().isSafe && scenario.program(c).service.ring().isSafe,
-        () => scenario.program(a).service.ring().safety,
+      await scenario.waitUntil(
+        () => scenario.getProgram(a).service.ring().isSafe && scenario.getProgram(c).service.ring().isSafe,
+        () => scenario.getProgram(a).service.ring().safety,
       );
     });
   });
@@ -117,11 +120,11 @@ describe('a replica that was unavailable', () => {
       for (const node of [a, b]) node.crash();
       for (const node of [a, b, c]) node.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.program(a).service.ring().repair.hintsQueued).toBe(0);
+      expect(scenario.getProgram(a).service.ring().repair.hintsQueued).toBe(0);
       await waitForConvergence(scenario, a, b, c);
-      await scenario.until(
-        () => scenario.program(c).service.ring().isSafe,
-        () => scenario.program(c).service.ring().safety,
+      await scenario.waitUntil(
+        () => scenario.getProgram(c).service.ring().isSafe,
+        () => scenario.getProgram(c).service.ring().safety,
       );
     });
   });

@@ -1,6 +1,6 @@
 /** Runs test steps on a newly bootstrapped simulated cluster and asserts that no invariant was violated. */
 import { expect } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { Scenario } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
@@ -21,5 +21,9 @@ export async function runOnNodes(
 }
 
 export function runOnThreeNodes(steps: ThreeNodeSteps, scenario = new Scenario(ALL_RULES)): Promise<void> {
-  return runOnNodes(3, (_, [a, b, c]) => steps(scenario, [must(a, 'a'), must(b, 'b'), must(c, 'c')]), scenario);
+  return runOnNodes(
+    3,
+    (_, [a, b, c]) => steps(scenario, [assertDefined(a, 'a'), assertDefined(b, 'b'), assertDefined(c, 'c')]),
+    scenario,
+  );
 }

@@ -5,18 +5,18 @@ import type { Scenario } from '../../support/scenario.ts';
 import { runOnThreeNodes } from './run-scenario.ts';
 
 const getWarnings = (scenario: Scenario, node: SimNode): string =>
-  scenario.program(node).service.ring().warnings.join(' ');
+  scenario.getProgram(node).service.ring().warnings.join(' ');
 
 describe('disk latency', () => {
   test('a slow disk (over 1 s) raises a cluster-wide warning, which clears on recovery', async () => {
     await runOnThreeNodes(async (scenario, [a, , c]) => {
-      c.slowDisk(2_000);
+      c.setDiskLatency(2_000);
       await scenario.sleep(10_000);
       expect(getWarnings(scenario, a)).toContain('Slow disks: node:3');
-      expect(scenario.program(c).service.view().storage.isSlow).toBe(true);
+      expect(scenario.getProgram(c).service.view().storage.isSlow).toBe(true);
       expect(await scenario.put(a, 'file', 'content')).toBe('stored');
       expect(await scenario.get(a, 'file')).toBe('content');
-      c.slowDisk(null);
+      c.setDiskLatency(null);
       await scenario.sleep(30_000);
       expect(getWarnings(scenario, a)).toBe('');
     });
@@ -25,10 +25,10 @@ describe('disk latency', () => {
   test('a node with a stalled disk exits and can rejoin later, while the cluster stays available', async () => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
       c.expectExits(true);
-      c.slowDisk(600_000);
-      await scenario.until(() => !c.isUp(), 'the process exits');
+      c.setDiskLatency(600_000);
+      await scenario.waitUntil(() => !c.isUp(), 'the process exits');
       expect(await scenario.put(a, 'file', 'content')).toBe('stored');
-      c.slowDisk(null);
+      c.setDiskLatency(null);
       c.crash();
       c.start();
       await scenario.waitUntilQuiescent();

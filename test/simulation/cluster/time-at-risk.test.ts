@@ -1,6 +1,6 @@
 /** Each node measures how long the token ranges that it replicates are under-replicated. */
 import { expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { Scenario } from '../../support/scenario.ts';
 import { RecordingMeter } from '../../support/recording-meter.ts';
@@ -16,13 +16,16 @@ test('under-replicated time grows while a replica is down and stops once it has 
     const before = underReplicatedSeconds();
     await scenario.sleep(10_000);
     expect(underReplicatedSeconds()).toBe(before);
-    must(c, 'c').crash();
+    assertDefined(c, 'c').crash();
     await scenario.sleep(10_000);
     // Failure detection takes up to two seconds.
     expect(underReplicatedSeconds() - before).toBeGreaterThan(7);
     expect(underReplicatedSeconds() - before).toBeLessThanOrEqual(10.5);
-    must(c, 'c').start();
-    await scenario.until(() => scenario.program(must(a, 'a')).service.ring().isSafe, 'the cluster is fully replicated');
+    assertDefined(c, 'c').start();
+    await scenario.waitUntil(
+      () => scenario.getProgram(assertDefined(a, 'a')).service.ring().isSafe,
+      'the cluster is fully replicated',
+    );
     await scenario.sleep(1_000);
     const after = underReplicatedSeconds();
     await scenario.sleep(10_000);

@@ -3,7 +3,7 @@
  * watermark: the highest Paxos ballot among the tombstones that it has purged.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
@@ -28,7 +28,7 @@ function runScenario(steps: ThreeNodeSteps): Promise<void> {
 }
 
 const countTombstones = (scenario: Scenario, nodes: readonly SimNode[]): readonly number[] =>
-  nodes.map((node) => scenario.program(node).store.totals().tombstones);
+  nodes.map((node) => scenario.getProgram(node).store.totals().tombstones);
 const arePurged = (scenario: Scenario, nodes: readonly SimNode[]) => (): boolean =>
   countTombstones(scenario, nodes).every((count) => count === 0);
 
@@ -39,9 +39,9 @@ describe('a tombstone', () => {
       await scenario.remove(nodes[1], 'file');
       await scenario.sleep(GRACE_PERIOD_MS - 100);
       expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
-      await scenario.until(arePurged(scenario, nodes), 'the tombstone is purged');
+      await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
       for (const node of nodes) {
-        expect(scenario.program(node).store.head(KEY)).toBe(null);
+        expect(scenario.getProgram(node).store.getSummary(KEY)).toBe(null);
         expect(await scenario.get(node, 'file')).toBe(null);
       }
       await scenario.put(nodes[2], 'file', 'again');
@@ -53,11 +53,11 @@ describe('a tombstone', () => {
     await runScenario(async (scenario, nodes) => {
       await scenario.put(nodes[0], 'file', 'gone soon');
       await scenario.remove(nodes[0], 'file');
-      const { skew } = must(nodes[skewedIndex], 'node');
+      const { skew } = assertDefined(nodes[skewedIndex], 'node');
       skew.skewMs = 10 * 86_400_000;
       await scenario.sleep(GRACE_PERIOD_MS / 2 - 100);
       expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
-      await scenario.until(arePurged(scenario, nodes), 'the tombstone is purged');
+      await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
       skew.skewMs = 0;
       for (const node of nodes) expect(await scenario.put(node, 'file', 'again')).toBe('stored');
     });
@@ -74,7 +74,7 @@ describe('a tombstone', () => {
       expect(countTombstones(scenario, [a, b])).toEqual([1, 1]);
       c.start();
       await scenario.waitUntilQuiescent();
-      await scenario.until(arePurged(scenario, nodes), 'the tombstone is purged');
+      await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
       for (const node of nodes) expect(await scenario.get(node, 'file')).toBe(null);
       scenario.partition(a, c);
       expect(await scenario.get(b, 'file')).toBe(null);
@@ -87,41 +87,41 @@ describe('a tombstone', () => {
       await scenario.put(a, 'file', 'x');
       await scenario.remove(a, 'file');
       await scenario.sleep(50);
-      const ballot = must(scenario.program(a).store.head(KEY), 'tombstone').accepted;
+      const ballot = assertDefined(scenario.getProgram(a).store.getSummary(KEY), 'tombstone').accepted;
       // Simulate a lost purge message to the third replica.
       for (const node of [a, b])
-        expect(await scenario.program(node).store.purgeTombstones([{ key: KEY, ballot }])).toBe(1);
+        expect(await scenario.getProgram(node).store.purgeTombstones([{ key: KEY, ballot }])).toBe(1);
       expect(countTombstones(scenario, nodes)).toEqual([0, 0, 1]);
-      await scenario.until(arePurged(scenario, nodes), 'the tombstone is purged');
+      await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
       await scenario.sleep(50);
       await scenario.restartAll(nodes);
-      for (const node of nodes) expect(scenario.program(node).store.watermark(KEY)).toEqual(ballot);
+      for (const node of nodes) expect(scenario.getProgram(node).store.watermark(KEY)).toEqual(ballot);
       expect(await scenario.get(c, 'file')).toBe(null);
     });
   });
 
   test('left on a leaving node does not block its exit once the other replicas have purged the key', async () => {
     await runScenario(async (scenario, nodes) => {
-      const d = scenario.add('node:4', NODE_NAMES, 1);
-      await scenario.until(() => d.program()?.layout()?.phase === 'stable', 'the node has joined');
+      const d = scenario.addNode('node:4', NODE_NAMES, 1);
+      await scenario.waitUntil(() => d.program()?.layout()?.phase === 'stable', 'the node has joined');
       for (let i = 0; i < 20; i++) {
         await scenario.put(nodes[0], `file ${i}`, 'x');
         await scenario.remove(nodes[0], `file ${i}`);
       }
-      expect(scenario.program(d).store.totals().tombstones).toBeGreaterThan(0);
-      await scenario.program(d).service.leave();
-      await scenario.until(
+      expect(scenario.getProgram(d).store.totals().tombstones).toBeGreaterThan(0);
+      await scenario.getProgram(d).service.leave();
+      await scenario.waitUntil(
         () =>
-          scenario.program(nodes[0]).layout()?.phase === 'stable' &&
-          scenario.program(nodes[0]).layout()?.members.length === 3,
+          scenario.getProgram(nodes[0]).layout()?.phase === 'stable' &&
+          scenario.getProgram(nodes[0]).layout()?.members.length === 3,
         'the node is removed from the layout',
       );
       // Partition the leaving node before it can finish its cleanup, so that only its peers purge the tombstones.
       for (const node of nodes) scenario.partition(node, d);
-      await scenario.until(arePurged(scenario, nodes), 'the other nodes have purged the tombstones');
-      expect(scenario.program(d).store.totals().tombstones).toBeGreaterThan(0);
+      await scenario.waitUntil(arePurged(scenario, nodes), 'the other nodes have purged the tombstones');
+      expect(scenario.getProgram(d).store.totals().tombstones).toBeGreaterThan(0);
       scenario.network.healAll();
-      await scenario.until(() => d.program() === null, 'the leaving node has exited');
+      await scenario.waitUntil(() => d.program() === null, 'the leaving node has exited');
     });
   });
 });

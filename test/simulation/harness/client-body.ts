@@ -43,9 +43,9 @@ export class Upload implements BodySource {
     const { random } = deps;
     this.#deps = deps;
     this.#body = body;
-    this.#endOffset = kind === 'aborted' || kind === 'truncated' ? random.below(body.length) : body.length;
+    this.#endOffset = kind === 'aborted' || kind === 'truncated' ? random.intBelow(body.length) : body.length;
     this.#maxDelayMs = chance(random, 0.4) ? 400 : 0;
-    this.#maxChunkBytes = 1 + Math.ceil(body.length / (1 + random.below(8)));
+    this.#maxChunkBytes = 1 + Math.ceil(body.length / (1 + random.intBelow(8)));
     this.#shouldAbort = kind === 'aborted';
   }
 
@@ -57,7 +57,7 @@ export class Upload implements BodySource {
       if (this.#shouldAbort) throw new Error('client disconnected');
       return null;
     }
-    const end = Math.min(this.#endOffset, this.#sentBytes + 1 + random.below(this.#maxChunkBytes));
+    const end = Math.min(this.#endOffset, this.#sentBytes + 1 + random.intBelow(this.#maxChunkBytes));
     const chunk = Buffer.from(this.#body.subarray(this.#sentBytes, end));
     this.#sentBytes = end;
     return chunk;

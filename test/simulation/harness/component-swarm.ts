@@ -9,8 +9,8 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';
 import { runLayouts } from './memory/layout-run.ts';
 import { runRegisters } from './memory/register-run.ts';
-import { runS3Ring } from './s3/s3-ring-run.ts';
-import { runS3 } from './s3/s3-run.ts';
+import { runS3Cluster } from './s3/s3-cluster-run.ts';
+import { runS3Simulation } from './s3/s3-run.ts';
 
 export type Component = 'registers' | 'layouts' | 'membership' | 's3' | 's3-ring';
 export const COMPONENTS: readonly Component[] = ['registers', 'layouts', 'membership', 's3', 's3-ring'];
@@ -28,9 +28,9 @@ export async function runComponent(component: Component, seed: number): Promise<
     case 'layouts':
       return runLayouts(seed, ALL_RULES);
     case 's3':
-      return runS3(seed, ALL_RULES);
+      return runS3Simulation(seed, ALL_RULES);
     case 's3-ring':
-      return runS3Ring(seed, ALL_RULES);
+      return runS3Cluster(seed, ALL_RULES);
     case 'membership': {
       const { violations, counts } = runMembershipStress(seed);
       return { violation: violations.length === 0 ? null : violations.join('; '), counts: { ...counts } };

@@ -41,7 +41,7 @@ export function createDhtProgram(options: DhtProgramOptions): StartProgram {
         tuning: options.tuning,
       },
     );
-    void node.ended.then((termination) => {
+    void node.whenTerminated.then((termination) => {
       if (termination.kind === 'failed') exit(`${termination.kind}: ${termination.detail}`);
       else if (termination.kind === 'identity-lost')
         void node.stop().then(() => {
@@ -58,7 +58,7 @@ export function createDhtProgram(options: DhtProgramOptions): StartProgram {
         return layout?.epoch === node.summary().epoch ? layout : null;
       },
       logPosition: () => node.store.durablePosition(),
-      changes: () => node.store.appendedPosition(),
+      getChangeCount: () => node.store.appendedPosition(),
       stop: () => node.stop(),
     };
   };

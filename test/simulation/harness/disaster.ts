@@ -74,10 +74,10 @@ export class DisasterRun {
     const survivors = cluster.nodes().filter((node) => !lost.includes(node));
     const survivorIds = new Set(survivors.flatMap((node) => node.currentId() ?? []));
     for (const name of names) void this.#write(name, pick(this.#deps.random, survivors));
-    await sim.clock.sleep(disaster.writesMs);
+    await sim.clock.sleep(disaster.failureDelayMs);
     for (const [i, node] of lost.entries()) {
       if (i === 0 && disaster.hasReturningNode) node.crash();
-      else node.lose();
+      else node.destroyPermanently();
     }
     const recoveryNode = survivors[disaster.survivorIndex % survivors.length] as SimNode;
     // A node with a corrupt log correctly fails to start here, because the cluster may need its data.
@@ -181,7 +181,7 @@ export class DisasterRun {
     const sourceNodes = survivors.some(isReplica) ? survivors.filter(isReplica) : survivors;
     const candidates = sourceNodes.flatMap((node) => {
       const store = node.program()?.store;
-      const summary = store?.head(key) ?? null;
+      const summary = store?.getSummary(key) ?? null;
       return store === undefined || summary === null || summary.kind === 'none' ? [] : [{ node, store, head: summary }];
     });
     const newest = candidates.reduce<(typeof candidates)[number] | null>(
@@ -193,7 +193,7 @@ export class DisasterRun {
     const record = (await store.load(key, head))?.record;
     return {
       tag: record?.kind === 'object' ? getWriteTag(record) : null,
-      isCertain: head.bodyId === null || !node.mayHaveLost(head.bodyId),
+      isCertain: head.bodyId === null || !node.mayHaveLostBody(head.bodyId),
     };
   }
 

@@ -26,7 +26,7 @@ const MIN_MEMBERS_FOR_NODE_LOSS = 4;
 const REPAIR_TIMEOUT_MS = 30_000;
 const POLL_MS = 100;
 
-export interface DiskLossesDeps {
+export interface DiskLossInjectorDeps {
   readonly sim: Simulation;
   readonly cluster: SimCluster;
   readonly pickRunningNode: (index: number) => SimNode | null;
@@ -38,13 +38,13 @@ type Loss = FaultByKind<
   'wipe' | 'wipe-during-rebalance' | 'old-snapshot' | 'body-corruption' | 'log-corruption' | 'loss'
 >;
 
-export class DiskLosses {
-  readonly #deps: DiskLossesDeps;
+export class DiskLossInjector {
+  readonly #deps: DiskLossInjectorDeps;
   #hasUnrepairedLoss = false;
   /** Whether the last corrupted file is intact again. Until then only one other disk may hold its data. */
   #isFileRepaired: () => boolean = () => true;
 
-  constructor(deps: DiskLossesDeps) {
+  constructor(deps: DiskLossInjectorDeps) {
     this.#deps = deps;
   }
 
@@ -84,7 +84,7 @@ export class DiskLosses {
         const isReady = (): boolean =>
           this.#isIntact() && this.#deps.cluster.nodes().length >= MIN_MEMBERS_FOR_NODE_LOSS;
         return await this.#injectLoss(isReady, fault.victim, onInject, (node) => {
-          node.lose();
+          node.destroyPermanently();
           return Promise.resolve(true);
         });
       }

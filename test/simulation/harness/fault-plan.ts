@@ -41,7 +41,7 @@ export interface Disaster {
   /** Index of the first machine to fail. The following machines also fail, until quorum is lost. */
   readonly first: number;
   /** Virtual milliseconds between the last writes and the failure. */
-  readonly writesMs: number;
+  readonly failureDelayMs: number;
   /** Index of the survivor that runs the recovery. */
   readonly survivorIndex: number;
   /** Whether the survivor that runs the recovery also crashes and restarts. */
@@ -99,11 +99,11 @@ const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wi
 
 export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
   const { durationMs } = options;
-  const initialNodes = options.initialNodesMin + random.below(options.initialNodesMax - options.initialNodesMin + 1);
+  const initialNodes = options.initialNodesMin + random.intBelow(options.initialNodesMax - options.initialNodesMin + 1);
   const membersMin = Math.min(initialNodes, pick(random, [1, 2, 3, 3, 3]));
   const possibleKinds = FAULT_KINDS.filter((kind) => kind !== 'loss' || options.removesLostNodes);
-  const enabledKinds = shuffled(random, possibleKinds).slice(0, 1 + random.below(possibleKinds.length));
-  const extraCount = random.below(options.extraFaultsMax + 1);
+  const enabledKinds = shuffled(random, possibleKinds).slice(0, 1 + random.intBelow(possibleKinds.length));
+  const extraCount = random.intBelow(options.extraFaultsMax + 1);
   const kinds: FaultKind[] = ['crash', pick(random, ['join', 'leave'] as const)];
   for (let i = 0; i < extraCount; i++) kinds.push(pick(random, enabledKinds));
   const faults = kinds.map((kind) => ({
@@ -118,7 +118,7 @@ export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit
     network: drawNetworkFaults(random),
     faults: faults.sort((a, b) => a.atMs - b.atMs),
     livenessMode: chance(random, options.livenessModeShare)
-      ? { first: random.below(1000), states: [0, 1, 2].map(() => pick(random, PERMANENT_FAULTS)) }
+      ? { first: random.intBelow(1000), states: [0, 1, 2].map(() => pick(random, PERMANENT_FAULTS)) }
       : null,
     addsFallbackFaults: true,
   };
@@ -128,9 +128,9 @@ export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit
 export function drawDisaster(random: Random, probability: number): Disaster | null {
   if (!chance(random, probability)) return null;
   return {
-    first: random.below(1000),
-    writesMs: random.below(30),
-    survivorIndex: random.below(1000),
+    first: random.intBelow(1000),
+    failureDelayMs: random.intBelow(30),
+    survivorIndex: random.intBelow(1000),
     isSurvivorRestarted: chance(random, 0.3),
     hasReturningNode: chance(random, 0.5),
   };
@@ -138,7 +138,7 @@ export function drawDisaster(random: Random, probability: number): Disaster | nu
 
 function drawBurst(random: Random, durationMs: number): PlannedFault[] {
   const startMs = random.float() * (durationMs - BURST_MS);
-  return Array.from({ length: 3 + random.below(5) }, () => ({
+  return Array.from({ length: 3 + random.intBelow(5) }, () => ({
     atMs: Math.floor(startMs + random.float() * BURST_MS),
     fault: drawFault(pick(random, BURST_KINDS), random),
   }));
@@ -169,7 +169,7 @@ const drawClockError = (random: Random): number =>
   Math.floor(between(random, -1, 1) * pick(random, [100, 10_000, 3_600_000, 86_400_000]));
 
 function drawFault(kind: FaultKind, random: Random): Fault {
-  const victim = random.below(1000);
+  const victim = random.intBelow(1000);
   switch (kind) {
     case 'crash':
     case 'kill':
@@ -201,11 +201,11 @@ function drawFault(kind: FaultKind, random: Random): Fault {
     case 'reset':
       return { kind, victim };
     case 'partition':
-      return { kind, sides: 1 + random.below(0xfffe), durationMs: drawDuration(random) };
+      return { kind, sides: 1 + random.intBelow(0xfffe), durationMs: drawDuration(random) };
     case 'partial-partition':
-      return { kind, links: random.below(2 ** 30) & random.below(2 ** 30), durationMs: drawDuration(random) };
+      return { kind, links: random.intBelow(2 ** 30) & random.intBelow(2 ** 30), durationMs: drawDuration(random) };
     case 'one-way-partition':
-      return { kind, from: victim, to: random.below(1000), durationMs: drawDuration(random) };
+      return { kind, from: victim, to: random.intBelow(1000), durationMs: drawDuration(random) };
     case 'repeat':
       return { kind, victim, delayMs: drawDuration(random) };
     case 'delay-spike':
@@ -218,14 +218,14 @@ function drawFault(kind: FaultKind, random: Random): Fault {
       return { kind, victim, syncMs: Math.floor(between(random, 20, 400)), durationMs: drawDuration(random) };
     case 'disk-error':
     case 'read-error':
-      return { kind, victim, area: pick(random, AREAS), skip: random.below(6) };
+      return { kind, victim, area: pick(random, AREAS), skip: random.intBelow(6) };
     case 'staging-error':
       return {
         kind,
         victim,
         operation: pick(random, ['open', 'write', 'write'] as const),
         code: pick(random, ['EIO', 'ENOSPC'] as const),
-        skip: random.below(6),
+        skip: random.intBelow(6),
       };
     case 'no-space':
       return {
@@ -233,13 +233,13 @@ function drawFault(kind: FaultKind, random: Random): Fault {
         victim,
         operation: pick(random, FILE_OPERATIONS),
         area: pick(random, AREAS),
-        skip: random.below(6),
+        skip: random.intBelow(6),
       };
     case 'disk-full':
       return { kind, victim, freeBytes: Math.floor(random.float() ** 2 * 200_000), durationMs: drawDuration(random) };
     case 'body-corruption':
     case 'log-corruption':
-      return { kind, victim, position: random.below(2 ** 30) };
+      return { kind, victim, position: random.intBelow(2 ** 30) };
     case 'pause':
       return { kind, victim, durationMs: drawDuration(random) };
   }

@@ -5,7 +5,7 @@
  * `finish` heals the network and disks, then resumes or restarts every node.
  */
 import { assertNever } from '../../../src/common/domain/assert.ts';
-import { DiskLosses } from './disk-losses.ts';
+import { DiskLossInjector } from './disk-losses.ts';
 import type { Fault, FaultKind, FaultByKind } from './fault.ts';
 import { formatFault } from './fault.ts';
 import type { FaultPlan } from './fault-plan.ts';
@@ -34,12 +34,12 @@ export class FaultRunner {
   readonly counts = new Map<FaultKind, number>();
   readonly #deps: FaultRunnerDeps;
   #membersMin = 1;
-  readonly #diskLosses: DiskLosses;
+  readonly #diskLosses: DiskLossInjector;
   #isFinished = false;
 
   constructor(deps: FaultRunnerDeps) {
     this.#deps = deps;
-    this.#diskLosses = new DiskLosses({
+    this.#diskLosses = new DiskLossInjector({
       ...deps,
       pickRunningNode: (index) => this.#pickRunningNode(index),
       isFinished: () => this.#isFinished,
@@ -61,9 +61,9 @@ export class FaultRunner {
     );
     if (!plan.addsFallbackFaults) return;
     // Every run needs a crash and a layout change, even if the planned ones were skipped.
-    if (!this.hasHappened('crash', 'crash-all'))
+    if (!this.wasAnyInjected('crash', 'crash-all'))
       await this.#injectAndCount({ kind: 'crash-all', downMs: FALLBACK_DOWNTIME_MS });
-    if (!this.hasHappened('join', 'leave')) await this.#injectAndCount({ kind: 'join' });
+    if (!this.wasAnyInjected('join', 'leave')) await this.#injectAndCount({ kind: 'join' });
   }
 
   finish(): void {
@@ -78,7 +78,7 @@ export class FaultRunner {
     }
   }
 
-  hasHappened(...kinds: readonly FaultKind[]): boolean {
+  wasAnyInjected(...kinds: readonly FaultKind[]): boolean {
     return kinds.some((kind) => this.counts.has(kind));
   }
 
@@ -234,9 +234,9 @@ export class FaultRunner {
   async #injectSlowDisk(fault: Fault, node: SimNode | null, syncMs: number, durationMs: number): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
-    node.slowDisk(syncMs);
+    node.setDiskLatency(syncMs);
     await this.#sleep(durationMs);
-    node.slowDisk(null);
+    node.setDiskLatency(null);
     return true;
   }
 

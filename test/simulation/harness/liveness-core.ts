@@ -101,7 +101,7 @@ export class LivenessCore {
   }
 
   /** Whether a join must succeed: at most one member is outside the core, and every range has a quorum in the core. */
-  canGrow(): boolean {
+  mustAcceptJoin(): boolean {
     const layout = this.#deps.cluster.newestLayout();
     if (layout === null) return false;
     const coreIds = this.#getCoreNodeIds();

@@ -13,7 +13,7 @@ import { shrinkRun } from './shrink-run.ts';
 import { formatErrorStack } from './simulation.ts';
 import { seedToCase, createCaseRun, createSwarmRun } from './swarm-run.ts';
 import { addRun, NO_TOTALS, formatTotals } from './swarm-summary.ts';
-import type { WholeNodeRun } from './whole-node-run.ts';
+import type { FullNodeRun } from './full-node-run.ts';
 
 const SHRINK_OPTIONS = { runsMax: 600, timingVariations: 2 };
 const CHART_ROWS = '150';
@@ -41,7 +41,7 @@ const { values } = parseToolArguments(USAGE, {
   },
 });
 
-let currentRun: WholeNodeRun | null = null;
+let currentRun: FullNodeRun | null = null;
 process.on('unhandledRejection', (error) => currentRun?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
 
 const disabledRules = values.drop
@@ -58,7 +58,7 @@ function loadCase(): RunCase | null {
 }
 
 /** Executes and prints the run. Returns whether it passed. */
-async function runAndPrint(run: WholeNodeRun, chart: MessageChart | null): Promise<boolean> {
+async function runAndPrint(run: FullNodeRun, chart: MessageChart | null): Promise<boolean> {
   currentRun = run;
   if (chart !== null) run.attachChart(chart);
   const result = await run.run();

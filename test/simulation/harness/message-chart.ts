@@ -61,13 +61,13 @@ export class MessageChart {
     this.#rowsMax = rowsMax;
   }
 
-  frame(atMs: number, from: string, to: string, bytes: Buffer): void {
+  addFrame(atMs: number, from: string, to: string, bytes: Buffer): void {
     const text = this.#hasEnded ? null : formatFrame(bytes);
     if (text !== null) this.#add({ atMs, from, to, text });
   }
 
   /** Adds a transcript line. The first violation ends the chart. */
-  line(atMs: number, source: string, text: string): void {
+  addLine(atMs: number, source: string, text: string): void {
     if (this.#hasEnded) return;
     this.#add({ atMs, from: null, to: null, text: `${source}: ${text}` });
     if (source === 'VIOLATION') this.#hasEnded = true;

@@ -24,7 +24,7 @@ export class MixedVersions {
   drawVersions(random: Random): VersionSpan {
     const versionRandom = random.fork('versions');
     return this.isMixed && !this.#hasEnded && chance(versionRandom, OLD_VERSION_SHARE)
-      ? { min, max: min + versionRandom.below(max - min) }
+      ? { min, max: min + versionRandom.intBelow(max - min) }
       : PROTOCOL_VERSIONS;
   }
 

@@ -33,7 +33,7 @@ export async function injectNetworkFault(
     }
     case 'repeat': {
       const name = names[fault.victim % names.length];
-      const replayedCount = name === undefined ? 0 : network.repeat(name, fault.delayMs);
+      const replayedCount = name === undefined ? 0 : network.replayRequests(name, fault.delayMs);
       await sleep(fault.delayMs);
       return replayedCount > 0;
     }

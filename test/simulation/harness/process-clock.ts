@@ -36,12 +36,12 @@ export class ProcessClock implements Clock {
   after(delayMs: number, fn: () => void): Timer {
     const processGate = this.#processGate;
     if (processGate.isDead()) return { cancel: () => {} };
-    processGate.count('timer', 1);
+    processGate.adjustOpenCount('timer', 1);
     let isPending = true;
     const deactivate = (): boolean => {
       if (!isPending) return false;
       isPending = false;
-      processGate.count('timer', -1);
+      processGate.adjustOpenCount('timer', -1);
       return true;
     };
     const timer = this.#simClock.after(delayMs, () => {

@@ -36,17 +36,17 @@ export class ProcessDisk implements Disk {
     return this.#guard(() => this.#disk.syncDirectory(path));
   }
 
-  space(path: string): Promise<DiskSpace> {
-    return this.#guard(() => this.#disk.space(path));
+  getSpace(path: string): Promise<DiskSpace> {
+    return this.#guard(() => this.#disk.getSpace(path));
   }
 
   async lock(directory: string): Promise<DiskLock> {
     const lock = await this.#guard(() => this.#disk.lock(directory));
-    this.#gate.count('directory lock', 1);
+    this.#gate.adjustOpenCount('directory lock', 1);
     return {
       release: async () => {
         await this.#guard(() => lock.release());
-        this.#gate.count('directory lock', -1);
+        this.#gate.adjustOpenCount('directory lock', -1);
       },
     };
   }
@@ -63,7 +63,7 @@ class ProcessFile implements DiskFile {
   constructor(file: DiskFile, gate: ProcessGate) {
     this.#file = file;
     this.#gate = gate;
-    gate.count('open file', 1);
+    gate.adjustOpenCount('open file', 1);
   }
 
   read(position: number, length: number): Promise<Buffer> {
@@ -92,7 +92,7 @@ class ProcessFile implements DiskFile {
 
   async close(): Promise<void> {
     await this.#guard(() => this.#file.close());
-    this.#gate.count('open file', -1);
+    this.#gate.adjustOpenCount('open file', -1);
   }
 
   #guard<T>(operation: () => Promise<T>): Promise<T> {

@@ -32,18 +32,18 @@ export class ProcessGate {
   /** Delivers the operation's result through the gate. The promise never settles if the process dies. */
   guard<T>(resource: Resource, operation: () => Promise<T>): Promise<T> {
     if (this.#isDead) return new Promise<T>(() => {});
-    this.count(resource, 1);
+    this.adjustOpenCount(resource, 1);
     return new Promise<T>((resolve, reject) => {
       operation().then(
         (value) => {
           this.deliver(() => {
-            this.count(resource, -1);
+            this.adjustOpenCount(resource, -1);
             resolve(value);
           });
         },
         (error: unknown) => {
           this.deliver(() => {
-            this.count(resource, -1);
+            this.adjustOpenCount(resource, -1);
             reject(error instanceof Error ? error : new Error(String(error)));
           });
         },
@@ -51,12 +51,12 @@ export class ProcessGate {
     });
   }
 
-  count(resource: Resource, change: 1 | -1): void {
+  adjustOpenCount(resource: Resource, change: 1 | -1): void {
     this.#openCounts.set(resource, (this.#openCounts.get(resource) ?? 0) + change);
   }
 
   /** Describes the resources that are still open. */
-  openResources(): readonly string[] {
+  listOpenResources(): readonly string[] {
     return [...this.#openCounts]
       .filter(([, count]) => count !== 0)
       .map(([resource, count]) => `${count} x ${resource}`);

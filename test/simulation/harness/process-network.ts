@@ -28,12 +28,12 @@ export class ProcessNetwork implements ByteNetwork {
         else gate.deliver(() => onStream(new ProcessStream(stream, gate)));
       }),
     );
-    gate.count('listener', 1);
+    gate.adjustOpenCount('listener', 1);
     return {
       port: listener.port,
       close: async () => {
         await gate.guard('listener', () => listener.close());
-        gate.count('listener', -1);
+        gate.adjustOpenCount('listener', -1);
       },
     };
   }
@@ -48,7 +48,7 @@ class ProcessStream implements ByteStream {
     this.#stream = stream;
     this.#gate = gate;
     this.remote = stream.remote;
-    gate.count('stream', 1);
+    gate.adjustOpenCount('stream', 1);
   }
 
   start(handlers: ByteStreamHandlers): void {
@@ -58,7 +58,7 @@ class ProcessStream implements ByteStream {
       onDrain: () => gate.deliver(() => handlers.onDrain()),
       onClose: (error) => {
         gate.deliver(() => {
-          gate.count('stream', -1);
+          gate.adjustOpenCount('stream', -1);
           handlers.onClose(error);
         });
       },

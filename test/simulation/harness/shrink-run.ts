@@ -2,7 +2,7 @@
 import type { OperationId, RunCase } from './run-case.ts';
 import { Shrinker, type ShrinkOptions } from './shrink.ts';
 import { createCaseRun } from './swarm-run.ts';
-import type { WholeNodeRun } from './whole-node-run.ts';
+import type { FullNodeRun } from './full-node-run.ts';
 
 /**
  * Returns the minimized test case, or null if the original case does not fail.
@@ -12,7 +12,7 @@ import type { WholeNodeRun } from './whole-node-run.ts';
 export async function shrinkRun(
   originalCase: RunCase,
   options: ShrinkOptions,
-  onRun: (run: WholeNodeRun) => void,
+  onRun: (run: FullNodeRun) => void,
   onProgress: (text: string) => void,
 ): Promise<RunCase | null> {
   let operations: readonly OperationId[] = [];

@@ -75,7 +75,7 @@ export class SimCluster {
         latencies,
         attachment,
         startProgram,
-        names: () => this.nodes().map((other) => other.name),
+        listNodeNames: () => this.nodes().map((other) => other.name),
       },
       nodeConfig,
     );
@@ -136,7 +136,7 @@ export class SimCluster {
       .reduce<Layout | null>((a, b) => (a === null || b.epoch > a.epoch ? b : a), null);
   }
 
-  stopWatching(): void {
+  stopChecks(): void {
     this.#checkTimer?.cancel();
     this.#checkTimer = null;
   }
@@ -153,7 +153,7 @@ export class SimCluster {
     if (program === null) return;
     const layout = program.layout();
     const { nodeId, state } = program.status();
-    const changeCount = program.changes();
+    const changeCount = program.getChangeCount();
     const lastSample = this.#lastSamples.get(node);
     const isChanged =
       lastSample === undefined ||

@@ -11,7 +11,7 @@ import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../../src/common/ports/disk.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import { systemError } from './sim-error.ts';
+import { createSystemError } from './sim-error.ts';
 import { SimFile } from './sim-file.ts';
 
 export type SimDiskOperation =
@@ -120,7 +120,7 @@ export class SimDisk {
     this.kill();
     const { random } = this.#deps;
     for (const change of this.#unsyncedChanges) {
-      if (random.below(2) === 0) this.#applyTo(this.#durableEntries, change);
+      if (random.intBelow(2) === 0) this.#applyTo(this.#durableEntries, change);
     }
     this.#unsyncedChanges = [];
     for (const file of new Set([...this.#durableEntries.values(), ...this.#entries.values()])) file.crash(random);
@@ -163,7 +163,7 @@ export class SimDisk {
   restore({ directories, files }: DiskSnapshot): void {
     this.wipe();
     for (const directory of directories) this.#directories.add(directory);
-    for (const [path, content] of files) this.#durableEntries.set(path, SimFile.of(content));
+    for (const [path, content] of files) this.#durableEntries.set(path, SimFile.fromContent(content));
     this.#entries = new Map(this.#durableEntries);
   }
 
@@ -398,7 +398,7 @@ function dirname(path: string): string {
 }
 
 function createDiskError(code: string, detail: string): Error {
-  return systemError(code, `simulated disk, ${detail}`);
+  return createSystemError(code, `simulated disk, ${detail}`);
 }
 
 /** The `Disk` implementation for one process. */
@@ -442,7 +442,7 @@ class DiskHandle implements Disk {
       this.#disk.syncDirectory(path);
     });
   }
-  space(): Promise<DiskSpace> {
+  getSpace(): Promise<DiskSpace> {
     return this.#disk.run(this.#process, 'space', '', () => this.#disk.space());
   }
   lock(directory: string): Promise<DiskLock> {

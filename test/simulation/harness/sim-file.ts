@@ -34,7 +34,7 @@ export class SimFile {
   #changeCount = 0;
 
   /** Creates a file whose content is fully durable. */
-  static of(content: Buffer): SimFile {
+  static fromContent(content: Buffer): SimFile {
     const file = new SimFile();
     file.#writeContent(0, content);
     return file;
@@ -42,7 +42,7 @@ export class SimFile {
 
   /** Returns the content without any unsynced changes. */
   durableContent(): Buffer {
-    const copy = SimFile.of(this.read(0, this.#size));
+    const copy = SimFile.fromContent(this.read(0, this.#size));
     for (const change of this.#unsynced.toReversed()) copy.#undo(change);
     return copy.read(0, copy.#size);
   }
@@ -133,7 +133,7 @@ export class SimFile {
   }
 
   #redoRandomly(change: Change, random: Random): void {
-    const outcome = random.below(4);
+    const outcome = random.intBelow(4);
     if (outcome === 0) return;
     if (change.kind === 'truncate') {
       this.#resize(change.length);
@@ -147,11 +147,11 @@ export class SimFile {
   /** Reapplies a random subset of the write's sectors. */
   #redoTorn(position: number, bytes: Buffer, random: Random): void {
     const end = position + bytes.length;
-    const keepsPrefix = random.below(2) === 0;
-    const tearOffset = position + random.below(bytes.length + 1);
+    const keepsPrefix = random.intBelow(2) === 0;
+    const tearOffset = position + random.intBelow(bytes.length + 1);
     for (let from = position; from < end;) {
       const to = Math.min(end, (Math.floor(from / SECTOR_BYTES) + 1) * SECTOR_BYTES);
-      const isKept = keepsPrefix ? to <= tearOffset : random.below(2) === 0;
+      const isKept = keepsPrefix ? to <= tearOffset : random.intBelow(2) === 0;
       if (isKept) this.#writeContent(from, bytes.subarray(from - position, to - position));
       from = to;
     }

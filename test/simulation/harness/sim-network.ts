@@ -12,7 +12,7 @@ import type { ByteNetwork, ByteStream, Listener } from '../../../src/common/port
 import type { Clock } from '../../../src/common/ports/clock.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { FrameSplitter, Recording } from './frame-tap.ts';
-import { systemError } from './sim-error.ts';
+import { createSystemError } from './sim-error.ts';
 import { SimStream, type Link } from './sim-stream.ts';
 
 export interface NetworkFaults {
@@ -84,9 +84,9 @@ export class SimNetwork {
     this.#faults = faults;
     this.#link = {
       clock: deps.clock,
-      transitMs: () => this.#drawTransitMs(),
+      drawLatencyMs: () => this.#drawTransitMs(),
       isBlocked: (from, to) => this.#blockedLinks.size > 0 && this.#blockedLinks.has(`${from}>${to}`),
-      delivery: (bytes) => this.#drawDelivery(bytes),
+      drawDelivery: (bytes) => this.#drawDelivery(bytes),
       onDelivered: (sender, bytes) => {
         this.#tap(sender, bytes);
       },
@@ -104,7 +104,7 @@ export class SimNetwork {
   }
 
   /** Replays recent requests to the node on new connections. Returns the number of connections replayed. */
-  repeat(to: string, delayMs: number): number {
+  replayRequests(to: string, delayMs: number): number {
     const { clock } = this.#deps;
     const recordings = [...this.#taps.values()]
       .flatMap(({ recording }) => recording ?? [])
@@ -158,7 +158,7 @@ export class SimNetwork {
 
   /** Resets all of the node's connections at both ends. */
   resetConnections(node: string): void {
-    const error = systemError('ECONNRESET', 'connection reset by the network');
+    const error = createSystemError('ECONNRESET', 'connection reset by the network');
     for (const stream of [...(this.#streams.get(node) ?? [])]) stream.reset(error, error);
   }
 
@@ -218,13 +218,15 @@ export class SimNetwork {
         const owner = port?.node ?? target;
         if (this.#link.isBlocked(node, owner) || this.#link.isBlocked(owner, node)) {
           const remainingMs = timeoutMs - (clock.monotonicNow() - startedAt);
-          if (remainingMs <= 0) reject(systemError('ETIMEDOUT', `connection to ${target} timed out`));
+          if (remainingMs <= 0) reject(createSystemError('ETIMEDOUT', `connection to ${target} timed out`));
           else clock.after(Math.min(RETRANSMIT_MS, remainingMs), attempt);
           return;
         }
         if (this.#getCrashCount(node) !== crashCount) return;
         if (port === undefined) {
-          clock.after(this.#drawTransitMs(), () => reject(systemError('ECONNREFUSED', `no listener at ${target}`)));
+          clock.after(this.#drawTransitMs(), () =>
+            reject(createSystemError('ECONNREFUSED', `no listener at ${target}`)),
+          );
           return;
         }
         const clientStream = this.#createStream(node, owner);
@@ -235,7 +237,7 @@ export class SimNetwork {
         clock.after(this.#drawTransitMs(), () => {
           if (clock.monotonicNow() - startedAt > timeoutMs) {
             clientStream.destroy();
-            reject(systemError('ETIMEDOUT', `connection to ${target} timed out`));
+            reject(createSystemError('ETIMEDOUT', `connection to ${target} timed out`));
           } else {
             resolve(clientStream);
           }
@@ -256,7 +258,7 @@ export class SimNetwork {
   #listen(node: string, host: string, port: number, onStream: (stream: ByteStream) => void): Promise<Listener> {
     const boundPort = port === 0 ? this.#nextFreePort++ : port;
     const key = formatAddress({ host, port: boundPort });
-    if (this.#ports.has(key)) return Promise.reject(systemError('EADDRINUSE', `${key} is in use`));
+    if (this.#ports.has(key)) return Promise.reject(createSystemError('EADDRINUSE', `${key} is in use`));
     const open: OpenPort = { node, onStream };
     this.#ports.set(key, open);
     return Promise.resolve({
@@ -283,9 +285,9 @@ export class SimNetwork {
     const { resetProbability, splitProbability } = this.#faults;
     const { random } = this.#deps;
     if (resetProbability > 0 && random.float() < resetProbability)
-      return { bytes: random.below(bytes + 1), isReset: true };
+      return { bytes: random.intBelow(bytes + 1), isReset: true };
     if (splitProbability > 0 && bytes > 1 && random.float() < splitProbability)
-      return { bytes: 1 + random.below(bytes - 1), isReset: false };
+      return { bytes: 1 + random.intBelow(bytes - 1), isReset: false };
     return { bytes, isReset: false };
   }
 }

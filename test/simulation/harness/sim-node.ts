@@ -62,7 +62,7 @@ export interface NodeProgram {
   /** Durable log position in bytes (R16). */
   logPosition(): number;
   /** A counter that increases with every store change, durable or not. */
-  changes(): number;
+  getChangeCount(): number;
   stop(): Promise<void>;
 }
 
@@ -87,7 +87,7 @@ export interface SimNodeDeps {
   readonly attachment: NetworkAttachment;
   readonly startProgram: StartProgram;
   /** Returns the names of all current nodes, as DNS would. */
-  readonly names: () => readonly string[];
+  readonly listNodeNames: () => readonly string[];
 }
 
 /** Delay before restarting a process that exited, as Kubernetes would. */
@@ -111,7 +111,7 @@ interface NodeProcess {
   readonly exited: Promise<void>;
   readonly onExit: () => void;
   program: NodeProgram | null;
-  isOpen: boolean;
+  acceptsRequests: boolean;
 }
 
 export class SimNode {
@@ -185,7 +185,7 @@ export class SimNode {
 
   gateway(): Gateway | null {
     const process = this.#process;
-    if (process === null || process.program === null || !process.isOpen || this.#isPaused) return null;
+    if (process === null || process.program === null || !process.acceptsRequests || this.#isPaused) return null;
     return {
       name: this.name,
       objects: process.program.service.objects,
@@ -209,7 +209,7 @@ export class SimNode {
       exited,
       onExit,
       program: null,
-      isOpen: true,
+      acceptsRequests: true,
     };
     this.#process = process;
     const adapters: NodeAdapters = {
@@ -247,7 +247,7 @@ export class SimNode {
   #resolveConfig(): SimNodeConfig {
     const { seeds } = this.#config;
     if (seeds.length === 0) return this.#config;
-    const others = this.#deps.names().filter((name) => name !== this.name && !seeds.includes(name));
+    const others = this.#deps.listNodeNames().filter((name) => name !== this.name && !seeds.includes(name));
     return { ...this.#config, seeds: [...seeds, ...others] };
   }
 
@@ -290,7 +290,7 @@ export class SimNode {
   }
 
   /** Permanently removes the machine and its disk. */
-  lose(): void {
+  destroyPermanently(): void {
     this.crash();
     this.#isGone = true;
     this.#deps.sim.note(this.name, 'machine is permanently lost');
@@ -354,7 +354,7 @@ export class SimNode {
    * Sets the fsync latency to `syncMs` and the latency of other operations to a quarter of that. Null restores the
    * defaults.
    */
-  slowDisk(syncMs: number | null): void {
+  setDiskLatency(syncMs: number | null): void {
     const { syncLatency, otherLatency } = this.#deps.latencies;
     Object.assign(syncLatency, syncMs === null ? this.#defaultLatencies.syncLatency : { minMs: syncMs, maxMs: syncMs });
     Object.assign(
@@ -368,12 +368,12 @@ export class SimNode {
     const process = this.#process;
     if (process === null) return;
     assert(process.program !== null && !this.#isPaused, 'only a running node can be stopped');
-    process.isOpen = false;
+    process.acceptsRequests = false;
     await Promise.race([process.program.stop(), process.exited]);
     // Let events due at this instant run.
     await this.#deps.sim.clock.sleep(1);
     if (this.#process !== process) return;
-    const leaks = process.gate.openResources();
+    const leaks = process.gate.listOpenResources();
     if (leaks.length > 0) this.#deps.sim.fail(`${this.name} leaked resources on shutdown: ${leaks.join(', ')}`);
     this.#deps.sim.note(this.name, 'process exits');
     this.#terminate();
@@ -388,12 +388,12 @@ export class SimNode {
   }
 
   /** Whether injected corruption may have destroyed this body, in its own file or inline in the log. */
-  mayHaveLost(bodyId: BodyId): boolean {
+  mayHaveLostBody(bodyId: BodyId): boolean {
     return this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
   }
 
   async #checkBodies(process: NodeProcess, { store }: NodeProgram): Promise<void> {
-    const violations = await checkBodies(this.name, store, (bodyId) => this.mayHaveLost(bodyId));
+    const violations = await checkBodies(this.name, store, (bodyId) => this.mayHaveLostBody(bodyId));
     if (this.#process === process) violations.forEach((violation) => this.#deps.sim.fail(violation));
   }
 

@@ -29,11 +29,11 @@ export class SimRandom implements Random {
     this.#a = hashText(path, 0x9e3779b9);
     this.#b = hashText(path, 0x243f6a88);
     this.#c = hashText(path, 0xb7e15162);
-    for (let i = 0; i < 12; i++) this.word();
+    for (let i = 0; i < 12; i++) this.nextUint32();
   }
 
   /** Uniform 32-bit word, unsigned. */
-  word(): number {
+  nextUint32(): number {
     const sum = (this.#a + this.#b + this.#counter) | 0;
     this.#counter = (this.#counter + 1) | 0;
     this.#a = this.#b ^ (this.#b >>> 9);
@@ -44,16 +44,16 @@ export class SimRandom implements Random {
   }
 
   float(): number {
-    return ((this.word() >>> 5) * 0x4000000 + (this.word() >>> 6)) * FLOAT_STEP;
+    return ((this.nextUint32() >>> 5) * 0x4000000 + (this.nextUint32() >>> 6)) * FLOAT_STEP;
   }
 
-  below(bound: number): number {
+  intBelow(bound: number): number {
     return Math.floor(this.float() * bound);
   }
 
   hex(byteCount: number): string {
     const bytes = Buffer.allocUnsafe(4 * Math.ceil(byteCount / 4));
-    for (let at = 0; at < bytes.length; at += 4) bytes.writeUInt32BE(this.word(), at);
+    for (let at = 0; at < bytes.length; at += 4) bytes.writeUInt32BE(this.nextUint32(), at);
     return bytes.toString('hex', 0, byteCount);
   }
 
@@ -74,14 +74,14 @@ export function between(random: Random, low: number, high: number): number {
 
 /** Picks a random item from a non-empty list. */
 export function pick<T>(random: Random, items: readonly T[]): T {
-  return items[random.below(items.length)] as T;
+  return items[random.intBelow(items.length)] as T;
 }
 
 /** Returns a shuffled copy. */
 export function shuffled<T>(random: Random, items: readonly T[]): T[] {
   const result = [...items];
   for (let i = result.length - 1; i > 0; i--) {
-    const j = random.below(i + 1);
+    const j = random.intBelow(i + 1);
     [result[i], result[j]] = [result[j] as T, result[i] as T];
   }
   return result;

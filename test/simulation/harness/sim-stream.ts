@@ -13,20 +13,20 @@
  */
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
 import type { ByteStream, ByteStreamHandlers } from '../../../src/common/ports/byte-network.ts';
-import { systemError } from './sim-error.ts';
+import { createSystemError } from './sim-error.ts';
 
 /** Network behavior that a stream depends on. */
 export interface Link {
   readonly clock: Clock;
   /** Draws the one-way latency in milliseconds, including retransmissions. */
-  transitMs(): number;
+  drawLatencyMs(): number;
   /** Whether the link currently drops all traffic. */
   isBlocked(from: string, to: string): boolean;
   /**
    * Randomly chooses how many bytes of a batch arrive now and whether a reset follows. Without a reset, the rest
    * arrives later.
    */
-  delivery(bytes: number): { readonly bytes: number; readonly isReset: boolean };
+  drawDelivery(bytes: number): { readonly bytes: number; readonly isReset: boolean };
   /** Called on delivery. The receiver owns the buffer. */
   onDelivered(sender: SimStream, bytes: Buffer): void;
 }
@@ -125,7 +125,7 @@ export class SimStream implements ByteStream {
   }
 
   destroy(): void {
-    this.reset(null, systemError('ECONNRESET', `${this.node} closed the connection`));
+    this.reset(null, createSystemError('ECONNRESET', `${this.node} closed the connection`));
   }
 
   /** Resets this end immediately and the remote end after the network latency. */
@@ -138,13 +138,13 @@ export class SimStream implements ByteStream {
   /** Resets the connection after a crash, without invoking local handlers. */
   crash(): void {
     this.#handlers = null;
-    this.reset(null, systemError('ECONNRESET', `${this.node} crashed`));
+    this.reset(null, createSystemError('ECONNRESET', `${this.node} crashed`));
   }
 
   #sendReset(error: Error): void {
     const peer = this.#peer;
     if (peer === null || peer.#isClosed) return;
-    this.#link.clock.after(this.#link.transitMs(), () => {
+    this.#link.clock.after(this.#link.drawLatencyMs(), () => {
       // If this reset is dropped, the peer's next packet triggers another reset.
       if (!this.#link.isBlocked(this.node, peer.node)) peer.#close(error);
     });
@@ -208,7 +208,7 @@ export class SimStream implements ByteStream {
 
   #send(now: number, isFin: boolean): Batch {
     const last = this.#batches.at(-1);
-    const arriveAtMs = Math.max(last?.arriveAtMs ?? 0, now + this.#link.transitMs());
+    const arriveAtMs = Math.max(last?.arriveAtMs ?? 0, now + this.#link.drawLatencyMs());
     const batch: Batch = { sentAtMs: now, arriveAtMs, bytes: [], isFin, retries: 0 };
     this.#batches.push(batch);
     if (this.#batches.length === 1) this.#scheduleArrival(now);
@@ -237,15 +237,15 @@ export class SimStream implements ByteStream {
         if (this.#link.isBlocked(peer.node, this.node)) {
           if (this.#retransmit(batch, now)) break;
         } else {
-          this.#close(systemError('ECONNRESET', `${peer.node} has no such connection`));
+          this.#close(createSystemError('ECONNRESET', `${peer.node} has no such connection`));
         }
         return;
       }
       const payload = batch.bytes.length === 1 ? (batch.bytes[0] as Buffer) : Buffer.concat(batch.bytes);
-      const { bytes, isReset } = this.#link.delivery(payload.length);
+      const { bytes, isReset } = this.#link.drawDelivery(payload.length);
       if (bytes < payload.length) {
         batch.bytes = [payload.subarray(bytes)];
-        batch.arriveAtMs = now + this.#link.transitMs();
+        batch.arriveAtMs = now + this.#link.drawLatencyMs();
       } else {
         this.#batches.shift();
       }
@@ -255,8 +255,8 @@ export class SimStream implements ByteStream {
       }
       if (isReset) {
         this.reset(
-          systemError('ECONNRESET', 'connection reset by the network'),
-          systemError('ECONNRESET', 'connection reset by the network'),
+          createSystemError('ECONNRESET', 'connection reset by the network'),
+          createSystemError('ECONNRESET', 'connection reset by the network'),
         );
         return;
       }
@@ -268,7 +268,7 @@ export class SimStream implements ByteStream {
   /** Schedules a retransmission. Returns false if the connection timed out instead. */
   #retransmit(batch: Batch, now: number): boolean {
     if (now - batch.sentAtMs >= TIMEOUT_MS) {
-      const error = systemError('ETIMEDOUT', `connection to ${this.remote} timed out`);
+      const error = createSystemError('ETIMEDOUT', `connection to ${this.remote} timed out`);
       if (this.#isClosed) this.#batches.length = 0;
       else this.reset(error, error);
       return false;

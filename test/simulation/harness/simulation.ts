@@ -57,7 +57,7 @@ export class Simulation {
 
   /** Appends a line to the transcript. */
   note(source: string, text: string): void {
-    this.transcript.line(this.clock.nowMs(), source, text);
+    this.transcript.recordLine(this.clock.nowMs(), source, text);
   }
 
   /** Records a violation without stopping the run. */
@@ -97,7 +97,7 @@ export class Simulation {
       seed: this.#options.seed,
       violations: this.#violations,
       digest: this.transcript.digest(),
-      events: this.transcript.events(),
+      events: this.transcript.getEventCount(),
       virtualMs: this.clock.nowMs(),
       lines: this.transcript.lines(),
     };
@@ -124,10 +124,10 @@ export class Simulation {
       return;
     }
     this.clock.advanceTo(event.atMs);
-    this.transcript.event(event.atMs);
+    this.transcript.recordEvent(event.atMs);
     if (event.atMs > this.#options.durationMsMax)
       this.#abort(`the run exceeded ${this.#options.durationMsMax / 1000} virtual seconds`);
-    else if (this.transcript.events() > this.#options.eventsMax)
+    else if (this.transcript.getEventCount() > this.#options.eventsMax)
       this.#abort(`the run exceeded ${this.#options.eventsMax} events`);
     if (this.#hasEnded) return;
     const run = event.run as () => void;

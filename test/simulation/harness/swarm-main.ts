@@ -18,7 +18,7 @@ import { formatErrorStack } from './simulation.ts';
 import { createSwarmRun } from './swarm-run.ts';
 import type { SwarmTotals } from './swarm-summary.ts';
 import { addRun, addTotals, NO_TOTALS, formatTotals } from './swarm-summary.ts';
-import type { WholeNodeRun } from './whole-node-run.ts';
+import type { FullNodeRun } from './full-node-run.ts';
 
 const SEEDS_PER_PROGRESS_LINE = 25;
 /** A process stops after this many failing seeds. */
@@ -39,7 +39,7 @@ const EMPTY_RESULT: BatchResult = { failed: 0, totals: NO_TOTALS, component: NO_
 async function runSeeds(from: number, seeds: number, rerunInterval: number): Promise<BatchResult> {
   let totals = NO_TOTALS;
   let failed = 0;
-  let currentRun: WholeNodeRun | null = null;
+  let currentRun: FullNodeRun | null = null;
   process.on('unhandledRejection', (error) => currentRun?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
   for (let seed = from; seed < from + seeds && failed < MAX_FAILED_SEEDS; seed++) {
     currentRun = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES });

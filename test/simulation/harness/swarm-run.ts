@@ -13,7 +13,7 @@ import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
 import { createDhtProgram } from './dht-program.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
-import { WholeNodeRun } from './whole-node-run.ts';
+import { FullNodeRun } from './full-node-run.ts';
 
 /** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 const SIM_BODIES: BodyLimits = {
@@ -62,15 +62,15 @@ export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
   };
 }
 
-export function createCaseRun(runCase: RunCase, linesMax: number): WholeNodeRun {
+export function createCaseRun(runCase: RunCase, linesMax: number): FullNodeRun {
   return buildRun({ seed: runCase.seed, linesMax, rules: getCaseRules(runCase) }, runCase);
 }
 
-export function createSwarmRun(options: SwarmRunOptions): WholeNodeRun {
+export function createSwarmRun(options: SwarmRunOptions): FullNodeRun {
   return buildRun(options, null);
 }
 
-function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase | null): WholeNodeRun {
+function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase | null): FullNodeRun {
   const random = new SimRandom(`seed ${seed}`).fork('shape of the ring');
   const tokensPerNode = pick(random, [1, 2, 4]);
   const bodies: BodyLimits = {
@@ -107,7 +107,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
     getVersions: (_name, processRandom) => versions.drawVersions(processRandom),
     rules,
   });
-  return new WholeNodeRun(program, {
+  return new FullNodeRun(program, {
     simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: 3_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {
@@ -127,6 +127,6 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
     convergeMsMax: 90_000,
     runCase,
     versions,
-    tombstonesMsMax: tombstoneAgeMs <= 3_000 ? 30_000 : null,
+    tombstoneGcTimeoutMs: tombstoneAgeMs <= 3_000 ? 30_000 : null,
   });
 }

@@ -1,6 +1,6 @@
 /** Aggregates the counters of many simulation runs. A zero count for an expected event is a coverage gap. */
 import { FAULT_KINDS } from './fault.ts';
-import type { WholeNodeRunResult } from './whole-node-run.ts';
+import type { FullNodeRunResult } from './full-node-run.ts';
 
 /** Counter names ("operation outcome") that must each be nonzero after a large set of runs. */
 const EXPECTED_OUTCOMES: readonly string[] = [
@@ -28,7 +28,7 @@ export interface SwarmTotals {
 
 export const NO_TOTALS: SwarmTotals = { seeds: 0, events: 0, virtualMs: 0, counts: {} };
 
-export function addRun(totals: SwarmTotals, run: WholeNodeRunResult): SwarmTotals {
+export function addRun(totals: SwarmTotals, run: FullNodeRunResult): SwarmTotals {
   return addTotals(totals, {
     seeds: 1,
     events: run.events,

@@ -32,7 +32,7 @@ export class Transcript {
   }
 
   /** Adds an event time to the digest. */
-  event(atMs: number): void {
+  recordEvent(atMs: number): void {
     if (this.#batchBytes + TIME_BYTES > BATCH_BYTES) this.#flush();
     this.#view.setFloat64(this.#batchBytes, atMs, true);
     this.#batchBytes += TIME_BYTES;
@@ -44,7 +44,7 @@ export class Transcript {
     this.#watcher = watcher;
   }
 
-  line(atMs: number, source: string, text: string): void {
+  recordLine(atMs: number, source: string, text: string): void {
     this.#watcher?.(atMs, source, text);
     this.#hashLine(`${source}\t${text}\n`);
     if (this.#lines.length < this.#linesMax)
@@ -52,7 +52,7 @@ export class Transcript {
     else this.#omittedLineCount++;
   }
 
-  events(): number {
+  getEventCount(): number {
     return this.#eventCount;
   }
 

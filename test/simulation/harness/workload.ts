@@ -221,13 +221,13 @@ export class Workload {
     const { size } = record.body;
     const tag = getWriteTag(record);
     const isRange = readMode === 'partial' && chance(random, 0.5);
-    const offset = isRange ? random.below(size) : 0;
-    const range: ByteRange = { offset, length: isRange ? 1 + random.below(size - offset) : size };
+    const offset = isRange ? random.intBelow(size) : 0;
+    const range: ByteRange = { offset, length: isRange ? 1 + random.intBelow(size - offset) : size };
     const label = isRange ? 'read range' : 'read whole';
     const maxDelayMs = readMode === 'partial' && chance(random, 0.4) ? 1500 : 0;
     const reader = open(range);
     const chunks: Buffer[] = [];
-    const cancelOffset = readMode === 'partial' && chance(random, 0.1) ? random.below(range.length) : Infinity;
+    const cancelOffset = readMode === 'partial' && chance(random, 0.1) ? random.intBelow(range.length) : Infinity;
     for (let bytes = 0; ;) {
       const next = await this.#step(gateway, () => reader.next());
       if (next === 'disconnected') {
@@ -356,10 +356,10 @@ export class Workload {
     const prefix = pick(random, [
       '',
       '',
-      ...this.#options.names.map((name) => name.slice(0, random.below(name.length))),
+      ...this.#options.names.map((name) => name.slice(0, random.intBelow(name.length))),
     ]);
     const delimiter = chance(random, 0.3) ? '/' : null;
-    return await this.listAll(clientName, random, prefix, delimiter, 1 + random.below(4));
+    return await this.listAll(clientName, random, prefix, delimiter, 1 + random.intBelow(4));
   }
 
   async listAll(
@@ -441,7 +441,7 @@ export class Workload {
   }
 
   #drawMaxAttempts(random: Random): number {
-    return 1 + random.below(this.#options.attemptsMax);
+    return 1 + random.intBelow(this.#options.attemptsMax);
   }
 
   /**
@@ -609,7 +609,7 @@ const formatBodyId = (bodyId: BodyId): string => bodyId.slice(0, 8);
 
 function drawSize(random: Random, bodies: BodyLimits): number {
   const sizes = getBodySizes(bodies);
-  let roll = random.below(sizes.reduce((sum, [, weight]) => sum + weight, 0));
+  let roll = random.intBelow(sizes.reduce((sum, [, weight]) => sum + weight, 0));
   for (const [bytes, weight] of sizes) {
     roll -= weight;
     if (roll < 0) return bytes;

@@ -14,8 +14,8 @@ import { toNodeId, type RegisterScope } from '../harness/explorer/register-scope
 import { get, MOVEMENT_SCOPE, BASE_SCOPE, put, remove } from '../harness/explorer/register-scopes.ts';
 import { RegisterSpace } from '../harness/explorer/register-space.ts';
 import { startAfter, search } from '../harness/explorer/search.ts';
-import { SinceSpace } from '../harness/explorer/since-space.ts';
-import { SINCE_SCOPE } from '../harness/explorer/targets.ts';
+import { LayoutSkipSpace } from '../harness/explorer/layout-skip-space.ts';
+import { LAYOUT_SKIP_SCOPE } from '../harness/explorer/targets.ts';
 
 const MAX_STATES = 100_000;
 
@@ -202,11 +202,17 @@ describe('the layout Paxos model checker finds a violation with a rule disabled:
 });
 
 describe('the model checker finds a violation if `since`, the epoch at which a node gained a range, is wrong:', () => {
-  test.each([{ since: 'ignored' }, { since: 'stable' }, { since: 'per-range' }] as const)(
+  test.each([
+    { startEpochVariant: 'ignored' },
+    { startEpochVariant: 'stable' },
+    { startEpochVariant: 'per-range' },
+  ] as const)(
     '%p',
     (overrides) => {
-      const faultyRun = search(new SinceSpace({ ...SINCE_SCOPE, ...overrides }), MAX_STATES);
-      console.log(`since ${overrides.since}: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`);
+      const faultyRun = search(new LayoutSkipSpace({ ...LAYOUT_SKIP_SCOPE, ...overrides }), MAX_STATES);
+      console.log(
+        `since ${overrides.startEpochVariant}: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`,
+      );
       expect(faultyRun.violation?.message).toMatch(/discards valid data|keeps stale data/);
     },
     60_000,

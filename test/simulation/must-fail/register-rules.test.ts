@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import type { ReplicaSets } from '../../../src/kv/register/joint-quorum.ts';
@@ -10,8 +10,8 @@ import { OBJECT_MODEL, type ModelOp, type ModelResult } from '../harness/checker
 import { runRegisters } from '../harness/memory/register-run.ts';
 import { findFirstViolation } from '../../support/seed-search.ts';
 import { DurableReplica } from '../../support/durable-replica.ts';
-import { ballot, live, nodeId, RegisterReplica } from '../../support/register-replica.ts';
-import { createSingleRangeLayout, ReplicaRing } from '../../support/replica-ring.ts';
+import { ballot, createLiveRecord, nodeId, RegisterReplica } from '../../support/register-replica.ts';
+import { createSingleRangeLayout, ReplicaCluster } from '../../support/replica-cluster.ts';
 
 /** Each test disables one safety rule of the per-key Paxos register and expects a consistency violation. */
 const MAX_SEEDS = 1000;
@@ -46,7 +46,7 @@ describe('the register simulation finds a violation with a rule disabled:', () =
     async (_title, rule) => {
       const failure = await findFirstViolation(runRegisters, { ...ALL_RULES, [rule]: false }, MAX_SEEDS);
       expect(failure).not.toBeNull();
-      console.log(`${rule} disabled: caught by seed ${must(failure, 'seed').seed}`);
+      console.log(`${rule} disabled: caught by seed ${assertDefined(failure, 'seed').seed}`);
     },
     300_000,
   );
@@ -67,7 +67,7 @@ function readAtTwoBallots(rules: Rules): {
   const [a, b, c] = [new RegisterReplica(), new RegisterReplica(), new RegisterReplica()];
   const sets: ReplicaSets = { old: [nodeId('a'), nodeId('b'), nodeId('c')], new: [], isMoving: false };
   const [b0, b1, b2, b3, b4] = [ballot(1), ballot(2), ballot(3), ballot(4), ballot(5)];
-  const [w, v, x] = [live(b0), live(b1), live(b2)];
+  const [w, v, x] = [createLiveRecord(b0), createLiveRecord(b1), createLiveRecord(b2)];
   for (const replica of [a, b, c]) replica.accept(b0, w);
   a.prepare(b1);
   expect(b.prepare(b1).accepted?.record).toBe(w);
@@ -124,7 +124,7 @@ function readAfterRebalance(rules: Rules): {
 } {
   const [a, b, c, d] = [new RegisterReplica(), new RegisterReplica(), new RegisterReplica(), new RegisterReplica()];
   const [b0, b1, b2, b3] = [ballot(1), ballot(2), ballot(3), ballot(4, 3)];
-  const [w, v] = [live(b0), live(b1)];
+  const [w, v] = [createLiveRecord(b0), createLiveRecord(b1)];
   for (const replica of [a, b, c]) replica.accept(b0, w);
   for (const replica of [a, b, c]) replica.prepare(b1);
   for (const replica of [b, c]) expect(replica.prepare(b2).accepted?.record).toBe(w);
@@ -171,10 +171,10 @@ describe("a record accepted by one replica at a ballot below the other replicas'
  * durable. If b then accepts the first client's ACCEPT, both creates reach a quorum: {a, b} and {b, c}.
  */
 async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp, ModelResult>[]> {
-  const cluster = new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
+  const cluster = new ReplicaCluster(3, (ids) => createSingleRangeLayout(1, ids, ids));
   const replicas = cluster.nodes.map((node) => new DurableReplica(cluster, node, { ...rules, acceptNeedsBody: false }));
-  const [a, b, c] = [must(replicas[0], 'a'), must(replicas[1], 'b'), must(replicas[2], 'c')];
-  for (const replica of replicas) await replica.write();
+  const [a, b, c] = [assertDefined(replicas[0], 'a'), assertDefined(replicas[1], 'b'), assertDefined(replicas[2], 'c')];
+  for (const replica of replicas) await replica.performUnrelatedWrite();
   const now = cluster.clock.wallNow() * HLC_STEPS_PER_MS;
   const prepare = async (b1: Ballot, targets: readonly DurableReplica[]): Promise<void> => {
     const request = { kind: 'prepare', epoch: 1, name: 'n', ballot: b1, staged: null, body: null } as const;
@@ -182,8 +182,15 @@ async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp,
       expect(await replica.prepare(request, 1_000)).toMatchObject({ state: 'promised', accepted: null });
   };
   const accept = async (b1: Ballot, targets: readonly DurableReplica[]): Promise<boolean> => {
-    const request = { kind: 'accept', epoch: 1, name: 'n', ballot: b1, record: live(b1), holders: [] } as const;
-    const replies = await cluster.clock.until(
+    const request = {
+      kind: 'accept',
+      epoch: 1,
+      name: 'n',
+      ballot: b1,
+      record: createLiveRecord(b1),
+      holders: [],
+    } as const;
+    const replies = await cluster.clock.runUntilSettled(
       Promise.all(targets.map(({ replica }) => replica.accept(request, 1_000))),
     );
     return replies.every((reply) => reply.kind === 'accept-reply' && reply.state === 'accepted');

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { VERSION_PREFIX } from '../../../src/model/documents/reserved-names.ts';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
-import { runS3 } from '../harness/s3/s3-run.ts';
+import { runS3Simulation } from '../harness/s3/s3-run.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 import { createTestObjectStore, authorizeOwner } from '../../support/object-model-factory.ts';
 import { findFirstViolation } from '../../support/seed-search.ts';
@@ -19,7 +19,10 @@ describe('the S3 simulation detects each injected bug (a disabled safety rule):'
   test.each(cases)(
     '%s',
     async (_title, rule) => {
-      const failure = must(await findFirstViolation(runS3, { ...ALL_RULES, [rule]: false }, MAX_SEEDS), 'violation');
+      const failure = assertDefined(
+        await findFirstViolation(runS3Simulation, { ...ALL_RULES, [rule]: false }, MAX_SEEDS),
+        'violation',
+      );
       console.log(`${rule} disabled: caught by seed ${failure.seed}: ${failure.violation?.slice(0, 100)}`);
     },
     120_000,
@@ -42,15 +45,15 @@ async function overwriteDuringDelete(rules: Rules): Promise<readonly string[]> {
   await store.buckets.create('kept', { owner: 'alice', versioning: 'enabled' }, false);
   const outcome = await store.objects.put(authorization, { ...PUT_DEFAULTS, body: Buffer.from('deleted') });
   const version = outcome.kind === 'stored' ? (outcome.versionId ?? '') : '';
-  registers.before = async (operation, name) => {
+  registers.beforeOperation = async (operation, name) => {
     if (operation !== 'put' || !name.startsWith(VERSION_PREFIX)) return;
-    registers.before = () => Promise.resolve();
+    registers.beforeOperation = () => Promise.resolve();
     expect(await otherStore.objects.deleteVersion(authorization, version, () => true)).toMatchObject({
       kind: 'deleted',
     });
   };
   await store.objects.put(authorization, { ...PUT_DEFAULTS, body: Buffer.from('new') });
-  return registers.names().filter((name) => name.startsWith(VERSION_PREFIX));
+  return registers.listLiveKeys().filter((name) => name.startsWith(VERSION_PREFIX));
 }
 
 describe('a deleted version that a concurrent write saves as noncurrent', () => {
@@ -77,13 +80,13 @@ async function deleteDuringPromotion(rules: Rules): Promise<readonly string[]> {
     ids.push(outcome.kind === 'stored' ? (outcome.versionId ?? '') : '');
   }
   const [first = '', second = ''] = ids;
-  registers.before = async (operation, name) => {
+  registers.beforeOperation = async (operation, name) => {
     if (operation !== 'put' || name !== authorization.name) return;
-    registers.before = () => Promise.resolve();
+    registers.beforeOperation = () => Promise.resolve();
     expect(await otherStore.objects.deleteVersion(authorization, first, () => true)).toMatchObject({ kind: 'deleted' });
   };
   expect(await store.objects.deleteVersion(authorization, second, () => true)).toMatchObject({ kind: 'deleted' });
-  return registers.names().filter((name) => name.includes('kept/a'));
+  return registers.listLiveKeys().filter((name) => name.includes('kept/a'));
 }
 
 describe('a version deleted while it is being promoted to current', () => {

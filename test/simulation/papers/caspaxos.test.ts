@@ -3,7 +3,7 @@
  * Test titles follow the paper's wording; F is the number of tolerated failures, so F + 1 is a majority.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { Ballot } from '../../../src/common/domain/ballot.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { WriteIntent } from '../../../src/kv/register/proposal.ts';
@@ -30,8 +30,8 @@ class AcceptorSet {
     let step: WriteStep = { kind: 'wait' };
     for (const i of indexes) {
       const next = operation.onPrepareReply(
-        must(NODE_IDS[i], 'id'),
-        must(this.replicas[i], 'replica').prepare(proposalBallot),
+        assertDefined(NODE_IDS[i], 'id'),
+        assertDefined(this.replicas[i], 'replica').prepare(proposalBallot),
       );
       if (next.kind !== 'wait') step = next;
     }
@@ -42,9 +42,9 @@ class AcceptorSet {
     if (step.kind !== 'accept') throw new Error(step.kind);
     let result: WriteStep = { kind: 'wait' };
     for (const i of indexes) {
-      const replica = must(this.replicas[i], 'replica');
+      const replica = assertDefined(this.replicas[i], 'replica');
       const next = operation.onAcceptReply(
-        must(NODE_IDS[i], 'id'),
+        assertDefined(NODE_IDS[i], 'id'),
         replica.accept(proposalBallot, step.record),
         replica.promised,
       );
@@ -68,7 +68,7 @@ describe('an acceptor', () => {
   test('persists the ballot number as a promise and confirms with the accepted value', () => {
     const acceptors = new AcceptorSet();
     acceptors.run(buildPutIntent('1'), ballot(5));
-    const report = must(acceptors.replicas[0], 'replica').prepare(ballot(6));
+    const report = assertDefined(acceptors.replicas[0], 'replica').prepare(ballot(6));
     expect(report).toMatchObject({ state: 'promised', accepted: { ballot: ballot(5) } });
   });
   test('rejects an accept with a ballot below its promise', () => {
@@ -145,6 +145,6 @@ describe('safety', () => {
     expect(acceptors.run({ kind: 'identity' }, ballot(6), [0, 2])).toMatchObject({
       result: { kind: 'unchanged', current: { ballot: ballot(6) } },
     });
-    expect(must(acceptors.replicas[2], 'replica').accepted?.record.version).toEqual(ballot(5));
+    expect(assertDefined(acceptors.replicas[2], 'replica').accepted?.record.version).toEqual(ballot(5));
   });
 });

@@ -4,7 +4,7 @@
  * read `old`.
  */
 import { describe, expect, test } from '@jest/globals';
-import { findRangesHeldBy } from '../../../src/cluster/ring/replicated-ranges.ts';
+import { findRangesReplicatedBy } from '../../../src/cluster/ring/replicated-ranges.ts';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { buildStableLayout, buildMember, toSortableNodeId, position } from '../../unit/cluster/ring/ring-fixture.ts';
 
@@ -23,7 +23,7 @@ describe('[Dynamo] "Replication"', () => {
   });
 
   test('node D stores the keys that fall in the ranges (A, B], (B, C] and (C, D]', () => {
-    expect(findRangesHeldBy(ring, toSortableNodeId('D'))).toEqual([{ from: 10, to: 100 }]);
+    expect(findRangesReplicatedBy(ring, toSortableNodeId('D'))).toEqual([{ from: 10, to: 100 }]);
   });
 
   test('the preference list skips positions in the ring so that it contains only distinct physical nodes', () => {

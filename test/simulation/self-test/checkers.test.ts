@@ -26,7 +26,7 @@ const KEY: ObjectKey = objectKey('file', KEY_BITS);
 function createLayout(change: Partial<Layout> = {}): Layout {
   const members = [1, 2, 3].map((n) => buildMember(node(n), `node:${n}`, [n], { advertise: '' }));
   const ids = members.map(({ nodeId }) => nodeId);
-  return buildLayout(members, ids, [{ end: 0 as Position, old: ids, new: ids, since: new Map() }], {
+  return buildLayout(members, ids, [{ end: 0 as Position, old: ids, new: ids, replicaStartEpochs: new Map() }], {
     clusterId: 'c'.repeat(32) as ClusterId,
     keyBits: KEY_BITS,
     ...change,
@@ -40,15 +40,15 @@ const createSummary = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null
   kind: accepted === ZERO_BALLOT ? 'none' : 'object',
   bodyId,
   size: 1,
-  recordAt: null,
+  recordLocation: null,
 });
 
 function createStore(summary: RegisterSummary | null, watermark = ZERO_BALLOT): CheckedStore {
   return {
     scan: () => ({ entries: summary === null ? [] : [{ key: KEY, ...summary }], isLast: true }),
-    head: () => summary,
+    getSummary: () => summary,
     watermark: () => watermark,
-    flushed: () => Promise.resolve(),
+    waitForFlush: () => Promise.resolve(),
   };
 }
 
@@ -93,7 +93,7 @@ describe('RegisterChecker', () => {
   test('ignores samples that never became durable', async () => {
     const unsyncedStore = {
       ...createStore(createSummary(ballot(5), ballot(5))),
-      flushed: () => new Promise<void>(() => {}),
+      waitForFlush: () => new Promise<void>(() => {}),
     };
     expect(await checkSamples([stableLayout, 1, unsyncedStore], [stableLayout, 1, createStore(null)])).toBe('');
   });
@@ -121,7 +121,11 @@ describe('acknowledged write checker (I14)', () => {
     hasBody = true,
   ): Parameters<typeof checkAcknowledged>[3][number] => ({
     nodeId: node(n),
-    store: { head: () => createSummary(accepted, accepted), hasBody: () => hasBody, watermark: () => ZERO_BALLOT },
+    store: {
+      getSummary: () => createSummary(accepted, accepted),
+      hasBody: () => hasBody,
+      watermark: () => ZERO_BALLOT,
+    },
   });
   const check = (...nodes: Parameters<typeof checkAcknowledged>[3][number][]): string | null =>
     checkAcknowledged('file', version, createLayout(), nodes);

@@ -21,7 +21,7 @@ import type { Position } from '../../../src/common/domain/ring-position.ts';
 import type { LiveRecord, OpResult } from '../../../src/common/domain/stored-object.ts';
 import type { NodeService, NodeState, NodeView, RepairView, RingView } from '../../../src/node/status/node-service.ts';
 import { isConditionMet } from '../../../src/kv/register/proposal.ts';
-import { nodeKey } from '../../../src/common/domain/hasher.ts';
+import { computeNodeKey } from '../../../src/common/domain/hasher.ts';
 import type { NodeAdapters, SimNodeConfig, NodeProgram, StartProgram } from '../harness/sim-node.ts';
 import type { RegisterStore } from '../../../src/storage/register-store.ts';
 import { buildLayout, buildMember, buildNodeView } from '../../support/builders.ts';
@@ -87,14 +87,14 @@ export class FakeCluster {
     const name = `${nodeConfig.host}:${nodeConfig.port}`;
     if (this.#members.has(name) || (this.#bug === 'stuck layout' && this.#writes > WRITES_BEFORE_STUCK_LAYOUT)) return;
     const nodeId = deriveId(name) as NodeId;
-    this.#members.set(name, buildMember(nodeId, name, [nodeKey(nodeConfig, KEY_BITS)]));
+    this.#members.set(name, buildMember(nodeId, name, [computeNodeKey(nodeConfig, KEY_BITS)]));
     this.#epoch++;
   }
 
   #buildLayout(name: string): Layout {
     const members = [...this.#members.values()].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
     const owners = members.slice(0, 3).map(({ nodeId }) => nodeId);
-    const ranges = [{ end: 0 as Position, old: owners, new: owners, since: new Map() }];
+    const ranges = [{ end: 0 as Position, old: owners, new: owners, replicaStartEpochs: new Map() }];
     const isDivergent = this.#bug === 'two layouts' && this.#epoch > 3 && name.endsWith('2');
     return buildLayout(members, owners, ranges, {
       clusterId: deriveId('cluster') as ClusterId,
@@ -120,14 +120,14 @@ export class FakeCluster {
       ring: () => ({ repair }) as RingView,
       objects: {
         put: async (request) => {
-          await sleep(adapters, adapters.random.below(20));
+          await sleep(adapters, adapters.random.intBelow(20));
           const outcome = this.#put(request.name, request.body, request.condition, request.opId ?? ('' as OpId));
-          await sleep(adapters, adapters.random.below(20));
+          await sleep(adapters, adapters.random.intBelow(20));
           return outcome;
         },
         get: async (request) => {
-          await sleep(adapters, adapters.random.below(20));
-          const isStale = this.#bug === 'stale read' && adapters.random.below(20) === 0;
+          await sleep(adapters, adapters.random.intBelow(20));
+          const isStale = this.#bug === 'stale read' && adapters.random.intBelow(20) === 0;
           const stored = (isStale ? this.#previousObjects : this.objects).get(request.name);
           if (stored === undefined || stored.record === null) return { kind: 'absent' };
           const isLarge = stored.body.length > MAX_INLINE_BYTES;
@@ -141,12 +141,12 @@ export class FakeCluster {
         },
         putStream: (request) => this.#putStream(adapters, request),
         list: async (request) => {
-          await sleep(adapters, adapters.random.below(20));
+          await sleep(adapters, adapters.random.intBelow(20));
           return this.#list(request);
         },
         updateMetadata: () => Promise.reject(new Error('simulated clients never update metadata')),
         delete: async (request) => {
-          await sleep(adapters, adapters.random.below(20));
+          await sleep(adapters, adapters.random.intBelow(20));
           const stored = this.objects.get(request.name);
           const previousResult = stored?.ops.find(({ opId }) => opId === request.opId);
           if (previousResult !== undefined) return { kind: 'deleted', wasPresent: true };
@@ -173,7 +173,7 @@ export class FakeCluster {
       status: () => service.view(),
       layout: () => this.#buildLayout(name),
       logPosition: () => this.#writes,
-      changes: () => this.#writes,
+      getChangeCount: () => this.#writes,
       stop: () => sleep(adapters, 100),
     };
   }
@@ -182,7 +182,7 @@ export class FakeCluster {
     let at = offset;
     return {
       next: async () => {
-        await sleep(adapters, adapters.random.below(20));
+        await sleep(adapters, adapters.random.intBelow(20));
         const sourceBody = this.#bug === 'mixed versions' ? (this.objects.get(name)?.body ?? body) : body;
         const chunk = sourceBody.subarray(at, Math.min(offset + length, at + CHUNK_BYTES));
         at += CHUNK_BYTES;
@@ -208,7 +208,7 @@ export class FakeCluster {
     if (rejection !== null) return { kind: 'not-applied', ...rejection };
     if (expectedSize !== null && expectedSize !== body.length)
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: '' };
-    await sleep(adapters, adapters.random.below(20));
+    await sleep(adapters, adapters.random.intBelow(20));
     return this.#put(request.name, body, request.condition, request.opId ?? ('' as OpId));
   }
 
@@ -291,7 +291,7 @@ export class FakeCluster {
       port: nodeConfig.port,
       httpPort: null,
       adminPort: null,
-      key: nodeKey(nodeConfig, KEY_BITS),
+      key: computeNodeKey(nodeConfig, KEY_BITS),
       clusterId: deriveId('cluster'),
       state,
       stateDetail: '',

@@ -4,7 +4,7 @@ import type { OperationId, RunCase } from '../harness/run-case.ts';
 import { serializeCase, parseCase } from '../harness/run-case.ts';
 import { Shrinker, normalizeViolation } from '../harness/shrink.ts';
 import { HEALTHY_NETWORK } from '../harness/sim-network.ts';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 
 const crashAt = (atMs: number): PlannedFault => ({ atMs, fault: { kind: 'crash', victim: atMs, downMs: 100 } });
 const OPERATIONS: readonly OperationId[] = Array.from({ length: 40 }, (_, i): OperationId => `${i % 4}/${i}`);
@@ -56,7 +56,7 @@ describe('shrinking', () => {
     const minimized = await shrink((runCase) =>
       hasFaults(runCase, 3) ? 'node:1 lost "a"' : runCase.plan.faults.length < 5 ? 'node:2 exited unexpectedly' : null,
     );
-    expect(hasFaults(must(minimized, 'a failing case'), 3)).toBe(true);
+    expect(hasFaults(assertDefined(minimized, 'a failing case'), 3)).toBe(true);
   });
 
   test('retries a smaller case with different timing (salt) before discarding it', async () => {

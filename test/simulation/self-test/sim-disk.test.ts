@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Disk, DiskFile } from '../../../src/common/ports/disk.ts';
 import { SimDisk } from '../harness/sim-disk.ts';
-import { testClock, testRandom, testSimDisk } from '../../unit/storage/test-disk.ts';
+import { createTestClock, createTestRandom, createTestDisk } from '../../unit/storage/test-disk.ts';
 
 async function createFile(disk: Disk, path: string, text: string): Promise<DiskFile> {
   const file = await disk.open(path, 'create');
@@ -16,7 +16,7 @@ async function collectCrashOutcomes(
 ): Promise<ReadonlySet<string | undefined>> {
   const contents = new Set<string | undefined>();
   for (let seed = 0; seed < 60; seed++) {
-    const machine = testSimDisk(`crash ${seed}`);
+    const machine = createTestDisk(`crash ${seed}`);
     const disk = machine.boot();
     await disk.makeDirectory('/d');
     await prepare(disk);
@@ -81,9 +81,9 @@ describe('SimDisk crash', () => {
   test('a sync covers only the writes made before it started', async () => {
     const contents = new Set<string | undefined>();
     for (let seed = 0; seed < 20; seed++) {
-      const clock = testClock();
+      const clock = createTestClock();
       const machine = new SimDisk(
-        { clock, random: testRandom(`s${seed}`) },
+        { clock, random: createTestRandom(`s${seed}`) },
         { capacityBytes: 2 ** 20, syncLatency: { minMs: 5, maxMs: 5 }, otherLatency: { minMs: 0, maxMs: 0 } },
       );
       const disk = machine.boot();
@@ -100,10 +100,10 @@ describe('SimDisk crash', () => {
   });
 
   test('releases the directory lock and never completes calls made by the crashed process', async () => {
-    const clock = testClock();
+    const clock = createTestClock();
     const latency = { minMs: 1, maxMs: 1 };
     const machine = new SimDisk(
-      { clock, random: testRandom('1') },
+      { clock, random: createTestRandom('1') },
       { capacityBytes: 2 ** 20, syncLatency: latency, otherLatency: latency },
     );
     const crashedDisk = machine.boot();
@@ -125,7 +125,7 @@ describe('SimDisk crash', () => {
 
   test('is deterministic for a given seed', async () => {
     const run = async (): Promise<string[]> => {
-      const machine = testSimDisk('same');
+      const machine = createTestDisk('same');
       const disk = machine.boot();
       await disk.makeDirectory('/d');
       for (let i = 0; i < 20; i++) await createFile(disk, `/d/${i}`, 'x'.repeat(3000));
@@ -138,7 +138,7 @@ describe('SimDisk crash', () => {
 
 describe('SimDisk faults', () => {
   test('an injected error fires once, after the configured number of successful operations', async () => {
-    const machine = testSimDisk('1');
+    const machine = createTestDisk('1');
     const disk = machine.boot();
     await disk.makeDirectory('/d');
     const file = await createFile(disk, '/d/a', 'x');
@@ -149,18 +149,18 @@ describe('SimDisk faults', () => {
   });
 
   test('a full disk rejects appends but allows overwrites', async () => {
-    const machine = testSimDisk('1');
+    const machine = createTestDisk('1');
     const disk = machine.boot();
     await disk.makeDirectory('/d');
     const file = await createFile(disk, '/d/a', 'x'.repeat(100));
     machine.setCapacity(150);
-    expect(await disk.space('/d')).toMatchObject({ totalBytes: 150, freeBytes: 50 });
+    expect(await disk.getSpace('/d')).toMatchObject({ totalBytes: 150, freeBytes: 50 });
     await expect(file.write(100, [Buffer.alloc(51)])).rejects.toMatchObject({ code: 'ENOSPC' });
     await file.write(0, [Buffer.alloc(100)]);
   });
 
   test('a flipped bit is visible to reads', async () => {
-    const machine = testSimDisk('1');
+    const machine = createTestDisk('1');
     const disk = machine.boot();
     await disk.makeDirectory('/d');
     const file = await createFile(disk, '/d/a', 'abc');

@@ -1,7 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { SimRandom } from '../harness/sim-random.ts';
 
-const drawWords = (random: SimRandom, count: number): number[] => Array.from({ length: count }, () => random.word());
+const drawWords = (random: SimRandom, count: number): number[] =>
+  Array.from({ length: count }, () => random.nextUint32());
 
 describe('SimRandom', () => {
   test('produces the same sequence for the same seed and a different one for another', () => {
@@ -20,9 +21,9 @@ describe('SimRandom', () => {
   test('draws integers uniformly below a bound, including bounds above 32 bits', () => {
     const random = new SimRandom('seed 3');
     const counts = new Array<number>(8).fill(0);
-    for (let i = 0; i < 80_000; i++) counts[random.below(8)]! += 1;
+    for (let i = 0; i < 80_000; i++) counts[random.intBelow(8)]! += 1;
     for (const count of counts) expect(Math.abs(count - 10_000)).toBeLessThan(500);
-    const largeValues = Array.from({ length: 1000 }, () => random.below(2 ** 48));
+    const largeValues = Array.from({ length: 1000 }, () => random.intBelow(2 ** 48));
     expect(largeValues.every((value) => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48)).toBe(true);
     expect(Math.max(...largeValues)).toBeGreaterThan(2 ** 47);
   });

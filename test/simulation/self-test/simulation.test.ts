@@ -16,9 +16,9 @@ async function runStubWorkload(sim: Simulation): Promise<void> {
   const runRoutine = async (source: string): Promise<void> => {
     const random = sim.random.fork(source);
     for (let i = 0; i < 50; i++) {
-      await sim.clock.sleep(random.below(20));
+      await sim.clock.sleep(random.intBelow(20));
       await Promise.resolve();
-      sim.note(source, `drew ${random.below(100)}`);
+      sim.note(source, `drew ${random.intBelow(100)}`);
     }
   };
   await Promise.all([runRoutine('a'), runRoutine('b')]);
@@ -132,7 +132,7 @@ describe('ProcessGate', () => {
       const gate = new ProcessGate(sim.clock);
       void gate.guard('disk operation', () => sim.clock.sleep(10)).then(() => events.push('delivered'));
       await sim.clock.sleep(5);
-      expect(gate.openResources()).toEqual(['1 x disk operation']);
+      expect(gate.listOpenResources()).toEqual(['1 x disk operation']);
       gate.kill();
       await sim.clock.sleep(100);
     });
@@ -145,11 +145,11 @@ describe('ProcessGate', () => {
       const clock = new ProcessClock(sim.clock, gate, { skewMs: 0 });
       const timer = clock.after(10, () => {});
       clock.after(5, () => {});
-      expect(gate.openResources()).toEqual(['2 x timer']);
+      expect(gate.listOpenResources()).toEqual(['2 x timer']);
       await sim.clock.sleep(6);
       timer.cancel();
       timer.cancel();
-      expect(gate.openResources()).toEqual([]);
+      expect(gate.listOpenResources()).toEqual([]);
     });
   });
 });

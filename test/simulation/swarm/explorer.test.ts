@@ -2,7 +2,7 @@
  * Exhaustively model checks small configurations (scopes) of the per-key register and cluster layout Paxos protocols.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { search } from '../harness/explorer/search.ts';
 import { SMALL_TARGETS } from '../harness/explorer/targets.ts';
 
@@ -30,7 +30,7 @@ describe('no reachable state violates an invariant:', () => {
 test.each(['register: two cond', 'layout Paxos: the only', 'stale ranges: two'])(
   'the search is deterministic: %s',
   (start) => {
-    const { createSpace } = must(
+    const { createSpace } = assertDefined(
       SMALL_TARGETS.find(({ name }) => name.startsWith(start)),
       'the scope',
     );

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { runS3Ring } from '../harness/s3/s3-ring-run.ts';
-import { runS3 } from '../harness/s3/s3-run.ts';
+import { runS3Cluster } from '../harness/s3/s3-cluster-run.ts';
+import { runS3Simulation } from '../harness/s3/s3-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 
 const SEEDS = 100;
@@ -9,7 +9,7 @@ const SEEDS = 100;
 const FULL_NODE_SEEDS = 5;
 
 test("each key's history is linearizable, and garbage collection leaves no orphaned data", async () => {
-  const { failures, totals } = await runSeeds(runS3, SEEDS);
+  const { failures, totals } = await runSeeds(runS3Simulation, SEEDS);
   expect(failures).toEqual([]);
   // Verify that the runs exercised each of these events. Operation counters are named "s3 OPERATION OUTCOME".
   // The "label" operation sets an object tag.
@@ -29,9 +29,9 @@ test("each key's history is linearizable, and garbage collection leaves no orpha
 }, 120_000);
 
 test('the S3 invariants hold on full nodes under crashes and partitions', async () => {
-  expect((await runSeeds(runS3Ring, FULL_NODE_SEEDS)).failures).toEqual([]);
+  expect((await runSeeds(runS3Cluster, FULL_NODE_SEEDS)).failures).toEqual([]);
 }, 120_000);
 
 test('the same seed produces the same result', async () => {
-  expect(await runS3(7, ALL_RULES)).toEqual(await runS3(7, ALL_RULES));
+  expect(await runS3Simulation(7, ALL_RULES)).toEqual(await runS3Simulation(7, ALL_RULES));
 });

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { SignInLinks } from '../../../src/api/console/sign-in-links.ts';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
-import { ManualClock } from '../../support/replica-ring.ts';
+import { ManualClock } from '../../support/replica-cluster.ts';
 
 const MINUTE_MS = 60_000;
 const extractToken = (path: string): string => /^\/#\/sign-in\/([0-9a-f]{64})$/.exec(path)?.[1] ?? '';

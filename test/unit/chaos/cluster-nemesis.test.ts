@@ -48,7 +48,7 @@ class FakeRelease implements NemesisTarget {
     this.actions.push('scale');
     return Promise.resolve();
   }
-  loseVolume(): Promise<void> {
+  wipeVolume(): Promise<void> {
     this.activeFaultsAtVolumeLoss.push(this.activeFaults);
     this.actions.push('lose');
     return Promise.resolve();
@@ -108,7 +108,7 @@ async function runNemesis(release: FakeRelease, seed: number, minutes: number): 
   );
   const run = nemesis.run();
   await jest.advanceTimersByTimeAsync(minutes * 60_000);
-  nemesis.end();
+  nemesis.stop();
   await jest.advanceTimersByTimeAsync(60_000);
   await run;
   return nemesis;

@@ -1,6 +1,6 @@
 /** Tests run concurrently and bind a port some time after choosing it, so each chosen port must be reserved. */
 import { afterEach, expect, jest, test } from '@jest/globals';
-import { reservePorts } from '../../support/real-ring.ts';
+import { reservePorts } from '../../support/real-cluster.ts';
 
 afterEach(() => {
   jest.restoreAllMocks();

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { PodWatch } from '../../e2e/chaos/pod-watch.ts';
 import type { KubeClient } from '../../deploy/kube/kube-client.ts';
-import { until } from '../../support/real-ring.ts';
+import { waitUntil } from '../../support/real-cluster.ts';
 
 const POD = {
   metadata: { name: 'dht-0', namespace: 'store', uid: '12345678-9' },
@@ -72,17 +72,17 @@ afterEach(async () => {
 test('rereads the log after a stream error without duplicating lines', async () => {
   const client = { namespace: 'store', core: { listNamespacedPod: () => Promise.resolve({ items: [POD] }) } };
   const logs = path.join(directory, 'logs');
-  const watch = await PodWatch.begin(client as unknown as KubeClient, 'dht', logs);
+  const watch = await PodWatch.start(client as unknown as KubeClient, 'dht', logs);
   const readLogs = (): string =>
     readdirSync(logs)
       .map((name) => readFileSync(path.join(logs, name), 'utf8'))
       .join('');
-  await until(
+  await waitUntil(
     () => Promise.resolve(readLogs().includes('second line')),
     RECONNECT_TIMEOUT_MS,
     'the log stream reconnects',
   );
-  await watch.end();
+  await watch.stop();
   expect(readLogs()).toBe('first line\nunhandled rejection\nsecond line\n');
   expect(watch.fatalLogLines).toEqual(['dht-0 logged: unhandled rejection']);
 });

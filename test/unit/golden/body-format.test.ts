@@ -10,9 +10,9 @@ import path from 'node:path';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore } from '../storage/store-fixture.ts';
-import { asVersion2 } from './directory-version.ts';
-import { testSimDisk } from '../storage/test-disk.ts';
+import { ballot, bodyId, DIRECTORY, buildKeyAt, buildLiveRecord, openStoreOrThrow } from '../storage/store-fixture.ts';
+import { convertToVersion2 } from './directory-version.ts';
+import { createTestDisk } from '../storage/test-disk.ts';
 
 const GOLDEN_PATH = path.join(import.meta.dirname, 'body-v1.json');
 /** Maps relative file paths to hex contents. Trailing zeros of log files are omitted. */
@@ -27,11 +27,11 @@ const OPTIONS = {
   bodyCacheBytes: 0,
 };
 const sha256 = createHash('sha256').update(BODY).digest('hex');
-const baseRecord = liveRecord(ballot(10), bodyId(0xabcd), BODY.length);
+const baseRecord = buildLiveRecord(ballot(10), bodyId(0xabcd), BODY.length);
 const record: LiveRecord = { ...baseRecord, body: { ...baseRecord.body, where: 'file', sha256 } };
 
 async function writeBodyFile(store: LocalStore, byteCount: number): Promise<void> {
-  const writer = await store.openBody(keyAt(1), bodyId(byteCount === BODY.length ? 0xabcd : 0xef), 'sha256');
+  const writer = await store.openBody(buildKeyAt(1), bodyId(byteCount === BODY.length ? 0xabcd : 0xef), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
   for (let offset = 0; offset < byteCount; offset += CHUNK_BYTES)
     await writer.append(BODY.subarray(offset, Math.min(offset + CHUNK_BYTES, byteCount)));
@@ -41,7 +41,7 @@ async function writeBodyFile(store: LocalStore, byteCount: number): Promise<void
 
 describe('body file format version 1', () => {
   test('reads the golden files', async () => {
-    const disk = testSimDisk('golden').boot();
+    const disk = createTestDisk('golden').boot();
     for (const [name, hex] of Object.entries(loadGolden())) {
       const file = `${DIRECTORY}/${name}`;
       await disk.makeDirectory(file.slice(0, file.lastIndexOf('/')));
@@ -49,20 +49,20 @@ describe('body file format version 1', () => {
         await disk.open(file, 'create')
       ).write(0, [Buffer.from(hex, 'hex'), name.startsWith('log/') ? Buffer.alloc(64) : Buffer.alloc(0)]);
     }
-    const store = await mustOpenStore(disk, OPTIONS);
-    expect(store.hasBody(keyAt(1), bodyId(0xabcd))).toBe(true);
-    expect(await store.readBody(keyAt(1), bodyId(0xabcd), 0, 100)).toEqual({ bytes: BODY, size: BODY.length });
-    const summary = store.head(keyAt(1));
-    expect(summary === null ? null : await store.load(keyAt(1), summary)).toEqual({ name: 'käse.bin', record });
-    const writer = await store.openBody(keyAt(1), bodyId(0xef), 'sha256');
+    const store = await openStoreOrThrow(disk, OPTIONS);
+    expect(store.hasBody(buildKeyAt(1), bodyId(0xabcd))).toBe(true);
+    expect(await store.readBody(buildKeyAt(1), bodyId(0xabcd), 0, 100)).toEqual({ bytes: BODY, size: BODY.length });
+    const summary = store.getSummary(buildKeyAt(1));
+    expect(summary === null ? null : await store.load(buildKeyAt(1), summary)).toEqual({ name: 'käse.bin', record });
+    const writer = await store.openBody(buildKeyAt(1), bodyId(0xef), 'sha256');
     expect(writer).toMatchObject({ length: CHUNK_BYTES });
   });
 
   test('writes bytes identical to the golden files', async () => {
-    const disk = testSimDisk('golden');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const disk = createTestDisk('golden');
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     await writeBodyFile(store, BODY.length);
-    await store.accept(keyAt(1), 'käse.bin', ballot(10), record);
+    await store.accept(buildKeyAt(1), 'käse.bin', ballot(10), record);
     await writeBodyFile(store, CHUNK_BYTES);
     await store.close();
     const written = Object.fromEntries(
@@ -73,7 +73,7 @@ describe('body file format version 1', () => {
           file.includes('/log/') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
-    // `asVersion2` updates only the data directory's version number in `node.json`.
-    expect(written).toEqual(asVersion2(loadGolden()));
+    // `convertToVersion2` updates only the data directory's version number in `node.json`.
+    expect(written).toEqual(convertToVersion2(loadGolden()));
   });
 });

@@ -11,7 +11,12 @@ import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { NameBlockBuilder } from '../../../src/storage/index/name-block.ts';
-import { readLogRecord, recordType, writeLogRecord, type LogRecord } from '../../../src/storage/log/log-record.ts';
+import {
+  readLogRecord,
+  getRecordTypeNumber,
+  writeLogRecord,
+  type LogRecord,
+} from '../../../src/storage/log/log-record.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore } from '../storage/store-dump.ts';
 import {
@@ -19,16 +24,16 @@ import {
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
+  buildKeyAt,
+  buildLiveRecord,
   node,
-  mustOpenStore,
+  openStoreOrThrow,
   openStore,
   tombstone,
   makeSingleNodeLayout,
 } from '../storage/store-fixture.ts';
-import { testSimDisk } from '../storage/test-disk.ts';
-import { asVersion2 } from './directory-version.ts';
+import { createTestDisk } from '../storage/test-disk.ts';
+import { convertToVersion2 } from './directory-version.ts';
 
 interface GoldenFixture {
   /** Maps relative file paths to hex contents, without trailing zeros. */
@@ -54,27 +59,27 @@ const layout = makeSingleNodeLayout(3, 2, 'z1');
 async function populateStore(store: LocalStore): Promise<void> {
   await store.savePromisedBootstrapNode(node(1));
   await store.adoptLayout(layout, []);
-  await store.saveSlot({ promised: ballot(3), accepted: null });
+  await store.saveLayoutPaxosState({ promised: ballot(3), accepted: null });
   await store.saveCaughtUpRanges(3, new Set([100 as Position]));
   store.recordPeerPosition(node(2), 4, 12_345);
-  await store.promise(keyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
-  await store.accept(keyAt(1), 'käse.txt', ballot(10), liveRecord(ballot(10), bodyId(1), 3));
-  await store.accept(keyAt(2 ** 40), 'gone', ballot(11, 2, 2), tombstone(ballot(11)));
-  await store.promise(keyAt(2 ** 40, 1), 'promised', ballot(12), null);
-  await store.stage(keyAt(3), bodyId(3), Buffer.from('staged'));
+  await store.promise(buildKeyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
+  await store.accept(buildKeyAt(1), 'käse.txt', ballot(10), buildLiveRecord(ballot(10), bodyId(1), 3));
+  await store.accept(buildKeyAt(2 ** 40), 'gone', ballot(11, 2, 2), tombstone(ballot(11)));
+  await store.promise(buildKeyAt(2 ** 40, 1), 'promised', ballot(12), null);
+  await store.stage(buildKeyAt(3), bodyId(3), Buffer.from('staged'));
   await store.raiseWatermark(tokenRange(2 ** 33, 2 ** 40), ballot(9));
 }
 
 const COMPACTION_RECORDS: readonly LogRecord[] = [
   {
     kind: 'move-record',
-    key: keyAt(1),
+    key: buildKeyAt(1),
     name: 'käse.txt',
     ballot: ballot(10),
     from: 1234,
-    record: liveRecord(ballot(10), bodyId(1), 3),
+    record: buildLiveRecord(ballot(10), bodyId(1), 3),
   },
-  { kind: 'move-body', key: keyAt(1), bodyId: bodyId(1), from: 99 },
+  { kind: 'move-body', key: buildKeyAt(1), bodyId: bodyId(1), from: 99 },
   { kind: 'move-body', key: null, bodyId: bodyId(3), from: 2 ** 40 },
 ];
 
@@ -85,7 +90,7 @@ function encodeRecord(record: LogRecord): string {
 }
 
 async function createGoldenDisk(version = VERSION): Promise<SimDisk> {
-  const disk = testSimDisk('golden checkpoint');
+  const disk = createTestDisk('golden checkpoint');
   const mountedDisk = disk.boot();
   await mountedDisk.makeDirectory(`${DIRECTORY}/log`);
   for (const [name, hex] of Object.entries(loadGolden(version).files)) {
@@ -102,10 +107,10 @@ const findCheckpoint = (disk: SimDisk): string =>
   [...disk.snapshot().keys()].find((file) => file.endsWith('.ckpt')) ?? '';
 
 async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
-  const disk = testSimDisk('golden checkpoint');
-  const store = await mustOpenStore(disk.boot(), OPTIONS);
+  const disk = createTestDisk('golden checkpoint');
+  const store = await openStoreOrThrow(disk.boot(), OPTIONS);
   await populateStore(store);
-  const dump = await dumpStore(store, [{ key: keyAt(3), bodyId: bodyId(3) }]);
+  const dump = await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }]);
   await store.close();
   return { disk, dump };
 }
@@ -113,8 +118,8 @@ async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> 
 describe('checkpoint format', () => {
   test.each([1, 2])('loads a version %i checkpoint with no log left to replay', async (version) => {
     const { dump } = await createPopulatedDisk();
-    const store = await mustOpenStore((await createGoldenDisk(version)).boot(), OPTIONS);
-    expect(await dumpStore(store, [{ key: keyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
+    const store = await openStoreOrThrow((await createGoldenDisk(version)).boot(), OPTIONS);
+    expect(await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
     expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
   });
 
@@ -128,7 +133,7 @@ describe('checkpoint format', () => {
           file.endsWith('.seg') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
-    expect(files).toEqual(asVersion2(loadGolden(VERSION).files));
+    expect(files).toEqual(convertToVersion2(loadGolden(VERSION).files));
     expect(Object.keys(files).some((name) => name.endsWith('.ckpt'))).toBe(true);
   });
 
@@ -142,12 +147,12 @@ describe('checkpoint format', () => {
   test('encodes compaction records as in the golden file and decodes them', () => {
     expect(
       Object.fromEntries(
-        COMPACTION_RECORDS.map((record, i) => [`${i} ${recordType(record.kind)}`, encodeRecord(record)]),
+        COMPACTION_RECORDS.map((record, i) => [`${i} ${getRecordTypeNumber(record.kind)}`, encodeRecord(record)]),
       ),
     ).toEqual(loadGolden(1).records);
     for (const record of COMPACTION_RECORDS)
       expect(
-        readLogRecord(recordType(record.kind), new BinaryReader(Buffer.from(encodeRecord(record), 'hex'))),
+        readLogRecord(getRecordTypeNumber(record.kind), new BinaryReader(Buffer.from(encodeRecord(record), 'hex'))),
       ).toEqual(record);
   });
 

@@ -4,7 +4,7 @@ import { crc32 } from 'node:zlib';
  * Converts a version 1 data directory (a map from path to hex contents) to version 2. For these fixtures, only the
  * version number in `node.json` differs.
  */
-export function asVersion2(files: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
+export function convertToVersion2(files: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
   const [line = ''] = Buffer.from(files['node.json'] ?? '', 'hex')
     .toString()
     .split('\n');

@@ -5,27 +5,27 @@
 import { describe, expect, test } from '@jest/globals';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { toCeilingBallot, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
+import { toUpperBoundBallot, ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
-import { readLogRecord, recordType, writeLogRecord } from '../../../src/storage/log/log-record.ts';
+import { readLogRecord, getRecordTypeNumber, writeLogRecord } from '../../../src/storage/log/log-record.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import {
   tokenRange,
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
+  buildKeyAt,
+  buildLiveRecord,
   node,
-  mustOpenStore,
+  openStoreOrThrow,
   tombstone,
 } from '../storage/store-fixture.ts';
-import { asVersion2 } from './directory-version.ts';
-import { testSimDisk } from '../storage/test-disk.ts';
+import { convertToVersion2 } from './directory-version.ts';
+import { createTestDisk } from '../storage/test-disk.ts';
 
 const GOLDEN = path.join(import.meta.dirname, 'store-v1.json');
 /** Maps relative file paths to hex contents, without trailing zeros. */
@@ -62,8 +62,8 @@ const makeLayout = (epoch: number): Layout => ({
   voters: [node(1)],
   phase: 'moving',
   ranges: [
-    { end: 100 as Position, old: [node(1)], new: [node(1), node(2)], since: new Map([[node(2), epoch]]) },
-    { end: 200 as Position, old: [node(1)], new: [node(2), node(1)], since: new Map() },
+    { end: 100 as Position, old: [node(1)], new: [node(1), node(2)], replicaStartEpochs: new Map([[node(2), epoch]]) },
+    { end: 200 as Position, old: [node(1)], new: [node(2), node(1)], replicaStartEpochs: new Map() },
   ],
   recoveries: [],
 });
@@ -72,58 +72,61 @@ const makeLayout = (epoch: number): Layout => ({
 async function writeAllRecordTypes(store: LocalStore): Promise<void> {
   await store.savePromisedBootstrapNode(node(1));
   await store.adoptLayout(makeLayout(1), [tokenRange(100, 200)]);
-  await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
+  await store.saveLayoutPaxosState({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
   await store.saveCaughtUpRanges(1, new Set([100 as Position, 200 as Position]));
   store.recordPeerPosition(node(2), 4, 12_345);
-  await store.promise(keyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
-  await store.accept(keyAt(1), 'käse.txt', ballot(10), liveRecord(ballot(10), bodyId(1), 3));
+  await store.promise(buildKeyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
+  await store.accept(buildKeyAt(1), 'käse.txt', ballot(10), buildLiveRecord(ballot(10), bodyId(1), 3));
   await Promise.all([
-    store.promise(keyAt(2), 'gone', ballot(11), null),
-    store.accept(keyAt(2), 'gone', ballot(11), tombstone(ballot(11))),
+    store.promise(buildKeyAt(2), 'gone', ballot(11), null),
+    store.accept(buildKeyAt(2), 'gone', ballot(11), tombstone(ballot(11))),
   ]);
-  await store.stage(keyAt(3), bodyId(3), Buffer.alloc(0));
+  await store.stage(buildKeyAt(3), bodyId(3), Buffer.alloc(0));
   await store.raiseWatermark(tokenRange(0, 2 ** 32), ballot(9));
-  await store.promise(keyAt(4), 'left', ballot(12), null);
-  await store.release([{ key: keyAt(4), accepted: ZERO_BALLOT }]);
+  await store.promise(buildKeyAt(4), 'left', ballot(12), null);
+  await store.dropRegisters([{ key: buildKeyAt(4), accepted: ZERO_BALLOT }]);
   await store.abandonLayout(node(7) as string as ClusterId);
-  await store.accept(keyAt(5), 'erased', ballot(13), tombstone(ballot(13)));
-  await store.purgeTombstones([{ key: keyAt(5), ballot: ballot(13) }]);
+  await store.accept(buildKeyAt(5), 'erased', ballot(13), tombstone(ballot(13)));
+  await store.purgeTombstones([{ key: buildKeyAt(5), ballot: ballot(13) }]);
 }
 
 describe('storage format version 1', () => {
   test('reads the golden files', async () => {
-    const disk = testSimDisk('golden').boot();
+    const disk = createTestDisk('golden').boot();
     await disk.makeDirectory(`${DIRECTORY}/log`);
     for (const [name, hex] of Object.entries(loadGolden())) {
       const file = await disk.open(`${DIRECTORY}/${name}`, 'create');
       await file.write(0, [Buffer.from(hex, 'hex')]);
       await file.close();
     }
-    const store = await mustOpenStore(disk, { recordCacheBytes: 0, bodyCacheBytes: 0 });
+    const store = await openStoreOrThrow(disk, { recordCacheBytes: 0, bodyCacheBytes: 0 });
     expect(store.incarnation).toBe(2);
     expect(store.promisedBootstrapNode()).toBe(node(1));
     expect(store.layout()).toEqual(makeLayout(1));
-    expect(store.slot()).toEqual({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeLayout(2) } });
+    expect(store.getLayoutSlot()).toEqual({
+      promised: ballot(3),
+      accepted: { ballot: ballot(3), value: makeLayout(2) },
+    });
     expect(store.caughtUpRanges()).toEqual(new Set([100, 200]));
     expect(store.getPeerPosition(node(2))).toEqual({ boot: 4, position: 12_345 });
-    expect(store.watermark(keyAt(2 ** 32))).toEqual(ballot(9));
-    expect(store.watermark(keyAt(5))).toEqual(ballot(13));
-    expect(store.head(keyAt(5))).toBe(null);
+    expect(store.watermark(buildKeyAt(2 ** 32))).toEqual(ballot(9));
+    expect(store.watermark(buildKeyAt(5))).toEqual(ballot(13));
+    expect(store.getSummary(buildKeyAt(5))).toBe(null);
     expect(store.totals()).toMatchObject({ registers: 2, objects: 1, bodyBytes: 3 });
     for (const [key, name, record] of [
-      [keyAt(1), 'käse.txt', liveRecord(ballot(10), bodyId(1), 3)],
-      [keyAt(2), 'gone', tombstone(ballot(11))],
+      [buildKeyAt(1), 'käse.txt', buildLiveRecord(ballot(10), bodyId(1), 3)],
+      [buildKeyAt(2), 'gone', tombstone(ballot(11))],
     ] as const) {
-      const summary = store.head(key);
+      const summary = store.getSummary(key);
       expect(summary === null ? null : await store.load(key, summary)).toEqual({ name, record });
     }
-    expect(await store.readBody(keyAt(1), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.from('one'), size: 3 });
-    expect(store.hasBody(keyAt(3), bodyId(3))).toBe(true);
+    expect(await store.readBody(buildKeyAt(1), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.from('one'), size: 3 });
+    expect(store.hasBody(buildKeyAt(3), bodyId(3))).toBe(true);
   });
 
   test('writes bytes identical to the golden files', async () => {
-    const disk = testSimDisk('golden');
-    const store = await mustOpenStore(disk.boot());
+    const disk = createTestDisk('golden');
+    const store = await openStoreOrThrow(disk.boot());
     await writeAllRecordTypes(store);
     await store.close();
     const written = Object.fromEntries(
@@ -133,18 +136,18 @@ describe('storage format version 1', () => {
     );
     expect(written).toEqual(
       Object.fromEntries(
-        Object.entries(asVersion2(loadGolden())).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')]),
+        Object.entries(convertToVersion2(loadGolden())).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')]),
       ),
     );
   });
 });
 
 test('version 2 adds the `ceiling` record, an upper bound on promised Paxos ballots', () => {
-  const record = { kind: 'ceiling', ballot: toCeilingBallot({ epoch: 3, hlc: 5 }) } as const;
+  const record = { kind: 'ceiling', ballot: toUpperBoundBallot({ epoch: 3, hlc: 5 }) } as const;
   const writer = new BinaryWriter(64);
   writeLogRecord(writer, record);
   const bytes = writer.finish();
-  expect([recordType('ceiling'), bytes.toString('hex')]).toEqual([
+  expect([getRecordTypeNumber('ceiling'), bytes.toString('hex')]).toEqual([
     15,
     `${'3'.padStart(16, '0')}${'5'.padStart(16, '0')}${'f'.repeat(32)}`,
   ]);

@@ -17,7 +17,7 @@ const golden = JSON.parse(readFileSync(path.join(import.meta.dirname, 'wire-v1.j
   Record<string, readonly string[]>
 >;
 
-const ENVELOPE = { reqId: 5, epoch: 9, deadlineMs: 1234 };
+const ENVELOPE = { reqId: 5, epoch: 9, timeoutMs: 1234 };
 
 function parseFrame(hex: string): Frame {
   const decoder = new FrameDecoder(FRAME_LIMITS);

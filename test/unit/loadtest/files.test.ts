@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { CORRECTNESS } from '../../../loadtest/lib/thresholds.ts';
+import { CORRECTNESS_THRESHOLDS } from '../../../loadtest/lib/thresholds.ts';
 import { SCENARIOS, getScenarioSettings, type Profile } from '../../../loadtest/lib/profile.ts';
 
 const LOADTEST = path.resolve(import.meta.dirname, '../../../loadtest');
@@ -33,7 +33,11 @@ test('all profiles have the same fields and cover every scenario', () => {
 });
 
 test('every scenario applies the correctness thresholds and hard-codes no latency threshold', () => {
-  expect(CORRECTNESS).toEqual({ lost_objects: ['count==0'], corrupt_objects: ['count==0'], stale_reads: ['count==0'] });
+  expect(CORRECTNESS_THRESHOLDS).toEqual({
+    lost_objects: ['count==0'],
+    corrupt_objects: ['count==0'],
+    stale_reads: ['count==0'],
+  });
   for (const name of SCENARIOS) {
     const script = readText(`scenarios/${name}.ts`);
     expect([name, script.includes('buildOptions(')]).toEqual([name, true]);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import {
   compareP99,
-  findKnee,
+  findHighestPassingStep,
   buildReport,
   computeRampSteps,
   type Environment,
@@ -82,12 +82,12 @@ describe('the saturation point (knee)', () => {
       [20, true],
       [40, false],
     ]);
-    expect(findKnee(steps)?.rate).toBe(20);
+    expect(findHighestPassingStep(steps)?.rate).toBe(20);
   });
 
   test('precedes the first slow or failed step, even if a later step passed', () => {
     expect(
-      findKnee(
+      findHighestPassingStep(
         computeSteps({
           ...createStepMetrics(10, 100, 5, 0),
           ...createStepMetrics(20, 200, 2500, 0),
@@ -96,9 +96,11 @@ describe('the saturation point (knee)', () => {
       )?.rate,
     ).toBe(10);
     expect(
-      findKnee(computeSteps({ ...createStepMetrics(10, 100, 5, 0), ...createStepMetrics(20, 200, 5, 0.06) }))?.rate,
+      findHighestPassingStep(
+        computeSteps({ ...createStepMetrics(10, 100, 5, 0), ...createStepMetrics(20, 200, 5, 0.06) }),
+      )?.rate,
     ).toBe(10);
-    expect(findKnee(computeSteps(createStepMetrics(10, 50, 5, 0)))).toBeNull();
+    expect(findHighestPassingStep(computeSteps(createStepMetrics(10, 50, 5, 0)))).toBeNull();
   });
 });
 

@@ -65,16 +65,16 @@ describe('AcknowledgedWrites', () => {
       formatAckedLine('c', 1, formatVersion(1)),
       '',
     ]) {
-      expect(writes.read(line)).toBe(true);
+      expect(writes.consumeLine(line)).toBe(true);
     }
-    expect(writes.all()).toEqual([
+    expect(writes.listNewest()).toEqual([
       ['a', 3, formatVersion(17)],
       ['c', 1, formatVersion(1)],
     ]);
   });
 
   test('ignores error lines from the script', () => {
-    expect(new AcknowledgedWrites().read('lost: a: 404, but generation 3 was acknowledged')).toBe(false);
+    expect(new AcknowledgedWrites().consumeLine('lost: a: 404, but generation 3 was acknowledged')).toBe(false);
   });
 });
 
@@ -88,9 +88,9 @@ test('counts rejections by operation and reason', () => {
     formatRejectedLine('put', formatProblem('B')),
     formatRejectedLine('get', 'dial: connection refused'),
   ])
-    expect(rejections.read(line)).toBe(true);
-  expect(rejections.read('lost: a')).toBe(false);
-  expect(rejections.lines()).toEqual([
+    expect(rejections.consumeLine(line)).toBe(true);
+  expect(rejections.consumeLine('lost: a')).toBe(false);
+  expect(rejections.formatSummary()).toEqual([
     '     2 rejected  put: B, not-applied',
     '     1 rejected  put: A, not-applied',
     '     1 rejected  get: dial: connection refused',

@@ -12,7 +12,7 @@ import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { ListRequest } from '../../../src/common/domain/object-operation.ts';
 import { hasher } from '../../../src/common/domain/hasher.ts';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
-import { toFoundOutcome, ListingRing, type ListingNode } from '../../support/listing-ring.ts';
+import { toFoundOutcome, ListingCluster, type ListingNode } from '../../support/listing-cluster.ts';
 import { ballot } from '../../support/register-replica.ts';
 import { buildStableLayout, buildMember, position } from '../cluster/ring/ring-fixture.ts';
 
@@ -51,7 +51,12 @@ function drawLayout(
   ].sort((a, b) => a - b);
   const ranges = ends.map((end) => {
     const old = previousLayout === null ? drawReplicaSet() : findReplicaSets(previousLayout, position(end)).new;
-    return { end: position(end), old, new: draw(generator, fc.boolean()) ? old : drawReplicaSet(), since: new Map() };
+    return {
+      end: position(end),
+      old,
+      new: draw(generator, fc.boolean()) ? old : drawReplicaSet(),
+      replicaStartEpochs: new Map(),
+    };
   });
   return { ...base, phase: 'moving', ranges };
 }
@@ -87,7 +92,7 @@ interface Listing {
 }
 
 async function listAllPages(
-  cluster: ListingRing,
+  cluster: ListingCluster,
   coordinator: ListingNode,
   request: Partial<ListRequest> & { readonly limit: number },
 ): Promise<Listing> {
@@ -164,7 +169,7 @@ test('lists every committed object once and in order, even if replicas are laggi
         2,
         draw(generator, fc.boolean()) ? drawLayout(generator, nodeCount, 1, null) : null,
       );
-      const cluster = new ListingRing(layout, drawOptions(generator));
+      const cluster = new ListingCluster(layout, drawOptions(generator));
       const requiredKeys: string[] = [];
       const optionalKeys: string[] = [];
       const committedKinds = new Map<string, Kind>();
@@ -194,7 +199,7 @@ test('lists every committed object once and in order, even if replicas are laggi
       const downNodes = new Set(nodeCount >= 3 ? draw(generator, fc.shuffledSubarray(ids, { maxLength: 3 })) : []);
       for (const id of ids) if (!hasQuorums(layout, downNodes)) downNodes.delete(id);
       const failureMode = draw(generator, fc.constantFrom('lose', 'hang'));
-      cluster.interfere = (to) => (downNodes.has(to) ? failureMode : undefined);
+      cluster.injectFault = (to) => (downNodes.has(to) ? failureMode : undefined);
       const { prefix, delimiter, limit } = drawSelection(generator);
       const listing = await listAllPages(cluster, draw(generator, fc.constantFrom(...cluster.nodes)), {
         prefix,
@@ -215,7 +220,7 @@ test('lists every unmodified key exactly once during concurrent writes and layou
     fc.asyncProperty(fc.gen(), async (generator) => {
       const nodeCount = draw(generator, fc.integer({ min: 3, max: 6 }));
       let layout = drawLayout(generator, nodeCount, 1, null);
-      const cluster = new ListingRing(layout, drawOptions(generator));
+      const cluster = new ListingCluster(layout, drawOptions(generator));
       const names = draw(generator, arbitraryKeys);
       const requiredKeys = names.filter(() => draw(generator, fc.boolean()));
       const modifiedKeys = names.filter((name) => !requiredKeys.includes(name));
@@ -240,7 +245,7 @@ test('lists every unmodified key exactly once during concurrent writes and layou
         rebalanceCount += 1;
       };
       let calls = 0;
-      cluster.interfere = () => {
+      cluster.injectFault = () => {
         calls += 1;
         for (const name of modifiedKeys.filter(() => draw(generator, fc.nat(3)) === 0)) {
           kinds.set(name, toggleKind(kinds.get(name) ?? 'object'));

@@ -9,9 +9,9 @@ import {
   MAX_KEY_BITS,
   MIN_KEY_BITS,
   getKeyPosition,
-  ringSize,
+  getRingSize,
 } from '../../../src/common/domain/ring-position.ts';
-import { hasher, nodeKey, objectKey } from '../../../src/common/domain/hasher.ts';
+import { hasher, computeNodeKey, objectKey } from '../../../src/common/domain/hasher.ts';
 import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
 import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
 import { allocateTokens } from '../../../src/cluster/ring/token-allocation.ts';
@@ -22,7 +22,7 @@ const keyBits = fc.integer({ min: MIN_KEY_BITS, max: MAX_KEY_BITS });
 /** Generates a number of key bits and `count` positions, biased toward boundary and adjacent values. */
 const ringWithPositions = (count: number): fc.Arbitrary<{ bits: number; positions: number[] }> =>
   keyBits.chain((bits) => {
-    const last = ringSize(bits) - 1;
+    const last = getRingSize(bits) - 1;
     const anyPosition = fc.oneof(fc.nat(last), fc.constantFrom(0, 1, last, last - 1, Math.floor(last / 2)));
     return fc.record({
       bits: fc.constant(bits),
@@ -34,8 +34,8 @@ describe('positions', () => {
   test('lie in a token range if and only if they are clockwise between its start and end', () => {
     fc.assert(
       fc.property(ringWithPositions(3), ({ bits, positions: [x = 0, from = 0, to = 0] }) => {
-        const length = from === to ? ringSize(bits) : clockwiseDistance(from, to, bits);
-        const distance = x === from ? ringSize(bits) : clockwiseDistance(from, x, bits);
+        const length = from === to ? getRingSize(bits) : clockwiseDistance(from, to, bits);
+        const distance = x === from ? getRingSize(bits) : clockwiseDistance(from, x, bits);
         expect(isInTokenRange(x, from, to)).toBe(distance <= length);
         if (from !== to) expect(isInTokenRange(x, from, to)).toBe(!isInTokenRange(x, to, from));
       }),
@@ -146,10 +146,10 @@ describe('token allocation', () => {
           const tokens = allocateTokens(joiningNode, members, options);
           expect(allocateTokens(joiningNode, [...members].reverse(), options)).toEqual(tokens);
           const [host = '', port = ''] = (names[0] ?? '').split(':');
-          expect(tokens[0]).toBe(nodeKey({ host, port: Number(port) }, bits));
+          expect(tokens[0]).toBe(computeNodeKey({ host, port: Number(port) }, bits));
           expect(tokens.length).toBeLessThanOrEqual(tokensPerNode);
           const usedTokens = new Set(members.flatMap((member) => member.tokens));
-          for (const token of tokens) expect(token).toBeLessThan(ringSize(bits));
+          for (const token of tokens) expect(token).toBeLessThan(getRingSize(bits));
           for (const token of tokens.slice(1)) expect(usedTokens.has(token)).toBe(false);
           expect(new Set(tokens).size).toBe(tokens.length);
         },

@@ -8,7 +8,7 @@ import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
 import { isInTokenRange, type TokenRange } from '../../../src/common/domain/ring-position.ts';
 import { planNextLayout, type LayoutPlanInput } from '../../../src/cluster/layout/next-layout.ts';
-import { findRangesHeldBy, findRangesNotHeldBy } from '../../../src/cluster/ring/replicated-ranges.ts';
+import { findRangesReplicatedBy, findRangesNotReplicatedBy } from '../../../src/cluster/ring/replicated-ranges.ts';
 import { getAllReplicaSets, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { computeNeighbors } from '../../../src/cluster/ring/neighbors.ts';
 import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
@@ -110,10 +110,10 @@ describe('any ring', () => {
           positions.map((pos) => ranges.filter((range) => isInTokenRange(pos, range.from, range.to)).length);
         for (const { nodeId } of ringMembers) {
           const isReplicaAt = positions.map((pos) => findReplicaSets(layout, position(pos)).all.includes(nodeId));
-          expect(countCoverage(findRangesHeldBy(layout, nodeId))).toEqual(
+          expect(countCoverage(findRangesReplicatedBy(layout, nodeId))).toEqual(
             isReplicaAt.map((isReplica) => (isReplica ? 1 : 0)),
           );
-          expect(countCoverage(findRangesNotHeldBy(layout, nodeId))).toEqual(
+          expect(countCoverage(findRangesNotReplicatedBy(layout, nodeId))).toEqual(
             isReplicaAt.map((isReplica) => (isReplica ? 0 : 1)),
           );
         }
@@ -161,7 +161,7 @@ describe('a membership change', () => {
       layout,
       steadyState(layout, {
         live: new Set(ids),
-        seen: new Map(ids.map((id) => [id, layout.epoch])),
+        reportedEpochs: new Map(ids.map((id) => [id, layout.epoch])),
         caughtUp: new Map(ids.map((id) => [id, new Set(layout.ranges.map((range) => range.end))])),
         ...change,
       }),

@@ -17,8 +17,16 @@ import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../../src/common/domain/stored-object.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { tokenRange, ballot, bodyId, keyAt, liveRecord, mustOpenStore, tombstone } from '../storage/store-fixture.ts';
-import { testSimDisk } from '../storage/test-disk.ts';
+import {
+  tokenRange,
+  ballot,
+  bodyId,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
+  tombstone,
+} from '../storage/store-fixture.ts';
+import { createTestDisk } from '../storage/test-disk.ts';
 
 const CHUNK_BYTES = 1024;
 const OPTIONS = {
@@ -50,7 +58,7 @@ interface SystemUnderTest {
   store: LocalStore;
 }
 
-const toKey = (keyIndex: number): ObjectKey => keyAt((keyIndex * 0x2aaaaaaaaaaa + 5) % 2 ** 48, keyIndex);
+const toKey = (keyIndex: number): ObjectKey => buildKeyAt((keyIndex * 0x2aaaaaaaaaaa + 5) % 2 ** 48, keyIndex);
 const toName = (keyIndex: number): string => ['a', 'a/b', 'ä', 'b', 'b\u{10000}', 'b\uffff'][keyIndex] ?? '';
 const createBytes = (sequence: number, size: number): Buffer =>
   Buffer.from(Array.from({ length: size }, (_, i) => (i * 7 + (i >> 8) * 13 + sequence * 31) & 255));
@@ -141,7 +149,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
     }
     case 'accept object': {
       const bytes = createBytes(sequence, size);
-      const record = liveRecord(b, id, size);
+      const record = buildLiveRecord(b, id, size);
       return {
         begin: async (store) => {
           await store.stage(key, id, Buffer.from(bytes));
@@ -156,7 +164,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
     case 'accept large': {
       const bytes = createBytes(sequence, 513 + 5 * size);
       const sha256 = createHash('sha256').update(bytes).digest('hex');
-      const inlineRecord = liveRecord(b, id, bytes.length);
+      const inlineRecord = buildLiveRecord(b, id, bytes.length);
       const record: ObjectRecord = { ...inlineRecord, body: { ...inlineRecord.body, sha256, where: 'file' } };
       return {
         begin: async (store) => {
@@ -181,7 +189,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
     case 'release': {
       const accepted = getRegister(model, keyIndex).accepted;
       return {
-        begin: (store) => store.release([{ key, accepted }]),
+        begin: (store) => store.dropRegisters([{ key, accepted }]),
         apply: (state) => {
           const { record } = getRegister(state, keyIndex);
           if (record?.kind === 'object') getBodies(state, keyIndex).delete(record.body.bodyId);
@@ -205,7 +213,7 @@ async function assertMatchesModel(model: Model, { store }: SystemUnderTest): Pro
   for (let keyIndex = 0; keyIndex < KEY_COUNT; keyIndex++) {
     const key = toKey(keyIndex);
     const expected = model.registers.get(keyIndex) ?? null;
-    const indexEntry = store.head(key);
+    const indexEntry = store.getSummary(key);
     expect(compareBallots(indexEntry?.promised ?? ZERO_BALLOT, expected?.promised ?? ZERO_BALLOT)).toBe(0);
     expect(compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, expected?.accepted ?? ZERO_BALLOT)).toBe(0);
     if (indexEntry !== null)
@@ -258,7 +266,7 @@ class RestartCommand implements StoreCommand {
 
   async run(model: Model, real: SystemUnderTest): Promise<void> {
     await real.store.close();
-    real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
+    real.store = await openStoreOrThrow(real.disk.boot(), OPTIONS);
     await assertMatchesModel(model, real);
   }
 
@@ -270,7 +278,7 @@ class CrashCommand implements StoreCommand {
 
   async run(model: Model, real: SystemUnderTest): Promise<void> {
     real.disk.crash();
-    real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
+    real.store = await openStoreOrThrow(real.disk.boot(), OPTIONS);
     await assertMatchesModel(model, real);
   }
 
@@ -295,8 +303,8 @@ class CrashDuringChangeCommand implements StoreCommand {
     change.begin(real.store).catch(() => undefined);
     for (let i = 0; i < this.#ticks; i++) await nextTick();
     real.disk.crash();
-    real.store = await mustOpenStore(real.disk.boot(), OPTIONS);
-    const indexEntry = real.store.head(toKey(keyIndex));
+    real.store = await openStoreOrThrow(real.disk.boot(), OPTIONS);
+    const indexEntry = real.store.getSummary(toKey(keyIndex));
     const sequence = model.count;
     if (
       compareBallots(indexEntry?.promised ?? ZERO_BALLOT, ballot(sequence)) === 0 ||
@@ -330,8 +338,8 @@ test('the store matches the model under any sequence of mutations, restarts and 
   );
   await fc.assert(
     fc.asyncProperty(commands, fc.nat(1000), async (list, seed) => {
-      const disk = testSimDisk(`model ${seed}`);
-      const real: SystemUnderTest = { disk, store: await mustOpenStore(disk.boot(), OPTIONS) };
+      const disk = createTestDisk(`model ${seed}`);
+      const real: SystemUnderTest = { disk, store: await openStoreOrThrow(disk.boot(), OPTIONS) };
       const model: Model = { registers: new Map(), bodies: new Map(), watermark: ZERO_BALLOT, count: 0 };
       await fc.asyncModelRun(() => ({ model, real }), list);
     }),

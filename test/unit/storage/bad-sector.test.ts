@@ -5,15 +5,23 @@ import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { Disk, DiskFile } from '../../../src/common/ports/disk.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import { smallLogOptions, ballot, bodyId, keyAt, liveRecord, mustOpenStore, openStore } from './store-fixture.ts';
-import { testClock, testSimDisk, type TestClock, waitTicks } from './test-disk.ts';
+import {
+  createSmallLogOptions,
+  ballot,
+  bodyId,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
+  openStore,
+} from './store-fixture.ts';
+import { createTestClock, createTestDisk, type TestClock, waitTicks } from './test-disk.ts';
 
 const SECTOR_BYTES = 512;
 /** Granularity at which recovery skips unreadable data. */
 const RECOVERY_SECTOR_BYTES = 4096;
 const SEGMENT_BYTES = 8192;
 const BODY_BYTES = 400;
-const OPTIONS: Partial<LocalStoreOptions> = smallLogOptions(20_000, SEGMENT_BYTES);
+const OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(20_000, SEGMENT_BYTES);
 const noDelay = (): Promise<void> => Promise.resolve();
 
 function overrideMember<T extends object>(original: T, name: keyof T, replacement: unknown): T {
@@ -52,9 +60,9 @@ class BadSectors {
 
 async function put(store: LocalStore, n: number, keyNumber = n): Promise<void> {
   const bytes = Buffer.alloc(BODY_BYTES, n & 255);
-  void store.promise(keyAt(keyNumber), `name ${keyNumber}`, ballot(n), { bodyId: bodyId(n), bytes });
-  const record = liveRecord(ballot(n), bodyId(n), BODY_BYTES);
-  await store.accept(keyAt(keyNumber), `name ${keyNumber}`, ballot(n), {
+  void store.promise(buildKeyAt(keyNumber), `name ${keyNumber}`, ballot(n), { bodyId: bodyId(n), bytes });
+  const record = buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES);
+  await store.accept(buildKeyAt(keyNumber), `name ${keyNumber}`, ballot(n), {
     ...record,
     body: { ...record.body, sha256: hash('sha256', bytes, 'hex') },
   });
@@ -83,31 +91,31 @@ async function runWithClock<T>(clock: TestClock, work: Promise<T>): Promise<T> {
 }
 
 function openWithClock(disk: Disk): Promise<LocalStore> {
-  const clock = testClock();
-  return runWithClock(clock, mustOpenStore(disk, OPTIONS, { clock }));
+  const clock = createTestClock();
+  return runWithClock(clock, openStoreOrThrow(disk, OPTIONS, { clock }));
 }
 
 describe('unreadable sectors', () => {
   test('a bad sector in a segment that is not replayed does not affect startup', async () => {
-    const disk = testSimDisk('bad');
+    const disk = createTestDisk('bad');
     const sectors = new BadSectors();
-    let store = await mustOpenStore(disk.boot(), OPTIONS);
+    let store = await openStoreOrThrow(disk.boot(), OPTIONS);
     for (let n = 1; n <= 60; n++) await put(store, n);
     await waitTicks(20);
     const { path, position } = findInLog(disk, Buffer.alloc(BODY_BYTES, 1));
     expect(position).toBeLessThan(SEGMENT_BYTES);
     await store.close();
     sectors.markBad(path, position + SECTOR_BYTES);
-    store = await mustOpenStore(sectors.wrap(disk.boot()), OPTIONS);
+    store = await openStoreOrThrow(sectors.wrap(disk.boot()), OPTIONS);
     expect(store.totals().objects).toBe(60);
     await put(store, 61);
     await store.close();
   });
 
   test('a bad sector in the newest checkpoint causes a fallback to the older checkpoint', async () => {
-    const disk = testSimDisk('bad');
+    const disk = createTestDisk('bad');
     const sectors = new BadSectors();
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     for (let n = 1; n <= 100; n++) await put(store, n);
     await waitTicks(20);
     await store.close();
@@ -123,40 +131,41 @@ describe('unreadable sectors', () => {
     ['a transient read error during replay loses nothing', 1, [true, true, true]],
     ['a bad sector in a replayed body loses only that body', Infinity, [false, true, true]],
   ])('%s', async (_, errors, expectedStored) => {
-    const disk = testSimDisk('bad');
+    const disk = createTestDisk('bad');
     const sectors = new BadSectors();
-    const store = await mustOpenStore(disk.boot());
-    for (let n = 1; n <= 3; n++) await store.stage(keyAt(n), bodyId(n), Buffer.alloc(4 * RECOVERY_SECTOR_BYTES, n));
+    const store = await openStoreOrThrow(disk.boot());
+    for (let n = 1; n <= 3; n++)
+      await store.stage(buildKeyAt(n), bodyId(n), Buffer.alloc(4 * RECOVERY_SECTOR_BYTES, n));
     await store.close();
     const { path, position } = findInLog(disk, Buffer.alloc(RECOVERY_SECTOR_BYTES, 1));
     sectors.markBad(path, position + RECOVERY_SECTOR_BYTES);
     sectors.remainingErrors = errors;
     const reopened = await openWithClock(sectors.wrap(disk.boot()));
-    expect([1, 2, 3].map((n) => reopened.hasBody(keyAt(n), bodyId(n)))).toEqual(expectedStored);
+    expect([1, 2, 3].map((n) => reopened.hasBody(buildKeyAt(n), bodyId(n)))).toEqual(expectedStored);
     await reopened.close();
   });
 
   test('a bad sector at the end of the log is not truncated as a torn write', async () => {
-    const disk = testSimDisk('bad');
+    const disk = createTestDisk('bad');
     const sectors = new BadSectors();
-    const store = await mustOpenStore(disk.boot());
-    for (let n = 1; n <= 3; n++) await store.stage(keyAt(n), bodyId(n), Buffer.alloc(BODY_BYTES, n));
+    const store = await openStoreOrThrow(disk.boot());
+    for (let n = 1; n <= 3; n++) await store.stage(buildKeyAt(n), bodyId(n), Buffer.alloc(BODY_BYTES, n));
     await store.close();
     const { path, position } = findInLog(disk, Buffer.alloc(BODY_BYTES, 3));
     sectors.markBad(path, position);
     const before = disk.snapshot().get(path);
-    const clock = testClock();
+    const clock = createTestClock();
     const outcome = await runWithClock(clock, openStore(sectors.wrap(disk.boot()), {}, { clock }));
     expect(outcome).toMatchObject({ kind: 'corrupt', file: path, detail: 'the end of the log cannot be read' });
     expect(disk.snapshot().get(path)).toEqual(before);
   });
 
   test('compaction keeps a segment with a bad sector and continues', async () => {
-    const disk = testSimDisk('bad');
+    const disk = createTestDisk('bad');
     const sectors = new BadSectors();
     const failures: unknown[] = [];
     const corruptKeys = new Set<ObjectKey | null>();
-    const store = await mustOpenStore(sectors.wrap(disk.boot()), OPTIONS, {
+    const store = await openStoreOrThrow(sectors.wrap(disk.boot()), OPTIONS, {
       onFailure: (error) => failures.push(error),
       onCorruption: (_, key) => corruptKeys.add(key),
     });
@@ -166,12 +175,12 @@ describe('unreadable sectors', () => {
     for (let n = 2; n <= 600; n++) await put(store, n, 2 + (n % 20));
     await waitTicks(50);
     expect(failures).toEqual([]);
-    expect([...corruptKeys]).toEqual([keyAt(1)]);
+    expect([...corruptKeys]).toEqual([buildKeyAt(1)]);
     expect(store.maintenanceStats().removedSegments).toBeGreaterThan(5);
     expect([...disk.snapshot().keys()]).toContain(path);
     // The data is intact once the sector becomes readable again.
     sectors.remainingErrors = 0;
-    expect((await store.readBody(keyAt(1), bodyId(1), 0, BODY_BYTES))?.bytes).toEqual(Buffer.alloc(BODY_BYTES, 1));
+    expect((await store.readBody(buildKeyAt(1), bodyId(1), 0, BODY_BYTES))?.bytes).toEqual(Buffer.alloc(BODY_BYTES, 1));
     await store.close();
   });
 
@@ -179,15 +188,15 @@ describe('unreadable sectors', () => {
     ['reports corruption if the retried read also fails', Infinity, false],
     ['ignores a read error if the retry succeeds', 1, true],
   ])('scrub %s', async (_, errors, isIntact) => {
-    const disk = testSimDisk('bad');
+    const disk = createTestDisk('bad');
     const sectors = new BadSectors();
-    const store = await mustOpenStore(sectors.wrap(disk.boot()), OPTIONS);
+    const store = await openStoreOrThrow(sectors.wrap(disk.boot()), OPTIONS);
     await put(store, 7);
     const { path, position } = findInLog(disk, Buffer.alloc(BODY_BYTES, 7));
     sectors.markBad(path, position + SECTOR_BYTES / 2);
     sectors.remainingErrors = errors;
-    expect(await store.verify(keyAt(7), noDelay)).toMatchObject({ isIntact });
-    expect(store.hasBody(keyAt(7), bodyId(7))).toBe(isIntact);
+    expect(await store.verify(buildKeyAt(7), noDelay)).toMatchObject({ isIntact });
+    expect(store.hasBody(buildKeyAt(7), bodyId(7))).toBe(isIntact);
     await store.close();
   });
 });

@@ -13,25 +13,25 @@ import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import {
-  smallLogOptions,
+  createSmallLogOptions,
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
-  mustOpenStore,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
   tombstone,
 } from './store-fixture.ts';
-import { testRandom, testSimDisk } from './test-disk.ts';
+import { createTestRandom, createTestDisk } from './test-disk.ts';
 
 const CHUNK_BYTES = 300;
 const OPTIONS: Partial<LocalStoreOptions> = {
-  ...smallLogOptions(2000),
+  ...createSmallLogOptions(2000),
   bodies: { ...BODY_LIMITS, inlineBytesMax: 300, chunkBytes: CHUNK_BYTES, lagBytesMax: 1200 },
 };
 
 const isInline = (n: number): boolean => n % 3 === 0;
-const makeKey = (n: number): ObjectKey => keyAt(n * 0x100000001, n);
+const makeKey = (n: number): ObjectKey => buildKeyAt(n * 0x100000001, n);
 const makeBody = (n: number): Buffer => {
   // Some bodies are large enough to trigger a background fsync.
   const size = isInline(n) ? (n * 37) % 300 : n % 7 === 0 ? 20_000 + n : 301 + ((n * 977) % 3000);
@@ -42,7 +42,7 @@ const makeBody = (n: number): Buffer => {
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
 function makeRecord(n: number): ObjectRecord {
-  const record = liveRecord(ballot(n), bodyId(n), makeBody(n).length);
+  const record = buildLiveRecord(ballot(n), bodyId(n), makeBody(n).length);
   return { ...record, body: { ...record.body, where: isInline(n) ? 'inline' : 'file', sha256: sha256(makeBody(n)) } };
 }
 
@@ -69,8 +69,8 @@ async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void
 }
 
 async function runStep(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {
-  const key = makeKey(random.below(3));
-  if (random.below(4) === 0) {
+  const key = makeKey(random.intBelow(3));
+  if (random.intBelow(4) === 0) {
     await store.accept(key, `key ${key}`, ballot(n), tombstone(ballot(n)));
     model.accepted.set(key, { n, isTombstone: true });
     return;
@@ -78,7 +78,7 @@ async function runStep(store: LocalStore, model: Model, n: number, random: Rando
   await stage(store, key, n);
   model.staged.set(n, key);
   expect(store.hasBody(key, bodyId(n))).toBe(true);
-  if (random.below(4) === 0) return;
+  if (random.intBelow(4) === 0) return;
   const acceptPromise = store.accept(key, `key ${key}`, ballot(n), makeRecord(n));
   model.staged.delete(n);
   await acceptPromise;
@@ -87,7 +87,7 @@ async function runStep(store: LocalStore, model: Model, n: number, random: Rando
 
 async function verifyStore(store: LocalStore, model: Model): Promise<void> {
   for (const [key, expected] of model.accepted) {
-    const summary = store.head(key);
+    const summary = store.getSummary(key);
     expect(compareBallots(summary?.accepted ?? ballot(0), ballot(expected.n))).toBeGreaterThanOrEqual(0);
     if (summary?.bodyId === null || summary === null) continue;
     expect(store.hasBody(key, summary.bodyId)).toBe(true);
@@ -101,7 +101,9 @@ async function verifyStore(store: LocalStore, model: Model): Promise<void> {
     .scanNames('', null, 100)
     .entries.map(({ key }) => key)
     .sort();
-  const accepted = [0, 1, 2].map(makeKey).filter((key) => store.head(key) !== null && store.head(key)?.kind !== 'none');
+  const accepted = [0, 1, 2]
+    .map(makeKey)
+    .filter((key) => store.getSummary(key) !== null && store.getSummary(key)?.kind !== 'none');
   expect(names).toEqual(accepted.sort());
 }
 
@@ -118,7 +120,7 @@ async function runProcess(
 ): Promise<void> {
   let isFinished = false;
   const lifetime = (async () => {
-    const store = await mustOpenStore(disk.boot(), OPTIONS, {
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS, {
       onCorruption: (detail) => {
         throw new Error(detail);
       },
@@ -150,21 +152,21 @@ function expectNoLeftovers(disk: SimDisk, model: Model): void {
 async function runWithCrash(seed: string, crashAt: number, steps: number): Promise<number> {
   let operations = 0;
   let hasCrashed = false;
-  const disk = testSimDisk(seed, (_operation, count) => {
+  const disk = createTestDisk(seed, (_operation, count) => {
     operations = count;
     if (count !== crashAt) return;
     hasCrashed = true;
     disk.crash();
   });
   const model = new Model();
-  await runProcess(disk, model, testRandom(`${seed} workload`), 1, steps, () => hasCrashed);
+  await runProcess(disk, model, createTestRandom(`${seed} workload`), 1, steps, () => hasCrashed);
   if (crashAt === Infinity) {
     expectNoLeftovers(disk, model);
     return operations;
   }
   hasCrashed = false;
-  await runProcess(disk, model, testRandom(`${seed} second`), 1000, 3, () => false);
-  await runProcess(disk, model, testRandom(`${seed} third`), 2000, 0, () => false);
+  await runProcess(disk, model, createTestRandom(`${seed} second`), 1000, 3, () => false);
+  await runProcess(disk, model, createTestRandom(`${seed} third`), 2000, 0, () => false);
   return operations;
 }
 
@@ -184,18 +186,18 @@ describe('crashes with large bodies', () => {
       let crashAt = Infinity;
       let hasCrashed = false;
       let operations = 0;
-      const disk = testSimDisk(`lives ${seed}`, (_operation, count) => {
+      const disk = createTestDisk(`lives ${seed}`, (_operation, count) => {
         operations = count;
         if (count < crashAt) return;
         crashAt = Infinity;
         hasCrashed = true;
         disk.crash();
       });
-      const random = testRandom(`lives ${seed} workload`);
+      const random = createTestRandom(`lives ${seed} workload`);
       const model = new Model();
       for (let lifetime = 1; lifetime < 8; lifetime++) {
         hasCrashed = false;
-        crashAt = random.below(3) > 0 ? operations + 10 + random.below(600) : Infinity;
+        crashAt = random.intBelow(3) > 0 ? operations + 10 + random.intBelow(600) : Infinity;
         await runProcess(disk, model, random, lifetime * 1000, 10, () => hasCrashed);
       }
     }
@@ -206,21 +208,21 @@ describe('crashes with large bodies', () => {
     for (let seed = 0; seed < 60; seed++) {
       let operationsUntilCrash = Infinity;
       let hasCrashed = false;
-      const disk = testSimDisk(`early ${seed}`, () => {
+      const disk = createTestDisk(`early ${seed}`, () => {
         if (--operationsUntilCrash > 0) return;
         operationsUntilCrash = Infinity;
         hasCrashed = true;
         disk.crash();
       });
-      const store = await mustOpenStore(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
+      const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
       await stage(store, makeKey(1), 1);
       await store.accept(makeKey(1), 'n', ballot(1), makeRecord(1));
       operationsUntilCrash = 1 + (seed % 4);
       void store.accept(makeKey(1), 'n', ballot(2), tombstone(ballot(2)));
       for (let i = 0; i < 20 && !hasCrashed; i++) await new Promise((resolve) => setImmediate(resolve));
       operationsUntilCrash = Infinity;
-      const reopened = await mustOpenStore(disk.boot(), OPTIONS);
-      if (reopened.head(makeKey(1))?.kind === 'object' && !reopened.hasBody(makeKey(1), bodyId(1))) lostCount++;
+      const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
+      if (reopened.getSummary(makeKey(1))?.kind === 'object' && !reopened.hasBody(makeKey(1), bodyId(1))) lostCount++;
     }
     expect(lostCount).toBeGreaterThan(0);
   });

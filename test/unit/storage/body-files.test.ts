@@ -16,19 +16,19 @@ import {
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
-  mustOpenStore,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
   tombstone,
 } from './store-fixture.ts';
-import { type TestClock, testClock, testSimDisk } from './test-disk.ts';
+import { type TestClock, createTestClock, createTestDisk } from './test-disk.ts';
 import { restoreSnapshot } from '../../support/disk-snapshot.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 
 const CHUNK_BYTES = 1024;
 const bodyLimits = { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES, lagBytesMax: 4096 };
 const OPTIONS = { bodies: bodyLimits, recordCacheBytes: 0, bodyCacheBytes: 0 };
-const key = keyAt(0x123456789abc, 7);
+const key = buildKeyAt(0x123456789abc, 7);
 
 /** Generates content that differs between chunks and between bodies. */
 const makeBody = (n: number, size: number): Buffer =>
@@ -45,13 +45,13 @@ function computeChecksums(bytes: Buffer): Buffer {
 const getBodyPath = (id: BodyId): string => `${DIRECTORY}/bodies/${id.slice(0, 2)}/${id.slice(2, 4)}/${id}`;
 
 function buildLargeRecord(n: number, bytes: Buffer, version = n): LiveRecord {
-  const record = liveRecord(ballot(version), bodyId(n), bytes.length);
+  const record = buildLiveRecord(ballot(version), bodyId(n), bytes.length);
   return { ...record, body: { ...record.body, sha256: sha256(bytes), where: 'file' } };
 }
 
 async function createStore(): Promise<{ disk: SimDisk; clock: TestClock; store: LocalStore }> {
-  const [disk, clock] = [testSimDisk('1'), testClock()];
-  return { disk, clock, store: await mustOpenStore(disk.boot(), OPTIONS, { clock }) };
+  const [disk, clock] = [createTestDisk('1'), createTestClock()];
+  return { disk, clock, store: await openStoreOrThrow(disk.boot(), OPTIONS, { clock }) };
 }
 
 async function openWriter(store: LocalStore, n: number, targetKey: ObjectKey = key): Promise<BodyWriter> {
@@ -134,7 +134,7 @@ function interceptLogWrites(disk: Disk): { readonly pause: () => void; readonly 
 
 /** Copies the disk as a process kill would leave it, with unsynced writes intact. */
 async function copyAfterKill(disk: SimDisk): Promise<SimDisk> {
-  const copy = testSimDisk('copy');
+  const copy = createTestDisk('copy');
   await restoreSnapshot(copy, disk.snapshot());
   return copy;
 }
@@ -142,7 +142,7 @@ async function copyAfterKill(disk: SimDisk): Promise<SimDisk> {
 async function openStoreAndRecordCorruptions(disk: SimDisk): Promise<{ store: LocalStore; corruptions: string[] }> {
   const corruptions: string[] = [];
   return {
-    store: await mustOpenStore(disk.boot(), OPTIONS, { onCorruption: (detail) => corruptions.push(detail) }),
+    store: await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (detail) => corruptions.push(detail) }),
     corruptions,
   };
 }
@@ -150,15 +150,15 @@ async function openStoreAndRecordCorruptions(disk: SimDisk): Promise<{ store: Lo
 let disk: SimDisk;
 
 beforeEach(() => {
-  disk = testSimDisk('1');
+  disk = createTestDisk('1');
 });
 
 describe('a large body', () => {
   test.each([1, CHUNK_BYTES, CHUNK_BYTES + 1, 10 * CHUNK_BYTES, 10 * CHUNK_BYTES - 1, 0])(
     'of %i bytes is stored once finished and survives a restart',
     async (size) => {
-      const disk = testSimDisk('1');
-      let store = await mustOpenStore(disk.boot(), OPTIONS);
+      const disk = createTestDisk('1');
+      let store = await openStoreOrThrow(disk.boot(), OPTIONS);
       const bytes = makeBody(1, size);
       const writer = await openWriter(store, 1);
       expect(writer.length).toBe(0);
@@ -171,7 +171,7 @@ describe('a large body', () => {
         for (const isRestarted of [false, true]) {
           if (isRestarted) {
             await store.close();
-            store = await mustOpenStore(disk.boot(), OPTIONS);
+            store = await openStoreOrThrow(disk.boot(), OPTIONS);
           }
           expect(store.hasBody(key, bodyId(1))).toBe(true);
           expect(await store.readBody(key, bodyId(1), 0, size + 10)).toEqual({ bytes, size });
@@ -183,7 +183,7 @@ describe('a large body', () => {
   );
 
   test('supports arbitrary range reads', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     const bytes = makeBody(1, 5 * CHUNK_BYTES + 100);
     await putFile(store, 1, bytes);
     for (const [offset, length] of [
@@ -204,7 +204,7 @@ describe('a large body', () => {
   });
 
   test('supports pipelined appends', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     const bytes = makeBody(1, 200 * CHUNK_BYTES + 5);
     const writer = await openWriter(store, 1);
     const appends: Promise<void>[] = [];
@@ -233,7 +233,7 @@ describe('a body writer', () => {
   });
 
   test('has exclusive access to its body until it is released', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     const [first, second] = await Promise.all([
       store.openBody(key, bodyId(1), 'sha256'),
       store.openBody(key, bodyId(1), 'sha256'),
@@ -248,8 +248,8 @@ describe('a body writer', () => {
   });
 
   test('resumes an aborted write, including after a restart', async () => {
-    let disk = testSimDisk('1');
-    let store = await mustOpenStore(disk.boot(), OPTIONS);
+    let disk = createTestDisk('1');
+    let store = await openStoreOrThrow(disk.boot(), OPTIONS);
     const bytes = makeBody(1, 20 * CHUNK_BYTES + 17);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes, 3 * CHUNK_BYTES);
@@ -259,7 +259,7 @@ describe('a body writer', () => {
     await appendFrom(reopened, bytes, 8 * CHUNK_BYTES);
     await store.close();
     disk = await copyAfterKill(disk);
-    store = await mustOpenStore(disk.boot(), OPTIONS);
+    store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect(store.hasBody(key, bodyId(1))).toBe(false);
     const last = await openWriter(store, 1);
     expect(last.length).toBe(8 * CHUNK_BYTES);
@@ -288,7 +288,7 @@ describe('a body writer', () => {
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes, 200 * CHUNK_BYTES);
     await waitForBackgroundWork();
-    const reopened = await openWriter(await mustOpenStore((await copyAfterKill(disk)).boot(), OPTIONS), 1);
+    const reopened = await openWriter(await openStoreOrThrow((await copyAfterKill(disk)).boot(), OPTIONS), 1);
     expect(reopened.length).toBeGreaterThanOrEqual(192 * CHUNK_BYTES);
     expect(reopened.length).toBeLessThan(200 * CHUNK_BYTES);
     await appendFrom(reopened, bytes);
@@ -298,7 +298,7 @@ describe('a body writer', () => {
   test('writes each checksum only once', async () => {
     const diskIo = disk.boot();
     const checksumBytes = countChecksumBytes(diskIo);
-    const store = await mustOpenStore(diskIo, OPTIONS);
+    const store = await openStoreOrThrow(diskIo, OPTIONS);
     const bytes = makeBody(1, 1000 * CHUNK_BYTES);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes, 650 * CHUNK_BYTES);
@@ -318,9 +318,9 @@ describe('a body writer', () => {
   test.each(['is stale', 'is missing', 'failed to write'] as const)(
     'repairs a checksum file that %s',
     async (scenario) => {
-      const disk = testSimDisk('1');
+      const disk = createTestDisk('1');
       const diskIo = disk.boot();
-      const store = await mustOpenStore(diskIo, OPTIONS);
+      const store = await openStoreOrThrow(diskIo, OPTIONS);
       const bytes = makeBody(1, 300 * CHUNK_BYTES);
       let writer = await openWriter(store, 1);
       await appendFrom(writer, bytes, 150 * CHUNK_BYTES);
@@ -395,9 +395,9 @@ describe('a body writer', () => {
   test.each(['write', 'rename', 'open', 'make-directory'] as const)(
     'a %s error fails only the body being written',
     async (operation) => {
-      const disk = testSimDisk('1');
+      const disk = createTestDisk('1');
       const failures: unknown[] = [];
-      const store = await mustOpenStore(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
       disk.failNext(operation, 'EIO');
       await expect(stageFile(store, 1, makeBody(1, 3000))).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
       expect(failures).toEqual([]);
@@ -411,9 +411,9 @@ describe('a body writer', () => {
     'treats a %s error as fatal unless it is ENOSPC',
     async (operation) => {
       for (const code of ['EIO', 'ENOSPC']) {
-        const disk = testSimDisk('1');
+        const disk = createTestDisk('1');
         const failures: unknown[] = [];
-        const store = await mustOpenStore(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
+        const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
         disk.failNext(operation, code);
         await expect(stageFile(store, 1, makeBody(1, 3000))).rejects.toMatchObject({
           code: code === 'EIO' ? 'DHT_ERR_DISK_FAILED' : 'DHT_ERR_DISK_FULL',
@@ -448,7 +448,7 @@ describe('a body file', () => {
       const replace = (): Promise<void> => {
         if (scenario === 'another body') return store.accept(key, 'n', ballot(2), buildLargeRecord(2, bytes));
         if (scenario === 'a tombstone') return store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
-        return store.release([{ key, accepted: ballot(1) }]);
+        return store.dropRegisters([{ key, accepted: ballot(1) }]);
       };
       const done = replace();
       expect(store.hasBody(key, bodyId(1))).toBe(false);
@@ -465,7 +465,7 @@ describe('a body file', () => {
   );
 
   test('is kept when its record is accepted again or a layout change discards its key', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await store.accept(key, 'n', ballot(5), buildLargeRecord(1, bytes));
     await waitForBackgroundWork();
@@ -473,7 +473,7 @@ describe('a body file', () => {
     const layout = { ...makeSingleNodeLayout(3), ranges: [] };
     await store.adoptLayout(layout, [tokenRange(0, 0)]);
     await waitForBackgroundWork();
-    expect(store.head(key)).toBeNull();
+    expect(store.getSummary(key)).toBeNull();
     expect(store.hasBody(key, bodyId(1))).toBe(true);
     await store.accept(key, 'n', ballot(9), buildLargeRecord(1, bytes));
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
@@ -482,7 +482,7 @@ describe('a body file', () => {
   test('is kept until its replacement is durable, even on a full volume', async () => {
     const diskIo = disk.boot();
     const log = interceptLogWrites(diskIo);
-    const store = await mustOpenStore(diskIo, OPTIONS);
+    const store = await openStoreOrThrow(diskIo, OPTIONS);
     await putFile(store, 1, bytes);
     const writer = await openWriter(store, 1);
     log.pause();
@@ -504,7 +504,7 @@ describe('a body file', () => {
   test('is kept if an open writer commits it after it was replaced', async () => {
     const diskIo = disk.boot();
     const log = interceptLogWrites(diskIo);
-    const store = await mustOpenStore(diskIo, OPTIONS);
+    const store = await openStoreOrThrow(diskIo, OPTIONS);
     await putFile(store, 1, bytes);
     const writer = await openWriter(store, 1);
     await appendFrom(writer, bytes);
@@ -523,7 +523,7 @@ describe('a body file', () => {
   });
 
   test('is unlinked too early if the bug-injection option `unlinkBeforeSync` is set', async () => {
-    const store = await mustOpenStore(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
+    const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
     await putFile(store, 1, bytes);
     let isDurable = false;
     let wasUnlinkedEarly = false;
@@ -556,7 +556,7 @@ describe('a body file', () => {
   });
 
   test('stays readable while its replacement is in flight', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await store.readBody(key, bodyId(1), 0, 1000);
     const done = store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
@@ -566,8 +566,8 @@ describe('a body file', () => {
   });
 
   test('is closed as soon as it is unlinked if it was not read recently', async () => {
-    const clock = testClock();
-    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS, { clock });
+    const clock = createTestClock();
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
     await store.readBody(key, bodyId(1), 0, 1000);
     clock.advance(bodyLimits.lingerMs);
@@ -577,11 +577,11 @@ describe('a body file', () => {
   });
 
   test('is reopened after its handle is evicted', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), OPTIONS);
-    for (let n = 1; n <= 150; n++) await putFile(store, n, makeBody(n, 2000), keyAt(n));
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
+    for (let n = 1; n <= 150; n++) await putFile(store, n, makeBody(n, 2000), buildKeyAt(n));
     for (let round = 0; round < 2; round++) {
       const read = await Promise.all(
-        Array.from({ length: 150 }, (_, i) => store.readBody(keyAt(i + 1), bodyId(i + 1), 0, 2000)),
+        Array.from({ length: 150 }, (_, i) => store.readBody(buildKeyAt(i + 1), bodyId(i + 1), 0, 2000)),
       );
       expect(read.every((result, i) => result?.bytes.equals(makeBody(i + 1, 2000)) === true)).toBe(true);
     }
@@ -600,7 +600,7 @@ describe('a body file', () => {
   });
 
   test('is removed when the staged body limit is exceeded', async () => {
-    const store = await mustOpenStore(disk.boot(), { ...OPTIONS, stagedBodiesMax: 2 });
+    const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, stagedBodiesMax: 2 });
     for (const n of [1, 2, 3]) await stageFile(store, n, bytes);
     await waitForBackgroundWork();
     expect([1, 2, 3].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, true, true]);
@@ -615,7 +615,7 @@ describe('orphaned and missing body files', () => {
     restoreSnapshot(disk, [[path, Buffer.from('left over')]]);
 
   test('removes orphans after the staging TTL and ignores foreign files', async () => {
-    await (await mustOpenStore(disk.boot(), OPTIONS)).close();
+    await (await openStoreOrThrow(disk.boot(), OPTIONS)).close();
     const orphans = [
       `${DIRECTORY}/staging/${bodyId(5)}`,
       `${DIRECTORY}/staging/${bodyId(6)}.sums`,
@@ -627,8 +627,8 @@ describe('orphaned and missing body files', () => {
       `${DIRECTORY}/bodies/x/readme`,
     ];
     for (const path of [...orphans, ...foreign]) await createLeftoverFile(disk, path);
-    const clock = testClock();
-    const store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
+    const clock = createTestClock();
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
     await putFile(store, 1, bytes);
     clock.advance(bodyLimits.stagingTtlMs - 1);
     await waitForBackgroundWork();
@@ -644,13 +644,13 @@ describe('orphaned and missing body files', () => {
   test.each(['directory fsync hit ENOSPC', 'later attempt aborted'] as const)(
     'removes a body file that reached its final path but has no log record: %s',
     async (scenario) => {
-      const disk = testSimDisk('1');
-      const clock = testClock();
-      let store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
+      const disk = createTestDisk('1');
+      const clock = createTestClock();
+      let store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
       if (scenario === 'later attempt aborted') {
         await store.close();
         await createLeftoverFile(disk, getBodyPath(bodyId(7)));
-        store = await mustOpenStore(disk.boot(), OPTIONS, { clock });
+        store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
         await (await openWriter(store, 7)).abort('drop');
       } else {
         disk.failNext('sync-directory', 'ENOSPC');
@@ -685,14 +685,14 @@ describe('orphaned and missing body files', () => {
     await waitForBackgroundWork();
     await store.close();
     expect(listFiles(disk, 'bodies').length).toBe(1);
-    const reopened = await mustOpenStore(disk.boot(), OPTIONS);
+    const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
     await waitForBackgroundWork();
     expect(listFiles(disk, 'bodies')).toEqual([]);
     await reopened.close();
   });
 
   test("reports a missing file, keeps the object's metadata, and allows the body to be repaired", async () => {
-    let store = await mustOpenStore(disk.boot(), OPTIONS);
+    let store = await openStoreOrThrow(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await stageFile(store, 2, bytes);
     await store.close();
@@ -703,7 +703,7 @@ describe('orphaned and missing body files', () => {
       const result = await openStoreAndRecordCorruptions(disk);
       store = result.store;
       expect(result.corruptions).toEqual([`the file of body ${bodyId(1)} is missing`]);
-      expect(store.head(key)).toMatchObject({ kind: 'object', bodyId: bodyId(1), accepted: ballot(1) });
+      expect(store.getSummary(key)).toMatchObject({ kind: 'object', bodyId: bodyId(1), accepted: ballot(1) });
       expect([1, 2].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, false]);
       expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
       if (boot === 0) await store.close();
@@ -725,7 +725,7 @@ describe('closing a store while the log is blocked on disk space', () => {
     disk.setUsedFraction(1);
     const outcomes = [
       store.accept(key, 'name 1', ballot(2), tombstone(ballot(2))),
-      ...Array.from({ length: 60 }, (_, i) => store.promise(keyAt(i), 'x'.repeat(500), ballot(9), null)),
+      ...Array.from({ length: 60 }, (_, i) => store.promise(buildKeyAt(i), 'x'.repeat(500), ballot(9), null)),
     ].map((change) =>
       change.then(
         () => 'durable',
@@ -738,8 +738,8 @@ describe('closing a store while the log is blocked on disk space', () => {
     expect(closeResult).toBe('closed');
     expect(new Set(await Promise.all(outcomes))).toEqual(new Set(['rejected']));
     disk.setUsedFraction(null);
-    const reopened = await mustOpenStore(disk.boot(), OPTIONS, { clock });
-    expect(reopened.head(key)?.kind).toBe('object');
+    const reopened = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
+    expect(reopened.getSummary(key)?.kind).toBe('object');
     expect((await reopened.readBody(key, bodyId(1), 0, 3000))?.bytes).toEqual(makeBody(1, 3000));
     await reopened.close();
   });
@@ -759,7 +759,7 @@ describe('corruption', () => {
     ['the size', checksumTableOffset + 24 + 16, 0],
     ['the chunk size', checksumTableOffset + 24 + 27, 0],
   ])('in %s is never served, and rewriting the body repairs it', async (_region, position, offset) => {
-    let store = await mustOpenStore(disk.boot(), OPTIONS);
+    let store = await openStoreOrThrow(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
     await store.close();
     disk.flipBit(getBodyPath(bodyId(1)), position, 1);
@@ -802,8 +802,8 @@ describe('chunks appended during a write', () => {
   async function appendDuringWrite(
     onFirstWrite: () => Promise<void>,
   ): Promise<{ writes: number[]; statuses: string[] }> {
-    const disk = testSimDisk('batched').boot();
-    const store = await mustOpenStore(disk, OPTIONS);
+    const disk = createTestDisk('batched').boot();
+    const store = await openStoreOrThrow(disk, OPTIONS);
     const writes: number[] = [];
     const { promise: gate, resolve: resume } = Promise.withResolvers<void>();
     const open = disk.open.bind(disk);

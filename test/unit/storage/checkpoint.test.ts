@@ -13,27 +13,27 @@ import { KeyIndex } from '../../../src/storage/index/key-index.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore, type StagedBody } from './store-dump.ts';
 import {
-  smallLogOptions,
+  createSmallLogOptions,
   tokenRange,
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
+  buildKeyAt,
+  buildLiveRecord,
   node,
-  mustOpenStore,
+  openStoreOrThrow,
   openStore,
   tombstone,
   makeSingleNodeLayout,
 } from './store-fixture.ts';
-import { testClock, testRandom, testSimDisk, waitTicks, tick } from './test-disk.ts';
+import { createTestClock, createTestRandom, createTestDisk, waitTicks, tick } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
 const LOG_DIRECTORY = `${DIRECTORY}/log`;
-const NO_CHECKPOINTS = smallLogOptions(Infinity);
-const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = smallLogOptions(10_000);
+const NO_CHECKPOINTS = createSmallLogOptions(Infinity);
+const FREQUENT_CHECKPOINTS: Partial<LocalStoreOptions> = createSmallLogOptions(10_000);
 
-const makeKey = (n: number): ReturnType<typeof keyAt> => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
+const makeKey = (n: number): ReturnType<typeof buildKeyAt> => buildKeyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
 const makeBody = (n: number): Buffer => Buffer.alloc((n * 37) % 300, n & 255);
 
 /**
@@ -47,11 +47,11 @@ async function applyRandomChanges(
 ): Promise<readonly StagedBody[]> {
   const staged: StagedBody[] = [];
   for (let n = from; n < from + count; n++) {
-    const key = makeKey(random.below(60));
+    const key = makeKey(random.intBelow(60));
     const name = `name of ${key}`;
-    switch (random.below(12)) {
+    switch (random.intBelow(12)) {
       case 0:
-        void store.promise(key, name, ballot(n, 1, 1 + random.below(3)), null);
+        void store.promise(key, name, ballot(n, 1, 1 + random.intBelow(3)), null);
         break;
       case 1:
         void store.accept(key, name, ballot(n), tombstone(ballot(n)));
@@ -61,31 +61,33 @@ async function applyRandomChanges(
         staged.push({ key, bodyId: bodyId(n) });
         break;
       case 3:
-        void store.raiseWatermark(tokenRange(random.below(2 ** 47), 2 ** 47 + random.below(2 ** 46)), ballot(n));
+        void store.raiseWatermark(tokenRange(random.intBelow(2 ** 47), 2 ** 47 + random.intBelow(2 ** 46)), ballot(n));
         break;
       case 4: {
-        const summary = store.head(key);
-        if (summary !== null) void store.release([{ key, accepted: summary.accepted }]);
+        const summary = store.getSummary(key);
+        if (summary !== null) void store.dropRegisters([{ key, accepted: summary.accepted }]);
         break;
       }
       case 5:
-        store.recordPeerPosition(node(1 + random.below(3)), n, n);
+        store.recordPeerPosition(node(1 + random.intBelow(3)), n, n);
         break;
       case 6:
-        if (random.below(4) > 0) break;
-        void store.adoptLayout(makeSingleNodeLayout(n), [tokenRange(random.below(2 ** 48), random.below(2 ** 48))]);
+        if (random.intBelow(4) > 0) break;
+        void store.adoptLayout(makeSingleNodeLayout(n), [
+          tokenRange(random.intBelow(2 ** 48), random.intBelow(2 ** 48)),
+        ]);
         void store.saveCaughtUpRanges(n, new Set([n as Position]));
-        void store.saveSlot({
+        void store.saveLayoutPaxosState({
           promised: ballot(n),
           accepted: { ballot: ballot(n), value: makeSingleNodeLayout(n + 1) },
         });
         break;
       default:
         void store.promise(key, name, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-        void store.accept(key, name, ballot(n), liveRecord(ballot(n), bodyId(n), makeBody(n).length));
+        void store.accept(key, name, ballot(n), buildLiveRecord(ballot(n), bodyId(n), makeBody(n).length));
     }
-    if (random.below(3) === 0) await store.flushed();
-    if (random.below(5) === 0) await tick();
+    if (random.intBelow(3) === 0) await store.waitForFlush();
+    if (random.intBelow(5) === 0) await tick();
   }
   // The log positions reported by peers are persisted only with the next batch, so force a batch.
   await store.promise(makeKey(100), 'last', ballot(from + count), null);
@@ -100,15 +102,15 @@ const listFiles = (disk: SimDisk, suffix: string): string[] =>
 async function createTwoCheckpoints(
   seed: string,
 ): Promise<{ disk: SimDisk; dump: unknown; staged: readonly StagedBody[] }> {
-  const disk = testSimDisk(seed);
-  const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
-  const random = testRandom(seed);
+  const disk = createTestDisk(seed);
+  const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS);
+  const random = createTestRandom(seed);
   const staged = [
     ...(await applyRandomChanges(store, random, 1, 500)),
     ...(await applyRandomChanges(store, random, 1000, 300)),
   ];
   await store.close();
-  const reopened = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
+  const reopened = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
   const dump = await dumpStore(reopened, staged);
   await reopened.close();
   expect(listFiles(disk, '.ckpt')).toHaveLength(2);
@@ -118,15 +120,15 @@ async function createTwoCheckpoints(
 describe('checkpoints', () => {
   test('checkpoint plus log replay reproduces the state across many restarts', async () => {
     for (let seed = 0; seed < 15; seed++) {
-      const disk = testSimDisk(`same ${seed}`);
-      const random = testRandom(`same ${seed}`);
+      const disk = createTestDisk(`same ${seed}`);
+      const random = createTestRandom(`same ${seed}`);
       const staged: StagedBody[] = [];
       for (let boot = 0; boot < 4; boot++) {
-        const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
+        const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS);
         staged.push(...(await applyRandomChanges(store, random, 1 + boot * 1000, 250)));
         const dump = await dumpStore(store, staged);
         await store.close();
-        const reopened = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
+        const reopened = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
         expect(await dumpStore(reopened, staged)).toEqual(dump);
         await reopened.close();
       }
@@ -139,7 +141,7 @@ describe('checkpoints', () => {
     const { disk, dump, staged } = await createTwoCheckpoints('skips');
     const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
     const position = Number(/(\d+)\.ckpt$/.exec(newest)?.[1]);
-    const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
+    const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
     expect(store.recoveredPosition).toBeGreaterThanOrEqual(position);
     expect(await dumpStore(store, staged)).toEqual(dump);
   });
@@ -152,7 +154,7 @@ describe('checkpoints', () => {
       const { disk, dump, staged } = await createTwoCheckpoints('older');
       disk.flipBit(newest, position, position % 8);
       const errors: string[] = [];
-      const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS, {
+      const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS, {
         log: { ...silentLog, error: (message) => errors.push(message) },
       });
       expect(errors).toEqual(['Unreadable checkpoint; falling back to an older one and a longer log replay']);
@@ -168,7 +170,7 @@ describe('checkpoints', () => {
     const { disk, dump, staged } = await createTwoCheckpoints('verified');
     const errors: string[] = [];
     const log = { ...silentLog, error: (message: string) => errors.push(message) };
-    const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS, { log });
+    const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS, { log });
     const before = listFiles(disk, '.ckpt').sort();
     for (const index of corruptIndexes) disk.flipBit(before[index] ?? '', 1000, 1);
     expect(await store.verifyCheckpoints(tick)).toBe(false);
@@ -179,15 +181,15 @@ describe('checkpoints', () => {
     const intact = before.filter((__, index) => !corruptIndexes.includes(index));
     expect(listFiles(disk, '.ckpt')).toEqual(expect.arrayContaining(intact));
     await store.close();
-    const reopened = await mustOpenStore(disk.boot(), NO_CHECKPOINTS, { log });
+    const reopened = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS, { log });
     expect(await dumpStore(reopened, staged)).toEqual(dump);
     expect(errors).toHaveLength(corruptIndexes.length);
     await reopened.close();
   });
 
   test('verification triggers a checkpoint only if the log has grown', async () => {
-    const disk = testSimDisk('grown');
-    const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
+    const disk = createTestDisk('grown');
+    const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
     await store.promise(makeKey(1), 'n', ballot(1), null);
     expect(await store.verifyCheckpoints(tick)).toBe(true);
     while (store.maintenanceStats().checkpoints === 0) await tick();
@@ -199,9 +201,9 @@ describe('checkpoints', () => {
   });
 
   test('falls back to an older checkpoint that references deleted segments of expired staged bodies', async () => {
-    const disk = testSimDisk('expired');
-    const clock = testClock();
-    const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS, { clock });
+    const disk = createTestDisk('expired');
+    const clock = createTestClock();
+    const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS, { clock });
     for (let n = 1; n <= 40; n++) await store.stage(makeKey(n), bodyId(n), Buffer.alloc(300, n));
     for (let n = 100; n < 140; n++) await store.promise(makeKey(n), 'n', ballot(n), null);
     store.requestCheckpoint();
@@ -219,7 +221,7 @@ describe('checkpoints', () => {
     const newest = listFiles(disk, '.ckpt').sort().at(-1) ?? '';
     expect(listFiles(disk, '.ckpt')).toHaveLength(2);
     disk.flipBit(newest, 100, 3);
-    const reopened = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS, { clock: testClock() });
+    const reopened = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS, { clock: createTestClock() });
     expect(await dumpStore(reopened)).toEqual(dump);
     for (let n = 1; n <= 40; n++)
       expect(reopened.hasBody(makeKey(n), bodyId(n))).toBe(
@@ -229,25 +231,25 @@ describe('checkpoints', () => {
   });
 
   test("keeps the segment that ends at the older checkpoint's position", async () => {
-    const disk = testSimDisk('end');
-    let store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
+    const disk = createTestDisk('end');
+    let store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS);
     // Paxos promises create no live data. Each is a separate batch of varying size, so segment boundaries vary.
     for (let n = 1; n <= 2000; n++) {
       await store.promise(makeKey(1), 'n'.repeat(1 + (n % 50)), ballot(n), null);
       await waitTicks(1);
       if (n % 100 !== 0) continue;
       const dump = await dumpStore(store);
-      const copy = testSimDisk('copy');
+      const copy = createTestDisk('copy');
       copy.restore(disk.takeSnapshot());
       const checkpoints = listFiles(copy, '.ckpt').sort();
       if (checkpoints.length < 2) continue;
       copy.flipBit(checkpoints.at(-1) ?? '', 100, 3);
-      const reopened = await mustOpenStore(copy.boot(), FREQUENT_CHECKPOINTS);
+      const reopened = await openStoreOrThrow(copy.boot(), FREQUENT_CHECKPOINTS);
       expect(await dumpStore(reopened)).toEqual(dump);
       await reopened.close();
     }
     await store.close();
-    store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
+    store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS);
     await store.close();
   });
 
@@ -261,7 +263,7 @@ describe('checkpoints', () => {
       await file.sync();
       await file.close();
       const errors: string[] = [];
-      const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS, {
+      const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS, {
         log: { ...silentLog, error: (message) => errors.push(message) },
       });
       expect(errors).toHaveLength(1);
@@ -290,14 +292,14 @@ describe('checkpoints', () => {
   });
 
   test('replays a complete log if both checkpoints are corrupt', async () => {
-    const disk = testSimDisk('log is whole');
-    const store = await mustOpenStore(disk.boot(), { ...FREQUENT_CHECKPOINTS, segmentBytes: 2 ** 24 });
-    const staged = await applyRandomChanges(store, testRandom('log is whole'), 1, 400);
+    const disk = createTestDisk('log is whole');
+    const store = await openStoreOrThrow(disk.boot(), { ...FREQUENT_CHECKPOINTS, segmentBytes: 2 ** 24 });
+    const staged = await applyRandomChanges(store, createTestRandom('log is whole'), 1, 400);
     const dump = await dumpStore(store, staged);
     await store.close();
     expect(listFiles(disk, '.ckpt')).toHaveLength(2);
     for (const path of listFiles(disk, '.ckpt')) disk.flipBit(path, 300, 1);
-    expect(await dumpStore(await mustOpenStore(disk.boot(), NO_CHECKPOINTS), staged)).toEqual(dump);
+    expect(await dumpStore(await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS), staged)).toEqual(dump);
   });
 
   test('fails startup if the checkpoint is ahead of the log', async () => {
@@ -321,7 +323,7 @@ describe('checkpoints', () => {
   test('tolerates corrupt headers in segments before the checkpoint', async () => {
     const { disk, dump, staged } = await createTwoCheckpoints('header');
     for (const path of listFiles(disk, '.seg').sort().slice(0, 3)) disk.flipBit(path, 20, 1);
-    const store = await mustOpenStore(disk.boot(), NO_CHECKPOINTS);
+    const store = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);
     expect(await dumpStore(store, staged)).toEqual(dump);
     await store.close();
   });
@@ -336,9 +338,9 @@ describe('checkpoints', () => {
 
   test('fsyncs the directory after every rename', async () => {
     const order: string[] = [];
-    const disk = testSimDisk('order', (operation) => order.push(operation));
-    const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS);
-    await applyRandomChanges(store, testRandom('order'), 1, 400);
+    const disk = createTestDisk('order', (operation) => order.push(operation));
+    const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS);
+    await applyRandomChanges(store, createTestRandom('order'), 1, 400);
     await store.close();
     expect(order.filter((operation) => operation === 'rename').length).toBeGreaterThan(3);
     order.forEach((operation, index) => {
@@ -348,32 +350,32 @@ describe('checkpoints', () => {
   });
 
   test('skips a checkpoint on ENOSPC and keeps running', async () => {
-    const disk = testSimDisk('full');
+    const disk = createTestDisk('full');
     const warnings: string[] = [];
-    const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS, {
+    const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS, {
       log: { ...silentLog, warn: (message) => warnings.push(message) },
       onFailure: (error) => {
         throw error as Error;
       },
     });
     disk.failNext('write', 'ENOSPC', 1, '.ckpt');
-    const staged = await applyRandomChanges(store, testRandom('full'), 1, 400);
+    const staged = await applyRandomChanges(store, createTestRandom('full'), 1, 400);
     expect(warnings).toContain('Failed to write a checkpoint; the log keeps growing until a retry succeeds');
     const dump = await dumpStore(store, staged);
     await store.close();
     expect(listFiles(disk, '.ckpt.tmp')).toEqual([]);
     expect(listFiles(disk, '.ckpt').length).toBeGreaterThan(0);
-    expect(await dumpStore(await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS), staged)).toEqual(dump);
+    expect(await dumpStore(await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS), staged)).toEqual(dump);
   });
 
   test('treats a failed checkpoint fsync as fatal', async () => {
-    const disk = testSimDisk('eio');
+    const disk = createTestDisk('eio');
     const failures: unknown[] = [];
-    const store = await mustOpenStore(disk.boot(), FREQUENT_CHECKPOINTS, {
+    const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS, {
       onFailure: (error) => failures.push(error),
     });
     disk.failNext('sync', 'EIO', 0, '.ckpt');
-    await applyRandomChanges(store, testRandom('eio'), 1, 200);
+    await applyRandomChanges(store, createTestRandom('eio'), 1, 200);
     expect(failures).toHaveLength(1);
   });
 });
@@ -381,11 +383,11 @@ describe('checkpoints', () => {
 describe('an index snapshot', () => {
   test('is unaffected by concurrent mutations', () => {
     for (let seed = 0; seed < 20; seed++) {
-      const random = testRandom(`snapshot ${seed}`);
+      const random = createTestRandom(`snapshot ${seed}`);
       const index = new KeyIndex();
       const mutate = (n: number): void => {
-        const key = makeKey(random.below(300));
-        switch (random.below(4)) {
+        const key = makeKey(random.intBelow(300));
+        switch (random.intBelow(4)) {
           case 0:
             index.remove(key);
             break;
@@ -393,7 +395,7 @@ describe('an index snapshot', () => {
             index.setPromised(key, ballot(n));
             break;
           case 2:
-            index.setBodyAt(key, n);
+            index.setBodyPosition(key, n);
             break;
           default:
             index.setAccepted(key, {

@@ -8,21 +8,29 @@ import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore } from './store-dump.ts';
-import { smallLogOptions, ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
-import { testRandom, testSimDisk, waitTicks, tick } from './test-disk.ts';
+import {
+  createSmallLogOptions,
+  ballot,
+  bodyId,
+  DIRECTORY,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
+} from './store-fixture.ts';
+import { createTestRandom, createTestDisk, waitTicks, tick } from './test-disk.ts';
 
 const CHECKPOINT_BYTES = 20_000;
-const OPTIONS: Partial<LocalStoreOptions> = smallLogOptions(CHECKPOINT_BYTES, 8192);
+const OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(CHECKPOINT_BYTES, 8192);
 const KEY_COUNT = 150;
 const BODY_BYTES = 400;
 const OVERWRITES = 20;
 
-const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
+const makeKey = (n: number): ObjectKey => buildKeyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
 const makeBody = (n: number): Buffer => Buffer.alloc(BODY_BYTES, n & 255);
 
 async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-  await store.accept(key, `name of ${key}`, ballot(n), liveRecord(ballot(n), bodyId(n), BODY_BYTES));
+  await store.accept(key, `name of ${key}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES));
 }
 
 const listSegments = (disk: SimDisk): string[] =>
@@ -34,12 +42,12 @@ describe('compaction', () => {
   test.each(['random order', 'sequential order'] as const)(
     'bounds the log at twice the live data plus a few checkpoint intervals under overwrites in %s',
     async (order) => {
-      const disk = testSimDisk('short');
-      const store = await mustOpenStore(disk.boot(), OPTIONS);
-      const random = testRandom('short');
+      const disk = createTestDisk('short');
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+      const random = createTestRandom('short');
       let peakBytes = 0;
       for (let n = 0; n < OVERWRITES * KEY_COUNT; n++) {
-        await put(store, makeKey(order === 'random order' ? random.below(KEY_COUNT) : n % KEY_COUNT), n + 1);
+        await put(store, makeKey(order === 'random order' ? random.intBelow(KEY_COUNT) : n % KEY_COUNT), n + 1);
         if (n % KEY_COUNT === 0) peakBytes = Math.max(peakBytes, getLogBytes(disk));
       }
       await waitTicks(20);
@@ -53,41 +61,41 @@ describe('compaction', () => {
       if (order === 'random order') expect(compactedSegments).toBeGreaterThan(5);
       const dump = await dumpStore(store);
       await store.close();
-      const reopened = await mustOpenStore(disk.boot(), OPTIONS);
+      const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
       expect(await dumpStore(reopened)).toEqual(dump);
     },
   );
 
   test('preserves staged (uploaded but uncommitted) bodies', async () => {
-    const disk = testSimDisk('staged');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const disk = createTestDisk('staged');
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     await store.stage(makeKey(9999), bodyId(77_777), makeBody(7));
     for (let n = 0; n < 10 * KEY_COUNT; n++) await put(store, makeKey(n % KEY_COUNT), n + 1);
     await waitTicks(20);
     expect(listSegments(disk)[0]).not.toBe(`${DIRECTORY}/log/000001.seg`);
     expect((await store.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
-    await store.accept(makeKey(9999), 'late', ballot(1), liveRecord(ballot(1), bodyId(77_777), BODY_BYTES));
+    await store.accept(makeKey(9999), 'late', ballot(1), buildLiveRecord(ballot(1), bodyId(77_777), BODY_BYTES));
     await store.close();
-    const reopened = await mustOpenStore(disk.boot(), OPTIONS);
+    const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect((await reopened.readBody(makeKey(9999), bodyId(77_777), 0, BODY_BYTES))?.bytes).toEqual(makeBody(7));
   });
 
   test('never undoes a concurrent Paxos promise, accept or key removal', async () => {
     for (let seed = 0; seed < 4; seed++) {
-      const disk = testSimDisk(`races ${seed}`);
-      const random = testRandom(`races ${seed}`);
-      const store = await mustOpenStore(disk.boot(), OPTIONS);
+      const disk = createTestDisk(`races ${seed}`);
+      const random = createTestRandom(`races ${seed}`);
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS);
       const promised = new Map<ObjectKey, number>();
       const accepted = new Map<ObjectKey, number>();
       for (let n = 1; n < 1500; n++) {
-        const key = makeKey(random.below(KEY_COUNT));
-        const roll = random.below(10);
+        const key = makeKey(random.intBelow(KEY_COUNT));
+        const roll = random.intBelow(10);
         if (roll < 2) {
           void store.promise(key, `name of ${key}`, ballot(n), null);
           promised.set(key, n);
         } else if (roll === 2) {
-          void store.release([{ key, accepted: ballot(accepted.get(key) ?? 0) }]);
-          const isRemoved = store.head(key) === null;
+          void store.dropRegisters([{ key, accepted: ballot(accepted.get(key) ?? 0) }]);
+          const isRemoved = store.getSummary(key) === null;
           if (isRemoved) {
             promised.delete(key);
             accepted.delete(key);
@@ -97,14 +105,14 @@ describe('compaction', () => {
           promised.set(key, n);
           accepted.set(key, n);
         }
-        if (random.below(8) === 0) await tick();
+        if (random.intBelow(8) === 0) await tick();
       }
-      await store.flushed();
+      await store.waitForFlush();
       await waitTicks(10);
       expect(store.maintenanceStats().compactedSegments).toBeGreaterThan(0);
       const check = (candidate: LocalStore): void => {
         for (let k = 0; k < KEY_COUNT; k++) {
-          const indexEntry = candidate.head(makeKey(k));
+          const indexEntry = candidate.getSummary(makeKey(k));
           expect([indexEntry?.promised.hlc ?? 0, indexEntry?.accepted.hlc ?? 0]).toEqual([
             promised.get(makeKey(k)) ?? 0,
             accepted.get(makeKey(k)) ?? 0,
@@ -114,18 +122,18 @@ describe('compaction', () => {
       check(store);
       const dump = await dumpStore(store);
       await store.close();
-      const reopened = await mustOpenStore(disk.boot(), OPTIONS);
+      const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
       check(reopened);
       expect(await dumpStore(reopened)).toEqual(dump);
     }
   });
 
   test('an index entry read before compaction still loads its record, unless the record was overwritten', async () => {
-    const disk = testSimDisk('readers');
-    const store = await mustOpenStore(disk.boot(), OPTIONS);
+    const disk = createTestDisk('readers');
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     for (let n = 0; n < KEY_COUNT; n++) await put(store, makeKey(n), n + 1);
-    const unchangedEntry = store.head(makeKey(1));
-    const overwrittenEntry = store.head(makeKey(2));
+    const unchangedEntry = store.getSummary(makeKey(1));
+    const overwrittenEntry = store.getSummary(makeKey(2));
     for (let n = KEY_COUNT; n < 12 * KEY_COUNT; n++) await put(store, makeKey(2 + (n % (KEY_COUNT - 2))), n + 1);
     await waitTicks(20);
     if (unchangedEntry === null || overwrittenEntry === null) throw new Error('no index entry');
@@ -134,16 +142,16 @@ describe('compaction', () => {
   });
 
   test('reports corrupt data without copying it, and keeps the segment of a corrupt record', async () => {
-    const disk = testSimDisk('corruption');
+    const disk = createTestDisk('corruption');
     const corruptKeys: (ObjectKey | null)[] = [];
-    const store = await mustOpenStore(disk.boot(), OPTIONS, { onCorruption: (_, key) => corruptKeys.push(key) });
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (_, key) => corruptKeys.push(key) });
     for (let n = 0; n < 3; n++) await put(store, makeKey(1000 + n), n + 1);
-    await store.flushed();
+    await store.waitForFlush();
     const firstSegment = `${DIRECTORY}/log/000001.seg`;
     const stored = disk.snapshot().get(firstSegment) ?? Buffer.alloc(0);
     // Corrupt the body of the first object and the record of the second.
     disk.flipBit(firstSegment, stored.indexOf(makeBody(1)) + 5, 1);
-    const recordOffset = (store.head(makeKey(1001))?.recordAt as { position: number }).position;
+    const recordOffset = (store.getSummary(makeKey(1001))?.recordLocation as { position: number }).position;
     disk.flipBit(firstSegment, SEGMENT_HEADER_BYTES + recordOffset + 40, 1);
     for (let n = 10; n < 10 * KEY_COUNT; n++) await put(store, makeKey(n % KEY_COUNT), n + 1);
     await waitTicks(20);
@@ -152,7 +160,7 @@ describe('compaction', () => {
     expect(corruptKeys).toHaveLength(2);
     expect(store.hasBody(makeKey(1000), bodyId(1))).toBe(false);
     expect(listSegments(disk)[0]).toBe(firstSegment);
-    const indexEntry = store.head(makeKey(1001));
+    const indexEntry = store.getSummary(makeKey(1001));
     if (indexEntry === null) throw new Error('no index entry');
     await expect(store.load(makeKey(1001), indexEntry)).rejects.toThrow();
     expect((await store.readBody(makeKey(1002), bodyId(3), 0, BODY_BYTES))?.bytes).toEqual(makeBody(3));

@@ -14,27 +14,27 @@ import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import {
   BATCH_HEADER_BYTES,
   BODY_PREFIX_BYTES,
-  recordCrc,
+  computeRecordCrc,
   SEGMENT_HEADER_BYTES,
 } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import {
-  smallLogOptions,
+  createSmallLogOptions,
   tokenRange,
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
+  buildKeyAt,
+  buildLiveRecord,
   node,
-  mustOpenStore,
+  openStoreOrThrow,
   openStore,
   tombstone,
 } from './store-fixture.ts';
-import { testSimDisk, testRandom } from './test-disk.ts';
+import { createTestDisk, createTestRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
-const SMALL_LOG_OPTIONS: Partial<LocalStoreOptions> = smallLogOptions(5000);
+const SMALL_LOG_OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(5000);
 
 interface RegisterModel {
   promised: Ballot;
@@ -59,16 +59,16 @@ class Model {
 }
 
 const makeBody = (n: number): Buffer => Buffer.alloc(1 + ((n * 977) % 3000), n & 255);
-const makeKey = (n: number): ObjectKey => keyAt((n * 0x100000001) % 2 ** 48, n);
+const makeKey = (n: number): ObjectKey => buildKeyAt((n * 0x100000001) % 2 ** 48, n);
 
 /** Runs a few concurrent changes on different keys. */
 async function step(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {
-  const changes = Array.from({ length: 1 + random.below(3) }, async (_, i) => {
+  const changes = Array.from({ length: 1 + random.intBelow(3) }, async (_, i) => {
     const id = n * 10 + i;
-    const key = makeKey(random.below(4) * 3 + i);
+    const key = makeKey(random.intBelow(4) * 3 + i);
     const version = ballot(id);
     const register = model.register(key);
-    switch (random.below(6)) {
+    switch (random.intBelow(6)) {
       case 0:
         await store.promise(key, 'n', version, null);
         break;
@@ -86,7 +86,7 @@ async function step(store: LocalStore, model: Model, n: number, random: Random):
       default: {
         const bytes = makeBody(id);
         await store.promise(key, 'n', version, { bodyId: bodyId(id), bytes });
-        await store.accept(key, 'n', version, liveRecord(version, bodyId(id), bytes.length));
+        await store.accept(key, 'n', version, buildLiveRecord(version, bodyId(id), bytes.length));
         if (compareBallots(version, register.accepted) > 0)
           Object.assign(register, { accepted: version, bodyId: bodyId(id) });
       }
@@ -103,7 +103,7 @@ async function checkAgainstModel(store: LocalStore, model: Model): Promise<void>
   expect(store.incarnation).toBeGreaterThan(model.boots);
   model.boots = store.incarnation;
   for (const [key, expected] of model.registers) {
-    const summary = store.head(key);
+    const summary = store.getSummary(key);
     expect(compareBallots(summary?.promised ?? ZERO_BALLOT, expected.promised)).toBeGreaterThanOrEqual(0);
     expect(compareBallots(summary?.accepted ?? ZERO_BALLOT, expected.accepted)).toBeGreaterThanOrEqual(0);
     if (summary === null || summary.kind === 'none') continue;
@@ -131,7 +131,7 @@ async function runLifetime(
 ): Promise<void> {
   let isFinished = false;
   const lifetime = (async () => {
-    const store = await mustOpenStore(disk.boot(), SMALL_LOG_OPTIONS);
+    const store = await openStoreOrThrow(disk.boot(), SMALL_LOG_OPTIONS);
     await checkAgainstModel(store, model);
     for (let n = firstStep; n < firstStep + steps; n++) await step(store, model, n, random);
   })().finally(() => {
@@ -145,18 +145,18 @@ async function runLifetime(
 async function runWithCrash(seed: string, crashAt: number, steps: number): Promise<number> {
   let operations = 0;
   let hasCrashed = false;
-  const disk = testSimDisk(seed, (_operation, count) => {
+  const disk = createTestDisk(seed, (_operation, count) => {
     operations = count;
     if (count !== crashAt) return;
     hasCrashed = true;
     disk.crash();
   });
   const model = new Model();
-  await runLifetime(disk, model, testRandom(`${seed} workload`), 1, steps, () => hasCrashed);
+  await runLifetime(disk, model, createTestRandom(`${seed} workload`), 1, steps, () => hasCrashed);
   if (crashAt === Infinity) return operations;
   hasCrashed = false;
-  await runLifetime(disk, model, testRandom(`${seed} second`), 1000, 2, () => false);
-  await runLifetime(disk, model, testRandom(`${seed} third`), 2000, 0, () => false);
+  await runLifetime(disk, model, createTestRandom(`${seed} second`), 1000, 2, () => false);
+  await runLifetime(disk, model, createTestRandom(`${seed} third`), 2000, 0, () => false);
   return operations;
 }
 
@@ -174,19 +174,19 @@ describe('crashes', () => {
     for (let seed = 0; seed < 20; seed++) {
       let crashAt = Infinity;
       let hasCrashed = false;
-      const disk = testSimDisk(`long ${seed}`, (_operation, count) => {
+      const disk = createTestDisk(`long ${seed}`, (_operation, count) => {
         if (count < crashAt) return;
         crashAt = Infinity;
         hasCrashed = true;
         disk.crash();
       });
       let operations = 0;
-      const random = testRandom(`long ${seed} workload`);
+      const random = createTestRandom(`long ${seed} workload`);
       const model = new Model();
       for (let lifetime = 0; lifetime < 12; lifetime++) {
         hasCrashed = false;
         operations += 200;
-        crashAt = random.below(2) === 0 ? operations + random.below(150) : Infinity;
+        crashAt = random.intBelow(2) === 0 ? operations + random.intBelow(150) : Infinity;
         await runLifetime(disk, model, random, lifetime * 1000, 25, () => hasCrashed);
       }
     }
@@ -197,7 +197,7 @@ describe('crashes', () => {
     for (let seed = 0; seed < 250; seed++) {
       let crashAt = Infinity;
       let hasCrashed = false;
-      const disk = testSimDisk(`torn ${seed}`, (_operation, count) => {
+      const disk = createTestDisk(`torn ${seed}`, (_operation, count) => {
         if (count < crashAt) return;
         crashAt = Infinity;
         hasCrashed = true;
@@ -205,15 +205,15 @@ describe('crashes', () => {
       });
       const model = new Model();
       crashAt = 25 + (seed % 50);
-      await runLifetime(disk, model, testRandom(`torn ${seed}`), 1, 50, () => hasCrashed);
-      const store = await mustOpenStore(disk.boot(), SMALL_LOG_OPTIONS, {
+      await runLifetime(disk, model, createTestRandom(`torn ${seed}`), 1, 50, () => hasCrashed);
+      const store = await openStoreOrThrow(disk.boot(), SMALL_LOG_OPTIONS, {
         log: { ...silentLog, warn: (message) => warnings.push(message) },
       });
       await checkAgainstModel(store, model);
       await store.close();
       const truncationCount = warnings.length;
       await (
-        await mustOpenStore(disk.boot(), SMALL_LOG_OPTIONS, {
+        await openStoreOrThrow(disk.boot(), SMALL_LOG_OPTIONS, {
           log: { ...silentLog, warn: (message) => warnings.push(message) },
         })
       ).close();
@@ -228,8 +228,8 @@ describe('corruption', () => {
 
   /** Writes three batches with one object each. */
   async function writeThreeBatches(): Promise<{ disk: SimDisk; ends: number[] }> {
-    const disk = testSimDisk('corruption');
-    const store = await mustOpenStore(disk.boot());
+    const disk = createTestDisk('corruption');
+    const store = await openStoreOrThrow(disk.boot());
     const ends: number[] = [];
     for (const n of [1, 2, 3]) {
       await store.promise(makeKey(n), 'n', ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
@@ -263,9 +263,9 @@ describe('corruption', () => {
     for (const position of [offset, offset + 500, offset + makeBody(1).length - 1]) {
       const { disk } = await writeThreeBatches();
       disk.flipBit(LOG, position, 2);
-      const store = await mustOpenStore(disk.boot());
+      const store = await openStoreOrThrow(disk.boot());
       expect([1, 2, 3].map((n) => store.hasBody(makeKey(n), bodyId(n)))).toEqual([false, true, true]);
-      expect(store.head(makeKey(1))?.promised).toEqual(ballot(1));
+      expect(store.getSummary(makeKey(1))?.promised).toEqual(ballot(1));
       await store.close();
     }
   });
@@ -275,8 +275,8 @@ describe('corruption', () => {
     for (const position of [ends[1] ?? 0, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, (ends[2] ?? 0) - 1]) {
       const { disk } = await writeThreeBatches();
       disk.flipBit(LOG, position, 3);
-      const store = await mustOpenStore(disk.boot());
-      expect([1, 2, 3].map((n) => store.head(makeKey(n)) !== null)).toEqual([true, true, false]);
+      const store = await openStoreOrThrow(disk.boot());
+      expect([1, 2, 3].map((n) => store.getSummary(makeKey(n)) !== null)).toEqual([true, true, false]);
       expect(store.recoveredPosition + SEGMENT_HEADER_BYTES).toBe(ends[1]);
     }
   });
@@ -307,19 +307,19 @@ describe('corruption', () => {
 
   test('at runtime, a corrupt body is dropped and a corrupt record fails the read', async () => {
     const corruptions: string[] = [];
-    const disk = testSimDisk('running');
-    const store = await mustOpenStore(disk.boot(), SMALL_LOG_OPTIONS, {
+    const disk = createTestDisk('running');
+    const store = await openStoreOrThrow(disk.boot(), SMALL_LOG_OPTIONS, {
       onCorruption: (detail) => corruptions.push(detail),
     });
     const bytes = makeBody(1);
     await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes });
     const bodyEnd = store.durablePosition() + SEGMENT_HEADER_BYTES;
-    await store.accept(makeKey(1), 'n', ballot(1), liveRecord(ballot(1), bodyId(1), bytes.length));
+    await store.accept(makeKey(1), 'n', ballot(1), buildLiveRecord(ballot(1), bodyId(1), bytes.length));
     disk.flipBit(LOG, bodyEnd - 5, 1);
     expect(await store.readBody(makeKey(1), bodyId(1), 0, 10)).toBeNull();
     expect(store.hasBody(makeKey(1), bodyId(1))).toBe(false);
     disk.flipBit(LOG, store.durablePosition() + SEGMENT_HEADER_BYTES - 5, 1);
-    const summary = store.head(makeKey(1));
+    const summary = store.getSummary(makeKey(1));
     await expect(summary === null ? null : store.load(makeKey(1), summary)).rejects.toMatchObject({
       code: 'DHT_ERR_DATA_DAMAGED',
     });
@@ -329,12 +329,12 @@ describe('corruption', () => {
   test('a torn write is not reported as corruption, even if it contains batches from another log', async () => {
     const { disk, ends } = await writeThreeBatches();
     const copied = disk.snapshot().get(LOG)?.subarray(SEGMENT_HEADER_BYTES, ends[2]) ?? Buffer.alloc(0);
-    const other = testSimDisk('other');
-    const store = await mustOpenStore(other.boot(), {}, { random: testRandom('another salt') });
+    const other = createTestDisk('other');
+    const store = await openStoreOrThrow(other.boot(), {}, { random: createTestRandom('another salt') });
     await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: copied });
     await store.close();
     other.flipBit(LOG, SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES + 20, 1);
-    expect((await openStore(other.boot(), {}, { random: testRandom('another salt') })).kind).toBe('opened');
+    expect((await openStore(other.boot(), {}, { random: createTestRandom('another salt') })).kind).toBe('opened');
   });
 
   test('an unknown record type is reported as corruption instead of being skipped', async () => {
@@ -345,7 +345,7 @@ describe('corruption', () => {
     const metaBytes = (await file.read(offset + 6, 4)).readUInt32BE(0);
     const record = await file.read(offset, 10 + metaBytes);
     record[4] = 99;
-    record.writeUInt32BE(recordCrc(record), 0);
+    record.writeUInt32BE(computeRecordCrc(record), 0);
     await file.write(offset, [record]);
     await file.sync();
     expect(await openStore(disk.boot())).toMatchObject({

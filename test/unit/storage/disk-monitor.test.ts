@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { DiskMonitor, type DiskMonitorOptions } from '../../../src/storage/volume/disk-monitor.ts';
-import { testClock, testRandom, type TestClock } from './test-disk.ts';
+import { createTestClock, createTestRandom, type TestClock } from './test-disk.ts';
 
 const OPTIONS: DiskMonitorOptions = {
   slowMs: 1_000,
@@ -27,11 +27,11 @@ interface Fixture {
 }
 
 async function createFixture(): Promise<Fixture> {
-  const clock = testClock();
+  const clock = createTestClock();
   const syncLatency = { minMs: 0, maxMs: 0 };
   const otherLatency = { minMs: 0, maxMs: 0 };
   const disk = new SimDisk(
-    { clock, random: testRandom('disk') },
+    { clock, random: createTestRandom('disk') },
     { capacityBytes: 2 ** 20, syncLatency, otherLatency },
   );
   const bootedDisk = disk.boot();

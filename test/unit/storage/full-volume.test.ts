@@ -3,7 +3,7 @@
  * space is freed. The ballast is a file that reserves space; the store deletes it when the volume is full.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
@@ -12,13 +12,13 @@ import {
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
-  mustOpenStore,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
   storeOptions,
   tombstone,
 } from './store-fixture.ts';
-import { testClock, testRandom } from './test-disk.ts';
+import { createTestClock, createTestRandom } from './test-disk.ts';
 
 const NO_LATENCY = { minMs: 0, maxMs: 0 };
 const RETRY_MS = storeOptions.space.retryMs;
@@ -26,7 +26,7 @@ const MIB = 2 ** 20;
 
 function createDisk(capacityBytes: number): SimDisk {
   return new SimDisk(
-    { clock: testClock(), random: testRandom('disk') },
+    { clock: createTestClock(), random: createTestRandom('disk') },
     { capacityBytes, syncLatency: NO_LATENCY, otherLatency: NO_LATENCY },
   );
 }
@@ -36,7 +36,7 @@ async function fillVolume(mountedDisk: Disk): Promise<void> {
   const fillerFile = await mountedDisk
     .open('/data/other', 'update')
     .catch(() => mountedDisk.open('/data/other', 'create'));
-  const { freeBytes } = await mountedDisk.space('/data');
+  const { freeBytes } = await mountedDisk.getSpace('/data');
   const size = await fillerFile.size();
   await fillerFile.write(size, [Buffer.alloc(freeBytes)]);
   await fillerFile.sync();
@@ -49,19 +49,19 @@ async function flushMicrotasks(): Promise<void> {
 }
 
 function put(store: LocalStore, n: number, bytes: number): Promise<void> {
-  const key = keyAt(n * 1000);
+  const key = buildKeyAt(n * 1000);
   const staged = store.promise(key, `file ${n}`, ballot(n), { bodyId: bodyId(n), bytes: Buffer.alloc(bytes, n) });
-  return staged.then(() => store.accept(key, `file ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), bytes)));
+  return staged.then(() => store.accept(key, `file ${n}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes)));
 }
 
 const isStored = (store: LocalStore, n: number): boolean =>
-  store.head(keyAt(n * 1000))?.kind === 'object' && store.hasBody(keyAt(n * 1000), bodyId(n));
+  store.getSummary(buildKeyAt(n * 1000))?.kind === 'object' && store.hasBody(buildKeyAt(n * 1000), bodyId(n));
 
 describe('a full volume', () => {
   test('above 97% usage, rejects object data but allows deletes and Paxos promises until space is freed', async () => {
-    const clock = testClock();
+    const clock = createTestClock();
     const disk = createDisk(4 * MIB);
-    const store = await mustOpenStore(disk.boot(), {}, { clock });
+    const store = await openStoreOrThrow(disk.boot(), {}, { clock });
     await put(store, 1, 1000);
     for (const n of [3, 4, 5]) await put(store, n, 60_000);
     disk.setUsedFraction(0.975);
@@ -69,10 +69,12 @@ describe('a full volume', () => {
     await flushMicrotasks();
     expect(store.spaceView().level).toBe('read-only');
     await expect(put(store, 2, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-    expect(store.head(keyAt(2000))).toBeNull();
-    await expect(store.openBody(keyAt(2000), bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
-    await store.promise(keyAt(2000), 'file 2', ballot(20), null);
-    await store.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    expect(store.getSummary(buildKeyAt(2000))).toBeNull();
+    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'sha256')).rejects.toMatchObject({
+      code: 'DHT_ERR_DISK_FULL',
+    });
+    await store.promise(buildKeyAt(2000), 'file 2', ballot(20), null);
+    await store.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     disk.setCapacity(4 * MIB);
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
@@ -82,10 +84,10 @@ describe('a full volume', () => {
   });
 
   test('releases the ballast to log a delete, and recreates it later', async () => {
-    const clock = testClock();
+    const clock = createTestClock();
     const disk = createDisk(16 * MIB);
     const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastChunkBytes: 16 * 1024 };
-    const store = await mustOpenStore(disk.boot(), { space }, { clock });
+    const store = await openStoreOrThrow(disk.boot(), { space }, { clock });
     const ballastBytes = (): number => disk.snapshot().get(`${DIRECTORY}/ballast`)?.length ?? 0;
     const advanceTime = async (): Promise<void> => {
       for (let i = 0; i < 20; i++) {
@@ -100,9 +102,9 @@ describe('a full volume', () => {
     const pages = Array.from({ length: 16 }, (_, i) => ballast.toString('hex', i * 4096, (i + 1) * 4096));
     expect(new Set(pages).size).toBe(pages.length);
     await store.close();
-    const reopened = await mustOpenStore(disk.boot(), { space }, { clock });
+    const reopened = await openStoreOrThrow(disk.boot(), { space }, { clock });
     disk.setUsedFraction(1);
-    await reopened.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    await reopened.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     expect(ballastBytes()).toBe(0);
     expect(reopened.spaceView().level).toBe('read-only');
     disk.setCapacity(16 * MIB);
@@ -113,10 +115,10 @@ describe('a full volume', () => {
   });
 
   test('allows startup and deletes if it was filled while the node was down', async () => {
-    const clock = testClock();
+    const clock = createTestClock();
     const disk = createDisk(16 * MIB);
     const space: SpaceTuning = { ...storeOptions.space, ballastBytes: 64 * 1024, ballastChunkBytes: 16 * 1024 };
-    const store = await mustOpenStore(disk.boot(), { space }, { clock });
+    const store = await openStoreOrThrow(disk.boot(), { space }, { clock });
     await put(store, 1, 20_000);
     for (let i = 0; i < 20; i++) {
       clock.advance(500);
@@ -124,11 +126,13 @@ describe('a full volume', () => {
     }
     await store.close();
     await fillVolume(disk.boot());
-    const reopened = await mustOpenStore(disk.boot(), { space }, { clock });
+    const reopened = await openStoreOrThrow(disk.boot(), { space }, { clock });
     expect(isStored(reopened, 1)).toBe(true);
-    await reopened.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    await reopened.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await reopened.close();
-    expect((await mustOpenStore(disk.boot(), { space }, { clock })).head(keyAt(1000))?.kind).toBe('tombstone');
+    expect((await openStoreOrThrow(disk.boot(), { space }, { clock })).getSummary(buildKeyAt(1000))?.kind).toBe(
+      'tombstone',
+    );
   });
 
   test('allows startup and deletes if it is filled right after startup and again after each crash', async () => {
@@ -138,18 +142,22 @@ describe('a full volume', () => {
     };
     const disk = createDisk(16 * MIB);
     let mountedDisk = disk.boot();
-    let store = await mustOpenStore(mountedDisk, options);
+    let store = await openStoreOrThrow(mountedDisk, options);
     for (const n of [1, 2, 3]) await put(store, n, 1000);
     for (const n of [1, 2, 3]) {
       await fillVolume(mountedDisk);
       disk.kill();
       mountedDisk = disk.boot();
       await fillVolume(mountedDisk);
-      store = await mustOpenStore(mountedDisk, options);
-      await store.accept(keyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
+      store = await openStoreOrThrow(mountedDisk, options);
+      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(20 + n), tombstone(ballot(20 + n)));
       await expect(put(store, 9, 1000)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     }
-    expect([1, 2, 3].map((n) => store.head(keyAt(n * 1000))?.kind)).toEqual(['tombstone', 'tombstone', 'tombstone']);
+    expect([1, 2, 3].map((n) => store.getSummary(buildKeyAt(n * 1000))?.kind)).toEqual([
+      'tombstone',
+      'tombstone',
+      'tombstone',
+    ]);
   });
 
   test('lets a starting node reclaim the ballast of a stopped node but not of a running one', async () => {
@@ -161,68 +169,74 @@ describe('a full volume', () => {
     };
     const disk = createDisk(16 * MIB);
     const mountedDisk = disk.boot();
-    const store = await mustOpenStore(mountedDisk, { space });
+    const store = await openStoreOrThrow(mountedDisk, { space });
     await put(store, 1, 1000);
     await flushMicrotasks();
     await fillVolume(mountedDisk);
     const sibling = { space, directory: '/data/127.0.0.1_7002', name: '127.0.0.1:7002' };
-    await expect(mustOpenStore(mountedDisk, sibling)).rejects.toMatchObject({ code: 'ENOSPC' });
+    await expect(openStoreOrThrow(mountedDisk, sibling)).rejects.toMatchObject({ code: 'ENOSPC' });
     expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(true);
     disk.kill();
-    const reopened = await mustOpenStore(disk.boot(), sibling);
+    const reopened = await openStoreOrThrow(disk.boot(), sibling);
     expect(disk.snapshot().has(`${DIRECTORY}/ballast`)).toBe(false);
     await reopened.savePromisedBootstrapNode(reopened.nodeId);
     await reopened.close();
   });
 
   test('rejects bodies but allows deletes when out of inodes', async () => {
-    const clock = testClock();
+    const clock = createTestClock();
     const disk = createDisk(2 ** 40);
     const mountedDisk = disk.boot();
-    const store = await mustOpenStore(mountedDisk, {}, { clock });
+    const store = await openStoreOrThrow(mountedDisk, {}, { clock });
     await put(store, 1, 1000);
     disk.totalInodes = 1000;
     for (let n = 0; disk.space().freeInodes >= 10; n++) await (await mountedDisk.open(`/data/${n}`, 'create')).close();
-    await expect(store.openBody(keyAt(2000), bodyId(2), 'sha256')).rejects.toThrow(/^the remaining 9 of 1000 inodes/);
+    await expect(store.openBody(buildKeyAt(2000), bodyId(2), 'sha256')).rejects.toThrow(
+      /^the remaining 9 of 1000 inodes/,
+    );
     expect(store.spaceView().level).toBe('ample');
     expect(store.spaceView().lastRejection).toContain('inodes');
     clock.advance(storeOptions.space.sampleMs);
     await flushMicrotasks();
     expect(store.spaceView()).toMatchObject({ level: 'read-only', limitingResource: 'inodes' });
-    expect(store.checkCapacity(keyAt(2000), 'client')?.message).toContain('inodes');
-    await store.accept(keyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
+    expect(store.checkCapacity(buildKeyAt(2000), 'client')?.message).toContain('inodes');
+    await store.accept(buildKeyAt(1000), 'file 1', ballot(21), tombstone(ballot(21)));
     await store.close();
   });
 
   test('without a ballast, stalls log writes and rejects new changes, then resumes without a restart', async () => {
-    const clock = testClock();
+    const clock = createTestClock();
     const disk = createDisk(4 * MIB);
-    const store = await mustOpenStore(disk.boot(), {}, { clock });
+    const store = await openStoreOrThrow(disk.boot(), {}, { clock });
     await put(store, 1, 1000);
     disk.setUsedFraction(1);
     let isDone = false;
     // Exceed the log's preallocated space.
     const blockedWrites = Promise.all(
-      Array.from({ length: 40 }, (_, i) => store.promise(keyAt(i), 'waits'.repeat(100), ballot(50), null)),
+      Array.from({ length: 40 }, (_, i) => store.promise(buildKeyAt(i), 'waits'.repeat(100), ballot(50), null)),
     ).then(() => {
       isDone = true;
     });
     await flushMicrotasks();
     expect(store.spaceView().isStalled).toBe(true);
-    await expect(store.promise(keyAt(77), 'n', ballot(51), null)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    await expect(store.promise(buildKeyAt(77), 'n', ballot(51), null)).rejects.toMatchObject({
+      code: 'DHT_ERR_DISK_FULL',
+    });
     clock.advance(10 * RETRY_MS);
     await flushMicrotasks();
     expect(isDone).toBe(false);
-    expect((await store.load(keyAt(1000), must(store.head(keyAt(1000)), 'the register')))?.name).toBe('file 1');
+    expect(
+      (await store.load(buildKeyAt(1000), assertDefined(store.getSummary(buildKeyAt(1000)), 'the register')))?.name,
+    ).toBe('file 1');
     disk.setCapacity(4 * MIB);
     clock.advance(RETRY_MS);
     await flushMicrotasks();
     await blockedWrites;
     expect(store.spaceView().isStalled).toBe(false);
-    await store.promise(keyAt(77), 'n', ballot(51), null);
+    await store.promise(buildKeyAt(77), 'n', ballot(51), null);
     await store.close();
-    const reopened = await mustOpenStore(disk.boot(), {}, { clock });
-    expect(reopened.head(keyAt(39))?.promised).toEqual(ballot(50));
+    const reopened = await openStoreOrThrow(disk.boot(), {}, { clock });
+    expect(reopened.getSummary(buildKeyAt(39))?.promised).toEqual(ballot(50));
     await reopened.close();
   });
 
@@ -230,10 +244,10 @@ describe('a full volume', () => {
     'loses no acknowledged change after ENOSPC at any %s followed by a crash',
     async (operation) => {
       for (let skip = 0; skip < 25; skip++) {
-        const clock = testClock();
+        const clock = createTestClock();
         const disk = createDisk(64 * MIB);
         let failure: unknown = null;
-        const store = await mustOpenStore(
+        const store = await openStoreOrThrow(
           disk.boot(),
           { segmentBytes: 4096 },
           {
@@ -258,7 +272,7 @@ describe('a full volume', () => {
         expect(acknowledged.size).toBeGreaterThan(9);
         disk.clearFaults();
         disk.crash();
-        const recovered = await mustOpenStore(disk.boot(), { segmentBytes: 4096 }, { clock });
+        const recovered = await openStoreOrThrow(disk.boot(), { segmentBytes: 4096 }, { clock });
         for (const n of acknowledged) expect(isStored(recovered, n)).toBe(true);
         await recovered.close();
       }

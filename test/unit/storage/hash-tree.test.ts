@@ -6,7 +6,7 @@ import type { MonotonicMs } from '../../../src/common/domain/instant.ts';
 import {
   isInTokenRange,
   getKeyPosition,
-  ringSize,
+  getRingSize,
   type ObjectKey,
   type TokenRange,
 } from '../../../src/common/domain/ring-position.ts';
@@ -14,11 +14,11 @@ import {
   addDigest,
   computeRegisterDigest,
   DIGEST_WORDS,
-  PAGE_BUCKETS,
+  BUCKETS_PER_PAGE,
   PAGE_COUNT,
 } from '../../../src/storage/index/hash-tree.ts';
 import { StoreState } from '../../../src/storage/store-state.ts';
-import { tokenRange, ballot, bodyId, keyAt, liveRecord, tombstone } from './store-fixture.ts';
+import { tokenRange, ballot, bodyId, buildKeyAt, buildLiveRecord, tombstone } from './store-fixture.ts';
 
 const NOW = 0 as MonotonicMs;
 const LOCATION = { recordAt: 100, recordBytes: 10, bodyAt: 200 };
@@ -32,7 +32,7 @@ interface AcceptedValue {
  * Generates ring positions that fall in the same hash tree leaf (bucket) or inner node (page), or at their boundaries.
  */
 const arbitraryPosition = (keyBits: number): fc.Arbitrary<number> => {
-  const size = ringSize(keyBits);
+  const size = getRingSize(keyBits);
   const positionsPerBucket = Math.max(1, size / 65_536);
   return fc.oneof(
     fc.nat(7),
@@ -45,7 +45,7 @@ const arbitraryPosition = (keyBits: number): fc.Arbitrary<number> => {
 };
 const arbitraryChange = (keyBits: number): fc.Arbitrary<{ key: ObjectKey; value: AcceptedValue | null }> =>
   fc.record({
-    key: fc.tuple(arbitraryPosition(keyBits), fc.nat(2)).map(([position, tail]) => keyAt(position, tail, keyBits)),
+    key: fc.tuple(arbitraryPosition(keyBits), fc.nat(2)).map(([position, tail]) => buildKeyAt(position, tail, keyBits)),
     value: fc.option(
       fc.record({
         accepted: fc.tuple(fc.integer({ min: 1, max: 4 }), fc.nat(3)).map(([hlc, n]) => ballot(hlc, 1, n + 1)),
@@ -73,7 +73,7 @@ function buildState(
       state.apply({ kind: 'release', keys: [key] }, LOCATION, 0, NOW);
       model.delete(key);
     } else {
-      const record = value.isObject ? liveRecord(value.accepted, bodyId(1), 5) : tombstone(value.accepted);
+      const record = value.isObject ? buildLiveRecord(value.accepted, bodyId(1), 5) : tombstone(value.accepted);
       state.apply(
         { kind: 'accept', key, name: `name ${key}`, ballot: value.accepted, bodyAt: 0, record },
         LOCATION,
@@ -83,7 +83,7 @@ function buildState(
       model.set(key, value);
     }
     state.apply(
-      { kind: 'promise', key: keyAt(3, 9, keyBits), name: 'promised only', ballot: ballot(9), staged: null },
+      { kind: 'promise', key: buildKeyAt(3, 9, keyBits), name: 'promised only', ballot: ballot(9), staged: null },
       LOCATION,
       0,
       NOW,
@@ -98,7 +98,7 @@ function computeExpectedDigests(
   { from, to }: TokenRange,
   page: number | null,
 ): Uint32Array {
-  const digests = new Uint32Array((page === null ? PAGE_COUNT : PAGE_BUCKETS) * DIGEST_WORDS);
+  const digests = new Uint32Array((page === null ? PAGE_COUNT : BUCKETS_PER_PAGE) * DIGEST_WORDS);
   for (const [key, { accepted }] of model) {
     const [keyPage, bucket] = [parseInt(key.slice(0, 2), 16), parseInt(key.slice(2, 4), 16)];
     if (!isInTokenRange(getKeyPosition(key, keyBits), from, to) || (page !== null && page !== keyPage)) continue;
@@ -148,7 +148,10 @@ describe('the hash tree', () => {
   test('has a zero digest for an empty range, and gives adjacent ranges the same digest as their union', () => {
     const { state } = buildState(
       48,
-      [1, 5, 2 ** 40].map((position) => ({ key: keyAt(position), value: { accepted: ballot(7), isObject: true } })),
+      [1, 5, 2 ** 40].map((position) => ({
+        key: buildKeyAt(position),
+        value: { accepted: ballot(7), isObject: true },
+      })),
     );
     expect(state.digests([tokenRange(10, 20)], null).every((word) => word === 0)).toBe(true);
     expect(state.digests([tokenRange(0, 4), tokenRange(4, 2 ** 41)], null)).toEqual(
@@ -159,13 +162,13 @@ describe('the hash tree', () => {
   test('depends on every field of the key and ballot', () => {
     const digests = new Set<string>();
     const cases: readonly (readonly [ObjectKey, Ballot])[] = [
-      [keyAt(1), ballot(1)],
-      [keyAt(2), ballot(1)],
-      [keyAt(1, 1), ballot(1)],
-      [keyAt(1), ballot(2)],
-      [keyAt(1), ballot(1 + 2 ** 32)],
-      [keyAt(1), ballot(1, 2)],
-      [keyAt(1), ballot(1, 1, 2)],
+      [buildKeyAt(1), ballot(1)],
+      [buildKeyAt(2), ballot(1)],
+      [buildKeyAt(1, 1), ballot(1)],
+      [buildKeyAt(1), ballot(2)],
+      [buildKeyAt(1), ballot(1 + 2 ** 32)],
+      [buildKeyAt(1), ballot(1, 2)],
+      [buildKeyAt(1), ballot(1, 1, 2)],
     ];
     for (const [key, accepted] of cases) digests.add(String(computeRegisterDigest(key, accepted)));
     expect(digests.size).toBe(cases.length);

@@ -6,14 +6,14 @@ import { findOverlappingBuckets, BUCKET_COUNT, findContainedBuckets } from '../.
 import { BODY_IN_FILE } from '../../../src/storage/log/log-format.ts';
 import { NOTHING_ACCEPTED, type AcceptedEntry, type IndexEntry } from '../../../src/storage/index/entry-format.ts';
 import { KeyIndex } from '../../../src/storage/index/key-index.ts';
-import { tokenRange, ballot, bodyId, keyAt } from './store-fixture.ts';
+import { tokenRange, ballot, bodyId, buildKeyAt } from './store-fixture.ts';
 
 const FULL_SPAN = { first: 0, last: 2 ** 48 - 1 };
 
 /** Generates keys from only a few hash buckets and hash prefixes, so that collisions are frequent. */
 const arbitraryKey = fc
   .tuple(fc.nat(2), fc.nat(2), fc.nat(9))
-  .map(([bucket, head, tail]) => keyAt(bucket * 2 ** 32 + head, tail));
+  .map(([bucket, head, tail]) => buildKeyAt(bucket * 2 ** 32 + head, tail));
 /** Typical entries, which use the compact format. */
 const compactEntry: fc.Arbitrary<AcceptedEntry> = fc.integer({ min: 1, max: 2 ** 37 }).map((n) => ({
   accepted: ballot(n),
@@ -69,7 +69,7 @@ describe('the key index', () => {
             index.setAccepted(change.key, change.entry);
             model.set(change.key, { ...change.entry, promised: change.entry.accepted });
           } else if (change.kind === 'body') {
-            index.setBodyAt(change.key, change.bodyAt);
+            index.setBodyPosition(change.key, change.bodyAt);
             if (model.has(change.key)) model.set(change.key, { ...before, bodyAt: change.bodyAt });
           } else {
             index.remove(change.key);
@@ -94,7 +94,7 @@ describe('the key index', () => {
   test('uses under 70 bytes per key with 100 keys per bucket, even after overwrites', () => {
     const index = new KeyIndex();
     const count = 10_000;
-    const makeKey = (n: number): ObjectKey => keyAt((n % 100) * 2 ** 32 + n, n);
+    const makeKey = (n: number): ObjectKey => buildKeyAt((n % 100) * 2 ** 32 + n, n);
     for (let n = 0; n < 2 * count; n++) {
       index.setPromised(makeKey(n % count), ballot(n + 1));
       const accepted = ballot(n + 1);
@@ -132,8 +132,8 @@ describe('the key index', () => {
 
   test('frees the pages of empty buckets', () => {
     const index = new KeyIndex();
-    for (let n = 0; n < 100; n++) index.setPromised(keyAt(n), ballot(1));
-    for (let n = 0; n < 100; n++) index.remove(keyAt(n));
+    for (let n = 0; n < 100; n++) index.setPromised(buildKeyAt(n), ballot(1));
+    for (let n = 0; n < 100; n++) index.remove(buildKeyAt(n));
     expect([index.allocatedBytes, index.registers]).toEqual([0, 0]);
   });
 });

@@ -6,18 +6,18 @@
 import { describe, expect, test } from '@jest/globals';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import { ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
-import { testClock, testRandom } from './test-disk.ts';
+import { ballot, bodyId, buildKeyAt, buildLiveRecord, openStoreOrThrow } from './store-fixture.ts';
+import { createTestClock, createTestRandom } from './test-disk.ts';
 
-const KEYS = [1, 2, 3, 4, 5, 6].map((n) => keyAt(n * 1000));
+const KEYS = [1, 2, 3, 4, 5, 6].map((n) => buildKeyAt(n * 1000));
 const SMALL_STORE_OPTIONS = { segmentBytes: 4096, recordCacheBytes: 0, bodyCacheBytes: 0 };
 const NO_LATENCY = { minMs: 0, maxMs: 0 };
 
 function createDisk(seed: string, onOperation: (count: number) => void): SimDisk {
   return new SimDisk(
     {
-      clock: testClock(),
-      random: testRandom(seed),
+      clock: createTestClock(),
+      random: createTestRandom(seed),
       onOperation: (_operation, count) => {
         onOperation(count);
       },
@@ -30,14 +30,14 @@ function createDisk(seed: string, onOperation: (count: number) => void): SimDisk
 async function writeObjects(store: LocalStore): Promise<void> {
   for (const [i, key] of KEYS.entries()) {
     await store.promise(key, 'n', ballot(i + 1), { bodyId: bodyId(i), bytes: Buffer.alloc(1000, i) });
-    await store.accept(key, 'n', ballot(i + 1), liveRecord(ballot(i + 1), bodyId(i), 1000));
+    await store.accept(key, 'n', ballot(i + 1), buildLiveRecord(ballot(i + 1), bodyId(i), 1000));
   }
 }
 
 /** Returns the recovered log position and each key's promised and accepted Paxos ballots. */
 const readState = (store: LocalStore): readonly number[] => [
   store.recoveredPosition,
-  ...KEYS.flatMap((key) => [store.head(key)?.promised.hlc ?? 0, store.head(key)?.accepted.hlc ?? 0]),
+  ...KEYS.flatMap((key) => [store.getSummary(key)?.promised.hlc ?? 0, store.getSummary(key)?.accepted.hlc ?? 0]),
 ];
 
 describe('after a process kill', () => {
@@ -46,14 +46,14 @@ describe('after a process kill', () => {
     const baseline = createDisk('baseline', (count) => {
       operations = count;
     });
-    await writeObjects(await mustOpenStore(baseline.boot(), SMALL_STORE_OPTIONS));
+    await writeObjects(await openStoreOrThrow(baseline.boot(), SMALL_STORE_OPTIONS));
     expect(operations).toBeGreaterThan(30);
     for (let faultAt = 1; faultAt <= operations; faultAt++) {
       const disk: SimDisk = createDisk(`${fault} ${faultAt}`, (count) => {
         if (count === faultAt && fault === 'killed') disk.kill();
         if (count === faultAt && fault === 'sync failed') disk.failNext('sync', 'EIO');
       });
-      const workload = mustOpenStore(disk.boot(), SMALL_STORE_OPTIONS)
+      const workload = openStoreOrThrow(disk.boot(), SMALL_STORE_OPTIONS)
         .then(writeObjects)
         .catch(() => undefined);
       const flushMicrotasks = async (): Promise<void> => {
@@ -61,9 +61,9 @@ describe('after a process kill', () => {
       };
       await Promise.race([workload, flushMicrotasks()]);
       disk.kill();
-      const recovered = readState(await mustOpenStore(disk.boot(), SMALL_STORE_OPTIONS));
+      const recovered = readState(await openStoreOrThrow(disk.boot(), SMALL_STORE_OPTIONS));
       disk.crash();
-      const afterPowerLoss = readState(await mustOpenStore(disk.boot(), SMALL_STORE_OPTIONS));
+      const afterPowerLoss = readState(await openStoreOrThrow(disk.boot(), SMALL_STORE_OPTIONS));
       for (const [i, value] of recovered.entries())
         expect({ faultAt, i, isKept: (afterPowerLoss[i] ?? 0) >= value }).toEqual({
           faultAt,

@@ -12,47 +12,52 @@ import {
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
+  buildKeyAt,
+  buildLiveRecord,
   node,
-  mustOpenStore,
+  openStoreOrThrow,
   openStore,
   tombstone,
 } from './store-fixture.ts';
-import { testClock, testRandom, testSimDisk } from './test-disk.ts';
+import { createTestClock, createTestRandom, createTestDisk } from './test-disk.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 
-const key = keyAt(0x123456789abc, 7);
+const key = buildKeyAt(0x123456789abc, 7);
 const body = Buffer.from('the body of an object');
 
 async function put(store: LocalStore, targetKey = key, n = 1, bytes = body): Promise<void> {
   await store.promise(targetKey, `name ${n}`, ballot(n), { bodyId: bodyId(n), bytes });
-  await store.accept(targetKey, `name ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), bytes.length));
+  await store.accept(targetKey, `name ${n}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), bytes.length));
 }
 
 /** Closes the store cleanly and reopens it on the same disk. */
 async function restart(store: LocalStore, disk: SimDisk): Promise<LocalStore> {
   await store.close();
-  return mustOpenStore(disk.boot());
+  return openStoreOrThrow(disk.boot());
 }
 
 let disk: SimDisk;
 
 beforeEach(() => {
-  disk = testSimDisk('1');
+  disk = createTestDisk('1');
 });
 
 describe('registers', () => {
   test('an unknown key has no index entry', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot());
-    expect(store.head(key)).toBeNull();
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
+    expect(store.getSummary(key)).toBeNull();
     expect(store.watermark(key)).toEqual(ZERO_BALLOT);
   });
 
   test('a change is visible before it is durable', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot());
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
     const done = store.promise(key, 'n', ballot(5), { bodyId: bodyId(1), bytes: body });
-    expect(store.head(key)).toMatchObject({ promised: ballot(5), accepted: ZERO_BALLOT, kind: 'none', bodyId: null });
+    expect(store.getSummary(key)).toMatchObject({
+      promised: ballot(5),
+      accepted: ZERO_BALLOT,
+      kind: 'none',
+      bodyId: null,
+    });
     expect(store.hasBody(key, bodyId(1))).toBe(true);
     expect(store.durablePosition()).toBe(0);
     await done;
@@ -60,11 +65,11 @@ describe('registers', () => {
   });
 
   test('an accepted record is readable before and after a restart', async () => {
-    let store = await mustOpenStore(disk.boot());
+    let store = await openStoreOrThrow(disk.boot());
     await put(store);
     for (const isRestarted of [false, true]) {
       if (isRestarted) store = await restart(store, disk);
-      const indexEntry = store.head(key);
+      const indexEntry = store.getSummary(key);
       expect(indexEntry).toMatchObject({
         promised: ballot(1),
         accepted: ballot(1),
@@ -74,7 +79,7 @@ describe('registers', () => {
       });
       expect(indexEntry === null ? null : await store.load(key, indexEntry)).toEqual({
         name: 'name 1',
-        record: liveRecord(ballot(1), bodyId(1), body.length),
+        record: buildLiveRecord(ballot(1), bodyId(1), body.length),
       });
       expect(await store.readBody(key, bodyId(1), 4, 4)).toEqual({ bytes: Buffer.from('body'), size: body.length });
       expect(await store.readBody(key, bodyId(1), 0, 1000)).toEqual({ bytes: body, size: body.length });
@@ -83,62 +88,62 @@ describe('registers', () => {
   });
 
   test('reads from disk when caching is disabled', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), { recordCacheBytes: 0, bodyCacheBytes: 0 });
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), { recordCacheBytes: 0, bodyCacheBytes: 0 });
     await put(store);
-    const indexEntry = store.head(key);
+    const indexEntry = store.getSummary(key);
     expect(indexEntry === null ? null : (await store.load(key, indexEntry))?.name).toBe('name 1');
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
   test('stores an empty body', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), { bodyCacheBytes: 0 });
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), { bodyCacheBytes: 0 });
     await put(store, key, 1, Buffer.alloc(0));
     expect(store.hasBody(key, bodyId(1))).toBe(true);
     expect(await store.readBody(key, bodyId(1), 0, 10)).toEqual({ bytes: Buffer.alloc(0), size: 0 });
   });
 
   test('a tombstone replaces an object and drops its body', async () => {
-    let store = await mustOpenStore(disk.boot());
+    let store = await openStoreOrThrow(disk.boot());
     await put(store);
     await store.promise(key, 'name 1', ballot(2), null);
     await store.accept(key, 'name 1', ballot(2), tombstone(ballot(2)));
     store = await restart(store, disk);
-    expect(store.head(key)).toMatchObject({ kind: 'tombstone', accepted: ballot(2), bodyId: null, size: 0 });
+    expect(store.getSummary(key)).toMatchObject({ kind: 'tombstone', accepted: ballot(2), bodyId: null, size: 0 });
     expect(store.hasBody(key, bodyId(1))).toBe(false);
     expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
     expect(store.totals()).toMatchObject({ registers: 1, objects: 0, bodyBytes: 0 });
   });
 
   test('accepting a record again at a higher ballot keeps its body', async () => {
-    let store = await mustOpenStore(disk.boot());
+    let store = await openStoreOrThrow(disk.boot());
     await put(store);
-    await store.accept(key, 'name 1', ballot(8), liveRecord(ballot(1), bodyId(1), body.length));
+    await store.accept(key, 'name 1', ballot(8), buildLiveRecord(ballot(1), bodyId(1), body.length));
     store = await restart(store, disk);
-    expect(store.head(key)).toMatchObject({ accepted: ballot(8) });
+    expect(store.getSummary(key)).toMatchObject({ accepted: ballot(8) });
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
   test('a record accepted without its body reports the body as missing until it is staged', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot());
-    await store.accept(key, 'n', ballot(1), liveRecord(ballot(1), bodyId(1), body.length));
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
+    await store.accept(key, 'n', ballot(1), buildLiveRecord(ballot(1), bodyId(1), body.length));
     expect(store.hasBody(key, bodyId(1))).toBe(false);
     await store.stage(key, bodyId(1), body);
     expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
   });
 
   test('the promised ballot never decreases', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot());
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
     await store.promise(key, 'n', ballot(5), null);
     await store.promise(key, 'n', ballot(3), null);
-    expect(store.head(key)?.promised).toEqual(ballot(5));
+    expect(store.getSummary(key)?.promised).toEqual(ballot(5));
   });
 
   test('staged (uncommitted) bodies survive a restart and expire after their TTL', async () => {
-    const clock = testClock();
-    let store = await mustOpenStore(disk.boot());
+    const clock = createTestClock();
+    let store = await openStoreOrThrow(disk.boot());
     await store.stage(key, bodyId(1), body);
     await store.close();
-    store = await mustOpenStore(disk.boot(), {}, { clock });
+    store = await openStoreOrThrow(disk.boot(), {}, { clock });
     clock.advance(STAGING_TTL_MS - 1);
     expect(store.hasBody(key, bodyId(1))).toBe(true);
     clock.advance(1);
@@ -146,40 +151,40 @@ describe('registers', () => {
   });
 
   test('evicts the oldest staged bodies above the limit', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), { stagedBodiesMax: 2 });
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), { stagedBodiesMax: 2 });
     for (const n of [1, 2, 3]) await store.stage(key, bodyId(n), body);
     expect([1, 2, 3].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, true, true]);
   });
 
   test('`whenDurable` waits only for changes to its own key', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot());
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
     const order: string[] = [];
     const done = store.promise(key, 'n', ballot(1), null).then(() => order.push('durable'));
     const durable = store.whenDurable(key).then(() => order.push('durable'));
-    await store.whenDurable(keyAt(1));
+    await store.whenDurable(buildKeyAt(1));
     order.push('other');
-    await Promise.all([done, durable, store.flushed()]);
+    await Promise.all([done, durable, store.waitForFlush()]);
     expect(order).toEqual(['other', 'durable', 'durable']);
   });
 
   test('rejects an unencodable change without side effects', async () => {
-    let store = await mustOpenStore(disk.boot());
+    let store = await openStoreOrThrow(disk.boot());
     const first = store.promise(key, 'n', ballot(1), null);
     await expect(store.promise(key, 'x'.repeat(2000), ballot(2), null)).rejects.toThrow(RangeError);
     await expect(store.promise(key, 'n', ballot(2, 2 ** 40), null)).rejects.toThrow(RangeError);
     await expect(store.stage(key, 'not hex' as never, body)).rejects.toThrow(RangeError);
     await first;
     store = await restart(store, disk);
-    expect(store.head(key)?.promised).toEqual(ballot(1));
+    expect(store.getSummary(key)?.promised).toEqual(ballot(1));
   });
 
   test('rejects writes that exceed the log batch limit with DHT_ERR_OVERLOADED, without side effects', async () => {
-    let store = await mustOpenStore(disk.boot());
+    let store = await openStoreOrThrow(disk.boot());
     const bytes = Buffer.alloc(MAX_INLINE_BODY_BYTES);
     const count = MAX_LOG_BATCH_BYTES / MAX_INLINE_BODY_BYTES + 10;
     const outcomes = await Promise.allSettled(
       Array.from({ length: count }, (_, i) =>
-        store.promise(keyAt(i + 1), 'n', ballot(1), { bodyId: bodyId(i + 1), bytes }),
+        store.promise(buildKeyAt(i + 1), 'n', ballot(1), { bodyId: bodyId(i + 1), bytes }),
       ),
     );
     const rejected = outcomes.flatMap((outcome, i) =>
@@ -188,40 +193,40 @@ describe('registers', () => {
     expect(rejected.length).toBeGreaterThan(9);
     expect(rejected.length).toBeLessThan(20);
     for (const { reason } of rejected) expect(reason).toMatchObject({ name: 'DhtError', code: 'DHT_ERR_OVERLOADED' });
-    await store.promise(keyAt(5000), 'n', ballot(1), { bodyId: bodyId(5000), bytes });
+    await store.promise(buildKeyAt(5000), 'n', ballot(1), { bodyId: bodyId(5000), bytes });
     store = await restart(store, disk);
-    for (const { i } of rejected) expect(store.head(keyAt(i + 1))).toBe(null);
-    expect(store.head(keyAt(5000))?.promised).toEqual(ballot(1));
+    for (const { i } of rejected) expect(store.getSummary(buildKeyAt(i + 1))).toBe(null);
+    expect(store.getSummary(buildKeyAt(5000))?.promised).toEqual(ballot(1));
   });
 
   test('purges only matching tombstones and persists the highest purged ballot as the watermark', async () => {
-    let store = await mustOpenStore(disk.boot());
+    let store = await openStoreOrThrow(disk.boot());
     for (const [i, record] of [tombstone(ballot(1)), tombstone(ballot(2)), tombstone(ballot(3))].entries()) {
-      await store.accept(keyAt(i * 2 ** 32), `n${i}`, record.version, record);
+      await store.accept(buildKeyAt(i * 2 ** 32), `n${i}`, record.version, record);
     }
-    await store.promise(keyAt(2 ** 32), 'n1', ballot(9), null);
-    await put(store, keyAt(3 * 2 ** 32), 4);
+    await store.promise(buildKeyAt(2 ** 32), 'n1', ballot(9), null);
+    await put(store, buildKeyAt(3 * 2 ** 32), 4);
     expect(store.totals()).toMatchObject({ registers: 4, objects: 1, tombstones: 3 });
     const purgedCount = await store.purgeTombstones([
-      { key: keyAt(0), ballot: ballot(1) },
-      { key: keyAt(2 ** 32), ballot: ballot(2) },
-      { key: keyAt(2 * 2 ** 32), ballot: ballot(2) },
-      { key: keyAt(3 * 2 ** 32), ballot: ballot(4) },
-      { key: keyAt(4 * 2 ** 32), ballot: ballot(5) },
+      { key: buildKeyAt(0), ballot: ballot(1) },
+      { key: buildKeyAt(2 ** 32), ballot: ballot(2) },
+      { key: buildKeyAt(2 * 2 ** 32), ballot: ballot(2) },
+      { key: buildKeyAt(3 * 2 ** 32), ballot: ballot(4) },
+      { key: buildKeyAt(4 * 2 ** 32), ballot: ballot(5) },
     ]);
     expect(purgedCount).toBe(1);
     for (const _ of [1, 2]) {
-      expect([0, 1, 2, 3].map((i) => store.head(keyAt(i * 2 ** 32))?.kind)).toEqual([
+      expect([0, 1, 2, 3].map((i) => store.getSummary(buildKeyAt(i * 2 ** 32))?.kind)).toEqual([
         undefined,
         'tombstone',
         'tombstone',
         'object',
       ]);
       expect([
-        store.watermark(keyAt(0)),
-        store.watermark(keyAt(7)),
-        store.watermark(keyAt(2 ** 32)),
-        store.watermark(keyAt(4 * 2 ** 32)),
+        store.watermark(buildKeyAt(0)),
+        store.watermark(buildKeyAt(7)),
+        store.watermark(buildKeyAt(2 ** 32)),
+        store.watermark(buildKeyAt(4 * 2 ** 32)),
       ]).toEqual([ballot(1), ballot(1), ZERO_BALLOT, ZERO_BALLOT]);
       expect(store.totals()).toMatchObject({ registers: 3, objects: 1, tombstones: 2 });
       expect(store.scanNames('n0', null, 1).entries).toEqual([]);
@@ -230,28 +235,31 @@ describe('registers', () => {
   });
 
   test('scans tombstones in pages', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot());
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
     for (const i of [0, 1, 2, 3, 4, 5]) {
-      if (i % 3 === 1) await store.accept(keyAt(i), `n${i}`, ballot(i), tombstone(ballot(i)));
-      else await put(store, keyAt(i), i + 1);
+      if (i % 3 === 1) await store.accept(buildKeyAt(i), `n${i}`, ballot(i), tombstone(ballot(i)));
+      else await put(store, buildKeyAt(i), i + 1);
     }
     const first = store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), null, 4);
-    expect(first).toEqual({ entries: [{ key: keyAt(1), accepted: ballot(1), version: ballot(1) }], next: keyAt(3) });
+    expect(first).toEqual({
+      entries: [{ key: buildKeyAt(1), accepted: ballot(1), version: ballot(1) }],
+      next: buildKeyAt(3),
+    });
     const second = store.scanTombstones(tokenRange(0xffffffffffff, 0xffffffffffff), first.next, 4);
-    expect(second).toEqual({ entries: [{ key: keyAt(4), accepted: ballot(4), version: ballot(4) }], next: null });
+    expect(second).toEqual({ entries: [{ key: buildKeyAt(4), accepted: ballot(4), version: ballot(4) }], next: null });
   });
 
   test('drops a key only if its accepted ballot is unchanged', async () => {
-    let store = await mustOpenStore(disk.boot());
-    await put(store, keyAt(1), 1);
-    await put(store, keyAt(2), 2);
-    await store.release([
-      { key: keyAt(1), accepted: ballot(1) },
-      { key: keyAt(2), accepted: ballot(1) },
+    let store = await openStoreOrThrow(disk.boot());
+    await put(store, buildKeyAt(1), 1);
+    await put(store, buildKeyAt(2), 2);
+    await store.dropRegisters([
+      { key: buildKeyAt(1), accepted: ballot(1) },
+      { key: buildKeyAt(2), accepted: ballot(1) },
     ]);
     store = await restart(store, disk);
-    expect(store.head(keyAt(1))).toBeNull();
-    expect(store.head(keyAt(2))).not.toBeNull();
+    expect(store.getSummary(buildKeyAt(1))).toBeNull();
+    expect(store.getSummary(buildKeyAt(2))).not.toBeNull();
   });
 });
 
@@ -259,11 +267,11 @@ describe('token ranges', () => {
   const positions = [0, 1, 0x0000ffffffff, 0x000100000000, 0x800000000000, 0xffffffffffff];
 
   test('scans clockwise in pages and wraps around 0', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot());
-    for (const position of positions) await store.promise(keyAt(position), 'n', ballot(1), null);
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
+    for (const position of positions) await store.promise(buildKeyAt(position), 'n', ballot(1), null);
     const scanPositions = (from: number, to: number, limit: number): number[] => {
       const result: number[] = [];
-      for (let after = null as ReturnType<typeof keyAt> | null, isLast = false; !isLast;) {
+      for (let after = null as ReturnType<typeof buildKeyAt> | null, isLast = false; !isLast;) {
         const page = store.scan(tokenRange(from, to), after, limit);
         result.push(...page.entries.map((entry) => parseInt(entry.key.slice(0, 12), 16)));
         after = page.entries.at(-1)?.key ?? after;
@@ -283,52 +291,59 @@ describe('token ranges', () => {
   });
 
   test('scans keys at the same position in hash order', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot(), { keyBits: 8 });
-    const keys = Array.from({ length: 50 }, (_, i) => keyAt(200, (i * 7919) % 1000, 8));
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), { keyBits: 8 });
+    const keys = Array.from({ length: 50 }, (_, i) => buildKeyAt(200, (i * 7919) % 1000, 8));
     for (const scannedKey of keys) await store.promise(scannedKey, 'n', ballot(1), null);
     expect(store.scan(tokenRange(199, 200), null, 100).entries.map((entry) => entry.key)).toEqual(keys.toSorted());
     expect(store.scan(tokenRange(200, 199), null, 100).entries).toEqual([]);
   });
 
   test('raising the watermark of a token range affects every hash bucket that the range overlaps', async () => {
-    let store = await mustOpenStore(disk.boot());
+    let store = await openStoreOrThrow(disk.boot());
     await store.raiseWatermark(tokenRange(0x0001ffffffff, 0x000300000000), ballot(9));
     await store.raiseWatermark(tokenRange(0x0001ffffffff, 0x000300000000), ballot(4));
     store = await restart(store, disk);
-    const watermarks = [0x0001, 0x0002, 0x0003, 0x0004].map((bucket) => store.watermark(keyAt(bucket * 2 ** 32)).hlc);
+    const watermarks = [0x0001, 0x0002, 0x0003, 0x0004].map(
+      (bucket) => store.watermark(buildKeyAt(bucket * 2 ** 32)).hlc,
+    );
     expect(watermarks).toEqual([0, 9, 9, 0]);
     expect(store.getRangeWatermark(tokenRange(0x0003ffffffff, 0x0001ffffffff))).toEqual(ZERO_BALLOT);
     expect(store.getRangeWatermark(tokenRange(0x000300000000, 0x000300000001))).toEqual(ballot(9));
   });
 
   test('adopting a cluster layout drops the keys and watermarks of discarded ranges, but not the bodies', async () => {
-    let store = await mustOpenStore(disk.boot());
-    const inside = keyAt(0x0002_0000_0005);
-    const outside = keyAt(0x0003_8000_0000);
+    let store = await openStoreOrThrow(disk.boot());
+    const inside = buildKeyAt(0x0002_0000_0005);
+    const outside = buildKeyAt(0x0003_8000_0000);
     await put(store, inside, 1);
     await put(store, outside, 2);
     await store.raiseWatermark(tokenRange(0, 0), ballot(7));
-    await store.saveSlot({ promised: ballot(3), accepted: { ballot: ballot(3), value: makeSingleNodeLayout(2) } });
+    await store.saveLayoutPaxosState({
+      promised: ballot(3),
+      accepted: { ballot: ballot(3), value: makeSingleNodeLayout(2) },
+    });
     await store.adoptLayout(makeSingleNodeLayout(1), [
       tokenRange(0x0001ffffffff, 0x00020fffffff),
       tokenRange(0x00020fffffff, 0x00037fffffff),
     ]);
     store = await restart(store, disk);
-    expect(store.head(inside)).toBeNull();
-    expect(store.head(outside)).not.toBeNull();
-    expect([0x0001, 0x0002, 0x0003].map((bucket) => store.watermark(keyAt(bucket * 2 ** 32)).hlc)).toEqual([7, 0, 7]);
+    expect(store.getSummary(inside)).toBeNull();
+    expect(store.getSummary(outside)).not.toBeNull();
+    expect([0x0001, 0x0002, 0x0003].map((bucket) => store.watermark(buildKeyAt(bucket * 2 ** 32)).hlc)).toEqual([
+      7, 0, 7,
+    ]);
     expect((await store.readBody(inside, bodyId(1), 0, 100))?.bytes).toEqual(body);
     expect(store.layout()).toEqual(makeSingleNodeLayout(1));
-    expect(store.slot()).toEqual({ promised: ZERO_BALLOT, accepted: null });
+    expect(store.getLayoutSlot()).toEqual({ promised: ZERO_BALLOT, accepted: null });
   });
 });
 
 describe('node state', () => {
   test('survives a restart, which increments the boot number', async () => {
-    const storeBeforeRestart = await mustOpenStore(disk.boot());
+    const storeBeforeRestart = await openStoreOrThrow(disk.boot());
     await storeBeforeRestart.savePromisedBootstrapNode(node(4));
     await storeBeforeRestart.adoptLayout(makeSingleNodeLayout(1), []);
-    await storeBeforeRestart.saveSlot({
+    await storeBeforeRestart.saveLayoutPaxosState({
       promised: ballot(5),
       accepted: { ballot: ballot(5), value: makeSingleNodeLayout(2) },
     });
@@ -339,7 +354,7 @@ describe('node state', () => {
     const store = await restart(storeBeforeRestart, disk);
     expect(store.promisedBootstrapNode()).toBe(node(4));
     expect(store.layout()).toEqual(makeSingleNodeLayout(1));
-    expect(store.slot()).toEqual({
+    expect(store.getLayoutSlot()).toEqual({
       promised: ballot(5),
       accepted: { ballot: ballot(5), value: makeSingleNodeLayout(2) },
     });
@@ -351,7 +366,7 @@ describe('node state', () => {
   });
 
   test('abandonLayout clears the layout only for a matching cluster ID', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot());
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
     await store.adoptLayout(makeSingleNodeLayout(1), []);
     await store.abandonLayout(node(8) as string as ClusterId);
     expect(store.layout()).not.toBeNull();
@@ -363,7 +378,7 @@ describe('node state', () => {
 describe('opening a store', () => {
   test('rejects a directory that is in use or has a different node name or number of key bits', async () => {
     const diskHandle = disk.boot();
-    const store = await mustOpenStore(diskHandle);
+    const store = await openStoreOrThrow(diskHandle);
     expect(await openStore(diskHandle)).toEqual({ kind: 'in-use' });
     await store.close();
     expect(await openStore(diskHandle, { name: 'other:1' })).toEqual({
@@ -380,14 +395,16 @@ describe('opening a store', () => {
   });
 
   test('a wiped disk gets a new node ID', async () => {
-    const store = await mustOpenStore(disk.boot());
+    const store = await openStoreOrThrow(disk.boot());
     await store.close();
     disk.wipe();
-    expect((await mustOpenStore(disk.boot(), {}, { random: testRandom('other') })).nodeId).not.toBe(store.nodeId);
+    expect((await openStoreOrThrow(disk.boot(), {}, { random: createTestRandom('other') })).nodeId).not.toBe(
+      store.nodeId,
+    );
   });
 
   test('fails if the identity file is missing but the log exists', async () => {
-    const store = await mustOpenStore(disk.boot());
+    const store = await openStoreOrThrow(disk.boot());
     await put(store);
     await store.close();
     const diskHandle = disk.boot();
@@ -398,12 +415,12 @@ describe('opening a store', () => {
   test.each(['immediately', 'after another restart'])(
     'fails if the log is missing but the identity file exists: %s',
     async (when) => {
-      const disk = testSimDisk('1');
-      let store = await mustOpenStore(disk.boot());
+      const disk = createTestDisk('1');
+      let store = await openStoreOrThrow(disk.boot());
       await put(store);
       await store.close();
       if (when === 'after another restart') {
-        store = await mustOpenStore(disk.boot());
+        store = await openStoreOrThrow(disk.boot());
         await store.close();
       }
       const diskHandle = disk.boot();
@@ -419,7 +436,7 @@ describe('opening a store', () => {
   );
 
   test('accepts an identity file from an older release and sets its `hasLog` flag', async () => {
-    const store = await mustOpenStore(disk.boot());
+    const store = await openStoreOrThrow(disk.boot());
     await put(store);
     await store.close();
     const diskHandle = disk.boot();
@@ -427,8 +444,8 @@ describe('opening a store', () => {
     if (result.kind !== 'identity') throw new Error(result.kind);
     expect(result.identity.hasLog).toBe(true);
     await writeIdentity(diskHandle, DIRECTORY, { ...result.identity, hasLog: false });
-    const reopened = await mustOpenStore(disk.boot());
-    expect(reopened.head(key)?.kind).toBe('object');
+    const reopened = await openStoreOrThrow(disk.boot());
+    expect(reopened.getSummary(key)?.kind).toBe('object');
     await reopened.close();
     expect(await readIdentity(disk.boot(), DIRECTORY)).toMatchObject({
       identity: { hasLog: true, nodeId: store.nodeId },
@@ -439,10 +456,10 @@ describe('opening a store', () => {
     'each empty disk gets a distinct node ID unless `reuseIdAfterWipe` is set (set: %j)',
     async (reusesId) => {
       const ids = [1, 2].map(async (disk) => {
-        const store = await mustOpenStore(
-          testSimDisk('1').boot(),
+        const store = await openStoreOrThrow(
+          createTestDisk('1').boot(),
           { reuseIdAfterWipe: reusesId },
-          { random: testRandom(`${disk}`) },
+          { random: createTestRandom(`${disk}`) },
         );
         await store.close();
         return store.nodeId;
@@ -452,9 +469,9 @@ describe('opening a store', () => {
   );
 
   test('reopens a store that was closed before its first write', async () => {
-    const store = await mustOpenStore(disk.boot());
+    const store = await openStoreOrThrow(disk.boot());
     await store.close();
-    const reopened = await mustOpenStore(disk.boot());
+    const reopened = await openStoreOrThrow(disk.boot());
     expect(reopened.nodeId).toBe(store.nodeId);
     await put(reopened);
     await reopened.close();
@@ -462,8 +479,8 @@ describe('opening a store', () => {
   });
 
   test('reports a missing segment as corruption', async () => {
-    const store = await mustOpenStore(disk.boot(), { segmentBytes: 200 });
-    for (const n of [1, 2, 3]) await put(store, keyAt(n), n);
+    const store = await openStoreOrThrow(disk.boot(), { segmentBytes: 200 });
+    for (const n of [1, 2, 3]) await put(store, buildKeyAt(n), n);
     await store.close();
     const diskHandle = disk.boot();
     await diskHandle.remove(`${DIRECTORY}/log/000002.seg`);
@@ -472,7 +489,7 @@ describe('opening a store', () => {
 
   test('rejects a directory in a newer format', async () => {
     const diskHandle = disk.boot();
-    await (await mustOpenStore(diskHandle)).close();
+    await (await openStoreOrThrow(diskHandle)).close();
     const file = await diskHandle.open(`${DIRECTORY}/node.json`, 'update');
     await file.write(0, [Buffer.from('{"format":3}\n')]);
     await file.truncate(13);
@@ -486,21 +503,21 @@ describe('disk failure', () => {
     'a failed log write (%s) is reported once and rejects all pending and later changes',
     async (code) => {
       const failures: unknown[] = [];
-      const disk = testSimDisk('1');
-      const store = await mustOpenStore(disk.boot(), {}, { onFailure: (error) => failures.push(error) });
+      const disk = createTestDisk('1');
+      const store = await openStoreOrThrow(disk.boot(), {}, { onFailure: (error) => failures.push(error) });
       await put(store);
       disk.failNext(code === 'EIO' ? 'sync' : 'write', code, 0, '.seg');
       const position = store.durablePosition();
       const first = store.promise(key, 'n', ballot(2), null);
-      const second = store.promise(keyAt(1), 'n', ballot(2), null);
+      const second = store.promise(buildKeyAt(1), 'n', ballot(2), null);
       await expect(first).rejects.toThrow('failed to persist a write');
       await expect(second).rejects.toThrow('failed to persist a write');
-      await expect(store.promise(keyAt(2), 'n', ballot(2), null)).rejects.toThrow('failed to persist a write');
+      await expect(store.promise(buildKeyAt(2), 'n', ballot(2), null)).rejects.toThrow('failed to persist a write');
       await expect(store.whenDurable(key)).rejects.toThrow('failed to persist a write');
-      await expect(store.flushed()).rejects.toThrow('failed to persist a write');
+      await expect(store.waitForFlush()).rejects.toThrow('failed to persist a write');
       expect(failures).toMatchObject([{ code }]);
       expect(store.durablePosition()).toBe(position);
-      expect(store.head(keyAt(2))).toBeNull();
+      expect(store.getSummary(buildKeyAt(2))).toBeNull();
     },
   );
 });

@@ -1,13 +1,13 @@
-/** A caller that waits for the end of a log batch (`atBoundary`) must not depend on another caller to commit it. */
+/** A caller that waits for the end of a log batch (`runAtBatchBoundary`) must not depend on another caller to commit it. */
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
 import { WriteAheadLog } from '../../../src/storage/log/write-ahead-log.ts';
 import { LogSegments } from '../../../src/storage/log/log-segments.ts';
-import { DIRECTORY, ballot, keyAt, node } from './store-fixture.ts';
-import { testSimDisk } from './test-disk.ts';
+import { DIRECTORY, ballot, buildKeyAt, node } from './store-fixture.ts';
+import { createTestDisk } from './test-disk.ts';
 
 test('atBoundary commits the open batch if it contains uncommitted records', async () => {
-  const disk = testSimDisk('boundary').boot();
+  const disk = createTestDisk('boundary').boot();
   await disk.makeDirectory(DIRECTORY);
   const log = new WriteAheadLog(
     {
@@ -24,9 +24,9 @@ test('atBoundary commits the open batch if it contains uncommitted records', asy
     new LogSegments([]),
     { position: 0, sequence: 1, fileBytes: 0 },
   );
-  log.append({ kind: 'promise', key: keyAt(1), name: 'n', ballot: ballot(1), staged: null }, null, 'none');
+  log.append({ kind: 'promise', key: buildKeyAt(1), name: 'n', ballot: ballot(1), staged: null }, null, 'none');
   let position: number | null = null;
-  log.atBoundary((boundary) => {
+  log.runAtBatchBoundary((boundary) => {
     position = boundary?.position ?? null;
   });
   for (let tick = 0; tick < 50; tick++) await nextTick();

@@ -4,8 +4,8 @@ import { MAX_NAME_BYTES } from '../../../src/common/domain/limits.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import { computeObjectKey } from '../../../src/common/domain/hasher.ts';
 import { NameIndex, type NamedKey } from '../../../src/storage/index/name-index.ts';
-import { ballot, bodyId, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
-import { testClock, testSimDisk } from './test-disk.ts';
+import { ballot, bodyId, buildKeyAt, buildLiveRecord, openStoreOrThrow, tombstone } from './store-fixture.ts';
+import { createTestClock, createTestDisk } from './test-disk.ts';
 
 const hashName = (name: string): ObjectKey => computeObjectKey(name, 48);
 /**
@@ -93,7 +93,7 @@ describe('the name index', () => {
         (steps, bulkLoadEndStep, prefix, from) => {
           const model = new IndexModel();
           const finishBulkLoad = (): void => {
-            model.index.seal();
+            model.index.finishLoading();
           };
           steps.forEach((step, i) => {
             if (i === Math.min(bulkLoadEndStep, steps.length - 1)) finishBulkLoad();
@@ -119,7 +119,7 @@ describe('the name index', () => {
     for (let n = 0; n < 20; n++) model.add(`${'é'.repeat(MAX_NAME_BYTES / 2 - 1)}${String(n).padStart(2, '0')}`);
     model.index.add('twice', makeKey('twice'));
     model.index.add('twice', makeKey('twice'));
-    model.index.seal();
+    model.index.finishLoading();
     model.add('twice');
     expect(model.scan('', null)).toEqual(model.expected('', null));
   });
@@ -128,13 +128,13 @@ describe('the name index', () => {
     const model = new IndexModel();
     for (let n = 0; n < 100; n++) model.add(`name ${n}`);
     for (let n = 0; n < 50; n++) model.remove(`name ${n}`);
-    model.index.seal();
+    model.index.finishLoading();
     expect(model.listAll()).toEqual(model.expected('', null));
   });
 
   test('starts a scan at any cursor, whether or not that name exists', () => {
     const model = new IndexModel();
-    model.index.seal();
+    model.index.finishLoading();
     for (let n = 0; n < 2000; n++) model.add(`name ${n}`);
     for (const name of ['', 'name', 'name 1', 'name 1000', 'name 1000 ', 'zzz', 'z'.repeat(5000)]) {
       for (const isInclusive of [true, false]) {
@@ -146,7 +146,7 @@ describe('the name index', () => {
   test('garbage-collects removed names incrementally', () => {
     const model = new IndexModel();
     for (let n = 0; n < 5000; n++) model.add(`name ${n}`);
-    model.index.seal();
+    model.index.finishLoading();
     for (let n = 0; n < 5000; n += 2) {
       model.remove(`name ${n}`);
       if (n % 16 === 0) model.index.sweep(80);
@@ -161,23 +161,23 @@ describe('store listings', () => {
   const sorted = ['a', 'a/1', 'a/2', 'b', '\u{ffff}', '\u{1f600}'];
 
   test('list stored objects in byte order with their versions, before and after a restart', async () => {
-    const disk = testSimDisk('1');
-    let store = await mustOpenStore(disk.boot());
+    const disk = createTestDisk('1');
+    let store = await openStoreOrThrow(disk.boot());
     for (const [i, name] of names.entries())
-      await store.accept(keyAt(i), name, ballot(i + 10), liveRecord(ballot(i + 1), bodyId(i), i));
-    await store.promise(keyAt(50), 'only promised', ballot(1), null);
-    await store.accept(keyAt(1), 'a/2', ballot(30), tombstone(ballot(30)));
+      await store.accept(buildKeyAt(i), name, ballot(i + 10), buildLiveRecord(ballot(i + 1), bodyId(i), i));
+    await store.promise(buildKeyAt(50), 'only promised', ballot(1), null);
+    await store.accept(buildKeyAt(1), 'a/2', ballot(30), tombstone(ballot(30)));
     for (const isRestarted of [false, true]) {
       if (isRestarted) {
         await store.close();
-        store = await mustOpenStore(disk.boot());
+        store = await openStoreOrThrow(disk.boot());
       }
       const { entries, isLast } = store.scanNames('', null, 100);
       expect(entries.map(({ name }) => name)).toEqual(sorted);
       expect(isLast).toBe(true);
       expect(entries[0]).toEqual({
         name: 'a',
-        key: keyAt(5),
+        key: buildKeyAt(5),
         accepted: ballot(15),
         version: ballot(6),
         kind: 'object',
@@ -185,7 +185,7 @@ describe('store listings', () => {
       });
       expect(entries[2]).toEqual({
         name: 'a/2',
-        key: keyAt(1),
+        key: buildKeyAt(1),
         accepted: ballot(30),
         version: ballot(30),
         kind: 'tombstone',
@@ -208,18 +208,18 @@ describe('store listings', () => {
   });
 
   test('omit removed objects and include recreated ones', async () => {
-    const disk = testSimDisk('1');
-    let store = await mustOpenStore(disk.boot());
-    for (const [i, name] of names.entries()) await store.accept(keyAt(i), name, ballot(1), tombstone(ballot(1)));
-    await store.release([
-      { key: keyAt(0), accepted: ballot(1) },
-      { key: keyAt(2), accepted: ballot(1) },
+    const disk = createTestDisk('1');
+    let store = await openStoreOrThrow(disk.boot());
+    for (const [i, name] of names.entries()) await store.accept(buildKeyAt(i), name, ballot(1), tombstone(ballot(1)));
+    await store.dropRegisters([
+      { key: buildKeyAt(0), accepted: ballot(1) },
+      { key: buildKeyAt(2), accepted: ballot(1) },
     ]);
-    await store.accept(keyAt(2), 'a/1', ballot(2), liveRecord(ballot(2), bodyId(2), 7));
+    await store.accept(buildKeyAt(2), 'a/1', ballot(2), buildLiveRecord(ballot(2), bodyId(2), 7));
     for (const isRestarted of [false, true]) {
       if (isRestarted) {
         await store.close();
-        store = await mustOpenStore(disk.boot());
+        store = await openStoreOrThrow(disk.boot());
       }
       const { entries } = store.scanNames('', null, 100);
       expect(entries.map(({ name }) => name)).toEqual(sorted.filter((name) => name !== 'b'));
@@ -228,13 +228,13 @@ describe('store listings', () => {
   });
 
   test('recover the name of an object whose record is corrupt', async () => {
-    const disk = testSimDisk('1');
-    const clock = testClock();
-    const store = await mustOpenStore(disk.boot(), { recordCacheBytes: 0 }, { clock });
+    const disk = createTestDisk('1');
+    const clock = createTestClock();
+    const store = await openStoreOrThrow(disk.boot(), { recordCacheBytes: 0 }, { clock });
     const makeName = (n: number): string => `name ${String(n).padStart(5, '0')}`;
     for (let n = 0; n < 5000; n++)
-      void store.accept(hashName(makeName(n)), makeName(n), ballot(1), liveRecord(ballot(1), bodyId(n), 0));
-    await store.flushed();
+      void store.accept(hashName(makeName(n)), makeName(n), ballot(1), buildLiveRecord(ballot(1), bodyId(n), 0));
+    await store.waitForFlush();
     for (const [path, bytes] of disk.snapshot())
       for (const n of [0, 4999]) if (bytes.includes(makeName(n))) disk.flipBit(path, bytes.indexOf(makeName(n)), 1);
     for (const name of [makeName(0), makeName(4999), null]) {
@@ -248,14 +248,14 @@ describe('store listings', () => {
   });
 
   test('free the memory of removed names incrementally after a bulk removal', async () => {
-    const store = await mustOpenStore(testSimDisk('1').boot());
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
     const makeName = (n: number): string => `${n} `.padStart(6, '0').repeat(10);
     const keys = Array.from({ length: 5000 }, (_, n) => hashName(makeName(n)));
     for (const [n, key] of keys.entries()) void store.accept(key, makeName(n), ballot(1), tombstone(ballot(1)));
-    await store.release(keys.map((key) => ({ key, accepted: ballot(1) })));
+    await store.dropRegisters(keys.map((key) => ({ key, accepted: ballot(1) })));
     const usedBytes = [store.indexMemory().usedBytes];
     for (let n = 0; n < 4; n++) {
-      await store.promise(keyAt(1), 'other', ballot(2 + n), null);
+      await store.promise(buildKeyAt(1), 'other', ballot(2 + n), null);
       usedBytes.push(store.indexMemory().usedBytes);
     }
     expect(usedBytes[0]).toBeGreaterThan(50_000);

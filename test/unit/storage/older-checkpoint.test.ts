@@ -10,25 +10,25 @@ import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore } from './store-dump.ts';
 import {
-  smallLogOptions,
+  createSmallLogOptions,
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
-  mustOpenStore,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
   tombstone,
 } from './store-fixture.ts';
-import { testRandom, testSimDisk, waitTicks } from './test-disk.ts';
+import { createTestRandom, createTestDisk, waitTicks } from './test-disk.ts';
 
 const BODY_BYTES = 300;
-const OPTIONS: Partial<LocalStoreOptions> = smallLogOptions(10_000);
+const OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(10_000);
 
 const NO_MAINTENANCE: Partial<LocalStoreOptions> = {
   maintenance: { checkpointBytes: Infinity, minLiveFraction: -1, bytesPerSecond: Infinity },
 };
 
-const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
+const makeKey = (n: number): ObjectKey => buildKeyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
 const makeBody = (n: number): Buffer => Buffer.from(`body ${n} `.repeat(BODY_BYTES)).subarray(0, BODY_BYTES);
 const listFiles = (disk: SimDisk, suffix: string): string[] =>
   [...disk.snapshot().keys()].filter((path) => path.endsWith(suffix)).sort();
@@ -47,7 +47,7 @@ const FAULTS = {
 
 /** Copies the disk and corrupts or deletes its newest checkpoint. Returns null if there is no checkpoint. */
 async function copyWithFault(disk: SimDisk, fault: keyof typeof FAULTS): Promise<SimDisk | null> {
-  const copy = testSimDisk('copy');
+  const copy = createTestDisk('copy');
   copy.restore(disk.takeSnapshot());
   const newest = listFiles(copy, '.ckpt').at(-1);
   if (newest === undefined) return null;
@@ -57,7 +57,7 @@ async function copyWithFault(disk: SimDisk, fault: keyof typeof FAULTS): Promise
 
 async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-  const record = liveRecord(ballot(n), bodyId(n), BODY_BYTES);
+  const record = buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES);
   const sha256 = hash('sha256', makeBody(n), 'hex');
   await store.accept(key, `name of ${key}`, ballot(n), { ...record, body: { ...record.body, sha256 } });
 }
@@ -69,14 +69,14 @@ async function putLarge(store: LocalStore, key: ObjectKey, n: number): Promise<v
   const sha256 = hash('sha256', makeBody(n), 'hex');
   await writer.append(makeBody(n));
   await writer.finish({ size: BODY_BYTES, sha256 });
-  const record = liveRecord(ballot(n), bodyId(n), BODY_BYTES);
+  const record = buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES);
   const body = { ...record.body, sha256, where: 'file' } as const;
   await store.accept(key, `name of ${key}`, ballot(n), { ...record, body });
 }
 
 /** Flips a bit in every on-disk copy of the body, then reads it so that the store detects the corruption. */
 async function corruptBody(disk: SimDisk, store: LocalStore, key: ObjectKey): Promise<void> {
-  const head = store.head(key);
+  const head = store.getSummary(key);
   if (head?.kind !== 'object' || head.bodyId === null || !store.hasBody(key, head.bodyId)) return;
   for (const [path, content] of disk.snapshot()) {
     const offset = content.indexOf(makeBody(parseInt(head.bodyId, 16)));
@@ -86,12 +86,12 @@ async function corruptBody(disk: SimDisk, store: LocalStore, key: ObjectKey): Pr
 }
 
 async function applyRandomChange(disk: SimDisk, store: LocalStore, random: Random, n: number): Promise<void> {
-  const key = makeKey(random.below(60));
-  switch (random.below(12)) {
+  const key = makeKey(random.intBelow(60));
+  switch (random.intBelow(12)) {
     case 0:
       return store.accept(key, `name of ${key}`, ballot(n), tombstone(ballot(n)));
     case 1:
-      return store.release([{ key, accepted: store.head(key)?.accepted ?? ballot(n) }]);
+      return store.dropRegisters([{ key, accepted: store.getSummary(key)?.accepted ?? ballot(n) }]);
     case 2:
       return store.promise(key, `name of ${key}`, ballot(n), null);
     case 3:
@@ -121,9 +121,9 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
   test('reproduces the state after bodies were corrupted, replaced or cleaned up', async () => {
     let recoveries = 0;
     for (let seed = 0; seed < 4; seed++) {
-      const disk = testSimDisk(`harm ${seed}`);
-      const random = testRandom(`harm ${seed}`);
-      const store = await mustOpenStore(disk.boot(), OPTIONS);
+      const disk = createTestDisk(`harm ${seed}`);
+      const random = createTestRandom(`harm ${seed}`);
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS);
       for (let n = 1; n <= 400; n++) {
         await applyRandomChange(disk, store, random, n);
         await waitTicks(1);
@@ -131,7 +131,7 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
         const copy = await copyWithFault(disk, fault);
         if (copy === null) continue;
         recoveries++;
-        const reopened = await mustOpenStore(copy.boot(), OPTIONS);
+        const reopened = await openStoreOrThrow(copy.boot(), OPTIONS);
         expect({ seed, n, dump: await dumpStore(reopened) }).toEqual({ seed, n, dump: await dumpStore(store) });
         await reopened.close();
       }
@@ -147,15 +147,15 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
     ['was found corrupt', (store, disk) => corruptBody(disk, store, KEY), true],
     ['was replaced', (store) => put(store, KEY, 5000), false],
     ['was deleted', (store) => store.accept(KEY, `name of ${KEY}`, ballot(5000), tombstone(ballot(5000))), false],
-    ['was cleaned up', (store) => store.release([{ key: KEY, accepted: ballot(2) }]), false],
+    ['was cleaned up', (store) => store.dropRegisters([{ key: KEY, accepted: ballot(2) }]), false],
   ])('tolerates a segment that was removed because its last body %s', async (_, discardBody, isLost) => {
-    const disk = testSimDisk('alone');
+    const disk = createTestDisk('alone');
     // Disable compaction, which would move the body.
     const options = { ...OPTIONS, ...NO_MAINTENANCE };
-    const store = await mustOpenStore(disk.boot(), options);
+    const store = await openStoreOrThrow(disk.boot(), options);
     await store.stage(KEY, bodyId(1), makeBody(1));
     await appendDeadSegments(store, 10, 2);
-    const record = liveRecord(ballot(2), bodyId(1), BODY_BYTES);
+    const record = buildLiveRecord(ballot(2), bodyId(1), BODY_BYTES);
     await store.accept(KEY, `name of ${KEY}`, ballot(2), record);
     await appendDeadSegments(store, 100, 2);
     await checkpoint(store);
@@ -166,7 +166,9 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
     const copy = await copyWithFault(disk, fault);
     if (copy === null) throw new Error('there is no checkpoint');
     const corruptions: string[] = [];
-    const reopened = await mustOpenStore(copy.boot(), options, { onCorruption: (detail) => corruptions.push(detail) });
+    const reopened = await openStoreOrThrow(copy.boot(), options, {
+      onCorruption: (detail) => corruptions.push(detail),
+    });
     expect(await dumpStore(reopened)).toEqual(await dumpStore(store));
     expect(reopened.hasBody(KEY, bodyId(1))).toBe(false);
     expect(corruptions).toEqual(isLost ? ['corrupt or missing bodies in the log: 1'] : []);
@@ -198,12 +200,12 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
   ])(
     'reproduces the state if nothing was written between two checkpoints (trigger: %s)',
     async (_, options, runMaintenance) => {
-      const disk = testSimDisk('idle');
-      const store = await mustOpenStore(disk.boot(), { ...OPTIONS, ...NO_MAINTENANCE });
+      const disk = createTestDisk('idle');
+      const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, ...NO_MAINTENANCE });
       await put(store, KEY, 1);
       await appendDeadSegments(store, 10, 5);
       await store.close();
-      const idleStore = await mustOpenStore(disk.boot(), { ...OPTIONS, ...options });
+      const idleStore = await openStoreOrThrow(disk.boot(), { ...OPTIONS, ...options });
       await put(idleStore, KEY, 1000);
       await runMaintenance(idleStore, disk);
       const { checkpoints, removedSegments } = idleStore.maintenanceStats();
@@ -212,7 +214,7 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
       expect(idleStore.maintenanceStats().checkpoints).toBe(checkpoints);
       const copy = await copyWithFault(disk, fault);
       if (copy === null) throw new Error('there is no checkpoint');
-      const reopened = await mustOpenStore(copy.boot(), options);
+      const reopened = await openStoreOrThrow(copy.boot(), options);
       expect(await dumpStore(reopened)).toEqual(await dumpStore(idleStore));
       await Promise.all([reopened.close(), idleStore.close()]);
     },

@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import { ballot, keyAt, mustOpenStore } from './store-fixture.ts';
-import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
+import { ballot, buildKeyAt, openStoreOrThrow } from './store-fixture.ts';
+import { createTestClock, createTestDisk, type TestClock } from './test-disk.ts';
 
 const CHECK_INTERVAL_MS = 5_000;
 let disk: Disk;
@@ -15,14 +15,14 @@ let clock: TestClock;
 let failures: unknown[];
 
 beforeEach(() => {
-  disk = testSimDisk('owner').boot();
+  disk = createTestDisk('owner').boot();
   disk.lock = () => Promise.resolve({ release: () => Promise.resolve() });
-  clock = testClock();
+  clock = createTestClock();
   failures = [];
 });
 
 const startStore = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
-  mustOpenStore(disk, options, { clock, onFailure: (error) => void failures.push(error) });
+  openStoreOrThrow(disk, options, { clock, onFailure: (error) => void failures.push(error) });
 const waitForCheck = async (): Promise<void> => {
   clock.advance(CHECK_INTERVAL_MS);
   await sleep(20);
@@ -44,10 +44,10 @@ test('the first process fails when a second one starts, and the second keeps run
 
 test('a process creates no log segment after another process has taken over the directory', async () => {
   const first = await startStore({ segmentBytes: 200 });
-  await first.promise(keyAt(1), 'a', ballot(1), null);
+  await first.promise(buildKeyAt(1), 'a', ballot(1), null);
   await startStore();
   const writes = [2, 3, 4, 5].map(async (n) => {
-    for (let hlc = 1; hlc < 5; hlc++) await first.promise(keyAt(n), 'a', ballot(hlc), null);
+    for (let hlc = 1; hlc < 5; hlc++) await first.promise(buildKeyAt(n), 'a', ballot(hlc), null);
   });
   await expect(Promise.all(writes)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED', cause: IN_USE_ERROR });
   expect(failures).toMatchObject([IN_USE_ERROR]);

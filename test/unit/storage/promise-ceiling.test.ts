@@ -10,23 +10,23 @@ import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { CEILING_LEAD_MS } from '../../../src/storage/promise-ceiling.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import { createSingleRangeLayout } from '../../support/replica-ring.ts';
-import { keyAt, node, mustOpenStore, tombstone } from './store-fixture.ts';
-import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
+import { createSingleRangeLayout } from '../../support/replica-cluster.ts';
+import { buildKeyAt, node, openStoreOrThrow, tombstone } from './store-fixture.ts';
+import { createTestClock, createTestDisk, type TestClock } from './test-disk.ts';
 
-const KEY = keyAt(1000);
-const OTHER_KEY = keyAt(2 ** 47);
+const KEY = buildKeyAt(1000);
+const OTHER_KEY = buildKeyAt(2 ** 47);
 
 let clock: TestClock;
 let disk: SimDisk;
 
 beforeEach(() => {
-  clock = testClock();
-  disk = testSimDisk('promises');
+  clock = createTestClock();
+  disk = createTestDisk('promises');
 });
 
 const open = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
-  mustOpenStore(disk.boot(), options, { clock });
+  openStoreOrThrow(disk.boot(), options, { clock });
 
 /** Returns a ballot timestamped `aheadMs` from now. */
 const ballotAt = (aheadMs = 0, epoch = 1): Ballot => ({
@@ -56,10 +56,10 @@ describe('a promise', () => {
   test('below the ceiling is acknowledged immediately and persisted with the next batch', async () => {
     const store = await openReplica();
     expect(await waitsForLog(store, KEY, ballotAt())).toBe(false);
-    expect(store.head(KEY)?.promised).toEqual(ballotAt());
+    expect(store.getSummary(KEY)?.promised).toEqual(ballotAt());
     await store.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
     disk.crash();
-    expect((await open()).head(KEY)?.promised).toEqual(ballotAt());
+    expect((await open()).getSummary(KEY)?.promised).toEqual(ballotAt());
   });
 
   test('waits for the log after an idle period, above the ceiling, in a new epoch, and on a non-member', async () => {
@@ -115,7 +115,7 @@ describe('after a crash', () => {
       expect(isAbove(reopenedStore.recoveredPromiseCeiling, promised)).toBe(true);
       for (let n = 0; n < 5; n++) await reopenedStore.accept(OTHER_KEY, 'm', ballotAt(n), tombstone(ballotAt(n)));
       reopenedStore.requestCheckpoint();
-      await reopenedStore.flushed();
+      await reopenedStore.waitForFlush();
       if (start === 0) disk.crash();
       else await reopenedStore.close();
     }
@@ -136,5 +136,8 @@ test('a clean shutdown persists all promises and leaves no floor', async () => {
   await store.promise(KEY, 'n', ballotAt(), null);
   await store.close();
   const reopenedStore = await open();
-  expect([reopenedStore.head(KEY)?.promised, reopenedStore.recoveredPromiseCeiling]).toEqual([ballotAt(), ZERO_BALLOT]);
+  expect([reopenedStore.getSummary(KEY)?.promised, reopenedStore.recoveredPromiseCeiling]).toEqual([
+    ballotAt(),
+    ZERO_BALLOT,
+  ]);
 });

@@ -8,13 +8,20 @@ import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { DiskMonitor } from '../../../src/storage/volume/disk-monitor.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import { smallLogOptions, ballot, bodyId, keyAt, liveRecord, mustOpenStore } from './store-fixture.ts';
-import { testClock, testSimDisk, type TestClock, tick } from './test-disk.ts';
+import {
+  createSmallLogOptions,
+  ballot,
+  bodyId,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
+} from './store-fixture.ts';
+import { createTestClock, createTestDisk, type TestClock, tick } from './test-disk.ts';
 
 const EXHAUSTION_CODE = 'DHT_ERR_OVERLOADED';
 const CHUNK_BYTES = 1024;
 const OPTIONS: Partial<LocalStoreOptions> = {
-  ...smallLogOptions(8192),
+  ...createSmallLogOptions(8192),
   bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES, lagBytesMax: 4096 },
 };
 const OPERATIONS: readonly SimDiskOperation[] = [
@@ -48,12 +55,12 @@ const createSmallBody = (n: number): Buffer => Buffer.alloc(300, n);
 const createLargeBody = (n: number): Buffer => Buffer.alloc(3 * CHUNK_BYTES, n);
 
 async function putSmall(store: LocalStore, n: number): Promise<void> {
-  await store.promise(keyAt(n), `small ${n}`, ballot(n), { bodyId: bodyId(n), bytes: createSmallBody(n) });
-  await store.accept(keyAt(n), `small ${n}`, ballot(n), liveRecord(ballot(n), bodyId(n), 300));
+  await store.promise(buildKeyAt(n), `small ${n}`, ballot(n), { bodyId: bodyId(n), bytes: createSmallBody(n) });
+  await store.accept(buildKeyAt(n), `small ${n}`, ballot(n), buildLiveRecord(ballot(n), bodyId(n), 300));
 }
 
 async function putLarge(store: LocalStore, n: number): Promise<void> {
-  const writer = await store.openBody(keyAt(n), bodyId(n), 'sha256');
+  const writer = await store.openBody(buildKeyAt(n), bodyId(n), 'sha256');
   if (typeof writer === 'string') throw new Error(writer);
   try {
     for (let offset = 0; offset < 3 * CHUNK_BYTES; offset += CHUNK_BYTES)
@@ -66,18 +73,18 @@ async function putLarge(store: LocalStore, n: number): Promise<void> {
     await writer.abort('drop');
     throw error;
   }
-  const record = liveRecord(ballot(n), bodyId(n), 3 * CHUNK_BYTES);
-  await store.accept(keyAt(n), `large ${n}`, ballot(n), { ...record, body: { ...record.body, where: 'file' } });
+  const record = buildLiveRecord(ballot(n), bodyId(n), 3 * CHUNK_BYTES);
+  await store.accept(buildKeyAt(n), `large ${n}`, ballot(n), { ...record, body: { ...record.body, where: 'file' } });
 }
 
 test.each(OPERATIONS)(
   'resource exhaustion during a disk "%s" is not fatal and loses no acknowledged write',
   async (operation) => {
     for (const successesBeforeFault of [0, 1, 2, 4, 7]) {
-      const clock = testClock();
-      const disk = testSimDisk(`${operation} ${successesBeforeFault}`);
+      const clock = createTestClock();
+      const disk = createTestDisk(`${operation} ${successesBeforeFault}`);
       const failures: unknown[] = [];
-      const store = await mustOpenStore(disk.boot(), OPTIONS, { clock, onFailure: (error) => failures.push(error) });
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock, onFailure: (error) => failures.push(error) });
       const stored = new Map<number, Buffer>();
       for (let n = 1; n <= 20; n++) {
         if (n === 5)
@@ -99,17 +106,17 @@ test.each(OPERATIONS)(
       disk.clearFaults();
       expect(failures).toEqual([]);
       expect(stored.size).toBeGreaterThanOrEqual(16 + 1);
-      const reopened = await mustOpenStore(disk.boot(), OPTIONS);
+      const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
       for (const [n, body] of stored)
-        expect((await reopened.readBody(keyAt(n), bodyId(n), 0, body.length))?.bytes).toEqual(body);
+        expect((await reopened.readBody(buildKeyAt(n), bodyId(n), 0, body.length))?.bytes).toEqual(body);
       await reopened.close();
     }
   },
 );
 
 test('resource exhaustion during a health probe of an idle disk is not a disk failure', async () => {
-  const clock = testClock();
-  const disk = testSimDisk('probe');
+  const clock = createTestClock();
+  const disk = createTestDisk('probe');
   const diskHandle = disk.boot();
   await diskHandle.makeDirectory('/data');
   const failures: unknown[] = [];

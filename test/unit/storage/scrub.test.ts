@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
 import type { Timer } from '../../../src/common/ports/clock.ts';
 import { Scrub } from '../../../src/storage/scrub.ts';
-import { keyAt } from './store-fixture.ts';
-import { testClock, testSimDisk } from './test-disk.ts';
+import { buildKeyAt } from './store-fixture.ts';
+import { createTestClock, createTestDisk } from './test-disk.ts';
 
 const DAY_MS = 24 * 3600 * 1000;
 const PASS_DURATION_MS = 14 * DAY_MS;
@@ -14,7 +14,7 @@ test.each([
 ])(
   'the delay between keys never exceeds the duration of a full scrub pass: %s',
   async (_, keyCount, bodyBytes, bytes) => {
-    const clock = testClock();
+    const clock = createTestClock();
     const delays: number[] = [];
     const after = (delayMs: number, fn: () => void): Timer => {
       delays.push(delayMs);
@@ -22,10 +22,10 @@ test.each([
     };
     const scrub = new Scrub(
       {
-        disk: testSimDisk('1').boot(),
+        disk: createTestDisk('1').boot(),
         clock: { wallNow: () => clock.wallNow(), monotonicNow: () => clock.monotonicNow(), after },
         store: {
-          keyAfter: () => keyAt(1),
+          findNextKey: () => buildKeyAt(1),
           verify: () => Promise.resolve({ bytes, isIntact: true }),
           verifyCheckpoints: () => Promise.resolve(true),
           totals: () => ({ registers: keyCount, bodyBytes }),
@@ -44,14 +44,14 @@ test.each([
 );
 
 test('a scrub pass ends by verifying the checkpoints, and reports a corrupt checkpoint', async () => {
-  const clock = testClock();
+  const clock = createTestClock();
   const results: string[] = [];
   const scrub = new Scrub(
     {
-      disk: testSimDisk('2').boot(),
+      disk: createTestDisk('2').boot(),
       clock,
       store: {
-        keyAfter: (after) => (after === null ? keyAt(1) : null),
+        findNextKey: (after) => (after === null ? buildKeyAt(1) : null),
         totals: () => ({ registers: 1, bodyBytes: 0 }),
         verify: () => Promise.resolve({ bytes: 0, isIntact: true }),
         verifyCheckpoints: async (pause) => {

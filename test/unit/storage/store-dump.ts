@@ -2,7 +2,7 @@
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { tokenRange, keyAt, node } from './store-fixture.ts';
+import { tokenRange, buildKeyAt, node } from './store-fixture.ts';
 
 export interface StagedBody {
   readonly key: ObjectKey;
@@ -15,8 +15,8 @@ export interface StagedBody {
  */
 export async function dumpStore(store: LocalStore, staged: readonly StagedBody[] = []): Promise<unknown> {
   const registers: unknown[] = [];
-  for (const { recordAt: _recordAt, ...entry } of store.scan(tokenRange(0, 0), null, 1e6).entries) {
-    const summary = store.head(entry.key);
+  for (const { recordLocation: _recordAt, ...entry } of store.scan(tokenRange(0, 0), null, 1e6).entries) {
+    const summary = store.getSummary(entry.key);
     const loaded = summary === null ? null : await store.load(entry.key, summary);
     const body = entry.bodyId === null ? null : await store.readBody(entry.key, entry.bodyId, 0, 1e9);
     registers.push({ ...entry, loaded, body: body === null ? null : body.bytes.toString('hex') });
@@ -30,9 +30,9 @@ export async function dumpStore(store: LocalStore, staged: readonly StagedBody[]
     bodies,
     totals,
     names: store.scanNames('', null, 1e6).entries,
-    watermarks: Array.from({ length: 64 }, (_, i) => store.watermark(keyAt(i * 2 ** 42))),
+    watermarks: Array.from({ length: 64 }, (_, i) => store.watermark(buildKeyAt(i * 2 ** 42))),
     layout: store.layout(),
-    slot: store.slot(),
+    slot: store.getLayoutSlot(),
     caughtUpRanges: [...store.caughtUpRanges()],
     bootstrapNode: store.promisedBootstrapNode(),
     peers: [1, 2, 3].map((n) => store.getPeerPosition(node(n))),

@@ -18,7 +18,7 @@ import {
   type LocalStoreOptions,
   type OpenOutcome,
 } from '../../../src/storage/local-store.ts';
-import { testClock, testRandom } from './test-disk.ts';
+import { createTestClock, createTestRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { buildLayout, buildMember } from '../../support/builders.ts';
 
@@ -50,12 +50,12 @@ export const storeOptions: LocalStoreOptions = {
   reuseIdAfterWipe: false,
 };
 
-export function storeDeps(disk: Disk, deps: Partial<LocalStoreDeps> = {}): LocalStoreDeps {
+export function createStoreDeps(disk: Disk, deps: Partial<LocalStoreDeps> = {}): LocalStoreDeps {
   return {
     disk,
-    clock: testClock(),
+    clock: createTestClock(),
     log: silentLog,
-    random: testRandom('store'),
+    random: createTestRandom('store'),
     onFailure: () => undefined,
     onCorruption: () => undefined,
     ...deps,
@@ -67,10 +67,10 @@ export function openStore(
   options: Partial<LocalStoreOptions> = {},
   deps: Partial<LocalStoreDeps> = {},
 ): Promise<OpenOutcome> {
-  return LocalStore.open(storeDeps(disk, deps), { ...storeOptions, ...options });
+  return LocalStore.open(createStoreDeps(disk, deps), { ...storeOptions, ...options });
 }
 
-export async function mustOpenStore(
+export async function openStoreOrThrow(
   disk: Disk,
   options: Partial<LocalStoreOptions> = {},
   deps: Partial<LocalStoreDeps> = {},
@@ -86,11 +86,11 @@ export const node = (n: number): NodeId => toHex(n, 32) as NodeId;
 export const bodyId = (n: number): BodyId => toHex(n, 32) as BodyId;
 export const ballot = (hlc: number, epoch = 1, nodeNumber = 1): Ballot => ({ epoch, hlc, nodeId: node(nodeNumber) });
 /** Builds a key at a hash ring position. `suffix` distinguishes keys at the same position. */
-export const keyAt = (position: number, suffix = 0, keyBits = 48): ObjectKey =>
+export const buildKeyAt = (position: number, suffix = 0, keyBits = 48): ObjectKey =>
   (toHex(alignPosition(position, keyBits), 12) + toHex(suffix, 28)) as ObjectKey;
 export const tokenRange = (from: number, to: number): TokenRange => ({ from: from as Position, to: to as Position });
 
-export function liveRecord(version: Ballot, id: BodyId, size: number): LiveRecord {
+export function buildLiveRecord(version: Ballot, id: BodyId, size: number): LiveRecord {
   return {
     kind: 'object',
     version,
@@ -116,13 +116,20 @@ export function makeSingleNodeLayout(epoch: number, ownedSinceEpoch: number | nu
   return buildLayout(
     [buildMember(nodeId, '127.0.0.1:7001', [end], { advertise: 'a.example:7001', zone })],
     [nodeId],
-    [{ end, old: [], new: [nodeId], since: new Map(ownedSinceEpoch === null ? [] : [[nodeId, ownedSinceEpoch]]) }],
+    [
+      {
+        end,
+        old: [],
+        new: [nodeId],
+        replicaStartEpochs: new Map(ownedSinceEpoch === null ? [] : [[nodeId, ownedSinceEpoch]]),
+      },
+    ],
     { clusterId: nodeId as string as ClusterId, epoch },
   );
 }
 
 /** Small segments and no caches, so that short tests exercise checkpoints, compaction and disk reads. */
-export function smallLogOptions(checkpointBytes: number, segmentBytes = 4096): Partial<LocalStoreOptions> {
+export function createSmallLogOptions(checkpointBytes: number, segmentBytes = 4096): Partial<LocalStoreOptions> {
   const maintenance = { ...storeOptions.maintenance, checkpointBytes };
   return { segmentBytes, recordCacheBytes: 0, bodyCacheBytes: 0, maintenance };
 }

@@ -6,7 +6,7 @@ import type { Random } from '../../../src/common/ports/random.ts';
 import { SimDisk, type SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 
 /** Creates a mulberry32 generator from a string seed. */
-export function testRandom(seed: string): Random {
+export function createTestRandom(seed: string): Random {
   let state = createHash('sha256').update(seed).digest().readUInt32BE(0);
   const float = (): number => {
     state = (state + 0x6d2b79f5) | 0;
@@ -17,9 +17,9 @@ export function testRandom(seed: string): Random {
   const below = (bound: number): number => Math.floor(float() * bound);
   return {
     float,
-    below,
+    intBelow: below,
     hex: (byteCount) => Array.from({ length: byteCount }, () => below(256).toString(16).padStart(2, '0')).join(''),
-    fork: (label) => testRandom(`${seed}/${label}`),
+    fork: (label) => createTestRandom(`${seed}/${label}`),
   };
 }
 
@@ -28,7 +28,7 @@ export interface TestClock extends Clock {
   advance(ms: number): void;
 }
 
-export function testClock(): TestClock {
+export function createTestClock(): TestClock {
   let now = 0;
   let timers: { at: number; fn: () => void }[] = [];
   return {
@@ -52,10 +52,13 @@ export function testClock(): TestClock {
   };
 }
 
-export function testSimDisk(seed: string, onOperation?: (operation: SimDiskOperation, count: number) => void): SimDisk {
+export function createTestDisk(
+  seed: string,
+  onOperation?: (operation: SimDiskOperation, count: number) => void,
+): SimDisk {
   const zeroLatency = { minMs: 0, maxMs: 0 };
   return new SimDisk(
-    { clock: testClock(), random: testRandom(seed), ...(onOperation === undefined ? {} : { onOperation }) },
+    { clock: createTestClock(), random: createTestRandom(seed), ...(onOperation === undefined ? {} : { onOperation }) },
     { capacityBytes: 2 ** 30, syncLatency: zeroLatency, otherLatency: zeroLatency },
   );
 }

@@ -50,7 +50,7 @@ async function completeFromDocument(
   const completedObject = await request.store.uploads.complete(authz, getUploadId(request), parts, {
     ...parseWriteCondition(request, upload?.precondition),
     ...expected,
-    isAwaited: request.exchange.isClientWaiting,
+    isClientWaiting: request.exchange.isClientWaiting,
   });
   const { bucket, key } = request;
   request.respondXml(

@@ -6,7 +6,7 @@ import {
   isAttributeName,
   pickAttributes,
   getTags,
-  userMeta,
+  getUserMetadata,
   type AttributeName,
 } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
@@ -70,7 +70,7 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
   const { condition: requestedCondition, isMatchWanted } = parseWriteCondition(request);
   const current = await findCurrentForNullVersionCopy(request, authz);
   const source = await openCopySource(request);
-  const { found: sourceObject, bucket: sourceBucket, key, versionId } = source;
+  const { object: sourceObject, bucket: sourceBucket, key, versionId } = source;
   const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
   const isMutableVersion = versionId === null || versionId === NULL_VERSION;
   const isSelfCopy = sourceBucket.name === bucket.name && key === request.key && isMutableVersion;
@@ -160,7 +160,7 @@ function applyMetadataDirective(
   if (directive === 'REPLACE') return requestHeaders;
   const attributes = requestHeaders.meta.filter(([name]) => isAttributeName(name));
   const meta = [
-    ...userMeta(record),
+    ...getUserMetadata(record),
     ...withAttributes({ meta: attributes }, pickAttributes(record, COPIED_ATTRIBUTES)),
   ];
   return { contentType: record.contentType, meta };

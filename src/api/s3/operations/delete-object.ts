@@ -36,7 +36,11 @@ export async function deleteObjectOrVersion(
 ): Promise<DeleteResult> {
   const { store, exchange } = request;
   if (versionId === null) {
-    const outcome = await store.objects.delete(authz, { condition, opId: null, isAwaited: exchange.isClientWaiting });
+    const outcome = await store.objects.delete(authz, {
+      condition,
+      opId: null,
+      isClientWaiting: exchange.isClientWaiting,
+    });
     // A conditional delete of a missing object succeeds.
     if (outcome.kind === 'precondition-failed' && outcome.current === null) return { versionId: null, isMarker: false };
     if (outcome.kind !== 'deleted') throw toS3WriteError(outcome);

@@ -1,5 +1,5 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { getAttribute, getEtag, modifiedMs } from '../../../model/objects/attributes.ts';
+import { getAttribute, getEtag, getLastModifiedMs } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { parseChecksum, type Checksum } from '../../../model/objects/checksums.ts';
 import { toS3WriteError } from '../../../model/objects/failures.ts';
@@ -49,7 +49,7 @@ export async function getObjectAttributes(request: S3Request, authz: Authorizati
     ],
     [
       'last-modified',
-      formatHttpDate(modifiedMs(record)),
+      formatHttpDate(getLastModifiedMs(record)),
       ...buildVersionHeader(bucket.versioning === 'off' ? null : getVersionId(record)),
     ],
   );

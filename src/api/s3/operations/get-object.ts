@@ -53,7 +53,7 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
   const isPartial = selection.kind === 'part' && range.length > 0;
   const headers = [
-    ...request.commonHeaders(),
+    ...request.getCommonHeaders(),
     ...buildObjectResponseHeaders(request, bucket, record),
     ...(part !== null
       ? buildChecksumHeaders(request, part.checksum)

@@ -1,5 +1,5 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { modifiedMs } from '../../../model/objects/attributes.ts';
+import { getLastModifiedMs } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { listVersions, listWithoutUserMeta } from '../../../model/objects/listing.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
@@ -39,7 +39,7 @@ export async function listObjectVersions(request: S3Request, _authz: Authorizati
       ['Key', encode(key)],
       ['VersionId', versionId],
       ['IsLatest', isLatest],
-      ...(isMarker ? [['LastModified', formatIsoDate(modifiedMs(record))] as const] : buildObjectNodes(record)),
+      ...(isMarker ? [['LastModified', formatIsoDate(getLastModifiedMs(record))] as const] : buildObjectNodes(record)),
       buildObjectOwnerNode(record, bucket),
     ],
   ]);

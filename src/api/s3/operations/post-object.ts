@@ -13,7 +13,7 @@ import type { Bucket } from '../../../model/objects/bucket.ts';
 import { encodeChecksum, startChecksum, type RunningChecksum } from '../../../model/objects/checksums.ts';
 import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
-import { recheckKey, type RequestIdentity } from '../../http/authenticator.ts';
+import { abortOnKeyRevocation, type RequestIdentity } from '../../http/authenticator.ts';
 import { redactKeyId } from '../../http/audit-log.ts';
 import { toHeaders } from '../../http/header-values.ts';
 import { parseFormSignature } from '../../http/signature.ts';
@@ -63,7 +63,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
     if (body.failure === 'aborted') return exchange.metrics.recordAbort('upload');
     throw error instanceof DhtError ? toS3Error(error.code, error.message) : error;
   } finally {
-    body.release();
+    body.detach();
   }
 }
 
@@ -107,7 +107,7 @@ async function storeFile(
     deriveMeta: () => encodeAttributes({ etag: source.etag, checksum: source.storedChecksum() }),
     condition: { kind: 'none' },
     opId: null,
-    isAwaited: exchange.isClientWaiting,
+    isClientWaiting: exchange.isClientWaiting,
   });
   if (outcome.kind !== 'stored') throw source.error ?? toS3WriteError(outcome);
   const responseHeaders = [
@@ -143,7 +143,7 @@ async function authenticate({ identity, service, req, exchange }: S3Request, fie
   if (identity.payload !== null)
     throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: sign either the form or the request.');
   const { keyId } = signature;
-  const key = await service.accessKey(keyId);
+  const key = await service.findAccessKey(keyId);
   // If authentication is disabled, every request already has a user principal, and any access key is accepted.
   if (key === null && identity.principal.kind === 'user') return identity;
   exchange.audit?.set({ user: null, accessKeyId: key?.id ?? redactKeyId(keyId) });
@@ -151,7 +151,7 @@ async function authenticate({ identity, service, req, exchange }: S3Request, fie
   const isValid = signature.verify(key.secret) !== null;
   await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
   if (!isValid) throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
-  recheckKey(req, key, service.accessKey);
+  abortOnKeyRevocation(req, key, service.findAccessKey);
   return { kind: 'accepted', principal: key.user, payload: null, isPresigned: true };
 }
 

@@ -50,9 +50,9 @@ async function storeBody(
 ): Promise<ObjectPutOutcome | null> {
   const { exchange, store } = request;
   const { isClientWaiting } = exchange;
-  const fields = { ...write, opId: null, isAwaited: isClientWaiting };
-  if (body.isSmall) {
-    const bytes = await body.collect();
+  const fields = { ...write, opId: null, isClientWaiting: isClientWaiting };
+  if (body.isInlineSized) {
+    const bytes = await body.readInlineBody();
     if (bytes === null) {
       exchange.metrics.recordAbort('upload');
       return null;

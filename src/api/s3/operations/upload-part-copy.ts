@@ -14,7 +14,7 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
   const upload = await uploads.get(authz, getUploadId(request));
   await rejectCopyPayload(request);
   const source = await openCopySource(request);
-  const { found: sourceObject } = source;
+  const { object: sourceObject } = source;
   const range = parseCopyRange(request.header('x-amz-copy-source-range'), sourceObject.size);
   const cipher = await resolvePartCipher(request, authz, upload);
   const headers = { contentType: '', meta: [] };

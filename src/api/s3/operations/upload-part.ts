@@ -23,7 +23,7 @@ export async function uploadPart(request: S3Request, authz: Authorization): Prom
       contentType: '',
       meta: [],
       cipher,
-      isAwaited: request.exchange.isClientWaiting,
+      isClientWaiting: request.exchange.isClientWaiting,
       source: body,
       expectedSize: null,
       verify: body.verify,

@@ -110,7 +110,7 @@ export async function uploadForm(
     if (!(error instanceof DhtError)) throw error;
     return exchange.sendProblem(error.code, error.message, { parts: results });
   } finally {
-    body.release();
+    body.detach();
   }
   if (names.size === 0)
     return exchange.sendProblem('DHT_ERR_REQUEST_INVALID', 'The form contains no files.', { parts: results });
@@ -198,7 +198,7 @@ async function storeFile(
       meta: [],
       condition: { kind: 'none' },
       opId: null,
-      isAwaited: exchange.isClientWaiting,
+      isClientWaiting: exchange.isClientWaiting,
     });
     if (outcome.kind === 'stored') {
       progress.createdVersionId = outcome.versionId;

@@ -11,17 +11,17 @@ import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import { hasDotSegment } from '../../../common/domain/url-path.ts';
 
-export type NameOutcome =
+export type ObjectNameResult =
   | { readonly kind: 'name'; readonly name: string }
   | { readonly kind: 'rejected'; readonly code: ErrorCode; readonly detail: string };
 
 const UNESCAPED_ASCII_PATTERN = /^[!$&-;=@-Z_a-z~[\]]*$/;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-const reject = (code: ErrorCode, detail: string): NameOutcome => ({ kind: 'rejected', code, detail });
+const reject = (code: ErrorCode, detail: string): ObjectNameResult => ({ kind: 'rejected', code, detail });
 
 /** Decodes and validates a name as received on the wire, with one byte per character. */
-export function parseObjectName(encoded: string): NameOutcome {
+export function parseObjectName(encoded: string): ObjectNameResult {
   if (encoded.length === 0) return reject('DHT_ERR_NAME_EMPTY', 'The object name is empty.');
   // A byte takes at most three characters, so longer input can be rejected without decoding it.
   if (encoded.length > 3 * MAX_OBJECT_NAME_BYTES)
@@ -43,7 +43,7 @@ export function parseObjectName(encoded: string): NameOutcome {
 }
 
 /** Validates a name that is already decoded, such as a file name from a form. */
-export function validateObjectName(text: string): NameOutcome {
+export function validateObjectName(text: string): ObjectNameResult {
   if (text === '') return reject('DHT_ERR_NAME_EMPTY', 'The object name is empty.');
   if (text.includes('\0')) return reject('DHT_ERR_NAME_INVALID', 'The object name contains a NUL byte.');
   // The form parser substitutes U+FFFD for invalid UTF-8.
@@ -69,7 +69,7 @@ export function parseQueryText(encoded: string, maxBytes: number): string | null
   }
 }
 
-function checkName(name: string, byteCount: number): NameOutcome {
+function checkName(name: string, byteCount: number): ObjectNameResult {
   if (byteCount > MAX_OBJECT_NAME_BYTES)
     return reject('DHT_ERR_NAME_TOO_LONG', `The object name has ${byteCount} bytes (limit ${MAX_OBJECT_NAME_BYTES}).`);
   if (hasDotSegment(name)) return reject('DHT_ERR_NAME_DOT_SEGMENT', 'The object name contains a "." or ".." segment.');

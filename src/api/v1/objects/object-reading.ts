@@ -8,7 +8,7 @@
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import { userMeta } from '../../../model/objects/attributes.ts';
+import { getUserMetadata } from '../../../model/objects/attributes.ts';
 import type { ObjectModel } from '../../../model/objects/object-model.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
 import { streamObject } from './stream-object.ts';
@@ -118,6 +118,6 @@ function buildObjectHeaders(
   if (sha256 !== null) headers.push('repr-digest', `sha-256=:${Buffer.from(sha256, 'hex').toString('base64')}:`);
   if (selection.kind === 'part')
     headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
-  for (const [name, value] of userMeta(record)) headers.push(`x-dht-meta-${name}`, value);
+  for (const [name, value] of getUserMetadata(record)) headers.push(`x-dht-meta-${name}`, value);
   return headers;
 }

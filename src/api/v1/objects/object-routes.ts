@@ -3,7 +3,7 @@
  * router, query parser or stream objects.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { requiredPermission, type Action } from '../../../model/access/actions.ts';
+import { getRequiredPermission, type Action } from '../../../model/access/actions.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getPrincipalName } from '../../../model/access/principal.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
@@ -22,7 +22,7 @@ import { parseObjectName } from './object-name.ts';
 import { readObject } from './object-reading.ts';
 import { deleteObject, putObject } from './object-writing.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
-import { recheckInFlight } from '../../http/revocation.ts';
+import { registerAccessCheck } from '../../http/revocation.ts';
 import { createConditionValues } from '../../http/condition-values.ts';
 
 export const OBJECTS_PATH = '/v1/objects';
@@ -151,7 +151,7 @@ export class ObjectRoutes {
     if (authz === null) return denyAccess(exchange, identity, 's3:ListBucket');
     const isAllowed = async (): Promise<boolean> =>
       (await store.authorizer.authorizeListing(caller, request.prefix)) !== null;
-    recheckInFlight(exchange.req, 's3:ListBucket', isAllowed);
+    registerAccessCheck(exchange.req, 's3:ListBucket', isAllowed);
     await listObjects(exchange, store, caller, request);
   }
 
@@ -189,14 +189,14 @@ function authorize(
 ): Promise<Authorization | null> {
   return store.authorizer.authorizeName(request, name).then((authz) => {
     const isAllowed = async (): Promise<boolean> => (await store.authorizer.authorizeName(request, name)) !== null;
-    if (authz !== null) recheckInFlight(req, request.action, isAllowed);
+    if (authz !== null) registerAccessCheck(req, request.action, isAllowed);
     return authz;
   });
 }
 
 function denyAccess(exchange: Exchange, { principal }: RequestIdentity, action: Action): void {
   if (principal.kind === 'anonymous') rejectAnonymous(exchange);
-  else exchange.reject('DHT_ERR_FORBIDDEN', `Access denied: requires ${requiredPermission(action)} permission.`);
+  else exchange.reject('DHT_ERR_FORBIDDEN', `Access denied: requires ${getRequiredPermission(action)} permission.`);
 }
 
 function sendRejection(exchange: Exchange, rejection: AuthRejection | 'overload'): void {

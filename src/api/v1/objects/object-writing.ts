@@ -42,7 +42,7 @@ export async function deleteObject(exchange: Exchange, store: ObjectModel, authz
   const outcome = await store.objects.delete(authz, {
     condition: headers.condition,
     ...headers.identity,
-    isAwaited: exchange.isClientWaiting,
+    isClientWaiting: exchange.isClientWaiting,
   });
   if (outcome.kind !== 'deleted') return exchange.sendWriteFailure(outcome);
   if (outcome.marker !== undefined) exchange.audit?.set({ createdVersionId: outcome.marker, deleteMarker: true });
@@ -69,7 +69,7 @@ async function putBuffered(
       meta,
       condition,
       ...identity,
-      isAwaited: exchange.isClientWaiting,
+      isClientWaiting: exchange.isClientWaiting,
     }),
   );
 }
@@ -105,12 +105,12 @@ async function putStreamed(
       meta,
       condition,
       ...identity,
-      isAwaited: exchange.isClientWaiting,
+      isClientWaiting: exchange.isClientWaiting,
     });
   } catch (error) {
     if (source.failure === null) throw error;
   } finally {
-    source.release();
+    source.detach();
   }
   if (source.failure === 'aborted') return exchange.metrics.recordAbort('upload');
   if (source.failure === 'too-large' || outcome === null)

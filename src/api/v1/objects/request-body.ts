@@ -68,7 +68,7 @@ export class RequestBody implements BodySource {
   }
 
   /** Detaches from the request. The caller must discard any unread data. */
-  release(): void {
+  detach(): void {
     this.#req.off('data', this.#onData).off('end', this.#onEnd).off('close', this.#onAbort);
     this.#chunks.drain();
   }

@@ -17,10 +17,10 @@ export interface BootConfirmationDeps {
   readonly caller: PeerCaller;
   readonly clock: Clock;
   readonly self: NodeId;
-  readonly recovered: BootPosition;
+  readonly recoveredPosition: BootPosition;
   readonly layout: () => Layout | null;
   readonly onConfirmed: () => void;
-  readonly onLost: (lastSeen: BootPosition, reportedBy: NodeId) => void;
+  readonly onStateLost: (lastSeen: BootPosition, reportedBy: NodeId) => void;
 }
 
 export interface BootConfirmationOptions {
@@ -86,7 +86,7 @@ export class BootConfirmation {
   }
 
   async #requestConfirmation(nodeId: NodeId, advertise: string): Promise<void> {
-    const { self, recovered, caller } = this.#deps;
+    const { self, recoveredPosition: recovered, caller } = this.#deps;
     const outcome = await caller.call<'position-check'>(
       { nodeId, advertise },
       { kind: 'position-check', nodeId: self, boot: recovered },
@@ -97,7 +97,7 @@ export class BootConfirmation {
       this.#state = 'lost';
       this.#retryTimer?.cancel();
       // `remembered` is the wire field for the last log position that the peer recorded for this node.
-      this.#deps.onLost(outcome.reply.remembered, nodeId);
+      this.#deps.onStateLost(outcome.reply.remembered, nodeId);
       return;
     }
     this.#confirmedBy.add(nodeId);

@@ -6,7 +6,7 @@
  * store has already discarded the data that the newer layout invalidates, so the node can serve neither the old nor the
  * new layout until the write is durable (R14).
  */
-import { assertNever, must } from '../../../common/domain/assert.ts';
+import { assertNever, assertDefined } from '../../../common/domain/assert.ts';
 import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../../common/domain/instant.ts';
 import type { Layout } from '../../../common/domain/layout.ts';
@@ -25,7 +25,7 @@ import type { FaultReply, PeerReply, RequestKind } from '../../../rpc/protocol/m
 import type { ClusterView, ViewSource } from '../../ring/cluster-view.ts';
 import type { NodeStateStore } from '../../../storage/register-store.ts';
 
-export interface RingMemberEvents {
+export interface MembershipDriverEvents {
   /** A newer layout is durable and current. */
   onLayout: (layout: Layout) => void;
   /** The layout or the set of reachable nodes changed. */
@@ -52,7 +52,7 @@ export interface MembershipDriverDeps {
    * The fsynced log offset to report to peers. After a restart, it stays at the recovered offset until peers confirm
    * that no log entries were lost (R16).
    */
-  readonly position: () => number;
+  readonly getLogPosition: () => number;
   /**
    * Whether the local store has never held a record. Only then may the node abandon its single-node cluster to join
    * another.
@@ -61,7 +61,7 @@ export interface MembershipDriverDeps {
   readonly recordPeerPosition: (peer: NodeId, boot: number, position: number) => void;
   /** Called before bootstrapping a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: (() => Promise<BootstrapAuthorization>) | null;
-  readonly events: RingMemberEvents;
+  readonly events: MembershipDriverEvents;
 }
 
 export interface MembershipDriverOptions {
@@ -119,7 +119,7 @@ export class MembershipDriver implements ViewSource {
   }
 
   /** Call once a majority has confirmed the recovered log position, or if there is nothing to confirm. */
-  confirm(): void {
+  confirmLogPosition(): void {
     this.#isLogPositionConfirmed = true;
     this.#updateBarrier();
   }
@@ -181,7 +181,7 @@ export class MembershipDriver implements ViewSource {
   #tick(): void {
     const lateMs = this.#nextTickAt === null ? 0 : elapsedMs(this.#nextTickAt, this.#deps.clock.monotonicNow());
     this.#wasIdle = false;
-    this.dispatch({ kind: 'tick', position: this.#deps.position(), lateMs });
+    this.dispatch({ kind: 'tick', position: this.#deps.getLogPosition(), lateMs });
     this.#scheduleTick();
   }
 
@@ -234,7 +234,7 @@ export class MembershipDriver implements ViewSource {
         this.#adopt(effect);
         return;
       case 'save-slot':
-        this.#persist(effect.tag, deps.state.saveSlot(effect.slot), false);
+        this.#persist(effect.tag, deps.state.saveLayoutPaxosState(effect.slot), false);
         return;
       case 'save-bootstrap-node':
         this.#persist(effect.tag, deps.state.savePromisedBootstrapNode(effect.bootstrapNode), false);
@@ -332,7 +332,7 @@ export class MembershipDriver implements ViewSource {
       const promise = new Promise<void>((resolve) => {
         open = resolve;
       });
-      this.#barrier = { promise, open: must<() => void>(open, 'barrier resolver') };
+      this.#barrier = { promise, open: assertDefined<() => void>(open, 'barrier resolver') };
     } else if (!isClosed && this.#barrier !== null) {
       const { open } = this.#barrier;
       this.#barrier = null;

@@ -60,12 +60,12 @@ export class PeerPositions {
   check({ nodeId, boot }: PositionCheckRequest): PositionCheckReply {
     return {
       kind: 'position-check-reply',
-      isConfirmed: this.isComplete(nodeId, boot),
+      isConfirmed: this.hasRecoveredFully(nodeId, boot),
       remembered: this.get(nodeId),
     };
   }
 
-  isComplete(peer: NodeId, recovered: BootPosition): boolean {
+  hasRecoveredFully(peer: NodeId, recovered: BootPosition): boolean {
     const tracked = this.get(peer);
     return recovered.boot >= tracked.boot && recovered.position >= tracked.position;
   }

@@ -22,7 +22,7 @@ import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
 import { BootConfirmation } from './boot-confirmation.ts';
 import { registerFailureDetectorMetrics } from './failure-detector-metrics.ts';
-import { MembershipDriver, type RingMemberEvents } from './membership-driver.ts';
+import { MembershipDriver, type MembershipDriverEvents } from './membership-driver.ts';
 import { PeerPositions } from './peer-positions.ts';
 
 export interface RingMemberDeps {
@@ -35,7 +35,7 @@ export interface RingMemberDeps {
   readonly caller: PeerCaller;
   /** Called with this node's ID before it bootstraps a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
-  readonly events: RingMemberEvents;
+  readonly events: MembershipDriverEvents;
 }
 
 export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'weight' | 'ring'> {
@@ -72,7 +72,7 @@ export class RingMember {
     this.driver = this.#buildDriver(deps, options);
     this.confirmation = this.#buildConfirmation(deps, options);
     // `amnesiaCheck` is the lost-write check described above. Only tests disable it.
-    if (!rules.amnesiaCheck) this.driver.confirm();
+    if (!rules.amnesiaCheck) this.driver.confirmLogPosition();
   }
 
   #buildMembership(
@@ -93,14 +93,14 @@ export class RingMember {
         metrics: { ...detectorMetrics, recordJoinAttempt: events.onJoinAttempted },
         durable: {
           layout: store.layout(),
-          slot: store.slot(),
-          caughtUp: store.caughtUpRanges(),
+          layoutAcceptorState: store.getLayoutSlot(),
+          caughtUpRanges: store.caughtUpRanges(),
           promisedBootstrapNode: store.promisedBootstrapNode(),
         },
       },
       {
         self: { ...names, nodeId: store.nodeId },
-        boot: store.incarnation,
+        bootCount: store.incarnation,
         zone,
         weight,
         ring,
@@ -121,7 +121,7 @@ export class RingMember {
         state: store,
         membership: this.membership,
         rules,
-        position: () => this.position(),
+        getLogPosition: () => this.position(),
         isEmpty: () => store.totals().registers === 0,
         recordPeerPosition: (peer, boot, position) => {
           this.#peerLogPositions.record(peer, { boot, position });
@@ -144,13 +144,13 @@ export class RingMember {
         caller,
         clock,
         self: store.nodeId,
-        recovered,
+        recoveredPosition: recovered,
         layout: () => this.driver.current()?.layout ?? null,
         onConfirmed: () => {
-          this.driver.confirm();
+          this.driver.confirmLogPosition();
           events.onView();
         },
-        onLost: (lastSeen, reportedBy) => {
+        onStateLost: (lastSeen, reportedBy) => {
           events.onIdentityLost(
             `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.boot}, log position ` +
               `${lastSeen.position}, but the disk has boot ${recovered.boot}, position ${recovered.position}`,

@@ -23,7 +23,7 @@ export async function* compare(
       minioServer.ids.set(alias, minioId);
     }
     const [ours, minio] = [ourServer.withAliases(ourResult), minioServer.withAliases(minioResult)];
-    workload.observe(request, ours);
+    workload.recordResponse(request, ours);
     yield { request, ours, minio, isVersioned: workload.isVersioned };
   }
 }

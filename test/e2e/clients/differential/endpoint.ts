@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import sax from 'sax';
-import { signedHeaders, type SigningKey } from '../../../support/sign-request.ts';
+import { buildSignedHeaders, type SigningKey } from '../../../support/sign-request.ts';
 
 export type Fields = Readonly<Record<string, string>>;
 
@@ -142,7 +142,7 @@ export class Endpoint {
       ...(body.length > 0 && { 'content-md5': hash('md5', body, 'base64') }),
       ...Object.fromEntries(Object.entries(requestHeaders).map(([name, value]) => [name, this.#resolveAliases(value)])),
     };
-    const signed = signedHeaders(this.#credential, { method, host, path, query, body, headers });
+    const signed = buildSignedHeaders(this.#credential, { method, host, path, query, body, headers });
     const options = {
       method,
       path: query === '' ? path : `${path}?${query}`,

@@ -93,7 +93,7 @@ export class Workload {
   }
 
   /** Records the ETags and IDs in a response, so that later requests can refer to them. */
-  observe({ operation, method, key = '', query = {} }: Request, result: Result): void {
+  recordResponse({ operation, method, key = '', query = {} }: Request, result: Result): void {
     this.#lastStatus = result['status'] ?? '';
     if (Number(result['status']) >= 300 || method === 'GET' || method === 'HEAD') return;
     const etag = result['etag'] ?? result['ETag'];

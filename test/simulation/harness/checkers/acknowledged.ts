@@ -12,7 +12,7 @@ import type { RegisterStore } from '../../../../src/storage/register-store.ts';
 
 export interface CheckedNode {
   readonly nodeId: NodeId;
-  readonly store: Pick<RegisterStore, 'head' | 'hasBody' | 'watermark'>;
+  readonly store: Pick<RegisterStore, 'getSummary' | 'hasBody' | 'watermark'>;
 }
 
 /**
@@ -34,7 +34,7 @@ export function checkAcknowledged(
   const missingReplicas = replicas.filter((id) => {
     const node = nodes.find(({ nodeId }) => nodeId === id);
     if (node === undefined) return false;
-    const summary = node.store.head(key);
+    const summary = node.store.getSummary(key);
     if (summary === null || compareBallots(summary.accepted, version) < 0)
       return compareBallots(node.store.watermark(key), version) < 0;
     return summary.bodyId !== null && !node.store.hasBody(key, summary.bodyId);

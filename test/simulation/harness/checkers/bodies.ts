@@ -50,7 +50,7 @@ export async function checkBodies(
       const isIntact =
         storedBody !== null && storedBody.size === body.size && hash('sha256', storedBody.bytes) === body.sha256;
       // A concurrently replaced record no longer needs its body.
-      if (!isIntact && store.head(key)?.bodyId === body.bodyId)
+      if (!isIntact && store.getSummary(key)?.bodyId === body.bodyId)
         violations.push(
           `${nodeName} accepted "${stored.name}" without holding its body ${body.bodyId.slice(0, 8)} ` +
             `(${body.size} bytes)`,

@@ -37,7 +37,7 @@ export function checkConvergence(
     const states = nodes
       .filter((node) => replicas.includes(node.status().nodeId))
       .map(({ service, store }): ReplicaState => {
-        const summary = store.head(key);
+        const summary = store.getSummary(key);
         const { host, port } = service.view();
         return {
           address: `${host}:${port}`,

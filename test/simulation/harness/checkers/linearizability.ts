@@ -55,7 +55,7 @@ export function checkLinearizability<State, Op, Result>(
 interface Frame<State> {
   readonly index: number;
   /** Position in the search order, which has two passes over the entries: completed operations, then pending ones. */
-  readonly at: number;
+  readonly cursor: number;
   readonly state: State;
 }
 
@@ -114,7 +114,7 @@ function checkKey<State, Op, Result>(
         continue;
       }
       visited.add(memoKey);
-      stack.push({ index: i, at: cursor, state });
+      stack.push({ index: i, cursor, state });
       if (entry.returnAt !== null) remainingCompleted--;
       state = nextState;
       while (linearizedFlags[firstUnlinearized] === 1) firstUnlinearized++;
@@ -137,7 +137,7 @@ function checkKey<State, Op, Result>(
     if (entries[frame.index]?.returnAt !== null) remainingCompleted++;
     state = frame.state;
     firstUnlinearized = Math.min(firstUnlinearized, frame.index);
-    resumeCursor = frame.at + 1;
+    resumeCursor = frame.cursor + 1;
   }
   return { kind: 'linearizable' };
 }

@@ -22,7 +22,7 @@ export async function checkMajorityVersion(name: string, nodes: readonly NodePro
   for (const node of nodes) {
     const { store } = node;
     if (!replicas.includes(node.status().nodeId)) continue;
-    const summary = store.head(key);
+    const summary = store.getSummary(key);
     const loaded = summary === null ? null : await store.load(key, summary);
     const tombstone = summary?.kind === 'tombstone' ? summary.accepted : null;
     states.push({

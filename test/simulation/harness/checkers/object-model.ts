@@ -40,11 +40,11 @@ function isConditionMet(condition: ModelCondition, state: ObjectState): boolean 
 }
 
 /** Wraps the nullable state, because `step` returns null to mean that a result is impossible. */
-export interface ObjectCell {
+export interface ObjectModelState {
   readonly tag: ObjectState;
 }
 
-export const OBJECT_MODEL: SequentialModel<ObjectCell, ModelOp, ModelResult> = {
+export const OBJECT_MODEL: SequentialModel<ObjectModelState, ModelOp, ModelResult> = {
   initial: { tag: null },
   step(state, op, result) {
     if (op.kind === 'get')

@@ -34,7 +34,7 @@ interface Sample {
   readonly epoch: Epoch;
 }
 
-export type CheckedStore = Pick<RegisterStore, 'scan' | 'watermark' | 'flushed' | 'head'>;
+export type CheckedStore = Pick<RegisterStore, 'scan' | 'watermark' | 'waitForFlush' | 'getSummary'>;
 
 export class RegisterChecker {
   readonly #baselines = new Map<NodeId, Map<ObjectKey, Sample>>();
@@ -65,7 +65,7 @@ export class RegisterChecker {
     }
     for (const [key, baseline] of this.#baselines.get(nodeId) ?? [])
       this.#checkForRegression(nodeName, nodeId, layout, store, key, baseline, samples.get(key) ?? null);
-    store.flushed().then(
+    store.waitForFlush().then(
       () => {
         this.#saveBaseline(nodeId, samples);
       },

@@ -24,7 +24,7 @@ export interface AcceptorCell {
   readonly accepted: AcceptedValue | null;
   readonly watermark: Ballot;
   /** Promises up to this ballot may have been lost in a crash (R1). */
-  readonly floor: Ballot;
+  readonly promiseFloor: Ballot;
 }
 
 export class AcceptorCells {
@@ -37,7 +37,7 @@ export class AcceptorCells {
 
   /** Returns the cell's ID, or -1 for null. */
   idOrNone(cell: AcceptorCell | null): number {
-    return cell === null ? -1 : this.cells.id(cell);
+    return cell === null ? -1 : this.cells.intern(cell);
   }
 
   /** Returns the cell after the promise, or null if rejected. */
@@ -108,10 +108,14 @@ export class AcceptorCells {
   crash(cell: AcceptorCell): AcceptorCell | null {
     const accepted = cell.accepted?.ballot ?? ZERO_BALLOT;
     if (cell.promised.epoch !== cell.layout + 1 || compareBallots(cell.promised, accepted) <= 0) return null;
-    return { ...cell, promised: accepted, floor: this.#rules.enforcesPromiseCeiling ? cell.promised : ZERO_BALLOT };
+    return {
+      ...cell,
+      promised: accepted,
+      promiseFloor: this.#rules.enforcesPromiseCeiling ? cell.promised : ZERO_BALLOT,
+    };
   }
 
-  adopt(cell: AcceptorCell, layout: number, isDiscarding: boolean): AcceptorCell {
+  adoptLayout(cell: AcceptorCell, layout: number, isDiscarding: boolean): AcceptorCell {
     return isDiscarding
       ? { ...cell, layout, promised: ZERO_BALLOT, accepted: null, watermark: ZERO_BALLOT }
       : { ...cell, layout };
@@ -128,7 +132,7 @@ export function toAcceptorState(cell: AcceptorCell): AcceptorState {
 
 /** Returns the acceptor state, treating promises that may have been lost as still binding. */
 function toEffectiveState(cell: AcceptorCell): AcceptorState {
-  return { ...toAcceptorState(cell), promised: maxBallot(cell.promised, cell.floor) };
+  return { ...toAcceptorState(cell), promised: maxBallot(cell.promised, cell.promiseFloor) };
 }
 
 function assertMonotonic(before: AcceptorCell, after: AcceptorCell): AcceptorCell {
@@ -156,7 +160,7 @@ export function formatValue(value: AcceptedValue | null): string {
 }
 
 /** Formats the state visible in a reply: everything except the promise. */
-export function formatReplyState({ accepted, watermark, floor }: AcceptorCell): string {
+export function formatReplyState({ accepted, watermark, promiseFloor: floor }: AcceptorCell): string {
   return `${formatValue(accepted)}^${formatBallotLabel(watermark)}_${formatBallotLabel(floor)}`;
 }
 

@@ -6,7 +6,7 @@
  * To keep the state space small, two snapshots compare equal if they will behave identically from now on. The replies
  * of a completed phase are therefore ignored in the comparison, unless the operation can still retry.
  */
-import { assert, must } from '../../../../src/common/domain/assert.ts';
+import { assert, assertDefined } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
@@ -51,11 +51,11 @@ export interface ActorCell {
   /** Bitmask of the replicas that replied in this phase. */
   readonly repliedMask: number;
   readonly replies: readonly { readonly replica: number; readonly text: string }[];
-  readonly sent: readonly SentAccept[];
+  readonly sentAccepts: readonly SentAccept[];
   /** The replicas returned different values, so the read may start a Paxos round to write back the newest value. */
-  readonly isSplit: boolean;
+  readonly hasConflictingReplies: boolean;
   /** The operation's result if its ACCEPT reaches a quorum. */
-  readonly expected: string;
+  readonly expectedResult: string;
   /** Replies from earlier rounds; empty once no retry can depend on them. */
   readonly earlierReplies: string;
   readonly inputs: readonly Input[];
@@ -78,8 +78,8 @@ export class ActorCells {
     this.#scope = scope;
   }
 
-  plan(cell: ActorCell): ActorPlan {
-    return must(this.#scope.actors[cell.actor], 'the plan');
+  getPlan(cell: ActorCell): ActorPlan {
+    return assertDefined(this.#scope.actors[cell.actor], 'the plan');
   }
 
   createInitial(actor: number): ActorCell {
@@ -90,9 +90,9 @@ export class ActorCells {
       layout: 0,
       repliedMask: 0,
       replies: [],
-      sent: [],
-      isSplit: false,
-      expected: '',
+      sentAccepts: [],
+      hasConflictingReplies: false,
+      expectedResult: '',
       earlierReplies: '',
       inputs: [],
     };
@@ -100,9 +100,9 @@ export class ActorCells {
 
   /** Whether a round can start now: the first attempt, a retry after a timeout, or a read's write-back. */
   canStartRound(cell: ActorCell): boolean {
-    const plan = this.plan(cell);
+    const plan = this.getPlan(cell);
     if (cell.phase === 'done' || cell.round >= plan.rounds.length) return false;
-    return plan.kind === 'get' ? cell.isSplit || cell.round > 0 : true;
+    return plan.kind === 'get' ? cell.hasConflictingReplies || cell.round > 0 : true;
   }
 
   begin(cell: ActorCell, layout: number): ActorCell {
@@ -121,8 +121,8 @@ export class ActorCells {
       layout,
       repliedMask: 0,
       replies: [],
-      isSplit: false,
-      expected: '',
+      hasConflictingReplies: false,
+      expectedResult: '',
       earlierReplies,
       inputs: [...cell.inputs, input],
     };
@@ -139,15 +139,18 @@ export class ActorCells {
     if (step.kind === 'finished') return this.#finish(updatedCell, step.result);
     // The ballot is below that of a purged tombstone. The model has no higher ballot to retry with, so the actor stops.
     if (step.kind === 'retry')
-      return { cell: { ...this.createInitial(cell.actor), phase: 'done', sent: cell.sent }, result: null };
+      return {
+        cell: { ...this.createInitial(cell.actor), phase: 'done', sentAccepts: cell.sentAccepts },
+        result: null,
+      };
     assert(step.kind === 'accept', 'rejections are never delivered in a search');
     const { record } = step;
     const ballot = this.ballotAt(cell.actor, cell.round - 1, cell.layout);
-    const sent = [...cell.sent, { layout: cell.layout, value: { ballot, record } }];
-    const acceptingCell = { ...updatedCell, phase: 'accepting', sent } as const;
+    const sentAccepts = [...cell.sentAccepts, { layout: cell.layout, value: { ballot, record } }];
+    const acceptingCell = { ...updatedCell, phase: 'accepting', sentAccepts } as const;
     // The promises affect later behavior only if the operation can retry.
     const decidingReplies =
-      cell.round < this.plan(cell).rounds.length
+      cell.round < this.getPlan(cell).rounds.length
         ? updatedCell.replies
             .map(({ text }) => text)
             .sort()
@@ -160,7 +163,7 @@ export class ActorCells {
         repliedMask: 0,
         replies: [],
         earlierReplies,
-        expected: this.#predictResult(updatedCell),
+        expectedResult: this.#predictResult(updatedCell),
       },
       result: null,
     };
@@ -182,7 +185,7 @@ export class ActorCells {
       case 'agreed':
         return { cell: this.#toDoneState(updatedCell), result: { kind: 'value', tag: getVisibleTag(tally.highest) } };
       case 'split':
-        return { cell: { ...updatedCell, isSplit: true }, result: null };
+        return { cell: { ...updatedCell, hasConflictingReplies: true }, result: null };
       case 'wait':
         return { cell: updatedCell, result: null };
       case 'impossible':
@@ -193,10 +196,10 @@ export class ActorCells {
   /** Returns the cell with replica i renumbered to `to[i]`. */
   permute(cell: ActorCell, to: readonly number[]): ActorCell {
     const replies = cell.replies
-      .map(({ replica, text }) => ({ replica: must(to[replica], 'a replica'), text }))
+      .map(({ replica, text }) => ({ replica: assertDefined(to[replica], 'a replica'), text }))
       .sort((a, b) => a.replica - b.replica);
     const inputs = cell.inputs.map((input) =>
-      input.kind === 'begin' ? input : { ...input, replica: must(to[input.replica], 'a replica') },
+      input.kind === 'begin' ? input : { ...input, replica: assertDefined(to[input.replica], 'a replica') },
     );
     return { ...cell, repliedMask: permuteBits(cell.repliedMask, to), replies, inputs };
   }
@@ -214,7 +217,7 @@ export class ActorCells {
 
   /** Returns the `done` state, which retains only the in-flight ACCEPTs. */
   #toDoneState(cell: ActorCell): ActorCell {
-    return { ...this.createInitial(cell.actor), phase: 'done', sent: cell.sent };
+    return { ...this.createInitial(cell.actor), phase: 'done', sentAccepts: cell.sentAccepts };
   }
 
   #finish(cell: ActorCell, result: WriteResult): ActorStep {
@@ -267,15 +270,15 @@ export class ActorCells {
   }
 
   ballotAt(actor: number, round: number, layout: number): Ballot {
-    return createBallot(this.#scope, must(this.#scope.actors[actor]?.rounds[round], 'the round'), layout);
+    return createBallot(this.#scope, assertDefined(this.#scope.actors[actor]?.rounds[round], 'the round'), layout);
   }
 
   #getReplicaSets(layout: number): ReplicaSets {
-    return must(this.#scope.layouts[layout], 'the layout');
+    return assertDefined(this.#scope.layouts[layout], 'the layout');
   }
 
   #buildIntent({ actor }: ActorCell): WriteIntent {
-    const { kind, condition: plannedCondition } = must(this.#scope.actors[actor], 'the plan');
+    const { kind, condition: plannedCondition } = assertDefined(this.#scope.actors[actor], 'the plan');
     if (kind === 'get') return { kind: 'identity' };
     const condition: WriteCondition =
       plannedCondition === 'none' || plannedCondition === 'absent'
@@ -320,7 +323,13 @@ export function getVisibleTag(value: AcceptedValue | null): string | null {
 
 function formatActor(cell: ActorCell): string {
   const replies = cell.replies.map(({ replica, text }) => `${replica}${text}`).join(' ');
-  const sent = cell.sent.map(({ layout, value }) => `${layout}${formatValue(value)}`).join(' ');
+  const sent = cell.sentAccepts.map(({ layout, value }) => `${layout}${formatValue(value)}`).join(' ');
   const state = `${cell.actor}${cell.phase}${cell.round}.${cell.layout}`;
-  return [state, replies, sent, `${cell.isSplit ? 'split' : ''}${cell.expected}`, cell.earlierReplies].join('|');
+  return [
+    state,
+    replies,
+    sent,
+    `${cell.hasConflictingReplies ? 'split' : ''}${cell.expectedResult}`,
+    cell.earlierReplies,
+  ].join('|');
 }

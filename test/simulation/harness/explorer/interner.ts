@@ -22,7 +22,7 @@ export class Interner<T> {
     return this.#values.length;
   }
 
-  id(value: T): number {
+  intern(value: T): number {
     const text = this.#serialize(value);
     const cached = this.#ids.get(text);
     if (cached !== undefined) return cached;
@@ -33,7 +33,7 @@ export class Interner<T> {
     return id;
   }
 
-  value(id: number): T {
+  lookup(id: number): T {
     return this.#values[id] as T;
   }
 }

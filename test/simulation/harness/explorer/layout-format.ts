@@ -7,7 +7,7 @@ import type { Layout } from '../../../../src/common/domain/layout.ts';
 export function serializeLayout(layout: Layout): string {
   const ranges = layout.ranges.map((range) => ({
     ...range,
-    since: [...range.since].map(([nodeId, epoch]) => `${nodeId} ${epoch}`).sort(),
+    since: [...range.replicaStartEpochs].map(([nodeId, epoch]) => `${nodeId} ${epoch}`).sort(),
   }));
   return JSON.stringify({ ...layout, ranges });
 }

@@ -2,7 +2,7 @@
  * Defines a scope (a small, finite configuration) for the model checker of the Paxos protocol that chooses layouts. A
  * layout is the cluster's membership and replica placement; its phase is `moving` during a rebalance.
  */
-import { must } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { createInitialLayout, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
@@ -26,7 +26,7 @@ export interface LayoutPaxosScope {
   readonly nodes: readonly NodeId[];
   readonly first: Layout;
   /** Indexes of the nodes that start with the initial layout. */
-  readonly holders: readonly number[];
+  readonly initialNodeIndexes: readonly number[];
   readonly proposals: readonly PlannedProposal[];
   /** Nodes stop proposing when their layout reaches this epoch. */
   readonly epochMax: Epoch;
@@ -39,7 +39,7 @@ const OPTIONS = { abortAfterMs: 1, catchUpWaitMs: 0 };
 const NAMES = ['n0:1', 'n1:1', 'n2:1', 'n3:1', 'n4:1'];
 
 export function createJoiningNode(index: number): JoiningNode {
-  const name = must(NAMES[index], 'a name');
+  const name = assertDefined(NAMES[index], 'a name');
   return { nodeId: replicaId(index), name, advertise: name, zone: '', weight: 1 };
 }
 
@@ -73,7 +73,7 @@ export function planScopeLayout(
     leaves: new Set(typeof change === 'object' && 'leave' in change ? [replicaId(change.leave)] : []),
     removals: new Set<NodeId>(),
     live: change === 'abort' ? allNodes.difference(joiningNodes) : allNodes,
-    seen: reportedEpochs,
+    reportedEpochs,
     caughtUp: new Map(change === 'complete' ? scope.nodes.map((nodeId) => [nodeId, rangeEnds]) : []),
     layoutAgeMs: 10,
     caughtUpForMs: 10,

@@ -4,7 +4,7 @@
  *
  * Tests run the small scopes, and `npm run sim:explore -- --large` adds the large ones.
  */
-import { must } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { ALL_LAYOUT_PAXOS_RULES } from './layout-paxos-rules.ts';
 import {
@@ -28,7 +28,7 @@ export const STABLE_CLUSTER_SCOPE: LayoutPaxosScope = {
   rules: ALL_LAYOUT_PAXOS_RULES,
   nodes: NODE_IDS,
   first: createScopeLayout(3, 3),
-  holders: [0, 1, 2],
+  initialNodeIndexes: [0, 1, 2],
   proposals: [],
   epochMax: 3,
   leavingNodes: [],
@@ -39,13 +39,13 @@ export const GROWING_CLUSTER_SCOPE: LayoutPaxosScope = {
   ...STABLE_CLUSTER_SCOPE,
   nodes: NODE_IDS.slice(0, 3),
   first: createTransitionalLayout(2, { join: 2 }),
-  holders: [0, 1, 2],
+  initialNodeIndexes: [0, 1, 2],
   epochMax: 4,
 };
 
 function createTransitionalLayout(count: number, change: LayoutChange): Layout {
   const initialLayout = createScopeLayout(count, 3);
-  return must(
+  return assertDefined(
     planScopeLayout(STABLE_CLUSTER_SCOPE, initialLayout, change, new Map(NODE_IDS.map((id) => [id, 1]))),
     'a transitional layout',
   );
@@ -56,7 +56,7 @@ export const LEAVING_CLUSTER_SCOPE: LayoutPaxosScope = {
   ...STABLE_CLUSTER_SCOPE,
   nodes: NODE_IDS.slice(0, 2),
   first: createTransitionalLayout(2, { leave: 0 }),
-  holders: [0, 1],
+  initialNodeIndexes: [0, 1],
   epochMax: 4,
   leavingNodes: [0],
 };

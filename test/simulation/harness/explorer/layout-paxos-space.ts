@@ -9,7 +9,7 @@
  * Checks that at most one layout is chosen per epoch, that nodes adopt only chosen layouts (I1), and that a majority of
  * the newest layout's voters is still running.
  */
-import { AssertionFailure, must } from '../../../../src/common/domain/assert.ts';
+import { AssertionFailure, assertDefined } from '../../../../src/common/domain/assert.ts';
 import { equalBallots } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -104,7 +104,7 @@ export class LayoutPaxosSpace implements StateSpace {
     );
     this.initial = this.#pack({
       nodes: scope.nodes.map((_, i) => ({
-        layout: scope.holders.includes(i) ? scope.first : null,
+        layout: scope.initialNodeIndexes.includes(i) ? scope.first : null,
         slot: EMPTY_SLOT,
         hasLeft: false,
       })),
@@ -115,7 +115,7 @@ export class LayoutPaxosSpace implements StateSpace {
 
   // ------------------------------------------------------------------------------------------------------- actions
 
-  successors(packed: string, visit: Visit): void {
+  forEachSuccessor(packed: string, visit: Visit): void {
     const state = this.#unpack(packed);
     this.#scope.proposals.forEach((_, proposalIndex) => {
       this.#startProposal(packed, state, proposalIndex, visit);
@@ -166,7 +166,7 @@ export class LayoutPaxosSpace implements StateSpace {
     if (
       layout === null ||
       !this.#scope.leavingNodes.includes(node) ||
-      findMember(layout, must(nodes[node], 'a node')) !== undefined
+      findMember(layout, assertDefined(nodes[node], 'a node')) !== undefined
     )
       return false;
     return (
@@ -180,9 +180,9 @@ export class LayoutPaxosSpace implements StateSpace {
       node,
       hlc: ballotCounter,
       change: plannedChange,
-    } = must(this.#scope.proposals[proposalIndex], 'a proposal');
-    const self = must(this.#scope.nodes[node], 'a node');
-    const { layout } = must(state.nodes[node], 'a node');
+    } = assertDefined(this.#scope.proposals[proposalIndex], 'a proposal');
+    const self = assertDefined(this.#scope.nodes[node], 'a node');
+    const { layout } = assertDefined(state.nodes[node], 'a node');
     if (
       state.proposals[proposalIndex] !== null ||
       layout === null ||
@@ -191,7 +191,7 @@ export class LayoutPaxosSpace implements StateSpace {
     )
       return;
     const epochs = new Map(
-      state.nodes.map((nodeState, i) => [must(this.#scope.nodes[i], 'a node'), nodeState.layout?.epoch ?? 0]),
+      state.nodes.map((nodeState, i) => [assertDefined(this.#scope.nodes[i], 'a node'), nodeState.layout?.epoch ?? 0]),
     );
     const change = planScopeLayout(this.#scope, layout, plannedChange, epochs);
     if (change === null && plannedChange !== 'probe') return;
@@ -265,16 +265,16 @@ export class LayoutPaxosSpace implements StateSpace {
   }
 
   #vote(draft: MutableState, node: number, request: LayoutPaxosRequest): LayoutPaxosReply {
-    const self = must(this.#scope.nodes[node], 'a node');
+    const self = assertDefined(this.#scope.nodes[node], 'a node');
     const { rules } = this.#scope;
-    const current = must(draft.nodes[node], 'a node');
+    const current = assertDefined(draft.nodes[node], 'a node');
     if (!rules.adoptBeforeSlot && request.layout.epoch > (current.layout?.epoch ?? 0)) {
       const step = stepLayoutAcceptor({ self, layout: request.layout, slot: current.slot }, request);
       this.#adopt(draft, node, request.layout);
       if (step.kind !== 'adopt') return step.reply;
     }
     for (;;) {
-      const nodeState = must(draft.nodes[node], 'a node');
+      const nodeState = assertDefined(draft.nodes[node], 'a node');
       const step = stepLayoutAcceptor({ self, layout: nodeState.layout, slot: nodeState.slot }, request);
       if (step.kind === 'adopt') {
         this.#adopt(draft, node, step.layout);
@@ -295,9 +295,9 @@ export class LayoutPaxosSpace implements StateSpace {
       reply.kind === 'promised' && !this.#scope.rules.adoptHighest ? { ...reply, accepted: null } : reply;
     const proposal = draft.proposals[proposalIndex] ?? null;
     if (proposal === null) return;
-    const { state, effects } = stepLayoutProposer(proposal, must(this.#scope.nodes[node], 'a node'), received);
+    const { state, effects } = stepLayoutProposer(proposal, assertDefined(this.#scope.nodes[node], 'a node'), received);
     draft.proposals[proposalIndex] = state;
-    const proposer = must(this.#scope.proposals[proposalIndex], 'a proposal').node;
+    const proposer = assertDefined(this.#scope.proposals[proposalIndex], 'a proposal').node;
     for (const effect of effects) {
       if (effect.kind === 'decided') this.#choose(draft, effect.layout);
       if (effect.kind === 'decided' || effect.kind === 'superseded') this.#adopt(draft, proposer, effect.layout);
@@ -306,7 +306,7 @@ export class LayoutPaxosSpace implements StateSpace {
 
   /** Adopting a newer layout clears the slot and ends the node's proposals. */
   #adopt(draft: MutableState, node: number, layout: Layout): void {
-    const nodeState = must(draft.nodes[node], 'a node');
+    const nodeState = assertDefined(draft.nodes[node], 'a node');
     if (nodeState.hasLeft || !isNewerLayout(layout, nodeState.layout)) return;
     draft.nodes[node] = { ...nodeState, layout, slot: EMPTY_SLOT };
     this.#endProposals(draft, node);
@@ -336,7 +336,7 @@ export class LayoutPaxosSpace implements StateSpace {
     { layout, ballot, value }: LayoutPaxosRequest & { readonly kind: 'accept' },
   ): void {
     const isAccepted = (voter: NodeId): boolean => {
-      const nodeState = must(draft.nodes[this.#scope.nodes.indexOf(voter)], 'a voter');
+      const nodeState = assertDefined(draft.nodes[this.#scope.nodes.indexOf(voter)], 'a voter');
       return (
         nodeState.layout?.epoch === layout.epoch &&
         nodeState.slot.accepted !== null &&
@@ -376,7 +376,7 @@ export class LayoutPaxosSpace implements StateSpace {
 
   // -------------------------------------------------------------------------------------------------------- checks
 
-  violation(packed: string): string | null {
+  findViolation(packed: string): string | null {
     const { nodes, outcome } = this.#unpack(packed);
     if (outcome.violation !== null) return outcome.violation;
     let newest: Layout | null = null;
@@ -389,15 +389,15 @@ export class LayoutPaxosSpace implements StateSpace {
   }
 
   /** Nodes have distinct roles, so there is no symmetry to reduce. */
-  canonical(packed: string): string {
+  canonicalize(packed: string): string {
     return packed;
   }
 
   #pack({ nodes, proposals, outcome }: MutableState): string {
     return String.fromCharCode(
-      ...nodes.map((nodeState) => this.#nodes.id(nodeState)),
-      ...proposals.map((state) => this.#proposals.id(state)),
-      this.#outcomes.id(outcome),
+      ...nodes.map((nodeState) => this.#nodes.intern(nodeState)),
+      ...proposals.map((state) => this.#proposals.intern(state)),
+      this.#outcomes.intern(outcome),
     );
   }
 
@@ -406,31 +406,31 @@ export class LayoutPaxosSpace implements StateSpace {
     const codes: number[] = [];
     nodes.forEach((nodeState, i) => {
       const code = before.charCodeAt(i);
-      codes.push(this.#nodes.value(code) === nodeState ? code : this.#nodes.id(nodeState));
+      codes.push(this.#nodes.lookup(code) === nodeState ? code : this.#nodes.intern(nodeState));
     });
     proposals.forEach((state, proposalIndex) => {
       const code = before.charCodeAt(nodes.length + proposalIndex);
-      codes.push(this.#proposals.value(code) === state ? code : this.#proposals.id(state));
+      codes.push(this.#proposals.lookup(code) === state ? code : this.#proposals.intern(state));
     });
     const code = before.charCodeAt(before.length - 1);
-    codes.push(this.#outcomes.value(code) === outcome ? code : this.#outcomes.id(outcome));
+    codes.push(this.#outcomes.lookup(code) === outcome ? code : this.#outcomes.intern(outcome));
     return String.fromCharCode(...codes);
   }
 
   #unpack(packed: string): MutableState {
     const count = this.#scope.nodes.length;
-    const nodes = Array.from({ length: count }, (_, i) => this.#nodes.value(packed.charCodeAt(i)));
+    const nodes = Array.from({ length: count }, (_, i) => this.#nodes.lookup(packed.charCodeAt(i)));
     const proposals = this.#scope.proposals.map((_, proposalIndex) =>
-      this.#proposals.value(packed.charCodeAt(count + proposalIndex)),
+      this.#proposals.lookup(packed.charCodeAt(count + proposalIndex)),
     );
-    return { nodes, proposals, outcome: this.#outcomes.value(packed.charCodeAt(packed.length - 1)) };
+    return { nodes, proposals, outcome: this.#outcomes.lookup(packed.charCodeAt(packed.length - 1)) };
   }
 
   /** Cached per object, because serializing a layout is expensive. */
   #getLayoutId(layout: Layout): number {
     const cached = this.#layoutIds.get(layout);
     if (cached !== undefined) return cached;
-    const id = this.#layouts.id(layout);
+    const id = this.#layouts.intern(layout);
     this.#layoutIds.set(layout, id);
     return id;
   }

@@ -8,12 +8,12 @@
  * Sets are interned and transitions are memoized. Source: [WGL] "Testing for Linearizability" (just-in-time
  * linearization). The sequential model is shared with the simulator's checker.
  */
-import { must } from '../../../../src/common/domain/assert.ts';
-import { OBJECT_MODEL, type ModelOp, type ModelResult, type ObjectCell } from '../checkers/object-model.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { OBJECT_MODEL, type ModelOp, type ModelResult, type ObjectModelState } from '../checkers/object-model.ts';
 import { Memo } from './interner.ts';
 
 interface Configuration {
-  readonly cell: ObjectCell;
+  readonly cell: ObjectModelState;
   /** Result of each pending operation by index, or null if it has not taken effect. */
   readonly effects: readonly (string | null)[];
 }
@@ -25,7 +25,7 @@ interface MonitorState {
 }
 
 /** The state with no remaining configuration. */
-export const VIOLATED = 0;
+export const VIOLATION_STATE = 0;
 
 const RESULTS: readonly ModelResult[] = [
   { kind: 'stored', isCreated: true },
@@ -38,7 +38,7 @@ const RESULTS: readonly ModelResult[] = [
 export class LinearizabilityMonitor {
   readonly #ops: readonly ModelOp[];
   readonly #states: MonitorState[] = [{ pending: [], configurations: [] }];
-  readonly #stateIds = new Map<string, number>([['', VIOLATED]]);
+  readonly #stateIds = new Map<string, number>([['', VIOLATION_STATE]]);
   readonly #invokeTransitions = new Memo<number>();
   readonly #returnTransitions = new Map<string, number>();
   readonly #readableTagsByState = new Map<number, ReadonlySet<string | null>>();
@@ -77,7 +77,7 @@ export class LinearizabilityMonitor {
       .map(({ cell, effects }) => ({ cell, effects: effects.with(op, null) }));
     const next =
       matchingConfigurations.length === 0
-        ? VIOLATED
+        ? VIOLATION_STATE
         : this.#intern({ pending: pending.filter((other) => other !== op), configurations: matchingConfigurations });
     this.#returnTransitions.set(key, next);
     return next;
@@ -110,8 +110,11 @@ export class LinearizabilityMonitor {
     return [...reachable.values()];
   }
 
-  #applyOperation(cell: ObjectCell, index: number): { readonly cell: ObjectCell; readonly result: ModelResult } {
-    const op = must(this.#ops[index], 'the operation');
+  #applyOperation(
+    cell: ObjectModelState,
+    index: number,
+  ): { readonly cell: ObjectModelState; readonly result: ModelResult } {
+    const op = assertDefined(this.#ops[index], 'the operation');
     if (op.kind === 'get') return { cell, result: { kind: 'value', tag: cell.tag } };
     for (const result of RESULTS) {
       const next = OBJECT_MODEL.step(cell, op, result);
@@ -121,7 +124,7 @@ export class LinearizabilityMonitor {
   }
 
   #getState(id: number): MonitorState {
-    return must(this.#states[id], 'the monitor state');
+    return assertDefined(this.#states[id], 'the monitor state');
   }
 
   #intern(state: MonitorState): number {

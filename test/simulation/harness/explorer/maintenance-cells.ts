@@ -103,20 +103,20 @@ export function mergeCatchUpPages(pages: readonly ReplicaReply[], sets: ReplicaS
   let watermark = ZERO_BALLOT;
   let promised = ZERO_BALLOT;
   for (const { replica, cell } of pages) {
-    quorum.add(replicaId(replica));
+    quorum.recordVote(replicaId(replica));
     promised = maxBallot(promised, cell.promised);
     // `floor` is an upper bound on the promises that the replica may have lost in a crash.
-    watermark = [watermark, cell.watermark, cell.floor].reduce(maxBallot);
+    watermark = [watermark, cell.watermark, cell.promiseFloor].reduce(maxBallot);
     const isHigher =
       cell.accepted !== null && (value === null || maxBallot(cell.accepted.ballot, value.ballot) !== value.ballot);
     if (isHigher) value = cell.accepted;
   }
-  if (!quorum.isMet) return null;
+  if (!quorum.isReached) return null;
   const valueQuorum = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });
   for (const { replica, cell } of pages)
     if (equalBallots(cell.accepted?.ballot ?? ZERO_BALLOT, value?.ballot ?? ZERO_BALLOT))
-      valueQuorum.add(replicaId(replica));
-  const isChosen = value === null || valueQuorum.isMet;
+      valueQuorum.recordVote(replicaId(replica));
+  const isChosen = value === null || valueQuorum.isReached;
   return { value, isChosen, promised: isChosen ? promised : maxBallot(promised, watermark), watermark };
 }
 

@@ -56,7 +56,7 @@ export interface RegisterScope {
 }
 
 /** A tag is a short label that identifies a value. It is stored in place of the body's SHA-256. */
-export const OLD_TAG = 'old';
+export const STALE_TAG = 'old';
 export const FIRST_TAG = 'first';
 const STALE_BALLOT: Ballot = { epoch: 1, hlc: 1, nodeId: toNodeId('0') };
 export const FIRST_BALLOT: Ballot = { epoch: 1, hlc: 2, nodeId: toNodeId('0') };
@@ -105,7 +105,7 @@ export function createInitialRecord(kind: 'object' | 'tombstone', isStale: boole
   const body = {
     bodyId: 'body' as never,
     size: 1,
-    sha256: isStale ? OLD_TAG : FIRST_TAG,
+    sha256: isStale ? STALE_TAG : FIRST_TAG,
     where: 'inline',
     chunkCrcs: [],
   } as const;
@@ -118,7 +118,7 @@ export function createStableScopeLayout(letters: string): PlannedLayout {
 }
 
 /** Returns the layouts before, during and after a rebalance from the replicas `from` to the replicas `to`. */
-export function createMovementLayouts(from: string, to: string): readonly PlannedLayout[] {
+export function createRebalanceLayouts(from: string, to: string): readonly PlannedLayout[] {
   const joiningNodes = [...to].filter((letter) => !from.includes(letter)).map(toNodeId);
   const moving = { old: [...from].map(toNodeId), new: [...to].map(toNodeId), isMoving: true, joiningNodes };
   return [createStableScopeLayout(from), moving, { ...createStableScopeLayout(to), joiningNodes: [] }];

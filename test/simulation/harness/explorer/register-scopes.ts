@@ -8,7 +8,7 @@
  */
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import {
-  createMovementLayouts,
+  createRebalanceLayouts,
   toNodeId,
   createStableScopeLayout,
   type ActorPlan,
@@ -35,7 +35,7 @@ export const BASE_SCOPE: RegisterScope = {
 export const MOVEMENT_SCOPE: RegisterScope = {
   ...BASE_SCOPE,
   replicas: 4,
-  layouts: createMovementLayouts('abc', 'bcd'),
+  layouts: createRebalanceLayouts('abc', 'bcd'),
 };
 
 export function put(condition: PlannedCondition, ...timestamps: readonly number[]): ActorPlan {
@@ -162,7 +162,7 @@ export const LARGE_SCOPES: readonly RegisterScope[] = [
   {
     ...MOVEMENT_SCOPE,
     name: 'a replica leaves and returns: put during two range movements',
-    layouts: [...createMovementLayouts('abc', 'bcd'), ...createMovementLayouts('bcd', 'abd').slice(1)],
+    layouts: [...createRebalanceLayouts('abc', 'bcd'), ...createRebalanceLayouts('bcd', 'abd').slice(1)],
     actors: [put('none', 10)],
   },
   {

@@ -11,7 +11,7 @@
  * values. It also checks that each ballot has one value and that the history is linearizable. Source: protocol I7, I9,
  * I13, I17.
  */
-import { must } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { JointQuorum, majoritySize, listAllReplicas, getVotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
@@ -25,7 +25,7 @@ import {
 } from './acceptor-cells.ts';
 import { ActorCells, getVisibleTag, type ActorCell, type ActorStep } from './actor-cells.ts';
 import { Memo } from './interner.ts';
-import { LinearizabilityMonitor, formatResult, VIOLATED } from './linearizability-monitor.ts';
+import { LinearizabilityMonitor, formatResult, VIOLATION_STATE } from './linearizability-monitor.ts';
 import {
   FIRST_BALLOT,
   FIRST_TAG,
@@ -116,7 +116,7 @@ export class RegisterSpace implements StateSpace {
 
   #createInitialState(): StateVector {
     const { replicas, layouts, initial, staleNodes, actors } = this.#scope;
-    const members = must(layouts[0], 'a layout').old;
+    const members = assertDefined(layouts[0], 'a layout').old;
     const state: StateVector = [];
     for (let i = 0; i < replicas; i++) {
       const id = replicaId(i);
@@ -130,27 +130,27 @@ export class RegisterSpace implements StateSpace {
       const accepted = record === null ? null : { ballot: record.version, record };
       const watermark = initial === 'purged' && members.includes(id) ? FIRST_BALLOT : ZERO_BALLOT;
       state.push(
-        this.#acceptors.cells.id({
+        this.#acceptors.cells.intern({
           layout: 0,
           promised: accepted?.ballot ?? ZERO_BALLOT,
           accepted,
           watermark,
-          floor: ZERO_BALLOT,
+          promiseFloor: ZERO_BALLOT,
         }),
       );
     }
-    actors.forEach((_plan, actor) => state.push(this.#actors.cells.id(this.#actors.createInitial(actor))));
-    if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchUpStates.id(NOT_CAUGHT_UP));
+    actors.forEach((_plan, actor) => state.push(this.#actors.cells.intern(this.#actors.createInitial(actor))));
+    if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchUpStates.intern(NOT_CAUGHT_UP));
     state.push(
-      this.#repairs.id({ transferCount: 0, inFlight: null }),
-      this.#gcStates.id(IDLE_TOMBSTONE_GC),
+      this.#repairs.intern({ transferCount: 0, inFlight: null }),
+      this.#gcStates.intern(IDLE_TOMBSTONE_GC),
       0,
       this.#monitor.initial,
     );
     return state;
   }
 
-  successors(packed: string, visit: Visit): void {
+  forEachSuccessor(packed: string, visit: Visit): void {
     const state = this.#unpack(packed);
     this.#visitActorActions(state, visit);
     if (this.#scope.hasCrashes) this.#visitCrashActions(state, visit);
@@ -163,30 +163,32 @@ export class RegisterSpace implements StateSpace {
     const latestLayout = state[this.#offsets.layout] as number;
     for (let actor = 0; actor < this.#scope.actors.length; actor++) {
       const id = state[this.#offsets.actor + actor] as number;
-      const cell = this.#actors.cells.value(id);
+      const cell = this.#actors.cells.lookup(id);
       const isNew = cell.phase === 'idle';
       const nextState = isNew ? this.#invoke(state, actor) : state;
       if (this.#actors.canStartRound(cell)) {
         for (let layout = cell.layout; layout <= latestLayout; layout++) {
           this.#visitPrepares(
             nextState,
-            this.#beginCache.get(id, layout, () => this.#actors.cells.id(this.#actors.begin(cell, layout))),
+            this.#beginCache.get(id, layout, () => this.#actors.cells.intern(this.#actors.begin(cell, layout))),
             visit,
           );
         }
       }
-      if (isNew && this.#actors.plan(cell).kind === 'get') {
+      if (isNew && this.#actors.getPlan(cell).kind === 'get') {
         for (let layout = 0; layout <= latestLayout; layout++) {
           this.#visitReads(
             nextState,
-            this.#beginCache.get(id, 16 + layout, () => this.#actors.cells.id(this.#actors.beginRead(cell, layout))),
+            this.#beginCache.get(id, 16 + layout, () =>
+              this.#actors.cells.intern(this.#actors.beginRead(cell, layout)),
+            ),
             visit,
           );
         }
       }
       if (cell.phase === 'preparing') this.#visitPrepares(state, id, visit);
       if (cell.phase === 'reading') this.#visitReads(state, id, visit);
-      if (cell.sent.length > 0) this.#visitAccepts(state, id, cell, visit);
+      if (cell.sentAccepts.length > 0) this.#visitAccepts(state, id, cell, visit);
     }
   }
 
@@ -201,17 +203,17 @@ export class RegisterSpace implements StateSpace {
   #forEachReachable(state: StateVector, layout: number, run: (replica: number, id: number) => void): void {
     for (const replica of this.#members[layout] as readonly number[]) {
       const id = state[replica] as number;
-      if (!this.#scope.rules.epochFence || this.#acceptors.cells.value(id).layout === layout) run(replica, id);
+      if (!this.#scope.rules.epochFence || this.#acceptors.cells.lookup(id).layout === layout) run(replica, id);
     }
   }
 
   #visitPrepares(state: StateVector, id: number, visit: Visit): void {
-    const cell = this.#actors.cells.value(id);
+    const cell = this.#actors.cells.lookup(id);
     this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
       if ((cell.repliedMask & (1 << replica)) !== 0) return;
       const observed = this.#prepareCache.get(id, acceptor, () => {
         const ballot = this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout);
-        return this.#acceptors.idOrNone(this.#acceptors.prepare(this.#acceptors.cells.value(acceptor), ballot));
+        return this.#acceptors.idOrNone(this.#acceptors.prepare(this.#acceptors.cells.lookup(acceptor), ballot));
       });
       if (observed === REJECTED) return;
       const { cell: next, step } = this.#step('promise', id, replica, observed);
@@ -228,7 +230,7 @@ export class RegisterSpace implements StateSpace {
   }
 
   #visitReads(state: StateVector, id: number, visit: Visit): void {
-    const cell = this.#actors.cells.value(id);
+    const cell = this.#actors.cells.lookup(id);
     this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
       if ((cell.repliedMask & (1 << replica)) !== 0) return;
       const { cell: next, step } = this.#step('read', id, replica, acceptor);
@@ -242,13 +244,13 @@ export class RegisterSpace implements StateSpace {
   }
 
   #visitAccepts(state: StateVector, id: number, cell: ActorCell, visit: Visit): void {
-    const mayRetry = cell.round < this.#actors.plan(cell).rounds.length;
-    cell.sent.forEach(({ layout, value }, index) => {
-      const isCurrent = cell.phase === 'accepting' && index === cell.sent.length - 1;
+    const mayRetry = cell.round < this.#actors.getPlan(cell).rounds.length;
+    cell.sentAccepts.forEach(({ layout, value }, index) => {
+      const isCurrent = cell.phase === 'accepting' && index === cell.sentAccepts.length - 1;
       this.#forEachReachable(state, layout, (replica, acceptor) => {
         const isCounted = isCurrent && (cell.repliedMask & (1 << replica)) === 0;
         const accepted = this.#acceptCache.get(id * 4 + index, acceptor, () =>
-          this.#acceptors.idOrNone(this.#acceptors.accept(this.#acceptors.cells.value(acceptor), value)),
+          this.#acceptors.idOrNone(this.#acceptors.accept(this.#acceptors.cells.lookup(acceptor), value)),
         );
         if (accepted === REJECTED || (accepted === acceptor && !isCounted)) return;
         const nextState = state.with(replica, accepted);
@@ -275,15 +277,15 @@ export class RegisterSpace implements StateSpace {
   ): { readonly cell: number; readonly step: ActorStep } {
     const event = (kind === 'promise' ? 0 : kind === 'read' ? 1 : 2) * 8 + replica;
     return this.#stepCache.get(id * 32 + event, observed, () => {
-      const cell = this.#actors.cells.value(id);
-      const acceptor = this.#acceptors.cells.value(observed);
+      const cell = this.#actors.cells.lookup(id);
+      const acceptor = this.#acceptors.cells.lookup(observed);
       const step =
         kind === 'promise'
           ? this.#actors.onPromise(cell, replica, acceptor)
           : kind === 'read'
             ? this.#actors.read(cell, replica, acceptor)
             : this.#actors.onAccepted(cell, replica);
-      return { cell: this.#actors.cells.id(step.cell), step };
+      return { cell: this.#actors.cells.intern(step.cell), step };
     });
   }
 
@@ -300,22 +302,25 @@ export class RegisterSpace implements StateSpace {
   }
 
   #visitRepairActions(state: StateVector, visit: Visit): void {
-    const { transferCount, inFlight } = this.#repairs.value(state[this.#offsets.repair] as number);
+    const { transferCount, inFlight } = this.#repairs.lookup(state[this.#offsets.repair] as number);
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
-      const cell = this.#acceptors.cells.value(state[replica] as number);
+      const cell = this.#acceptors.cells.lookup(state[replica] as number);
       if (inFlight !== null) {
         if (cell.layout !== inFlight.layout && this.#scope.rules.epochFence) continue;
         const next = this.#acceptors.applyRepair(cell, inFlight.value);
         if (next === null) continue;
-        const nextState = state.with(this.#offsets.repair, this.#repairs.id({ transferCount, inFlight: null }));
-        nextState[replica] = this.#acceptors.cells.id(next);
+        const nextState = state.with(this.#offsets.repair, this.#repairs.intern({ transferCount, inFlight: null }));
+        nextState[replica] = this.#acceptors.cells.intern(next);
         visit(
           this.#pack(nextState),
           () => `anti-entropy writes ${formatValue(inFlight.value)} to ${toLetter(replica)}`,
         );
       } else if (transferCount < this.#scope.maxRepairs && cell.accepted !== null) {
         const value = cell.accepted;
-        const repair = this.#repairs.id({ transferCount: transferCount + 1, inFlight: { layout: cell.layout, value } });
+        const repair = this.#repairs.intern({
+          transferCount: transferCount + 1,
+          inFlight: { layout: cell.layout, value },
+        });
         visit(
           this.#pack(state.with(this.#offsets.repair, repair)),
           () => `anti-entropy reads ${formatValue(value)} at ${toLetter(replica)}`,
@@ -327,36 +332,36 @@ export class RegisterSpace implements StateSpace {
   /** Each replica crashes at most once. */
   #visitCrashActions(state: StateVector, visit: Visit): void {
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
-      const cell = this.#acceptors.cells.value(state[replica] as number);
-      const nextState = isZeroBallot(cell.floor) ? this.#acceptors.crash(cell) : null;
+      const cell = this.#acceptors.cells.lookup(state[replica] as number);
+      const nextState = isZeroBallot(cell.promiseFloor) ? this.#acceptors.crash(cell) : null;
       if (nextState !== null)
         visit(
-          this.#pack(state.with(replica, this.#acceptors.cells.id(nextState))),
+          this.#pack(state.with(replica, this.#acceptors.cells.intern(nextState))),
           () => `${toLetter(replica)} crashes and loses its promise ${formatBallotLabel(cell.promised)}`,
         );
     }
   }
 
   #visitTombstoneGcActions(state: StateVector, visit: Visit): void {
-    const gcState = this.#gcStates.value(state[this.#offsets.tombstoneGc] as number);
+    const gcState = this.#gcStates.lookup(state[this.#offsets.tombstoneGc] as number);
     const { rules, layouts } = this.#scope;
     const { ballot } = gcState;
     if (ballot !== null && gcState.isPurging) {
       this.#forEachReachable(state, gcState.layout, (replica, id) => {
-        const purgedCell = this.#acceptors.purge(this.#acceptors.cells.value(id), ballot);
+        const purgedCell = this.#acceptors.purge(this.#acceptors.cells.lookup(id), ballot);
         if (purgedCell !== null)
           visit(
-            this.#pack(state.with(replica, this.#acceptors.cells.id(purgedCell))),
+            this.#pack(state.with(replica, this.#acceptors.cells.intern(purgedCell))),
             () => `PURGE ${formatBallotLabel(ballot)} reaches ${toLetter(replica)}`,
           );
       });
       return;
     }
     for (let layout = 0; layout <= (state[this.#offsets.layout] as number); layout++) {
-      const sets = must(layouts[layout], 'the layout');
+      const sets = assertDefined(layouts[layout], 'the layout');
       if (sets.isMoving || (ballot !== null && layout !== gcState.layout)) continue;
       this.#forEachReachable(state, layout, (replica, id) => {
-        const cell = this.#acceptors.cells.value(id);
+        const cell = this.#acceptors.cells.lookup(id);
         const tombstoneBallot = ballot ?? (cell.accepted?.record.kind === 'tombstone' ? cell.accepted.ballot : null);
         if (tombstoneBallot === null || (gcState.matchingMask & (1 << replica)) !== 0) return;
         const next = applyTombstoneGcReply(
@@ -366,7 +371,7 @@ export class RegisterSpace implements StateSpace {
           rules,
         );
         if (next === null) return;
-        const nextState = state.with(this.#offsets.tombstoneGc, this.#gcStates.id(next));
+        const nextState = state.with(this.#offsets.tombstoneGc, this.#gcStates.intern(next));
         visit(
           this.#pack(nextState),
           () =>
@@ -380,7 +385,7 @@ export class RegisterSpace implements StateSpace {
   #visitLayoutActions(state: StateVector, visit: Visit): void {
     const { layouts, replicas, rules } = this.#scope;
     const latestLayout = state[this.#offsets.layout] as number;
-    const newest = must(layouts[latestLayout], 'the layout');
+    const newest = assertDefined(layouts[latestLayout], 'the layout');
     if (latestLayout + 1 < layouts.length && (!newest.isMoving || this.#isCaughtUp(state, latestLayout, newest))) {
       visit(
         this.#pack(state.with(this.#offsets.layout, latestLayout + 1)),
@@ -388,14 +393,14 @@ export class RegisterSpace implements StateSpace {
       );
     }
     for (let replica = 0; replica < replicas; replica++) {
-      const cell = this.#acceptors.cells.value(state[replica] as number);
+      const cell = this.#acceptors.cells.lookup(state[replica] as number);
       for (let layout = cell.layout + 1; layout <= latestLayout; layout++) {
         const hadLostRange = layouts
           .slice(cell.layout + 1, layout + 1)
           .some(({ joiningNodes }) => joiningNodes.includes(replicaId(replica)));
-        const adoptedCell = this.#acceptors.adopt(cell, layout, hadLostRange && rules.discardsStaleRanges);
-        const nextState = state.with(replica, this.#acceptors.cells.id(adoptedCell));
-        nextState[this.#offsets.catchUp + replica] = this.#catchUpStates.id(NOT_CAUGHT_UP);
+        const adoptedCell = this.#acceptors.adoptLayout(cell, layout, hadLostRange && rules.discardsStaleRanges);
+        const nextState = state.with(replica, this.#acceptors.cells.intern(adoptedCell));
+        nextState[this.#offsets.catchUp + replica] = this.#catchUpStates.intern(NOT_CAUGHT_UP);
         visit(this.#pack(nextState), () => `${toLetter(replica)} adopts layout ${layout + 1}`);
       }
       this.#visitCatchUpActions(state, replica, cell, visit);
@@ -405,27 +410,27 @@ export class RegisterSpace implements StateSpace {
   #isCaughtUp(state: StateVector, latestLayout: number, sets: PlannedLayout): boolean {
     const caughtUpNodes = sets.new.filter((id) => {
       const replica = toReplicaIndex(id);
-      if (this.#acceptors.cells.value(state[replica] as number).layout !== latestLayout) return false;
+      if (this.#acceptors.cells.lookup(state[replica] as number).layout !== latestLayout) return false;
       if (!this.#scope.rules.retainedCatchUp && sets.old.includes(id)) return true;
-      return this.#catchUpStates.value(state[this.#offsets.catchUp + replica] as number).isCaughtUp;
+      return this.#catchUpStates.lookup(state[this.#offsets.catchUp + replica] as number).isCaughtUp;
     });
     return caughtUpNodes.length >= majoritySize(sets.new.length);
   }
 
   #visitCatchUpActions(state: StateVector, replica: number, cell: AcceptorCell, visit: Visit): void {
-    const sets = must(this.#scope.layouts[cell.layout], 'the layout');
+    const sets = assertDefined(this.#scope.layouts[cell.layout], 'the layout');
     if (!sets.isMoving || !sets.new.includes(replicaId(replica))) return;
-    const catchUpState = this.#catchUpStates.value(state[this.#offsets.catchUp + replica] as number);
+    const catchUpState = this.#catchUpStates.lookup(state[this.#offsets.catchUp + replica] as number);
     if (catchUpState.isCaughtUp) return;
     const localPages = sets.old.includes(replicaId(replica)) ? [{ replica, cell }] : [];
     const packCatchUp = (next: CatchUpCell, acceptor: AcceptorCell): string => {
-      const nextState = state.with(this.#offsets.catchUp + replica, this.#catchUpStates.id(next));
-      nextState[replica] = this.#acceptors.cells.id(acceptor);
+      const nextState = state.with(this.#offsets.catchUp + replica, this.#catchUpStates.intern(next));
+      nextState[replica] = this.#acceptors.cells.intern(acceptor);
       return this.#pack(nextState);
     };
     for (const id of sets.old) {
       const source = toReplicaIndex(id);
-      const observed = this.#acceptors.cells.value(state[source] as number);
+      const observed = this.#acceptors.cells.lookup(state[source] as number);
       const hasPage = source === replica || catchUpState.pages.some((page) => page.replica === source);
       if (hasPage || (observed.layout !== cell.layout && this.#scope.rules.epochFence)) continue;
       const pages = sortByReplica([...catchUpState.pages, { replica: source, cell: observed }]);
@@ -444,11 +449,11 @@ export class RegisterSpace implements StateSpace {
     }
   }
 
-  violation(packed: string): string | null {
+  findViolation(packed: string): string | null {
     const state = this.#unpack(packed);
     const monitor = state[this.#offsets.monitor] as number;
-    if (monitor === VIOLATED) return 'the operation results are not linearizable';
-    const cells = state.slice(0, this.#scope.replicas).map((id) => this.#acceptors.cells.value(id));
+    if (monitor === VIOLATION_STATE) return 'the operation results are not linearizable';
+    const cells = state.slice(0, this.#scope.replicas).map((id) => this.#acceptors.cells.lookup(id));
     const conflict = this.#findConflict(cells);
     if (conflict !== null) return `I9: two values at one ballot, ${conflict}`;
     for (let layout = 0; layout < this.#scope.layouts.length; layout++) {
@@ -489,7 +494,7 @@ export class RegisterSpace implements StateSpace {
   }
 
   /** Returns the smallest packed state over all replica permutations. */
-  canonical(packed: string): string {
+  canonicalize(packed: string): string {
     let best = packed;
     let state: StateVector | null = null;
     for (let permutationIndex = 1; permutationIndex < this.#permutations.length; permutationIndex++) {
@@ -521,7 +526,7 @@ export class RegisterSpace implements StateSpace {
     for (let i = this.#offsets.actor; i < this.#offsets.catchUp; i++) {
       const id = state[i] as number;
       nextState[i] = (this.#permutedActors[permutationIndex] as Memo<number>).get(id, 0, () =>
-        this.#actors.cells.id(this.#actors.permute(this.#actors.cells.value(id), to)),
+        this.#actors.cells.intern(this.#actors.permute(this.#actors.cells.lookup(id), to)),
       );
     }
     const others = this.#permutedOthers[permutationIndex] as Memo<number>;
@@ -529,15 +534,15 @@ export class RegisterSpace implements StateSpace {
       for (let i = 0; i < replicas; i++) {
         const id = state[this.#offsets.catchUp + i] as number;
         nextState[this.#offsets.catchUp + (to[i] as number)] = others.get(id, 0, () => {
-          const { pages, isCaughtUp } = this.#catchUpStates.value(id);
-          return this.#catchUpStates.id({ pages: permuteReplies(pages, to), isCaughtUp });
+          const { pages, isCaughtUp } = this.#catchUpStates.lookup(id);
+          return this.#catchUpStates.intern({ pages: permuteReplies(pages, to), isCaughtUp });
         });
       }
     }
     const gcState = state[this.#offsets.tombstoneGc] as number;
     nextState[this.#offsets.tombstoneGc] = others.get(gcState, 1, () => {
-      const cell = this.#gcStates.value(gcState);
-      return this.#gcStates.id({ ...cell, matchingMask: permuteBits(cell.matchingMask, to) });
+      const cell = this.#gcStates.lookup(gcState);
+      return this.#gcStates.intern({ ...cell, matchingMask: permuteBits(cell.matchingMask, to) });
     });
     return this.#pack(nextState);
   }
@@ -559,7 +564,7 @@ export class RegisterSpace implements StateSpace {
   }
 
   #formatActor(actor: number): string {
-    const plan = must(this.#scope.actors[actor], 'the plan');
+    const plan = assertDefined(this.#scope.actors[actor], 'the plan');
     const { condition: plannedCondition } = plan;
     const condition =
       plannedCondition === 'none'
@@ -571,7 +576,7 @@ export class RegisterSpace implements StateSpace {
   }
 
   #formatReply(acceptor: number): string {
-    return formatReplyState(this.#acceptors.cells.value(acceptor));
+    return formatReplyState(this.#acceptors.cells.lookup(acceptor));
   }
 
   #formatOutcome({ cell, result }: ActorStep): string {
@@ -589,8 +594,8 @@ function findMinimalQuorums(layout: PlannedLayout, scope: RegisterScope): readon
   for (let bits = 1; bits < 1 << scope.replicas; bits++) {
     const replicas = Array.from({ length: scope.replicas }, (_, i) => i).filter((i) => (bits & (1 << i)) !== 0);
     const quorum = new JointQuorum(getVotingSets(layout, scope.rules));
-    for (const replica of replicas) quorum.add(replicaId(replica));
-    if (quorum.isMet) quorums.push(replicas);
+    for (const replica of replicas) quorum.recordVote(replicaId(replica));
+    if (quorum.isReached) quorums.push(replicas);
   }
   return quorums.filter(
     (quorum) =>

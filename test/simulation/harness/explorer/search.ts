@@ -4,16 +4,16 @@
  *
  * Cost: about 150 bytes per state, bounded by `statesMax`. Source: [Holzmann] "State space search"; protocol#tests.
  */
-import { must } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 
 export interface StateSpace {
   readonly initial: string;
   /** Calls `visit` for each successor state. `action` is evaluated only when building a trace. */
-  successors(state: string, visit: (next: string, action: () => string) => void): void;
+  forEachSuccessor(state: string, visit: (next: string, action: () => string) => void): void;
   /** Returns the same string for all symmetric states. */
-  canonical(state: string): string;
+  canonicalize(state: string): string;
   /** Returns the violation in this state, or null. */
-  violation(state: string): string | null;
+  findViolation(state: string): string | null;
 }
 
 export interface SearchReport {
@@ -35,18 +35,18 @@ export function startAfter(space: StateSpace, actions: readonly RegExp[]): State
   let initial = space.initial;
   for (const pattern of actions) {
     const matches: string[] = [];
-    space.successors(initial, (next, action) => {
+    space.forEachSuccessor(initial, (next, action) => {
       if (pattern.test(action())) matches.push(next);
     });
-    initial = must(matches[0], `an action matching ${pattern.source}`);
+    initial = assertDefined(matches[0], `an action matching ${pattern.source}`);
   }
   return {
     initial,
-    successors: (state, visit) => {
-      space.successors(state, visit);
+    forEachSuccessor: (state, visit) => {
+      space.forEachSuccessor(state, visit);
     },
-    canonical: (state) => space.canonical(state),
-    violation: (state) => space.violation(state),
+    canonicalize: (state) => space.canonicalize(state),
+    findViolation: (state) => space.findViolation(state),
   };
 }
 
@@ -61,7 +61,7 @@ export function search(space: StateSpace, statesMax: number): SearchReport {
     parents.push(parent);
     return true;
   };
-  add(space.canonical(space.initial), -1);
+  add(space.canonicalize(space.initial), -1);
   let transitions = 0;
   let depth = 0;
   let levelEnd = 1;
@@ -71,7 +71,7 @@ export function search(space: StateSpace, statesMax: number): SearchReport {
       levelEnd = states.length;
     }
     const state = states[stateIndex] as string;
-    const description = space.violation(state);
+    const description = space.findViolation(state);
     if (description !== null) {
       return {
         states: states.length,
@@ -83,9 +83,9 @@ export function search(space: StateSpace, statesMax: number): SearchReport {
     }
     if (states.length >= statesMax)
       return { states: states.length, transitions, depth, isComplete: false, violation: null };
-    space.successors(state, (next) => {
+    space.forEachSuccessor(state, (next) => {
       transitions++;
-      add(space.canonical(next), stateIndex);
+      add(space.canonicalize(next), stateIndex);
     });
   }
   return { states: states.length, transitions, depth, isComplete: true, violation: null };
@@ -104,12 +104,12 @@ function buildTrace(space: StateSpace, path: readonly string[]): NonNullable<Sea
   let state = space.initial;
   for (const goal of path.slice(1)) {
     const steps: { readonly next: string; readonly action: string }[] = [];
-    space.successors(state, (next, action) => {
-      if (steps.length === 0 && space.canonical(next) === goal) steps.push({ next, action: action() });
+    space.forEachSuccessor(state, (next, action) => {
+      if (steps.length === 0 && space.canonicalize(next) === goal) steps.push({ next, action: action() });
     });
-    const step = must(steps[0], 'the next step of a trace');
+    const step = assertDefined(steps[0], 'the next step of a trace');
     trace.push(step.action);
     state = step.next;
   }
-  return { message: must(space.violation(state), 'the violation'), trace };
+  return { message: assertDefined(space.findViolation(state), 'the violation'), trace };
 }

@@ -9,7 +9,7 @@ import type { RegisterScope } from './register-scope.ts';
 import { LARGE_SCOPES, SMALL_SCOPES } from './register-scopes.ts';
 import { RegisterSpace } from './register-space.ts';
 import type { StateSpace } from './search.ts';
-import { SinceSpace, type SinceScope } from './since-space.ts';
+import { LayoutSkipSpace, type LayoutSkipScope } from './layout-skip-space.ts';
 
 export interface SearchTarget {
   readonly name: string;
@@ -17,20 +17,20 @@ export interface SearchTarget {
 }
 
 /** With three members and two replicas, each node holds only some token ranges. A fourth node joins and leaves. */
-export const SINCE_SCOPE: SinceScope = {
+export const LAYOUT_SKIP_SCOPE: LayoutSkipScope = {
   name: 'three members and a joining node, two replicas, five epochs',
-  since: 'moving',
+  startEpochVariant: 'moving',
   nodes: 4,
   members: 3,
   replicas: 2,
   epochMax: 5,
 };
 
-const SMALL_LAYOUT_SKIP_SCOPES: readonly SinceScope[] = [
-  SINCE_SCOPE,
+const SMALL_LAYOUT_SKIP_SCOPES: readonly LayoutSkipScope[] = [
+  LAYOUT_SKIP_SCOPE,
   {
     name: 'two members and a joining node, one replica, six epochs',
-    since: 'moving',
+    startEpochVariant: 'moving',
     nodes: 3,
     members: 2,
     replicas: 1,
@@ -38,14 +38,14 @@ const SMALL_LAYOUT_SKIP_SCOPES: readonly SinceScope[] = [
   },
 ];
 
-const LARGE_LAYOUT_SKIP_SCOPES: readonly SinceScope[] = [
-  { ...SINCE_SCOPE, name: 'three members and a joining node, two replicas, six epochs', epochMax: 6 },
+const LARGE_LAYOUT_SKIP_SCOPES: readonly LayoutSkipScope[] = [
+  { ...LAYOUT_SKIP_SCOPE, name: 'three members and a joining node, two replicas, six epochs', epochMax: 6 },
 ];
 
 function buildTargets(
   registerScopes: readonly RegisterScope[],
   layoutPaxosScopes: readonly LayoutPaxosScope[],
-  layoutSkipScopes: readonly SinceScope[],
+  layoutSkipScopes: readonly LayoutSkipScope[],
 ): readonly SearchTarget[] {
   return [
     ...registerScopes.map((scope) => ({
@@ -58,7 +58,7 @@ function buildTargets(
     })),
     ...layoutSkipScopes.map((scope) => ({
       name: `stale ranges: ${scope.name}`,
-      createSpace: () => new SinceSpace(scope),
+      createSpace: () => new LayoutSkipSpace(scope),
     })),
   ];
 }

@@ -5,7 +5,7 @@
  * acknowledged a write.
  */
 import { between, chance, pick } from '../sim-random.ts';
-import { MembershipRing } from './membership-ring.ts';
+import { MembershipCluster } from './membership-cluster.ts';
 
 const FAULT_PHASE_MS = 20_000;
 const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402'] as const;
@@ -17,7 +17,7 @@ export interface BootstrapStressOutcome {
 }
 
 export function runBootstrapStress(seed: number): BootstrapStressOutcome {
-  const ring = new MembershipRing(seed, {
+  const ring = new MembershipCluster(seed, {
     ring: { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
     latencyMs: [0.2, 100],
     writeMs: [0.2, 200],
@@ -39,7 +39,7 @@ export function runBootstrapStress(seed: number): BootstrapStressOutcome {
     return false;
   };
   for (const name of NAMES)
-    ring.at(between(random, 0, 6000), () => {
+    ring.schedule(between(random, 0, 6000), () => {
       start(name);
     });
   while (ring.nowMs < FAULT_PHASE_MS) {
@@ -54,7 +54,7 @@ export function runBootstrapStress(seed: number): BootstrapStressOutcome {
         ring.wipe(victim);
         wipes += 1;
       } else ring.crash(victim);
-      ring.at(between(random, 0, 2000), () => {
+      ring.schedule(between(random, 0, 2000), () => {
         start(victim);
       });
     }

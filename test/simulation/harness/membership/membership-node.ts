@@ -18,7 +18,7 @@ import type { SimRandom } from '../sim-random.ts';
 /** Durable state. `slot` is the Paxos acceptor state for the next layout. */
 export interface MembershipDisk {
   readonly nodeId: NodeId;
-  boot: number;
+  bootCount: number;
   layout: Layout | null;
   slot: LayoutSlot;
   caughtUpRanges: ReadonlySet<Position>;
@@ -48,8 +48,8 @@ export class MembershipNode {
   disk: MembershipDisk;
   machine: Membership | null = null;
   /** Incremented on each crash, so that events for an earlier process are dropped. */
-  generation = 0;
-  writes: WriteEffect[] = [];
+  crashCount = 0;
+  pendingWrites: WriteEffect[] = [];
   writeDoneAtMs = 0;
   outcome: MembershipOutcome = { joined: false, joinFailure: null, left: false, recovery: null };
 
@@ -69,22 +69,22 @@ export class MembershipNode {
   }
 
   get identity(): PeerIdentity {
-    return { nodeId: this.disk.nodeId, name: this.name, advertise: this.name, incarnation: this.disk.boot };
+    return { nodeId: this.disk.nodeId, name: this.name, advertise: this.name, incarnation: this.disk.bootCount };
   }
 
   start(now: MonotonicMs): void {
-    this.disk.boot += 1;
+    this.disk.bootCount += 1;
     this.outcome = { joined: false, joinFailure: null, left: false, recovery: null };
-    const { nodeId, boot, layout, slot, caughtUpRanges, promisedBootstrapNode } = this.disk;
+    const { nodeId, bootCount: boot, layout, slot, caughtUpRanges, promisedBootstrapNode } = this.disk;
     this.machine = new Membership(
       {
         random: this.#random.fork(`boot-${this.#wipeCount}-${boot}`),
         now,
-        durable: { layout, slot, caughtUp: caughtUpRanges, promisedBootstrapNode },
+        durable: { layout, layoutAcceptorState: slot, caughtUpRanges, promisedBootstrapNode },
       },
       {
         self: { nodeId, name: this.name, advertise: this.name },
-        boot,
+        bootCount: boot,
         zone: '',
         weight: 1,
         ring: this.#tokenOptions,
@@ -97,10 +97,10 @@ export class MembershipNode {
 
   crash(): void {
     this.machine = null;
-    this.generation += 1;
-    const survivingWriteCount = this.#random.below(this.writes.length + 1);
-    for (const write of this.writes.slice(0, survivingWriteCount)) this.apply(write);
-    this.writes = [];
+    this.crashCount += 1;
+    const survivingWriteCount = this.#random.intBelow(this.pendingWrites.length + 1);
+    for (const write of this.pendingWrites.slice(0, survivingWriteCount)) this.apply(write);
+    this.pendingWrites = [];
     this.writeDoneAtMs = 0;
   }
 
@@ -132,6 +132,13 @@ export class MembershipNode {
 
   #createDisk(): MembershipDisk {
     const nodeId = this.#random.fork(`disk-${this.#wipeCount}`).hex(16) as NodeId;
-    return { nodeId, boot: 0, layout: null, slot: EMPTY_SLOT, caughtUpRanges: new Set(), promisedBootstrapNode: null };
+    return {
+      nodeId,
+      bootCount: 0,
+      layout: null,
+      slot: EMPTY_SLOT,
+      caughtUpRanges: new Set(),
+      promisedBootstrapNode: null,
+    };
   }
 }

@@ -9,7 +9,7 @@
  */
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { between, chance, pick } from '../sim-random.ts';
-import { MembershipRing } from './membership-ring.ts';
+import { MembershipCluster } from './membership-cluster.ts';
 import type { MembershipDisk } from './membership-node.ts';
 
 const FAULT_PHASE_MS = 30_000;
@@ -38,7 +38,7 @@ export function runMembershipStress(seed: number): MembershipStressOutcome {
 }
 
 class MembershipStress {
-  readonly #cluster: MembershipRing;
+  readonly #cluster: MembershipCluster;
   /** Nodes that should be members at the end. */
   readonly #expectedMembers = new Set<string>();
   readonly #leavingNodes = new Set<string>();
@@ -51,7 +51,7 @@ class MembershipStress {
   readonly #counts = { crashes: 0, wipes: 0, reattachments: 0, losses: 0, joins: 0, leaves: 0, partitions: 0 };
 
   constructor(seed: number) {
-    this.#cluster = new MembershipRing(seed, {
+    this.#cluster = new MembershipCluster(seed, {
       ring: { keyBits: 16, replicas: 3, tokensPerNode: 1 + (seed % 3), candidatesPerToken: 2 },
       latencyMs: [0.2, 20],
       writeMs: [0.2, 30],
@@ -109,7 +109,7 @@ class MembershipStress {
     const { random } = this.#cluster;
     for (const name of this.#initialNames) {
       this.#expectedMembers.add(name);
-      this.#cluster.at(between(random, 0, 3000), () => {
+      this.#cluster.schedule(between(random, 0, 3000), () => {
         this.#start(name);
       });
     }
@@ -117,12 +117,12 @@ class MembershipStress {
     // cannot tolerate any loss.
     if (this.#initialNames.length > 2 && chance(random, 0.3)) {
       const name = pick(random, this.#initialNames);
-      this.#cluster.at(between(random, 0, 5000), () => {
+      this.#cluster.schedule(between(random, 0, 5000), () => {
         if (this.#lastWipedNode !== null) return;
         this.#cluster.wipe(name);
         this.#lastWipedNode = name;
         this.#counts.wipes += 1;
-        this.#cluster.at(between(random, 0, 1000), () => {
+        this.#cluster.schedule(between(random, 0, 1000), () => {
           this.#start(name);
         });
       });
@@ -158,7 +158,7 @@ class MembershipStress {
     for (const victim of crashesAllNodes ? [...this.#expectedMembers] : [name]) {
       this.#cluster.crash(victim);
       this.#counts.crashes += 1;
-      this.#cluster.at(between(random, 0, 8000), () => {
+      this.#cluster.schedule(between(random, 0, 8000), () => {
         this.#start(victim);
       });
     }
@@ -172,7 +172,7 @@ class MembershipStress {
     this.#cluster.wipe(name);
     this.#lastWipedNode = name;
     this.#counts.wipes += 1;
-    this.#cluster.at(between(random, 0, 3000), () => {
+    this.#cluster.schedule(between(random, 0, 3000), () => {
       this.#start(name);
     });
   }
@@ -186,7 +186,7 @@ class MembershipStress {
     this.#detachedDisks.delete(name);
     this.#lastWipedNode = name;
     this.#counts.reattachments += 1;
-    this.#cluster.at(between(this.#cluster.random, 0, 3000), () => {
+    this.#cluster.schedule(between(this.#cluster.random, 0, 3000), () => {
       this.#start(name);
     });
   }
@@ -247,7 +247,7 @@ class MembershipStress {
   }
 
   #stopAfterLeave(name: string): void {
-    this.#cluster.at(50, () => {
+    this.#cluster.schedule(50, () => {
       if (!this.#cluster.node(name).outcome.left) {
         this.#stopAfterLeave(name);
         return;
@@ -265,7 +265,7 @@ class MembershipStress {
     this.#counts.partitions += 1;
     if (chance(random, 0.5)) this.#cluster.blockedLinks.add(`${a}>${b}`);
     else for (const other of NAMES) if (other !== a && chance(random, 0.7)) this.#cluster.disconnect(a, other);
-    this.#cluster.at(between(random, 500, 12_000), () => {
+    this.#cluster.schedule(between(random, 500, 12_000), () => {
       this.#cluster.blockedLinks.clear();
     });
   }

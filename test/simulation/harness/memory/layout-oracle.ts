@@ -28,8 +28,8 @@ export class LayoutOracle {
   /** The highest durable epoch of each node. */
   readonly #durableEpochs = new Map<NodeId, Epoch>();
   #decidedAtMs = 0;
-  newest: Layout;
-  moves = 0;
+  newestLayout: Layout;
+  rebalanceCount = 0;
 
   constructor(random: SimRandom, nodes: readonly MemoryNode[], names: readonly string[]) {
     this.#random = random;
@@ -37,9 +37,9 @@ export class LayoutOracle {
     this.#rangeEnds = names.map((name) => hasher(name, KEY_BITS)).sort((a, b) => a - b);
     const ranges = this.#rangeEnds.map((end): LayoutRange => {
       const replicas = this.#fillReplicas([]);
-      return { end, old: replicas, new: replicas, since: new Map() };
+      return { end, old: replicas, new: replicas, replicaStartEpochs: new Map() };
     });
-    this.newest = {
+    this.newestLayout = {
       clusterId: 'f'.repeat(32) as ClusterId,
       epoch: 1,
       keyBits: KEY_BITS,
@@ -60,15 +60,15 @@ export class LayoutOracle {
 
   /** Whether no active replica set contains a wiped node. Only then may another disk be lost. */
   get isIntact(): boolean {
-    return getAllReplicaSets(this.newest).every((sets) => sets.all.every((nodeId) => this.#nodeExists(nodeId)));
+    return getAllReplicaSets(this.newestLayout).every((sets) => sets.all.every((nodeId) => this.#nodeExists(nodeId)));
   }
 
   /** Returns true if a new layout was decided. */
   tick(nowMs: number, shouldRebalance: boolean): boolean {
-    const { newest } = this;
+    const { newestLayout: newest } = this;
     if (newest.phase === 'stable') {
       if (!shouldRebalance && this.isIntact) return false;
-      this.moves++;
+      this.rebalanceCount++;
       this.#decide(nowMs, 'moving', (sets) => ({ old: sets.old, new: this.#drawNextReplicas(sets.old) }));
     } else if (this.#isCaughtUp()) this.#decide(nowMs, 'stable', (sets) => ({ old: sets.new, new: sets.new }));
     else if (
@@ -97,8 +97,8 @@ export class LayoutOracle {
   #drawNextReplicas(old: readonly NodeId[]): readonly NodeId[] {
     const keptReplicas = old.filter(this.#nodeExists);
     const leavingCount =
-      keptReplicas.length === REPLICAS && chance(this.#random, 0.6) ? this.#random.below(REPLICAS) : 0;
-    for (let i = 0; i < leavingCount; i++) keptReplicas.splice(this.#random.below(keptReplicas.length), 1);
+      keptReplicas.length === REPLICAS && chance(this.#random, 0.6) ? this.#random.intBelow(REPLICAS) : 0;
+    for (let i = 0; i < leavingCount; i++) keptReplicas.splice(this.#random.intBelow(keptReplicas.length), 1);
     return this.#fillReplicas(keptReplicas);
   }
 
@@ -114,12 +114,12 @@ export class LayoutOracle {
   #isCaughtUp(): boolean {
     const caughtUp = new Map(
       this.#nodes.flatMap(({ log, process }) =>
-        process !== null && !process.store.isSyncing && process.store.layout()?.epoch === this.newest.epoch
+        process !== null && !process.store.isSyncing && process.store.layout()?.epoch === this.newestLayout.epoch
           ? [[log.nodeId, process.store.caughtUpRanges()]]
           : [],
       ),
     );
-    return getRebalanceProgress(this.newest, { live: new Set(), caughtUp }) !== 'waiting';
+    return getRebalanceProgress(this.newestLayout, { live: new Set(), caughtUp }) !== 'waiting';
   }
 
   #decide(
@@ -127,14 +127,14 @@ export class LayoutOracle {
     phase: Layout['phase'],
     getSets: (sets: ReplicaSets) => Pick<LayoutRange, 'old' | 'new'>,
   ): void {
-    const { newest } = this;
+    const { newestLayout: newest } = this;
     const ranges = buildRanges(
       newest,
       this.#rangeEnds,
       (end) => getSets(findReplicaSets(newest, end)),
       this.#durableEpochs,
     );
-    this.newest = { ...newest, epoch: newest.epoch + 1, phase, members: this.#buildMembers(), ranges };
+    this.newestLayout = { ...newest, epoch: newest.epoch + 1, phase, members: this.#buildMembers(), ranges };
     this.#decidedAtMs = nowMs;
   }
 }

@@ -43,8 +43,8 @@ const TIMES: typeof MEMBERSHIP_TIMES = {
   restartGraceMs: 6_000,
   minObservedDownMs: 1_000,
   recoveryTimeoutMs: 400,
-  recoverFenceMs: 1_000,
-  forkPollMs: 1_000,
+  recoveryVoteBlockMs: 1_000,
+  splitBrainPollMs: 1_000,
   retryMs: 50,
   requestTimeoutMs: 100,
   pendingChangeTtlMs: 300,
@@ -90,7 +90,7 @@ class LayoutRun {
     this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
       lossRate: chance(random, 0.5) ? between(random, 0, 0.2) : 0,
       duplicateRate: chance(random, 0.5) ? 0.1 : 0,
-      delayMsMax: 2 + random.below(10),
+      delayMsMax: 2 + random.intBelow(10),
       slowRate: chance(random, 0.5) ? 0.1 : 0,
     });
     const options: MemoryNodeOptions = {
@@ -145,7 +145,7 @@ class LayoutRun {
 
   async run(seed: number): Promise<SeedReport> {
     const { violations } = await this.#sim.run(async () => {
-      this.#bootstrap(1 + this.#random.below(4));
+      this.#bootstrap(1 + this.#random.intBelow(4));
       this.#scheduleFaults();
       this.#stopDepartedNodes();
       this.#clients.start(this.#clientCount, MAX_THINK_TIME_MS);
@@ -175,7 +175,7 @@ class LayoutRun {
     this.#recordLayout(layout);
     for (const host of initialHosts) {
       const { log } = host.node;
-      log.durable = log.records.push({ record: { kind: 'adopt-layout', layout, discards: [] }, body: null });
+      log.durableCount = log.records.push({ record: { kind: 'adopt-layout', layout, discards: [] }, body: null });
       host.isOccupied = true;
       host.node.start();
     }
@@ -320,7 +320,7 @@ class LayoutRun {
 
   #partition(): void {
     const { blockedLinks } = this.#network;
-    const side = shuffled(this.#random, ADDRESSES).slice(0, 1 + this.#random.below(3));
+    const side = shuffled(this.#random, ADDRESSES).slice(0, 1 + this.#random.intBelow(3));
     const isOneWay = chance(this.#random, 0.3);
     const links = ADDRESSES.filter((name) => !side.includes(name)).flatMap((name) =>
       side.flatMap((other) => (isOneWay ? [`${other}>${name}`] : [`${other}>${name}`, `${name}>${other}`])),
@@ -363,7 +363,7 @@ class LayoutRun {
     }
     for (const name of OBJECT_KEYS)
       if (!(await this.#isReadable(name))) this.#sim.fail(`${name} can't be read after the faults`);
-    const violation = this.#clients.violation();
+    const violation = this.#clients.findViolation();
     if (violation !== null) this.#sim.fail(violation);
   }
 

@@ -52,7 +52,7 @@ export class MemoryClients {
   async #runClient(client: string, thinkMsMax: number): Promise<void> {
     const { clock } = this.#sim;
     for (;;) {
-      await clock.sleep(1 + this.#random.below(thinkMsMax));
+      await clock.sleep(1 + this.#random.intBelow(thinkMsMax));
       if (!this.#isRunning) return;
       const coordinator = pick(this.#random, this.#nodes).process?.core.replication.coordinator;
       const name = pick(this.#random, this.#keys);
@@ -75,7 +75,7 @@ export class MemoryClients {
   }
 
   /** Returns the linearizability violation in the history, or null. */
-  violation(): string | null {
+  findViolation(): string | null {
     const check = checkLinearizability(this.#history.entries(), OBJECT_MODEL, MAX_SEARCH_STEPS);
     if (check.kind === 'linearizable') return null;
     if (check.kind === 'undecided') return `the linearizability check of ${check.key} exceeded its step limit`;

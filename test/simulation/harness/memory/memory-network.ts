@@ -41,7 +41,7 @@ export class MemoryNetwork {
   /** Blocked directions, as `from>to`. */
   readonly blockedLinks = new Set<string>();
   /** Number of requests by kind. */
-  readonly requests = new Map<RequestKind, number>();
+  readonly requestCounts = new Map<RequestKind, number>();
 
   constructor(clock: SimClock, random: SimRandom, faults: MessageFaults) {
     this.#clock = clock;
@@ -59,8 +59,8 @@ export class MemoryNetwork {
     const delayMsMax = slowRate > 0 && chance(this.#random, slowRate) ? 1_000 : this.faults.delayMsMax;
     if ((this.blockedLinks.size > 0 && this.blockedLinks.has(`${from}>${to}`)) || chance(this.#random, lossRate))
       return;
-    this.#clock.after(1 + this.#random.below(delayMsMax), onArrival);
-    if (chance(this.#random, duplicateRate)) this.#clock.after(1 + this.#random.below(3 * delayMsMax), onArrival);
+    this.#clock.after(1 + this.#random.intBelow(delayMsMax), onArrival);
+    if (chance(this.#random, duplicateRate)) this.#clock.after(1 + this.#random.intBelow(3 * delayMsMax), onArrival);
   }
 
   #call<K extends RequestKind>(
@@ -70,7 +70,7 @@ export class MemoryNetwork {
     timeoutMs: number,
   ): Promise<CallOutcome<K>> {
     const { identity: from } = caller;
-    this.requests.set(request.kind, (this.requests.get(request.kind) ?? 0) + 1);
+    this.requestCounts.set(request.kind, (this.requestCounts.get(request.kind) ?? 0) + 1);
     if (nodeId === from.nodeId)
       return caller.handler.handle(from, request, timeoutMs, caller.epoch()).then((reply) => ({
         kind: 'reply',

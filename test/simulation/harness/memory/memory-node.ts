@@ -6,7 +6,7 @@ import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { buildCore, type NodeCore, type NodeCoreOptions } from '../../../../src/node/lifecycle/node-core.ts';
-import { StoreOperations } from '../../../../src/storage/store-operations.ts';
+import { StoreOperationMetrics } from '../../../../src/storage/store-operations.ts';
 import { ProcessGate } from '../process-gate.ts';
 import { ProcessClock } from '../process-clock.ts';
 import { SimLog } from '../sim-log.ts';
@@ -64,7 +64,7 @@ export class MemoryNode {
     const store = new MemoryStore(this.log, clock, {
       keyBits: ring.keyBits,
       bodies: tuning.bodies,
-      syncMs: () => 1 + syncRandom.below(syncMsMax),
+      syncMs: () => 1 + syncRandom.intBelow(syncMsMax),
     });
     const { nodeId } = store;
     const names = { name: this.name, advertise: this.name };
@@ -79,7 +79,7 @@ export class MemoryNode {
         authorizeBootstrap: null,
         log: new SimLog(ignore, {}),
         meter: SIM_METER,
-        operations: new StoreOperations(SIM_METER, clock),
+        operations: new StoreOperationMetrics(SIM_METER, clock),
         caller: network.createCaller(() => peer),
         events: {
           onLayout: (layout) => {
@@ -134,6 +134,6 @@ export class MemoryNode {
     this.process = null;
     this.#deps.network.peers.delete(this.name);
     const random = this.#deps.sim.random.fork(`${this.name}, crash ${this.#startCount}`);
-    this.log.crash((unsynced) => random.below(unsynced + 1));
+    this.log.crash((unsynced) => random.intBelow(unsynced + 1));
   }
 }

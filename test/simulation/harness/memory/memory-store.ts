@@ -6,7 +6,7 @@
  * need no sync. A watermark is the lower bound on ballots that remains after tombstones are purged.
  */
 import { hash } from 'node:crypto';
-import { must } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { BodyLimits } from '../../../../src/common/domain/body-limits.ts';
 import type { DhtError } from '../../../../src/common/domain/error-catalog.ts';
@@ -43,8 +43,8 @@ export class MemoryLog {
   readonly nodeId: NodeId;
   readonly records: LogEntry[] = [];
   /** Number of synced records. */
-  durable = 0;
-  boots = 0;
+  durableCount = 0;
+  bootCount = 0;
 
   constructor(nodeId: NodeId) {
     this.nodeId = nodeId;
@@ -52,8 +52,8 @@ export class MemoryLog {
 
   /** @param chooseSurvivorCount - Returns how many of the unsynced records survive. */
   crash(chooseSurvivorCount: (unsynced: number) => number): void {
-    this.durable += chooseSurvivorCount(this.records.length - this.durable);
-    this.records.length = this.durable;
+    this.durableCount += chooseSurvivorCount(this.records.length - this.durableCount);
+    this.records.length = this.durableCount;
   }
 }
 
@@ -88,14 +88,14 @@ export class MemoryStore implements RepairStore {
     log.records.forEach((_, i) => {
       this.#apply(i);
     });
-    this.#state.names.seal();
+    this.#state.names.finishLoading();
     this.#promiseCeiling = new PromiseCeiling(this.#state.node, log.nodeId);
-    this.incarnation = ++log.boots;
-    this.recoveredPosition = log.durable;
+    this.incarnation = ++log.bootCount;
+    this.recoveredPosition = log.durableCount;
   }
 
   #apply(index: number): void {
-    const { record, body } = must(this.#log.records[index], 'a record');
+    const { record, body } = assertDefined(this.#log.records[index], 'a record');
     const at = FIRST_POSITION + index;
     const appended = { recordAt: at, recordBytes: 1, bodyAt: body === null ? 0 : at };
     this.#state.apply(record, appended, body?.length ?? 0, this.#clock.monotonicNow());
@@ -111,13 +111,13 @@ export class MemoryStore implements RepairStore {
     const end = this.#append(record, body);
     if ('key' in record && record.key !== null) this.#lastChangeByKey.set(record.key, end);
     else this.#lastGlobalChange = end;
-    return this.flushed();
+    return this.waitForFlush();
   }
 
   /** Resolves when everything written so far is durable. */
-  flushed(): Promise<void> {
+  waitForFlush(): Promise<void> {
     const end = this.#log.records.length;
-    if (this.#log.durable === end) return Promise.resolve();
+    if (this.#log.durableCount === end) return Promise.resolve();
     return new Promise((resolve) => {
       this.#waiters.push({ end, resolve });
       if (!this.#isSyncing) this.#sync();
@@ -125,12 +125,12 @@ export class MemoryStore implements RepairStore {
   }
 
   #sync(): void {
-    const ceiling = this.#promiseCeiling.next(this.#clock.wallNow());
+    const ceiling = this.#promiseCeiling.getNextCeiling(this.#clock.wallNow());
     if (ceiling !== null) this.#append({ kind: 'ceiling', ballot: ceiling }, null);
     const end = this.#log.records.length;
     this.#isSyncing = true;
     this.#clock.after(this.#options.syncMs(), () => {
-      this.#log.durable = end;
+      this.#log.durableCount = end;
       this.#promiseCeiling.onDurable();
       const waiters = this.#waiters;
       this.#waiters = waiters.filter((waiter) => waiter.end > end);
@@ -145,19 +145,19 @@ export class MemoryStore implements RepairStore {
   }
 
   isKeyDurable(key: ObjectKey): boolean {
-    return Math.max(this.#lastChangeByKey.get(key) ?? 0, this.#lastGlobalChange) <= this.#log.durable;
+    return Math.max(this.#lastChangeByKey.get(key) ?? 0, this.#lastGlobalChange) <= this.#log.durableCount;
   }
 
   whenDurable(key: ObjectKey): Promise<void> {
-    return this.isKeyDurable(key) ? Promise.resolve() : this.flushed();
+    return this.isKeyDurable(key) ? Promise.resolve() : this.waitForFlush();
   }
 
-  head(key: ObjectKey): RegisterSummary | null {
-    return this.#state.head(key);
+  getSummary(key: ObjectKey): RegisterSummary | null {
+    return this.#state.getSummary(key);
   }
 
   watermark(key: ObjectKey): Ballot {
-    return this.#state.watermark(key);
+    return this.#state.getWatermark(key);
   }
 
   getRangeWatermark(range: TokenRange): Ballot {
@@ -165,12 +165,12 @@ export class MemoryStore implements RepairStore {
   }
 
   get recoveredPromiseCeiling(): Ballot {
-    return this.#state.node.floor;
+    return this.#state.node.promiseFloor;
   }
 
   load(_key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
     if (summary.kind === 'none') return Promise.resolve(null);
-    const entry = this.#log.records[(summary.recordAt as RecordLocation).position - FIRST_POSITION];
+    const entry = this.#log.records[(summary.recordLocation as RecordLocation).position - FIRST_POSITION];
     return Promise.resolve(entry?.record.kind === 'accept' ? entry.record : null);
   }
 
@@ -254,7 +254,7 @@ export class MemoryStore implements RepairStore {
     return this.#appendAndSync({ kind: 'watermark', range, watermark });
   }
 
-  release(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
+  dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
     const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
     return keys.length === 0 ? Promise.resolve() : this.#appendAndSync({ kind: 'release', keys });
   }
@@ -286,7 +286,7 @@ export class MemoryStore implements RepairStore {
     return this.#state.node.layout;
   }
 
-  slot(): LayoutSlot {
+  getLayoutSlot(): LayoutSlot {
     return this.#state.node.slot;
   }
 
@@ -303,7 +303,7 @@ export class MemoryStore implements RepairStore {
   }
 
   durablePosition(): number {
-    return this.#log.durable;
+    return this.#log.durableCount;
   }
 
   appendedPosition(): number {
@@ -314,7 +314,7 @@ export class MemoryStore implements RepairStore {
     return this.#appendAndSync({ kind: 'adopt-layout', layout, discards });
   }
 
-  saveSlot(slot: LayoutSlot): Promise<void> {
+  saveLayoutPaxosState(slot: LayoutSlot): Promise<void> {
     return this.#appendAndSync({ kind: 'slot', slot });
   }
 

@@ -54,7 +54,10 @@ interface FaultRates {
 export function drawTuning(random: SimRandom): NodeTuning {
   return {
     ...NODE_TUNING,
-    bodies: { ...BODY_LIMITS, stagingTtlMs: chance(random, 0.4) ? 20 + random.below(400) : BODY_LIMITS.stagingTtlMs },
+    bodies: {
+      ...BODY_LIMITS,
+      stagingTtlMs: chance(random, 0.4) ? 20 + random.intBelow(400) : BODY_LIMITS.stagingTtlMs,
+    },
     operations: {
       ...NODE_TUNING.operations,
       callTimeoutMs: 90,
@@ -66,13 +69,13 @@ export function drawTuning(random: SimRandom): NodeTuning {
     antiEntropy: { intervalMs: 600_000, retryMs: 50, retryMaxMs: 500 },
     hints: { ...NODE_TUNING.hints, intervalMs: 50 },
     tombstoneGc: {
-      ageMs: 1 + random.below(100),
+      ageMs: 1 + random.intBelow(100),
       minSinceAcceptMs: 1,
       staggerMs: 20,
       passDurationMs: 40,
       stepMs: 1,
       scanBatchSize: 10,
-      reconciledPerPass: 10,
+      maxWriteBacksPerPass: 10,
     },
     transferTimeoutMs: 90,
     repairRetryMs: 50,
@@ -107,7 +110,7 @@ class RegisterRun {
     this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
       lossRate: drawRate(0.5, 0.2),
       duplicateRate: drawRate(0.3, 0.1),
-      delayMsMax: 2 + random.below(30),
+      delayMsMax: 2 + random.intBelow(30),
       slowRate: 0,
     });
     this.#rates = {
@@ -125,19 +128,19 @@ class RegisterRun {
       outAfterMs: null,
       metricsPerPeer: false,
       tuning: drawTuning(random),
-      syncMsMax: 1 + random.below(30),
+      syncMsMax: 1 + random.intBelow(30),
     };
     const onLayout: LayoutOracle['onAdopted'] = (nodeId, layout) => {
       this.#oracle.onAdopted(nodeId, layout);
     };
     const onStart: MemoryNodeDeps['onStart'] = ({ member }) => {
-      member.driver.confirm();
+      member.driver.confirmLogPosition();
     };
-    this.#nodes = NODES.slice(0, 4 + random.below(2)).map(
+    this.#nodes = NODES.slice(0, 4 + random.intBelow(2)).map(
       (name) => new MemoryNode({ sim, network: this.#network, rules, onLayout, onStart }, options, name),
     );
-    const skewMsMax = chance(random, 0.5) ? random.below(300) : 0;
-    for (const node of this.#nodes) node.skew.skewMs = random.below(2 * skewMsMax + 1) - skewMsMax;
+    const skewMsMax = chance(random, 0.5) ? random.intBelow(300) : 0;
+    for (const node of this.#nodes) node.skew.skewMs = random.intBelow(2 * skewMsMax + 1) - skewMsMax;
     this.#oracle = new LayoutOracle(sim.random.fork('layouts'), this.#nodes, OBJECT_KEYS);
     this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS);
   }
@@ -164,18 +167,18 @@ class RegisterRun {
     const counts = {
       ...this.#clients.counts,
       ...this.#counts,
-      moves: this.#oracle.moves,
+      moves: this.#oracle.rebalanceCount,
       purges: purges.length,
-      bodyFetches: this.#network.requests.get('body-fetch') ?? 0,
+      bodyFetches: this.#network.requestCounts.get('body-fetch') ?? 0,
     };
     return { seed, violation: violations[0] ?? null, counts };
   }
 
   /** Starts a node with the newest layout on disk, as if it had joined. */
   #startAsMember(node: MemoryNode): void {
-    const record = { kind: 'adopt-layout', layout: this.#oracle.newest, discards: [] } as const;
-    node.log.durable = node.log.records.push({ record, body: null });
-    this.#oracle.onAdopted(node.log.nodeId, this.#oracle.newest);
+    const record = { kind: 'adopt-layout', layout: this.#oracle.newestLayout, discards: [] } as const;
+    node.log.durableCount = node.log.records.push({ record, body: null });
+    this.#oracle.onAdopted(node.log.nodeId, this.#oracle.newestLayout);
     node.start();
   }
 
@@ -188,7 +191,7 @@ class RegisterRun {
 
   /** Sends the newest layout to nodes that lack it. */
   #announceLayout(): void {
-    const { newest } = this.#oracle;
+    const { newestLayout: newest } = this.#oracle;
     for (const node of this.#nodes)
       if (node.process?.store.layout()?.epoch !== newest.epoch && chance(this.#random, this.#rates.announce))
         this.#network.transmit(
@@ -214,7 +217,7 @@ class RegisterRun {
       if (chance(random, 0.8)) blockedLinks.add(`${isolatedNode}>${other}`);
       if (chance(random, 0.8)) blockedLinks.add(`${other}>${isolatedNode}`);
     }
-    this.#sim.clock.after(100 + random.below(900), () => {
+    this.#sim.clock.after(100 + random.intBelow(900), () => {
       blockedLinks.clear();
     });
   }
@@ -222,7 +225,7 @@ class RegisterRun {
   #crash(node: MemoryNode): void {
     node.crash();
     this.#counts.crashes++;
-    this.#sim.clock.after(20 + this.#random.below(this.#rates.downMsMax), () => {
+    this.#sim.clock.after(20 + this.#random.intBelow(this.#rates.downMsMax), () => {
       node.start();
     });
   }
@@ -231,11 +234,11 @@ class RegisterRun {
   #wipe(node: MemoryNode): void {
     node.crash();
     this.#counts.wipes++;
-    const { nodeId, boots } = node.log;
+    const { nodeId, bootCount: boots } = node.log;
     node.log = new MemoryLog(this.#rules.emptyDiskGetsNewId ? (this.#random.hex(16) as NodeId) : nodeId);
     // Keep the boot count, or peers would detect the regressed incarnation.
-    if (!this.#rules.emptyDiskGetsNewId) node.log.boots = boots;
-    this.#sim.clock.after(20 + this.#random.below(this.#rates.downMsMax), () => {
+    if (!this.#rules.emptyDiskGetsNewId) node.log.bootCount = boots;
+    this.#sim.clock.after(20 + this.#random.intBelow(this.#rates.downMsMax), () => {
       this.#startAsMember(node);
     });
   }
@@ -260,7 +263,7 @@ class RegisterRun {
       if (coordinator === undefined || !(await this.#clients.read(name, coordinator)))
         this.#sim.fail(`${name} can't be read after the faults`);
     }
-    const violation = this.#clients.violation();
+    const violation = this.#clients.findViolation();
     if (violation !== null) this.#sim.fail(violation);
     if (!(await this.#sim.waitUntil(() => this.#findTombstones().length === 0, QUIESCE_TIMEOUT_MS / 2, 20)))
       this.#sim.fail(`tombstones are never purged: ${this.#findTombstones().join(', ')}`);
@@ -269,10 +272,10 @@ class RegisterRun {
   /** Returns the keys that still have a tombstone on some replica. */
   #findTombstones(): readonly string[] {
     return OBJECT_KEYS.filter((name) => {
-      const replicas = findReplicaSets(this.#oracle.newest, hasher(name, KEY_BITS)).old;
+      const replicas = findReplicaSets(this.#oracle.newestLayout, hasher(name, KEY_BITS)).old;
       return this.#nodes.some(
         ({ process, log }) =>
-          replicas.includes(log.nodeId) && process?.store.head(objectKey(name, KEY_BITS))?.kind === 'tombstone',
+          replicas.includes(log.nodeId) && process?.store.getSummary(objectKey(name, KEY_BITS))?.kind === 'tombstone',
       );
     });
   }

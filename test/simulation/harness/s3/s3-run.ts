@@ -39,7 +39,7 @@ interface Process extends S3Endpoint {
   readonly onExit: () => void;
 }
 
-export async function runS3(seed: number, rules: Rules): Promise<SeedReport> {
+export async function runS3Simulation(seed: number, rules: Rules): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 100 * HOUR_MS, eventsMax: 2_000_000 });
   const run = new S3Run(sim, rules);
   const { violations } = await sim.run(() => run.main());

@@ -5,7 +5,7 @@
  */
 import { createHash } from 'node:crypto';
 import { decide, type Authorization } from '../../../../src/model/access/decision.ts';
-import { adminUser } from '../../../../src/model/access/principal.ts';
+import { createAdminUser } from '../../../../src/model/access/principal.ts';
 import {
   BUCKET_PREFIX,
   MANIFEST_PREFIX,
@@ -28,7 +28,7 @@ import { generateBody } from '../client-body.ts';
 import type { SimClock } from '../sim-clock.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import {
-  NULL_TAG,
+  NULL_VERSION_WRITE_ID,
   type S3Condition,
   type S3Op,
   type S3Result,
@@ -300,7 +300,7 @@ export class S3Workload {
     const isAborted = chance(random, 0.3);
     const [abort, ...completions] = await Promise.all([
       isAborted ? this.#attemptAfterDelay(random, ({ uploads }) => uploads.abort(authorize(target), id)) : null,
-      ...Array.from({ length: canRetry(target) ? 1 + random.below(2) : 1 }, () =>
+      ...Array.from({ length: canRetry(target) ? 1 + random.intBelow(2) : 1 }, () =>
         this.#attemptAfterDelay(random, ({ uploads }) => uploads.complete(authorize(target), id, parts, write)),
       ),
     ]);
@@ -377,7 +377,7 @@ export class S3Workload {
     target: ObjectRef,
   ): Promise<{ readonly hasBucket: boolean; readonly versions: readonly ObservedVersion[] }> {
     const { bucket, key } = target;
-    const listed = await listAllVersions(store, bucket, 1 + this.#deps.random.below(3));
+    const listed = await listAllVersions(store, bucket, 1 + this.#deps.random.intBelow(3));
     const readOptions = { consistency: 'linearizable', wantBody: true } as const;
     for (const { versionId, record, isLatest } of listed) {
       const found = await store.objects.get(authorize(target), readOptions, isLatest ? null : versionId);
@@ -427,7 +427,7 @@ export class S3Workload {
 
   /** Picks the ID of a recent write that has a version ID, or the ID that stands for the null version. */
   #pickVersion(target: ObjectRef, random: SimRandom): string | null {
-    if (chance(random, 0.2)) return NULL_TAG;
+    if (chance(random, 0.2)) return NULL_VERSION_WRITE_ID;
     const writeIds = this.#listAcknowledgedWriteIds(target).filter((writeId) => this.#versionIds.has(writeId));
     return writeIds.length === 0 ? null : pick(random, writeIds.slice(-3));
   }
@@ -441,7 +441,7 @@ export class S3Workload {
   }
 
   #getVersionId(writeId: string | null): string | null {
-    if (writeId === NULL_TAG) return NULL_VERSION;
+    if (writeId === NULL_VERSION_WRITE_ID) return NULL_VERSION;
     return writeId === null ? null : (this.#versionIds.get(writeId) ?? null);
   }
 
@@ -526,7 +526,7 @@ function canRetry({ bucket }: ObjectRef): boolean {
 }
 
 function authorize({ bucket, key }: ObjectRef): Authorization {
-  const request = { principal: adminUser(USER), action: 's3:PutObject', bucket, key, settings: null } as const;
+  const request = { principal: createAdminUser(USER), action: 's3:PutObject', bucket, key, settings: null } as const;
   const decision = decide({ ...request, conditionValues: () => [] });
   if (decision.kind !== 'granted') throw new Error('the bucket owner must be authorized');
   return decision.authorization;

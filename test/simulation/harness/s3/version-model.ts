@@ -58,10 +58,10 @@ export interface KeyState {
 }
 
 /** A reserved write ID that selects the null version. */
-export const NULL_TAG = 'null';
+export const NULL_VERSION_WRITE_ID = 'null';
 
 function matchesWriteId(version: ModelVersion, writeId: string): boolean {
-  return writeId === NULL_TAG ? version.isNull : version.tag === writeId;
+  return writeId === NULL_VERSION_WRITE_ID ? version.isNull : version.tag === writeId;
 }
 
 /** Finds a version, or the current version if `writeId` is null. Returns null if it is missing or a delete marker. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { parseSignature, type ChunkChain } from '../../../../src/api/http/signature.ts';
+import { parseSignature, type ChunkSigningContext } from '../../../../src/api/http/signature.ts';
 import { AwsChunkedDecoder } from '../../../../src/api/s3/aws-chunked.ts';
 import { fc } from '../../../support/property-testing.ts';
 
@@ -7,7 +7,7 @@ const ACCESS_KEY_ID = 'AKIAIOSFODNN7EXAMPLE';
 const SECRET = 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY';
 
 /** Verifies the seed signature of an AWS example request and returns its signature chain. */
-function createChain(signature: string, extraHeaders: Readonly<Record<string, string>>): ChunkChain {
+function createChain(signature: string, extraHeaders: Readonly<Record<string, string>>): ChunkSigningContext {
   const headers: Readonly<Record<string, string>> = {
     'content-encoding': 'aws-chunked',
     host: 's3.amazonaws.com',
@@ -58,7 +58,7 @@ const TRAILER_EXAMPLE = {
 
 function decode(
   text: string,
-  chain: ChunkChain | null,
+  chain: ChunkSigningContext | null,
   splits: readonly number[] = [],
 ): AwsChunkedDecoder & { text: string } {
   const decoder = new AwsChunkedDecoder(chain);
@@ -67,7 +67,7 @@ function decode(
   const chunks = ends.flatMap((end, i) => decoder.push(bytes.subarray(ends[i - 1] ?? 0, end)));
   return Object.assign(decoder, { text: Buffer.concat(chunks).toString('latin1') });
 }
-const getDecodeStatus = (text: string, chain: ChunkChain | null): string => {
+const getDecodeStatus = (text: string, chain: ChunkSigningContext | null): string => {
   try {
     return decode(text, chain).isComplete ? 'complete' : 'incomplete';
   } catch (error) {

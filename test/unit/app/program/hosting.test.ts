@@ -1,13 +1,16 @@
 /** Tests the commands that the console displays for adding and removing nodes. */
 import { expect, test } from '@jest/globals';
 import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
-import type { Hosting } from '../../../../src/api/admin/membership-changes.ts';
-import { createHosting } from '../../../../src/app/program/hosting.ts';
+import type { DeploymentPlatform } from '../../../../src/api/admin/membership-changes.ts';
+import { createDeploymentPlatform } from '../../../../src/app/program/hosting.ts';
 
-function createFromArgs(args: readonly string[], environment: Readonly<Record<string, string>> = {}): Hosting {
+function createFromArgs(
+  args: readonly string[],
+  environment: Readonly<Record<string, string>> = {},
+): DeploymentPlatform {
   const outcome = parseSettings(args, environment);
   if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
-  return createHosting(outcome.settings, ['dht'], () => 7400);
+  return createDeploymentPlatform(outcome.settings, ['dht'], () => 7400);
 }
 
 test('the command for a local node uses the next free port and the same secret file', () => {

@@ -77,7 +77,7 @@ function start(options: Partial<CanaryOptions> = {}): { readonly canary: Canary;
 
 async function stop(canary: Canary): Promise<void> {
   canary.stop();
-  await canary.ended;
+  await canary.whenStopped;
 }
 
 async function waitUntil(condition: () => boolean): Promise<void> {
@@ -97,7 +97,7 @@ async function waitForVersionDeletes(additional: number): Promise<void> {
 }
 
 const listStoredNames = (prefix: string): readonly string[] =>
-  gateway.registers.names().filter((name) => name.startsWith(prefix));
+  gateway.registers.listLiveKeys().filter((name) => name.startsWith(prefix));
 
 test('signs its requests, uses multipart uploads and keeps few versions', async () => {
   const { canary, meter } = start();
@@ -168,7 +168,7 @@ test.each<[keyof Findings, string, () => void]>([
     'lost',
     'a noncurrent version is dropped',
     () => {
-      gateway.registers.before = () => {
+      gateway.registers.beforeOperation = () => {
         for (const name of listStoredNames(VERSION_PREFIX)) gateway.registers.registers.delete(name);
         return Promise.resolve();
       };

@@ -52,9 +52,9 @@ async function runSimulation(seed: number, scenario: (context: TestContext) => P
         start: (options = {}, http = cluster) => {
           const meter = new PromMeter({ version: '1', revision: '1', nodeVersion: '1' });
           const random = simulation.random.fork(`canary ${(starts += 1)}`);
-          const below = random.below.bind(random);
+          const below = random.intBelow.bind(random);
           // Enforce the same precondition as the production Random.
-          random.below = (bound) =>
+          random.intBelow = (bound) =>
             Number.isInteger(bound) && bound > 0 ? below(bound) : fail(`Invalid bound ${bound}`);
           const canary = new Canary(
             { clock: simulation.clock, random, http, meter, log: (line) => logLines.push(line) },
@@ -115,7 +115,7 @@ describe('a canary', () => {
       cluster.faultRate = 0.1;
       for (let i = 0; i < 25; i++) {
         const { canary } = start();
-        await simulation.clock.sleep(1000 + simulation.random.below(90_000));
+        await simulation.clock.sleep(1000 + simulation.random.intBelow(90_000));
         expect(canary.findings).toEqual(NO_FINDINGS);
         canary.stop();
         // In-flight requests may still apply after the stop.
@@ -130,7 +130,7 @@ describe('a canary', () => {
       cluster.faultRate = 0.4;
       for (let i = 0; i < 60; i++) {
         let isKilled = false;
-        let writesLeft = 1 + simulation.random.below(30);
+        let writesLeft = 1 + simulation.random.intBelow(30);
         const send: HttpClient['send'] = async (request) => {
           const response = isKilled ? null : await cluster.send(request);
           return isKilled || response === null ? await new Promise<never>(() => undefined) : response;
@@ -225,7 +225,7 @@ describe('a canary', () => {
       const first = start();
       await waitMinutes(5);
       first.canary.stop();
-      await first.canary.ended;
+      await first.canary.whenStopped;
       // Pick an object that exists, because the last write may have been a delete.
       cluster.objects.delete(pickObject(cluster)[0]);
       const second = start();
@@ -247,10 +247,10 @@ describe('a canary', () => {
       await waitMinutes(2);
       const second = start();
       await waitMinutes(2);
-      expect(await first.canary.ended).toBe('superseded');
+      expect(await first.canary.whenStopped).toBe('superseded');
       expect([first.canary.findings, second.canary.findings]).toEqual([NO_FINDINGS, NO_FINDINGS]);
       second.canary.stop();
-      await second.canary.ended;
+      await second.canary.whenStopped;
       const count = cluster.requests.length;
       await waitMinutes(1);
       expect(cluster.requests.length).toBe(count);
@@ -298,7 +298,7 @@ describe('a canary', () => {
         OPTIONS,
       );
       expect((await cleanUpV1Objects(requests, OPTIONS.prefix)).kind).toBe('clean');
-      expect(await canary.ended).toBe('superseded');
+      expect(await canary.whenStopped).toBe('superseded');
       await waitMinutes(1);
       await cleanUpV1Objects(requests, OPTIONS.prefix);
       expect([...cluster.objects.keys()]).toEqual(['other']);

@@ -37,10 +37,10 @@ export class FakeCanaryCluster implements HttpClient {
 
   async send(request: HttpRequest): Promise<HttpResponse> {
     this.requests.push(request);
-    await this.#clock.sleep(1 + this.#random.below(40));
+    await this.#clock.sleep(1 + this.#random.intBelow(40));
     if (!chance(this.#random, this.faultRate)) return this.#handle(request);
     const isLate = chance(this.#random, 0.5);
-    switch (this.#random.below(4)) {
+    switch (this.#random.intBelow(4)) {
       case 0:
         throw new NoResponseError('no response from http://x (connect ECONNREFUSED)', false);
       case 1:
@@ -50,7 +50,7 @@ export class FakeCanaryCluster implements HttpClient {
         throw new NoResponseError('no response from http://x (Headers Timeout Error)', true);
       default:
         // Apply the request, either immediately or long after the client has timed out.
-        this.#clock.after(isLate ? this.#random.below(120_000) : 0, () => void this.#handle(request));
+        this.#clock.after(isLate ? this.#random.intBelow(120_000) : 0, () => void this.#handle(request));
         await this.#clock.sleep(request.idleTimeoutMs);
         throw new NoResponseError('no response from http://x (Headers Timeout Error)', true);
     }

@@ -473,7 +473,7 @@ describe('dht dev', () => {
       'A cluster of 3 nodes is ready. Open the console:\n\n  http://localhost:9080\n\nOr upload',
     );
 
-    adapters.children[1]?.end('SIGKILL');
+    adapters.children[1]?.exit('SIGKILL');
     await waitUntil(() => adapters.stderr !== '');
     expect(adapters.stderr).toContain(
       'localhost:7401 exited (SIGKILL); 2 of 3 nodes are running. Restart it with:\n\n  node ' +
@@ -482,7 +482,7 @@ describe('dht dev', () => {
 
     adapters.stop();
     expect(adapters.children.map((child) => child.signals[0])).toEqual(['SIGTERM', undefined, 'SIGTERM']);
-    for (const child of adapters.children) child.end('exit code 0');
+    for (const child of adapters.children) child.exit('exit code 0');
     expect(await exitCode).toBe(EXIT.OK);
   });
 
@@ -497,7 +497,7 @@ describe('dht dev', () => {
     expect(adapters.stdout).toContain(text);
     signInPath = '/';
     adapters.stop();
-    for (const child of adapters.children) child.end('exit code 0');
+    for (const child of adapters.children) child.exit('exit code 0');
     expect(await exitCode).toBe(EXIT.OK);
   });
 
@@ -505,9 +505,9 @@ describe('dht dev', () => {
     adapters.responses = [jsonResponse(503, {})];
     const exitCode = run(['dev', '--nodes', '2']);
     await waitUntil(() => adapters.children.length === 2);
-    adapters.children[0]?.end('exit code 1');
+    adapters.children[0]?.exit('exit code 1');
     await waitUntil(() => (adapters.children[1]?.signals.length ?? 0) > 0);
-    adapters.children[1]?.end('exit code 0');
+    adapters.children[1]?.exit('exit code 0');
     expect(await exitCode).toBe(EXIT.ERROR);
     expect(adapters.stderr).toContain('localhost:7400 exited (exit code 1); see ./data/logs/localhost_7400.log');
   });
@@ -515,9 +515,9 @@ describe('dht dev', () => {
   test('starts nothing if ports are in use, and reports the owning processes', async () => {
     adapters.responses = [jsonResponse(200, {})];
     adapters.busyPorts = [
-      { port: 7400, code: 'EADDRINUSE', holder: { pid: 41, program: 'node' } },
-      { port: 8080, code: 'EADDRINUSE', holder: { pid: 41, program: 'node' } },
-      { port: 9465, code: 'EADDRINUSE', holder: null },
+      { port: 7400, code: 'EADDRINUSE', listeningProcess: { pid: 41, program: 'node' } },
+      { port: 8080, code: 'EADDRINUSE', listeningProcess: { pid: 41, program: 'node' } },
+      { port: 9465, code: 'EADDRINUSE', listeningProcess: null },
     ];
     expect(await run(['dev', '--nodes', '2'])).toBe(EXIT.ERROR);
     expect([adapters.children, adapters.stdout, adapters.outputFiles.size]).toEqual([[], '', 0]);
@@ -535,7 +535,7 @@ describe('dht dev', () => {
       './data/logs/localhost_7400.log',
       Buffer.from('{"level":"error","message":"The node failed","detail":"the disk \\"x\\" is gone"}\n'),
     );
-    for (const child of adapters.children) child.end('exit code 1');
+    for (const child of adapters.children) child.exit('exit code 1');
     expect(await exitCode).toBe(EXIT.ERROR);
     expect(adapters.stderr).toContain('localhost:7400 exited (exit code 1: the disk "x" is gone); 0 of 2 nodes');
   });
@@ -546,13 +546,13 @@ describe('dht dev', () => {
     await waitUntil(() => adapters.stdout !== '');
     adapters.stop();
     await waitUntil(() => adapters.children[0]?.signals.includes('SIGKILL') === true);
-    adapters.children[0]?.end('SIGKILL');
+    adapters.children[0]?.exit('SIGKILL');
     expect(await exitCode).toBe(EXIT.OK);
   });
 
   const stopCluster = async (exitCode: Promise<number>): Promise<number> => {
     adapters.stop();
-    for (const child of adapters.children) child.end('exit code 0');
+    for (const child of adapters.children) child.exit('exit code 0');
     return await exitCode;
   };
 

@@ -8,7 +8,7 @@ import type {
   FoundFile,
   OpenFile,
   OutputStream,
-  PartFile,
+  PartialFile,
   SkippedFile,
 } from '../../../../src/common/ports/local-files.ts';
 import type { BusyPort } from '../../../../src/common/ports/local-ports.ts';
@@ -18,7 +18,7 @@ import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 export interface FakeChild {
   readonly options: ChildProcessOptions;
   readonly signals: string[];
-  end(status: ChildExitStatus): void;
+  exit(status: ChildExitStatus): void;
 }
 
 /** If `failAfterBytes` is set, the download fails after that many bytes of the body. */
@@ -99,7 +99,7 @@ export class FakeAdapters {
       path,
       findPartialTag: () =>
         Promise.resolve([...this.partialFiles.keys()].map(parseTag).find((tag) => tag !== null) ?? null),
-      begin: (tag): Promise<PartFile> => {
+      openPartial: (tag): Promise<PartialFile> => {
         for (const key of this.partialFiles.keys())
           if (parseTag(key) !== null && parseTag(key) !== tag) this.partialFiles.delete(key);
         const key = `${path} ${tag}`;
@@ -135,8 +135,8 @@ export class FakeAdapters {
   async *#walk(directory: string): AsyncGenerator<FoundFile | SkippedFile> {
     for (const [path, bytes] of this.inputFiles) {
       if (!path.startsWith(`${directory}/`)) continue;
-      if (bytes.toString() === 'pipe') yield { path, skipped: 'not a regular file', isMissing: true };
-      else if (bytes.toString() === 'node data') yield { path, skipped: 'node data', isMissing: false };
+      if (bytes.toString() === 'pipe') yield { path, skipReason: 'not a regular file', isError: true };
+      else if (bytes.toString() === 'node data') yield { path, skipReason: 'node data', isError: false };
       else yield { path, segments: path.slice(directory.length + 1).split('/'), size: bytes.length };
     }
   }
@@ -155,7 +155,7 @@ export class FakeAdapters {
       terminal: {
         print: (content) => void (this.stdout += content),
         writeChunk: (bytes) => Promise.resolve(void (this.stdout += Buffer.from(bytes).toString())),
-        note: (text) => void (this.stderr += text),
+        printToStderr: (text) => void (this.stderr += text),
         isInteractive: this.isInteractive,
         columns: 100,
         onStop: (fn) => void (this.stop = fn),
@@ -173,7 +173,7 @@ export class FakeAdapters {
         open: (path) => this.#open(path),
         isDirectory: (path) => Promise.resolve([...this.inputFiles.keys()].some((file) => file.startsWith(`${path}/`))),
         walk: (directory) => this.#walk(directory),
-        destination: (path) =>
+        resolveDestination: (path) =>
           Promise.resolve(
             this.streams.has(path)
               ? { kind: 'stream', open: () => Promise.resolve(this.#createStream(path)) }
@@ -186,12 +186,12 @@ export class FakeAdapters {
         makeDirectory: () => Promise.resolve(),
         createSecret: (path, text) => Promise.resolve(void this.outputFiles.set(path, Buffer.from(text))),
       },
-      ports: { busy: () => Promise.resolve(this.busyPorts) },
+      ports: { findBusyPorts: () => Promise.resolve(this.busyPorts) },
       processes: {
         start: (options) => {
           let end: (status: ChildExitStatus) => void = () => undefined;
           const exited = new Promise<ChildExitStatus>((resolve) => (end = resolve));
-          const child: FakeChild = { options, signals: [], end };
+          const child: FakeChild = { options, signals: [], exit: end };
           this.children.push(child);
           return { pid: 100 + this.children.length, exited, signal: (name) => void child.signals.push(name) };
         },

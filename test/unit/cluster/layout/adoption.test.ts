@@ -20,7 +20,7 @@ function withReplicaStartEpochs(
       end: position(ends[i] ?? 0),
       old: [nodeA],
       new: [nodeA],
-      since: new Map(startEpochs),
+      replicaStartEpochs: new Map(startEpochs),
     })),
   };
 }
@@ -29,23 +29,27 @@ describe('adoption', () => {
   const nextLayout = withReplicaStartEpochs(9, [[[nodeA, 8]], [[nodeA, 5]], [[toSortableNodeId('b'), 9]]]);
 
   test('discards local data for ranges that the node gained in an epoch newer than its current layout', () => {
-    expect(planAdoption({ ...baseLayout, epoch: 7 }, nextLayout, nodeA).discards).toEqual([{ from: 192, to: 64 }]);
-    expect(planAdoption({ ...baseLayout, epoch: 8 }, nextLayout, nodeA).discards).toEqual([]);
-    expect(planAdoption({ ...baseLayout, epoch: 4 }, nextLayout, nodeA).discards).toEqual([{ from: 192, to: 128 }]);
+    expect(planAdoption({ ...baseLayout, epoch: 7 }, nextLayout, nodeA).rangesToDiscard).toEqual([
+      { from: 192, to: 64 },
+    ]);
+    expect(planAdoption({ ...baseLayout, epoch: 8 }, nextLayout, nodeA).rangesToDiscard).toEqual([]);
+    expect(planAdoption({ ...baseLayout, epoch: 4 }, nextLayout, nodeA).rangesToDiscard).toEqual([
+      { from: 192, to: 128 },
+    ]);
   });
 
   test('a node without a layout discards every range that it gained after the initial layout', () => {
-    expect(planAdoption(null, nextLayout, nodeA).discards).toEqual([{ from: 192, to: 128 }]);
-    expect(planAdoption(null, baseLayout, nodeA).discards).toEqual([]);
+    expect(planAdoption(null, nextLayout, nodeA).rangesToDiscard).toEqual([{ from: 192, to: 128 }]);
+    expect(planAdoption(null, baseLayout, nodeA).rangesToDiscard).toEqual([]);
   });
 
   test('merges adjacent discarded ranges, including across position 0', () => {
     const allRangesGained = withReplicaStartEpochs(9, [[[nodeA, 8]], [[nodeA, 9]], [[nodeA, 8]]]);
-    expect(planAdoption({ ...baseLayout, epoch: 7 }, allRangesGained, nodeA).discards).toEqual([
+    expect(planAdoption({ ...baseLayout, epoch: 7 }, allRangesGained, nodeA).rangesToDiscard).toEqual([
       { from: 192, to: 192 },
     ]);
     const firstAndLastGained = withReplicaStartEpochs(9, [[[nodeA, 8]], [], [[nodeA, 9]]]);
-    expect(planAdoption({ ...baseLayout, epoch: 7 }, firstAndLastGained, nodeA).discards).toEqual([
+    expect(planAdoption({ ...baseLayout, epoch: 7 }, firstAndLastGained, nodeA).rangesToDiscard).toEqual([
       { from: 128, to: 64 },
     ]);
   });

@@ -153,7 +153,7 @@ describe('the rebalance that removes a member', () => {
     leaves: new Set<NodeId>(),
     removals: new Set([memberId(1)]),
     live,
-    seen: new Map(ids.map((nodeId) => [nodeId, layout.epoch])),
+    reportedEpochs: new Map(ids.map((nodeId) => [nodeId, layout.epoch])),
   });
   const options = { abortAfterMs: 10_000, catchUpWaitMs: 0 };
 
@@ -168,7 +168,11 @@ describe('the rebalance that removes a member', () => {
       [...live].map((nodeId) => [nodeId, new Set(transitional.ranges.map((range) => range.end))]),
     );
     const seen = new Map([...live].map((nodeId) => [nodeId, transitional.epoch]));
-    const stable = planNextLayout(transitional, { ...input, removals: new Set(), caughtUp, seen }, options) as Layout;
+    const stable = planNextLayout(
+      transitional,
+      { ...input, removals: new Set(), caughtUp, reportedEpochs: seen },
+      options,
+    ) as Layout;
     expect(stable.members.map((m) => m.nodeId)).not.toContain(memberId(1));
     expect(stable).toMatchObject({ phase: 'stable', epoch: 3 });
     expect(stable.voters).toHaveLength(3);

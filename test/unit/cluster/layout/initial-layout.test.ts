@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { nodeKey } from '../../../../src/common/domain/hasher.ts';
+import { computeNodeKey } from '../../../../src/common/domain/hasher.ts';
 import { buildInitialLayout, buildJoiningNode } from '../ring/ring-fixture.ts';
 
 const bootstrapLayout = (names: readonly string[], tokensPerNode = 16) =>
@@ -30,7 +30,7 @@ describe('initial layout', () => {
 
   test('with one token per node, each range ends at the hash of a node address (its Chord key)', () => {
     const layout = bootstrapLayout(['localhost:1', 'localhost:2', 'localhost:3', 'localhost:4'], 1);
-    const keys = [1, 2, 3, 4].map((port) => nodeKey({ host: 'localhost', port }, 16)).sort((a, b) => a - b);
+    const keys = [1, 2, 3, 4].map((port) => computeNodeKey({ host: 'localhost', port }, 16)).sort((a, b) => a - b);
     expect(layout.ranges.map((range) => range.end)).toEqual(keys);
   });
 });

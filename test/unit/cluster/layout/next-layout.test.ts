@@ -166,7 +166,7 @@ describe('a stable layout', () => {
           end,
           old: [member.nodeId],
           new: [member.nodeId],
-          since: new Map(epoch === null ? [] : [[member.nodeId, epoch]]),
+          replicaStartEpochs: new Map(epoch === null ? [] : [[member.nodeId, epoch]]),
         };
       });
       expect(
@@ -267,7 +267,7 @@ describe('a transitional layout (phase `moving`, during a rebalance)', () => {
     );
     const others = remainingIds.filter((nodeId) => nodeId !== toNodeId('e:1'));
     const input = steadyState(transitional, {
-      seen,
+      reportedEpochs: seen,
       live: new Set(others),
       caughtUp: catchUpReports(transitional, others),
       caughtUpForMs: 60_000,
@@ -306,7 +306,10 @@ describe('a transitional layout (phase `moving`, during a rebalance)', () => {
 
   test('completes only if a majority of the next voters is up and has the current layout', () => {
     const seen = new Map<NodeId, Epoch>(memberIds(transitional).map((nodeId) => [nodeId, transitional.epoch - 1]));
-    const input = steadyState(transitional, { caughtUp: catchUpReports(transitional, remainingIds), seen });
+    const input = steadyState(transitional, {
+      caughtUp: catchUpReports(transitional, remainingIds),
+      reportedEpochs: seen,
+    });
     expect(planNextLayout(transitional, input, OPTIONS)).toBeNull();
     for (const nodeId of remainingIds.slice(0, 3)) seen.set(nodeId, transitional.epoch);
     expect(planOrThrow(transitional, input).phase).toBe('stable');
@@ -404,14 +407,14 @@ describe('the epoch in which a node became a replica of a range (`since`)', () =
   const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
   const joiningId = toNodeId('e:1');
   const startJoin = (seen: ReadonlyMap<NodeId, Epoch>): Layout =>
-    advance(layout, { joins: [buildJoiningNode('e:1')], live: liveIds(layout, joiningId), seen });
+    advance(layout, { joins: [buildJoiningNode('e:1')], live: liveIds(layout, joiningId), reportedEpochs: seen });
 
   test('is the epoch of the rebalance for an added replica and unset for existing replicas', () => {
     const transitional = startJoin(new Map(memberIds(layout).map((nodeId) => [nodeId, 1])));
     for (const range of transitional.ranges) {
       for (const nodeId of new Set([...range.old, ...range.new])) {
         const wasReplica = findReplicaSets(layout, range.end).all.includes(nodeId);
-        expect(range.since.get(nodeId)).toBe(wasReplica ? undefined : 2);
+        expect(range.replicaStartEpochs.get(nodeId)).toBe(wasReplica ? undefined : 2);
       }
     }
   });
@@ -423,25 +426,33 @@ describe('the epoch in which a node became a replica of a range (`since`)', () =
       new Map(memberIds(source).map((nodeId) => [nodeId, nodeId === b ? 1 : source.epoch]));
     const transitional = advance(layout, { leaves: new Set([toNodeId('a:1')]) });
     const caughtUp = catchUpReports(transitional, memberIds(transitional));
-    const unreported = advance(transitional, { caughtUp, seen: buildReportsWithStaleB(transitional) });
-    expect(unreported.ranges.some((range) => range.since.get(b) === 2)).toBe(true);
+    const unreported = advance(transitional, { caughtUp, reportedEpochs: buildReportsWithStaleB(transitional) });
+    expect(unreported.ranges.some((range) => range.replicaStartEpochs.get(b) === 2)).toBe(true);
     for (const range of unreported.ranges)
-      expect(range.since).toEqual(new Map(findReplicaSets(layout, range.end).all.includes(b) ? [] : [[b, 2]]));
+      expect(range.replicaStartEpochs).toEqual(
+        new Map(findReplicaSets(layout, range.end).all.includes(b) ? [] : [[b, 2]]),
+      );
     const reported = advance(transitional, { caughtUp });
-    expect(reported.ranges.every((range) => range.since.size === 0)).toBe(true);
+    expect(reported.ranges.every((range) => range.replicaStartEpochs.size === 0)).toBe(true);
   });
 
   test('is reset for a node that rejoins', () => {
     // Aborting the rebalance removes the joining node, so its next join gets a new `since` epoch.
     const transitional = startJoin(new Map());
-    const aborted = advance(transitional, { live: new Set(memberIds(layout)), layoutAgeMs: 10_000, seen: new Map() });
+    const aborted = advance(transitional, {
+      live: new Set(memberIds(layout)),
+      layoutAgeMs: 10_000,
+      reportedEpochs: new Map(),
+    });
     const rejoined = advance(aborted, {
       joins: [buildJoiningNode('e:1')],
       live: liveIds(aborted, joiningId),
-      seen: new Map([[joiningId, 3]]),
+      reportedEpochs: new Map([[joiningId, 3]]),
     });
     const sinceEpochs = new Set(
-      rejoined.ranges.flatMap((range) => (range.since.has(joiningId) ? [range.since.get(joiningId)] : [])),
+      rejoined.ranges.flatMap((range) =>
+        range.replicaStartEpochs.has(joiningId) ? [range.replicaStartEpochs.get(joiningId)] : [],
+      ),
     );
     expect(sinceEpochs).toEqual(new Set([4]));
   });
@@ -450,7 +461,10 @@ describe('the epoch in which a node became a replica of a range (`since`)', () =
     const b = toNodeId('b:1');
     const transitional = advance(layout, { leaves: new Set([toNodeId('a:1')]) });
     const seen = new Map<NodeId, Epoch>(memberIds(transitional).map((nodeId) => [nodeId, nodeId === b ? 1 : 2]));
-    const unreported = advance(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)), seen });
+    const unreported = advance(transitional, {
+      caughtUp: catchUpReports(transitional, memberIds(transitional)),
+      reportedEpochs: seen,
+    });
     // With three members and three replicas, ranges differ only in `since` and replica order.
     const others = advance(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)) });
     expect(unreported.ranges.length).toBeGreaterThan(others.ranges.length);

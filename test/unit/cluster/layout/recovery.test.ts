@@ -56,7 +56,7 @@ function completeRebalance(layout: Layout, lostIds: ReadonlySet<NodeId>, layoutA
     layout,
     steadyState(layout, {
       live: new Set(survivors),
-      seen: new Map(survivors.map((nodeId) => [nodeId, layout.epoch])),
+      reportedEpochs: new Map(survivors.map((nodeId) => [nodeId, layout.epoch])),
       caughtUp,
       layoutAgeMs,
     }),
@@ -122,7 +122,7 @@ describe('a recovery layout', () => {
     const lostIds = toNodeIds(1, 2, 3, 4);
     const recovered = buildRecoveryLayout(layout, lostIds, RECOVERY);
     for (const self of toNodeIds(0, 5)) {
-      const { discards } = planAdoption(layout, recovered, self);
+      const { rangesToDiscard: discards } = planAdoption(layout, recovered, self);
       for (const range of discards) {
         const { old } = findReplicaSets(layout, range.to);
         expect(old).not.toContain(self);
@@ -135,7 +135,7 @@ describe('a recovery layout', () => {
     const layout = createLayout(6, 3);
     const recovered = buildRecoveryLayout(layout, toNodeIds(1), RECOVERY);
     let newReplicaCount = 0;
-    for (const { end, new: next, since: joinEpochs } of recovered.ranges) {
+    for (const { end, new: next, replicaStartEpochs: joinEpochs } of recovered.ranges) {
       for (const nodeId of next.filter((other) => !findReplicaSets(layout, end).old.includes(other))) {
         newReplicaCount++;
         expect(joinEpochs.get(nodeId)).toBe(RECOVERY.epoch);

@@ -12,7 +12,7 @@ describe('ping detector', () => {
   let detector: PingDetector;
   beforeEach(() => {
     detector = new PingDetector({ periodMs: 500, missesMax: 3, probeAfterMisses: 2 });
-    detector.watch([a, b]);
+    detector.setTargets([a, b]);
   });
 
   /**
@@ -22,38 +22,38 @@ describe('ping detector', () => {
   function missPings(count: number, fromMs = 0): (number | null)[] {
     return Array.from({ length: count }, (_, i) => {
       const sentAt = toMonotonicMs(fromMs + 500 * i);
-      expect(detector.takeDue(sentAt)).toContain(a);
+      expect(detector.takeDueTargets(sentAt)).toContain(a);
       return detector.recordMiss(a, sentAt);
     });
   }
 
   test('pings each monitored node once per period, with at most one ping in flight', () => {
-    expect(detector.takeDue(toMonotonicMs(0))).toEqual([a, b]);
+    expect(detector.takeDueTargets(toMonotonicMs(0))).toEqual([a, b]);
     detector.recordAck(a);
-    expect(detector.takeDue(toMonotonicMs(400))).toEqual([]);
-    expect(detector.takeDue(toMonotonicMs(500))).toEqual([a]);
+    expect(detector.takeDueTargets(toMonotonicMs(400))).toEqual([]);
+    expect(detector.takeDueTargets(toMonotonicMs(500))).toEqual([a]);
   });
 
   test('when one ping is due, also sends every ping whose period is at least half over', () => {
-    detector.watch([a]);
-    expect(detector.takeDue(toMonotonicMs(0))).toEqual([a]);
-    detector.watch([a, b]);
-    expect(detector.nextDueMs(toMonotonicMs(200))).toBe(0);
-    expect(detector.takeDue(toMonotonicMs(200))).toEqual([b]);
+    detector.setTargets([a]);
+    expect(detector.takeDueTargets(toMonotonicMs(0))).toEqual([a]);
+    detector.setTargets([a, b]);
+    expect(detector.getMsUntilNextPing(toMonotonicMs(200))).toBe(0);
+    expect(detector.takeDueTargets(toMonotonicMs(200))).toEqual([b]);
     detector.recordAck(a);
     detector.recordAck(b);
-    expect(detector.nextDueMs(toMonotonicMs(200))).toBe(300);
-    expect(detector.takeDue(toMonotonicMs(499))).toEqual([a, b]);
+    expect(detector.getMsUntilNextPing(toMonotonicMs(200))).toBe(300);
+    expect(detector.takeDueTargets(toMonotonicMs(499))).toEqual([a, b]);
     detector.recordAck(a);
     detector.recordAck(b);
-    expect(detector.nextDueMs(toMonotonicMs(499))).toBe(500);
-    expect(detector.takeDue(toMonotonicMs(990))).toEqual([]);
+    expect(detector.getMsUntilNextPing(toMonotonicMs(499))).toBe(500);
+    expect(detector.takeDueTargets(toMonotonicMs(990))).toEqual([]);
   });
 
   test('discards misses and in-flight pings from before a node restarted', () => {
     missPings(4);
     expect(detector.getStatus(a)).toBe('unconfirmed');
-    expect(detector.takeDue(toMonotonicMs(2000))).toContain(a);
+    expect(detector.takeDueTargets(toMonotonicMs(2000))).toContain(a);
     detector.recordRestart(a);
     expect(detector.getStatus(a)).toBe('up');
     expect(detector.recordMiss(a, toMonotonicMs(2000))).toBeNull();
@@ -95,7 +95,7 @@ describe('ping detector', () => {
 
   test('a reply resets the miss count', () => {
     missPings(2);
-    detector.takeDue(toMonotonicMs(1000));
+    detector.takeDueTargets(toMonotonicMs(1000));
     detector.recordAck(a);
     missPings(2, 1500);
     expect(detector.getStatus(a)).toBe('up');
@@ -130,7 +130,7 @@ describe('ping detector', () => {
 
   test('ignores pings missed while the local process was stalled', () => {
     missPings(2);
-    detector.takeDue(toMonotonicMs(1000));
+    detector.takeDueTargets(toMonotonicMs(1000));
     detector.recordStall(toMonotonicMs(3000));
     expect(detector.recordMiss(a, toMonotonicMs(1000))).toBeNull();
     expect(detector.getStatus(a)).toBe('up');
@@ -140,9 +140,9 @@ describe('ping detector', () => {
 
   test("keeps a node's state for as long as it is monitored", () => {
     missPings(3);
-    detector.watch([a]);
+    detector.setTargets([a]);
     expect(detector.getStatus(a)).not.toBe('up');
-    detector.watch([b]);
+    detector.setTargets([b]);
     expect(detector.getStatus(a)).toBe('up');
   });
 });

@@ -1,6 +1,6 @@
 /** Automatic removal of down members in small clusters, on a virtual clock. */
 import { describe, expect, test } from '@jest/globals';
-import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
 import { buildJoinEvent, expectWithin, OPTIONS, startNodes } from './membership-fixture.ts';
 
 const REMOVAL_DELAY_MS = 30_000;
@@ -8,20 +8,25 @@ const options = { ...OPTIONS, outAfterMs: REMOVAL_DELAY_MS };
 const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'localhost:7403', 'localhost:7404'] as const;
 const [a, b, c, d, e] = NAMES;
 
-function createCluster(...names: readonly string[]): MembershipRing {
-  const cluster = new MembershipRing(1, options);
+function createCluster(...names: readonly string[]): MembershipCluster {
+  const cluster = new MembershipCluster(1, options);
   startNodes(cluster, names);
   cluster.run(cluster.nowMs + 5000);
   return cluster;
 }
 
-const listMembers = (cluster: MembershipRing, name: string): readonly string[] =>
+const listMembers = (cluster: MembershipCluster, name: string): readonly string[] =>
   (cluster.machine(name).clusterView()?.layout.members ?? []).map((m) => m.name).sort();
-const isRemoved = (cluster: MembershipRing, name: string, target: string): boolean =>
+const isRemoved = (cluster: MembershipCluster, name: string, target: string): boolean =>
   !listMembers(cluster, name).includes(target) && cluster.machine(name).clusterView()?.layout.phase === 'stable';
 
 /** Returns the milliseconds until `observer` sees `target` removed, or null on timeout. */
-function measureRemovalMs(cluster: MembershipRing, observer: string, target: string, timeoutMs: number): number | null {
+function measureRemovalMs(
+  cluster: MembershipCluster,
+  observer: string,
+  target: string,
+  timeoutMs: number,
+): number | null {
   const startMs = cluster.nowMs;
   return cluster.run(startMs + timeoutMs, () => isRemoved(cluster, observer, target)) ? cluster.nowMs - startMs : null;
 }
@@ -111,7 +116,7 @@ describe('a removed member that returns', () => {
   });
 
   test('does not mistake its in-progress removal for a voluntary leave', () => {
-    const cluster = new MembershipRing(2, { ...options, catchUpMs: [3000, 4000] });
+    const cluster = new MembershipCluster(2, { ...options, catchUpMs: [3000, 4000] });
     startNodes(cluster, [a, b, c, d], 20_000);
     cluster.run(cluster.nowMs + 10_000);
     cluster.crash(c);

@@ -4,18 +4,18 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
-import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
 import { buildJoinEvent, expectWithin, OPTIONS } from './membership-fixture.ts';
 
 const NAMES = ['dht-0:7400', 'dht-1:7400', 'dht-2:7400', 'dht-3:7400', 'dht-4:7400'] as const;
 const INITIAL_NAMES = NAMES.slice(0, 3);
 const joinEvent: MembershipEvent = buildJoinEvent(INITIAL_NAMES, { initialNames: INITIAL_NAMES });
 
-function createCluster(seed: number): MembershipRing {
-  return new MembershipRing(seed, { ...OPTIONS, outAfterMs: null, hasRecord: true });
+function createCluster(seed: number): MembershipCluster {
+  return new MembershipCluster(seed, { ...OPTIONS, outAfterMs: null, requiresBootstrapLock: true });
 }
 
-const areMembers = (cluster: MembershipRing, names: readonly string[]): boolean =>
+const areMembers = (cluster: MembershipCluster, names: readonly string[]): boolean =>
   cluster.checkNeighbors(names).length === 0 && names.every((name) => cluster.machine(name).state.kind === 'member');
 
 describe('a cluster whose ID is recorded externally', () => {
@@ -51,7 +51,7 @@ describe('a cluster whose ID is recorded externally', () => {
 });
 
 describe('members reported as orphaned', () => {
-  function createFiveNodeCluster(): MembershipRing {
+  function createFiveNodeCluster(): MembershipCluster {
     const cluster = createCluster(11);
     for (const name of NAMES) cluster.start(name, joinEvent);
     expect(cluster.run(40_000, () => areMembers(cluster, NAMES))).toBe(true);

@@ -34,9 +34,9 @@ describe('member downtime', () => {
     table.accumulateDowntime(toMonotonicMs(0));
     table.merge(createGossipEntry('down', 7, 30_000), toMonotonicMs(0));
     runTicks(table, 50, 5_000);
-    expect(table.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 35_000, observedForMs: 5_000 });
+    expect(table.downMembers.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 35_000, observedForMs: 5_000 });
     table.merge(createGossipEntry('down', 7, 40_000), toMonotonicMs(5_000));
-    expect(table.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 40_000, observedForMs: 5_000 });
+    expect(table.downMembers.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 40_000, observedForMs: 5_000 });
   });
 
   test('excludes time during which the local node was suspended', () => {
@@ -45,18 +45,18 @@ describe('member downtime', () => {
     table.merge(createGossipEntry('down', 7, 0), toMonotonicMs(0));
     runTicks(table, 50, 1_000);
     table.accumulateDowntime(toMonotonicMs(3_600_000));
-    expect(table.down.get(toSortableNodeId('b:1'))?.downForMs).toBe(2_000);
+    expect(table.downMembers.get(toSortableNodeId('b:1'))?.downForMs).toBe(2_000);
   });
 
   test('resets on a new incarnation and ignores gossip about older ones', () => {
     const table = createTable();
     table.merge(createGossipEntry('down', 7, 500_000), toMonotonicMs(0));
     table.merge(createGossipEntry('alive', 8, 0), toMonotonicMs(10));
-    expect(table.down.size).toBe(0);
+    expect(table.downMembers.size).toBe(0);
     table.merge(createGossipEntry('down', 7, 600_000), toMonotonicMs(20));
-    expect(table.down.size).toBe(0);
+    expect(table.downMembers.size).toBe(0);
     table.merge(createGossipEntry('down', 8, 100), toMonotonicMs(30));
-    expect(table.down.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 100, observedForMs: 0 });
+    expect(table.downMembers.get(toSortableNodeId('b:1'))).toMatchObject({ downForMs: 100, observedForMs: 0 });
   });
 });
 

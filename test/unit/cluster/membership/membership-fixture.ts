@@ -1,7 +1,7 @@
 /** Helpers for tests that run the membership state machines on a virtual clock. */
 import { expect } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
-import type { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import type { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
 
 type JoinEvent = Extract<MembershipEvent, { kind: 'join' }>;
 
@@ -13,7 +13,7 @@ export function buildJoinEvent(seeds: readonly string[], overrides: Partial<Join
 }
 
 /** Bootstraps a cluster on the first node and joins the others one at a time. */
-export function startNodes(cluster: MembershipRing, names: readonly string[], joinTimeoutMs = 3000): void {
+export function startNodes(cluster: MembershipCluster, names: readonly string[], joinTimeoutMs = 3000): void {
   names.forEach((name, i) => {
     cluster.start(name, i === 0 ? { kind: 'bootstrap' } : buildJoinEvent(names.slice(0, 1)));
     cluster.run(cluster.nowMs + joinTimeoutMs, () => cluster.node(name).outcome.joined);
@@ -21,6 +21,6 @@ export function startNodes(cluster: MembershipRing, names: readonly string[], jo
 }
 
 /** Runs the cluster and asserts that the condition holds within `timeoutMs` of virtual time. */
-export function expectWithin(cluster: MembershipRing, timeoutMs: number, condition: () => boolean): void {
+export function expectWithin(cluster: MembershipCluster, timeoutMs: number, condition: () => boolean): void {
   expect(cluster.run(cluster.nowMs + timeoutMs, condition)).toBe(true);
 }

@@ -1,18 +1,21 @@
 /** Convergence time of membership changes, on a virtual clock. */
 import { describe, expect, test } from '@jest/globals';
-import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
 import { buildJoinEvent, OPTIONS } from './membership-fixture.ts';
 
 const names = Array.from({ length: 10 }, (_, i) => `localhost:${7400 + i}`);
 const firstNodeName = names[0] as string;
 
 /** Grows a cluster one node at a time through random seed nodes. Also returns the duration of the slowest join. */
-function growCluster(seed: number, members: readonly string[]): { cluster: MembershipRing; slowestMs: number } {
-  const cluster = new MembershipRing(seed, OPTIONS);
+function growCluster(seed: number, members: readonly string[]): { cluster: MembershipCluster; slowestMs: number } {
+  const cluster = new MembershipCluster(seed, OPTIONS);
   let slowestMs = 0;
   members.forEach((name, i) => {
     const startedMs = cluster.nowMs;
-    cluster.start(name, i === 0 ? { kind: 'bootstrap' } : buildJoinEvent([members[cluster.random.below(i)] as string]));
+    cluster.start(
+      name,
+      i === 0 ? { kind: 'bootstrap' } : buildJoinEvent([members[cluster.random.intBelow(i)] as string]),
+    );
     const joinedNames = members.slice(0, i + 1);
     const isDone = (): boolean => cluster.checkNeighbors(joinedNames).length === 0 && cluster.node(name).outcome.joined;
     if (!cluster.run(startedMs + 10_000, isDone))
@@ -53,7 +56,7 @@ describe('convergence in an idle cluster', () => {
         const { cluster } = growCluster(seed, members);
         const victim = members[seed % count] as string;
         const others = members.filter((name) => name !== victim);
-        cluster.run(cluster.nowMs + cluster.random.below(500));
+        cluster.run(cluster.nowMs + cluster.random.intBelow(500));
         const startedMs = cluster.nowMs;
         if (mode === 'timeout') for (const other of others) cluster.disconnect(victim, other);
         cluster.crash(victim);
@@ -98,9 +101,9 @@ describe('convergence in an idle cluster', () => {
   test('an idle cluster of 10 sends little more than ping traffic', () => {
     const { cluster } = growCluster(7, names);
     cluster.run(cluster.nowMs + 5000);
-    const before = cluster.messages;
+    const before = cluster.messageCount;
     cluster.run(cluster.nowMs + 10_000);
-    const messagesPerNodePerSecond = (cluster.messages - before) / 10 / 10;
+    const messagesPerNodePerSecond = (cluster.messageCount - before) / 10 / 10;
     expect(messagesPerNodePerSecond).toBeLessThan(13);
     expect(messagesPerNodePerSecond).toBeGreaterThan(10);
   });

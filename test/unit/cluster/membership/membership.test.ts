@@ -3,20 +3,20 @@
  * agreed membership and replica placement; its voters are the members that choose the next layout.
  */
 import { describe, expect, test } from '@jest/globals';
-import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
 import { buildJoinEvent, expectWithin, OPTIONS, RING_CONFIG, startNodes } from './membership-fixture.ts';
 
 const [a, b, c, d] = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'localhost:7403'] as const;
 
-function createCluster(...names: readonly string[]): MembershipRing {
-  const cluster = new MembershipRing(1, OPTIONS);
+function createCluster(...names: readonly string[]): MembershipCluster {
+  const cluster = new MembershipCluster(1, OPTIONS);
   startNodes(cluster, names);
   cluster.run(cluster.nowMs + 1000, () => cluster.checkNeighbors(names).length === 0);
   expect(cluster.checkNeighbors(names)).toEqual([]);
   return cluster;
 }
 
-const getEpoch = (cluster: MembershipRing, name: string): number =>
+const getEpoch = (cluster: MembershipCluster, name: string): number =>
   cluster.machine(name).clusterView()?.layout.epoch ?? 0;
 
 describe('bootstrap', () => {
@@ -27,7 +27,7 @@ describe('bootstrap', () => {
   });
 
   test('a node stays idle without a bootstrap or join command', () => {
-    const cluster = new MembershipRing(1, OPTIONS);
+    const cluster = new MembershipCluster(1, OPTIONS);
     cluster.start(a, null);
     cluster.run(10_000);
     expect(cluster.machine(a).state.kind).toBe('idle');
@@ -35,7 +35,7 @@ describe('bootstrap', () => {
   });
 
   test('three initial nodes bootstrap one cluster only once all three are up', () => {
-    const cluster = new MembershipRing(1, OPTIONS);
+    const cluster = new MembershipCluster(1, OPTIONS);
     const initialNames = [a, b, c];
     const joinEvent = buildJoinEvent(initialNames, { initialNames });
     cluster.start(a, joinEvent);
@@ -51,7 +51,7 @@ describe('bootstrap', () => {
   });
 
   test('initial nodes that list themselves under an alias bootstrap one cluster', () => {
-    const cluster = new MembershipRing(1, OPTIONS);
+    const cluster = new MembershipCluster(1, OPTIONS);
     for (const name of [a, b, c]) {
       const initialNames = [a, b, c].map((other) => (other === name ? name.replace('localhost', '127.0.0.1') : other));
       cluster.start(name, buildJoinEvent(initialNames, { initialNames }));
@@ -61,7 +61,7 @@ describe('bootstrap', () => {
   });
 
   test('a node still follows its chosen bootstrap node after a crash', () => {
-    const cluster = new MembershipRing(1, OPTIONS);
+    const cluster = new MembershipCluster(1, OPTIONS);
     const initialNames = [a, b, c];
     const joinEvent = buildJoinEvent(initialNames, { initialNames });
     cluster.start(a, joinEvent);
@@ -73,7 +73,7 @@ describe('bootstrap', () => {
   });
 
   test('an initial node that is wiped after bootstrap rejoins instead of creating a second cluster', () => {
-    const cluster = new MembershipRing(1, OPTIONS);
+    const cluster = new MembershipCluster(1, OPTIONS);
     const initialNames = [a, b, c];
     const joinEvent = buildJoinEvent(initialNames, { initialNames });
     for (const name of initialNames) cluster.start(name, joinEvent);
@@ -87,7 +87,7 @@ describe('bootstrap', () => {
 
 describe('joining', () => {
   test('fails with the seed address if no seed replies before the timeout', () => {
-    const cluster = new MembershipRing(1, OPTIONS);
+    const cluster = new MembershipCluster(1, OPTIONS);
     cluster.start(a, buildJoinEvent([b], { timeoutMs: 2000 }));
     cluster.run(4000);
     expect(cluster.node(a).outcome.joinFailure).toContain(b);
@@ -96,7 +96,7 @@ describe('joining', () => {
 
   test('rejects a node with a different hash width (keyBits, reported as M)', () => {
     const cluster = createCluster(a, b);
-    const other = new MembershipRing(2, { ...OPTIONS, ring: { ...RING_CONFIG, keyBits: 20 } });
+    const other = new MembershipCluster(2, { ...OPTIONS, ring: { ...RING_CONFIG, keyBits: 20 } });
     cluster.nodes.set(d, other.node(d));
     cluster.start(d, buildJoinEvent([a]));
     cluster.run(cluster.nowMs + 3000);

@@ -1,7 +1,7 @@
 /** Operator-initiated recovery from permanent quorum loss, using the real state machines on a virtual clock. */
 import { describe, expect, test } from '@jest/globals';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
-import { MembershipRing } from '../../../simulation/harness/membership/membership-ring.ts';
+import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
 import { buildJoinEvent, expectWithin, OPTIONS, startNodes } from './membership-fixture.ts';
 
 const NAMES = ['localhost:7400', 'localhost:7401', 'localhost:7402', 'localhost:7403', 'localhost:7404'] as const;
@@ -10,19 +10,19 @@ const FORCE_RECOVERY: MembershipEvent = { kind: 'recover', acceptDataLoss: true,
 /** Time after which every node has confirmed a failure. */
 const FAILURE_CONFIRMED_MS = 10_000;
 
-function createCluster(...names: readonly string[]): MembershipRing {
-  const cluster = new MembershipRing(1, OPTIONS);
+function createCluster(...names: readonly string[]): MembershipCluster {
+  const cluster = new MembershipCluster(1, OPTIONS);
   startNodes(cluster, names);
   cluster.run(cluster.nowMs + 5000);
   expect(cluster.checkNeighbors(names)).toEqual([]);
   return cluster;
 }
 
-const getLayout = (cluster: MembershipRing, name: string) => cluster.machine(name).clusterView()?.layout;
-const listMembers = (cluster: MembershipRing, name: string): readonly string[] =>
+const getLayout = (cluster: MembershipCluster, name: string) => cluster.machine(name).clusterView()?.layout;
+const listMembers = (cluster: MembershipCluster, name: string): readonly string[] =>
   (getLayout(cluster, name)?.members ?? []).map((m) => m.name).sort();
 
-function recover(cluster: MembershipRing, name: string, event: MembershipEvent = FORCE_RECOVERY): string | null {
+function recover(cluster: MembershipCluster, name: string, event: MembershipEvent = FORCE_RECOVERY): string | null {
   cluster.node(name).outcome.recovery = null;
   cluster.dispatch(name, event);
   cluster.run(cluster.nowMs + 12_000, () => cluster.node(name).outcome.recovery !== null);
@@ -30,7 +30,7 @@ function recover(cluster: MembershipRing, name: string, event: MembershipEvent =
 }
 
 /** Runs until exactly `names` form a stable cluster. Returns false on timeout. */
-function runUntilStable(cluster: MembershipRing, names: readonly string[], timeoutMs = 15_000): boolean {
+function runUntilStable(cluster: MembershipCluster, names: readonly string[], timeoutMs = 15_000): boolean {
   return cluster.run(
     cluster.nowMs + timeoutMs,
     () =>
@@ -150,7 +150,7 @@ describe('recovery of three-node and five-node clusters', () => {
       for (const name of [c, d, e]) cluster.crash(name);
       cluster.run(cluster.nowMs + FAILURE_CONFIRMED_MS);
       cluster.dispatch(a, FORCE_RECOVERY);
-      cluster.at(delayMs, () => {
+      cluster.schedule(delayMs, () => {
         cluster.dispatch(b, FORCE_RECOVERY);
       });
       cluster.run(cluster.nowMs + 12_000);
@@ -202,7 +202,7 @@ describe('recovery of three-node and five-node clusters', () => {
   });
 
   test('a second recovery removes a survivor that is lost during the first', () => {
-    const cluster = new MembershipRing(3, { ...OPTIONS, catchUpMs: [60_000, 60_000] });
+    const cluster = new MembershipCluster(3, { ...OPTIONS, catchUpMs: [60_000, 60_000] });
     startNodes(cluster, NAMES, 200_000);
     cluster.run(cluster.nowMs + 100_000);
     for (const name of [d, e]) cluster.wipe(name);

@@ -22,7 +22,12 @@ import { buildJoinEvent } from './membership-fixture.ts';
 
 const RING = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
 const NAMES = ['a:1', 'b:1', 'c:1'] as const;
-const NEW_DISK: DurableState = { layout: null, slot: EMPTY_SLOT, caughtUp: new Set(), promisedBootstrapNode: null };
+const NEW_DISK: DurableState = {
+  layout: null,
+  layoutAcceptorState: EMPTY_SLOT,
+  caughtUpRanges: new Set(),
+  promisedBootstrapNode: null,
+};
 
 const toNodeId = (name: string): NodeId => toSortableNodeId(`disk of ${name}`);
 const toNodeRef = (name: string) => ({ nodeId: toNodeId(name), name, advertise: name });
@@ -50,7 +55,7 @@ class MachineDriver {
       { random: new SimRandom('one machine'), durable, now: 0 as MonotonicMs },
       {
         self: toNodeRef(name),
-        boot: 1,
+        bootCount: 1,
         zone: '',
         weight: 1,
         ring: RING,
@@ -186,7 +191,7 @@ describe('a voter', () => {
     steadyState(layout, {
       joins: [buildJoiningNode('d:1', '', toNodeId('d:1'))],
       live: new Set([...NAMES, 'd:1'].map(toNodeId)),
-      seen: new Map(),
+      reportedEpochs: new Map(),
     }),
     { abortAfterMs: 1, catchUpWaitMs: 1 },
   ) as Layout;
@@ -221,7 +226,7 @@ describe('a voter', () => {
     expect(
       machine.findReply(machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 9 } })),
     ).toMatchObject({ kind: 'fault' });
-    machine.tick(MEMBERSHIP_TIMES.recoverFenceMs);
+    machine.tick(MEMBERSHIP_TIMES.recoveryVoteBlockMs);
     const id = machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 10 } });
     machine.persist();
     expect(machine.findReply(id)).toMatchObject({ state: 'promised' });

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
-import { findRangesHeldBy, findRangesNotHeldBy } from '../../../../src/cluster/ring/replicated-ranges.ts';
+import { findRangesReplicatedBy, findRangesNotReplicatedBy } from '../../../../src/cluster/ring/replicated-ranges.ts';
 import { findNextOwner, findOwner } from '../../../../src/cluster/ring/owner.ts';
 import { getEffectiveReplicas, findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
@@ -47,9 +47,9 @@ describe('placement', () => {
       phase: 'moving',
       // `old` and `new` are the replica sets before and after. The stored field `since` is irrelevant here.
       ranges: [
-        { end: position(64), old: [a, b], new: [b, a], since: new Map() },
-        { end: position(128), old: [b, c], new: [b, a], since: new Map() },
-        { end: position(192), old: [c], new: [c, a], since: new Map() },
+        { end: position(64), old: [a, b], new: [b, a], replicaStartEpochs: new Map() },
+        { end: position(128), old: [b, c], new: [b, a], replicaStartEpochs: new Map() },
+        { end: position(192), old: [c], new: [c, a], replicaStartEpochs: new Map() },
       ],
     };
     expect(findReplicaSets(layout, position(1)).isMoving).toBe(false);
@@ -109,17 +109,17 @@ describe('ring shares', () => {
 
 describe('replicated ranges', () => {
   test('are merged when adjacent, including across position 0', () => {
-    expect(findRangesHeldBy(ring, a)).toEqual([{ from: 128, to: 64 }]);
-    expect(findRangesHeldBy(ring, b)).toEqual([{ from: 192, to: 128 }]);
-    expect(findRangesHeldBy(ring, c)).toEqual([{ from: 64, to: 192 }]);
-    expect(findRangesNotHeldBy(ring, a)).toEqual([{ from: 64, to: 128 }]);
-    expect(findRangesNotHeldBy(ring, c)).toEqual([{ from: 192, to: 64 }]);
+    expect(findRangesReplicatedBy(ring, a)).toEqual([{ from: 128, to: 64 }]);
+    expect(findRangesReplicatedBy(ring, b)).toEqual([{ from: 192, to: 128 }]);
+    expect(findRangesReplicatedBy(ring, c)).toEqual([{ from: 64, to: 192 }]);
+    expect(findRangesNotReplicatedBy(ring, a)).toEqual([{ from: 64, to: 128 }]);
+    expect(findRangesNotReplicatedBy(ring, c)).toEqual([{ from: 192, to: 64 }]);
   });
 
   test('cover the whole ring for a member and nothing for a non-member under full replication', () => {
     const fullyReplicatedLayout = buildStableLayout(ring.members, { replicas: 3 });
-    expect(findRangesHeldBy(fullyReplicatedLayout, a)).toEqual([{ from: 192, to: 192 }]);
-    expect(findRangesNotHeldBy(fullyReplicatedLayout, a)).toEqual([]);
-    expect(findRangesNotHeldBy(fullyReplicatedLayout, d)).toEqual([{ from: 192, to: 192 }]);
+    expect(findRangesReplicatedBy(fullyReplicatedLayout, a)).toEqual([{ from: 192, to: 192 }]);
+    expect(findRangesNotReplicatedBy(fullyReplicatedLayout, a)).toEqual([]);
+    expect(findRangesNotReplicatedBy(fullyReplicatedLayout, d)).toEqual([{ from: 192, to: 192 }]);
   });
 });

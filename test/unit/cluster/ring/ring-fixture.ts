@@ -81,7 +81,7 @@ export function steadyState(layout: Layout, change: Partial<LayoutPlanInput> = {
     leaves: new Set(),
     removals: new Set(),
     live: new Set(ids),
-    seen: new Map(ids.map((nodeId) => [nodeId, layout.epoch])),
+    reportedEpochs: new Map(ids.map((nodeId) => [nodeId, layout.epoch])),
     caughtUp: new Map(),
     layoutAgeMs: 0,
     caughtUpForMs: 0,

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { buildStableLayout, toHashedNodeId, without } from './ring-fixture.ts';
 import type { LayoutMember } from '../../../../src/common/domain/layout.ts';
 import { parseAddress, type NodeAddress } from '../../../../src/common/domain/node-address.ts';
-import { nodeKey } from '../../../../src/common/domain/hasher.ts';
+import { computeNodeKey } from '../../../../src/common/domain/hasher.ts';
 import { computeRingShares } from '../../../../src/cluster/ring/shares.ts';
 import { allocateTokens, type TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 
@@ -74,7 +74,8 @@ describe('token allocation', () => {
 
   test('the first token is the hash of the node address, and all tokens are distinct', () => {
     const members = addNodesInOrder(createNodeSpecs(10, (i) => `localhost:${7400 + i}`));
-    for (const member of members) expect(member.tokens[0]).toBe(nodeKey(parseAddress(member.name) as NodeAddress, 48));
+    for (const member of members)
+      expect(member.tokens[0]).toBe(computeNodeKey(parseAddress(member.name) as NodeAddress, 48));
     const tokens = members.flatMap((member) => member.tokens);
     expect(tokens).toHaveLength(160);
     expect(new Set(tokens).size).toBe(160);
@@ -85,8 +86,8 @@ describe('token allocation', () => {
       createNodeSpecs(2, (i) => `localhost:${5000 + i}`),
       { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
     );
-    expect(a?.tokens).toEqual([nodeKey({ host: 'localhost', port: 5000 }, 16)]);
-    expect(b?.tokens).toEqual([nodeKey({ host: 'localhost', port: 5001 }, 16)]);
+    expect(a?.tokens).toEqual([computeNodeKey({ host: 'localhost', port: 5000 }, 16)]);
+    expect(b?.tokens).toEqual([computeNodeKey({ host: 'localhost', port: 5001 }, 16)]);
   });
 
   test('is independent of member order', () => {

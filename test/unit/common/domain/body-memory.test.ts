@@ -1,11 +1,16 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from '@jest/globals';
-import { allocateChunk, countLiveChunks, isPageAligned, freeBody } from '../../../../src/common/domain/body-memory.ts';
+import {
+  allocateChunk,
+  countAllocatedChunks,
+  isPageAligned,
+  freeBody,
+} from '../../../../src/common/domain/body-memory.ts';
 import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
 
 test('chunks are page-aligned and reused after being freed, and a double free is harmless', () => {
-  const before = countLiveChunks();
+  const before = countAllocatedChunks();
   const [first, second] = [allocateChunk(CHUNK_BYTES), allocateChunk(CHUNK_BYTES)];
   expect([isPageAligned(first), isPageAligned(second), first.byteOffset === second.byteOffset]).toEqual([
     true,
@@ -14,11 +19,11 @@ test('chunks are page-aligned and reused after being freed, and a double free is
   ]);
   freeBody(first);
   freeBody(first);
-  expect(countLiveChunks()).toBe(before + 1);
+  expect(countAllocatedChunks()).toBe(before + 1);
   const [third, fourth] = [allocateChunk(CHUNK_BYTES), allocateChunk(CHUNK_BYTES)];
   expect(new Set([second, third, fourth].map(({ byteOffset }) => byteOffset)).size).toBe(3);
   for (const chunk of [second, third, fourth]) freeBody(chunk);
-  expect(countLiveChunks()).toBe(before);
+  expect(countAllocatedChunks()).toBe(before);
 });
 
 test('allocates separate buffers when the pool is exhausted', () => {
@@ -30,14 +35,14 @@ test('allocates separate buffers when the pool is exhausted', () => {
 test('reclaims a leaked chunk after garbage collection', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
-  const before = countLiveChunks();
+  const before = countAllocatedChunks();
   const leakChunks = (): void => {
     for (let i = 0; i < 10; i++) allocateChunk(CHUNK_BYTES);
   };
   leakChunks();
-  for (let attempts = 0; countLiveChunks() > before && attempts < 100; attempts++) {
+  for (let attempts = 0; countAllocatedChunks() > before && attempts < 100; attempts++) {
     collect();
     await new Promise((resolve) => setImmediate(resolve));
   }
-  expect(countLiveChunks()).toBeLessThanOrEqual(before);
+  expect(countAllocatedChunks()).toBeLessThanOrEqual(before);
 });

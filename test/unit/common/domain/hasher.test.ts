@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { getKeyPosition } from '../../../../src/common/domain/ring-position.ts';
-import { hasher, nodeKey, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { hasher, computeNodeKey, objectKey } from '../../../../src/common/domain/hasher.ts';
 
 /** Reference implementation: SHA-256 as a big-endian integer, mod 2^keyBits. */
 function referenceHash(text: string, keyBits: number): number {
@@ -23,8 +23,8 @@ describe('hasher', () => {
   });
 
   test("a node's ring position is the hash of its concatenated host and port", () => {
-    expect(nodeKey({ host: 'localhost', port: 7400 }, 16)).toBe(referenceHash('localhost7400', 16));
-    expect(nodeKey({ host: '::1', port: 80 }, 48)).toBe(referenceHash('::180', 48));
+    expect(computeNodeKey({ host: 'localhost', port: 7400 }, 16)).toBe(referenceHash('localhost7400', 16));
+    expect(computeNodeKey({ host: '::1', port: 80 }, 48)).toBe(referenceHash('::180', 48));
   });
 });
 

@@ -10,12 +10,12 @@ const createItem = (name: string): Item => ({ name });
 
 test('stores items under increasing IDs until they are deleted', () => {
   const map = new SlotMap<Item>();
-  expect(map.last).toBe(0);
+  expect(map.lastId).toBe(0);
   expect(map.get(0)).toBeUndefined();
   const a = map.add(createItem('a'));
   const b = map.add(createItem('b'));
   expect(b).toBeGreaterThan(a);
-  expect(map.last).toBe(b);
+  expect(map.lastId).toBe(b);
   expect(map.get(a)?.name).toBe('a');
   expect(map.delete(a)).toBe(true);
   expect(map.delete(a)).toBe(false);

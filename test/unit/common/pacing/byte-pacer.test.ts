@@ -14,7 +14,7 @@ describe('byte rate limiter', () => {
         let now = 0;
         let totalBytes = 0;
         for (const bytes of chunks) {
-          now += pacer.spend(bytes, toMonotonicMs(now));
+          now += pacer.consume(bytes, toMonotonicMs(now));
           totalBytes += bytes;
           expect(totalBytes).toBeLessThanOrEqual(OPTIONS.burstBytes + (now / 1000) * OPTIONS.rateStart + 1e-6);
         }
@@ -25,7 +25,7 @@ describe('byte rate limiter', () => {
   test('stays between rateMin and rateMax', () => {
     const pacer = new BytePacer(OPTIONS, toMonotonicMs(0));
     for (let i = 1; i < 10; i++) {
-      pacer.spend(pacer.rate, toMonotonicMs(i * 1_000));
+      pacer.consume(pacer.rate, toMonotonicMs(i * 1_000));
       pacer.adjust(9, toMonotonicMs(i * 1_000));
     }
     expect(pacer.rate).toBe(OPTIONS.rateMin);
@@ -35,23 +35,23 @@ describe('byte rate limiter', () => {
 
   test('backs off from the measured throughput when that is below the configured rate', () => {
     const pacer = new BytePacer(OPTIONS, toMonotonicMs(0));
-    pacer.spend(6_000, toMonotonicMs(1_000));
+    pacer.consume(6_000, toMonotonicMs(1_000));
     pacer.adjust(2.2, toMonotonicMs(1_000));
     expect(pacer.rate).toBe(3_000);
   });
 
   test('keeps the rate if throughput is too low to be the cause of the client slowdown', () => {
     const pacer = new BytePacer(OPTIONS, toMonotonicMs(0));
-    pacer.spend(900, toMonotonicMs(1_000));
+    pacer.consume(900, toMonotonicMs(1_000));
     pacer.adjust(5, toMonotonicMs(1_000));
     expect(pacer.rate).toBe(OPTIONS.rateStart);
   });
 
   test('accumulates at most one burst while idle', () => {
     const pacer = new BytePacer(OPTIONS, toMonotonicMs(0));
-    expect(pacer.spend(500, toMonotonicMs(0))).toBe(0);
-    expect(pacer.spend(500, toMonotonicMs(3_600_000))).toBe(0);
-    expect(pacer.spend(16_000, toMonotonicMs(3_600_000))).toBeCloseTo(1_000);
+    expect(pacer.consume(500, toMonotonicMs(0))).toBe(0);
+    expect(pacer.consume(500, toMonotonicMs(3_600_000))).toBe(0);
+    expect(pacer.consume(16_000, toMonotonicMs(3_600_000))).toBeCloseTo(1_000);
   });
 });
 
@@ -68,7 +68,7 @@ function simulateStreaming(
   const slowdowns = [0];
   for (let i = 1; i <= seconds; i++) {
     const throughput = Math.min(pacer.rate, 0.95 * capacity);
-    pacer.spend(throughput, toMonotonicMs(i * 1000));
+    pacer.consume(throughput, toMonotonicMs(i * 1000));
     const reportedSlowdown = (1 + (slowdowns.at(-1) ?? 0)) * (1 + [0.2, -0.1, 0, -0.2, 0.1][i % 5]!) - 1;
     pacer.adjust(Math.max(0, reportedSlowdown), toMonotonicMs(i * 1000));
     rates.push(throughput);

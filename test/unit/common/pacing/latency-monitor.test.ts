@@ -5,7 +5,7 @@ const createMonitor = (): LatencyMonitor => new LatencyMonitor({ samplesMax: 100
 
 function recordSecond(monitor: LatencyMonitor, durationMs: number, count = 50): number | null {
   for (let i = 0; i < count; i++) monitor.add(durationMs);
-  return monitor.slowdown();
+  return monitor.measureSlowdown();
 }
 
 const recordSeconds = (monitor: LatencyMonitor, durationsMs: readonly number[]): number[] =>

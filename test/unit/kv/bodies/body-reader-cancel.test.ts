@@ -16,7 +16,7 @@ test.each([
     new Promise((resolve) => {
       const body = Buffer.alloc(CHUNK_BYTES);
       chunks.push(body);
-      const reply = { kind: 'body-fetch-reply', isHeld: true, size: BODY_BYTES, body };
+      const reply = { kind: 'body-fetch-reply', hasBody: true, size: BODY_BYTES, body };
       replies.push(() => resolve({ kind: 'reply', reply }));
     });
   const deps = {
@@ -39,7 +39,7 @@ test.each([
       size: BODY_BYTES,
       range: { offset: 0, length: BODY_BYTES },
       isInFile,
-      holders: () => [{ nodeId: null } as PeerTarget],
+      getReplicas: () => [{ nodeId: null } as PeerTarget],
     },
   );
   // The first chunk is delivered, the second is buffered and the third is in flight.

@@ -7,7 +7,7 @@ test.each([0, 2])(
   'if the consumer stalls, the reader fetches at most one chunk beyond its read-ahead budget of %i chunks',
   async (budgetChunks) => {
     const [chunkBytes, size] = [4, 40];
-    const reply = { kind: 'body-fetch-reply', isHeld: true, size, body: Buffer.alloc(chunkBytes) };
+    const reply = { kind: 'body-fetch-reply', hasBody: true, size, body: Buffer.alloc(chunkBytes) };
     const call = jest.fn(() => Promise.resolve({ kind: 'reply', reply }));
     const deps = {
       caller: { call },
@@ -23,7 +23,7 @@ test.each([0, 2])(
         size,
         range: { offset: 0, length: size },
         isInFile: false,
-        holders: () => [{ nodeId: null } as PeerTarget],
+        getReplicas: () => [{ nodeId: null } as PeerTarget],
       },
     );
     await reader.next();

@@ -2,8 +2,8 @@ import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { BodyDownloadTask } from '../../../../src/kv/bodies/download.ts';
-import { flushMicrotasks, type ReplicaRing } from '../../../support/replica-ring.ts';
-import { generateBytes, KEY, createLargeBodyRing, SMALL_BODY_LIMITS } from '../../../support/large-bodies.ts';
+import { flushMicrotasks, type ReplicaCluster } from '../../../support/replica-cluster.ts';
+import { generateBytes, KEY, createLargeBodyCluster, SMALL_BODY_LIMITS } from '../../../support/large-bodies.ts';
 
 const BYTES = generateBytes(500);
 
@@ -11,8 +11,10 @@ const BYTES = generateBytes(500);
  * Creates a cluster in which nodes 0 and 1 store `count` object bodies for node 3 to download. A successful download
  * returns 'held' (durably stored).
  */
-async function createCluster(count: number): Promise<{ cluster: ReplicaRing; task: (i: number) => BodyDownloadTask }> {
-  const cluster = createLargeBodyRing();
+async function createCluster(
+  count: number,
+): Promise<{ cluster: ReplicaCluster; task: (i: number) => BodyDownloadTask }> {
+  const cluster = createLargeBodyCluster();
   const toBodyId = (i: number): BodyId => String(i).repeat(32) as BodyId;
   for (let i = 1; i <= count; i++)
     for (const { store } of cluster.nodes.slice(0, 2)) await store.stage(KEY, toBodyId(i), BYTES);
@@ -34,7 +36,7 @@ describe('a body download', () => {
     const { cluster, task } = await createCluster(1);
     const { downloads, store } = cluster.node(3);
     const results = [downloads.download(task(1)), downloads.download(task(1)), downloads.download(task(1))];
-    expect(await cluster.clock.until(Promise.all(results))).toEqual(['held', 'held', 'held']);
+    expect(await cluster.clock.runUntilSettled(Promise.all(results))).toEqual(['held', 'held', 'held']);
     expect([cluster.downloadedBytes, store.writerCount, downloads.progress(task(1).body.bodyId)]).toEqual([
       500,
       0,
@@ -49,20 +51,20 @@ describe('a body download', () => {
     Array.from({ length: Math.ceil(500 / SMALL_BODY_LIMITS.chunkBytes) }, (_, i) => i * SMALL_BODY_LIMITS.chunkBytes),
   )('fails over to another replica at byte %i', async (offset) => {
     const { cluster, task } = await createCluster(1);
-    cluster.interfere = (_from, to, request) =>
+    cluster.injectFault = (_from, to, request) =>
       to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? 'hang' : undefined;
-    expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('held');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('held');
     expect(cluster.downloadedBytes).toBe(500);
   });
 
   test('resumes from its partial file after an interruption', async () => {
     const { cluster, task } = await createCluster(1);
-    cluster.interfere = (_from, _to, request) =>
+    cluster.injectFault = (_from, _to, request) =>
       request.kind === 'body-fetch' && request.offset >= 256 ? 'lose-request' : undefined;
-    expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('failed');
-    cluster.interfere = () => undefined;
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
+    cluster.injectFault = () => undefined;
     expect(cluster.downloadedBytes).toBe(256);
-    expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('held');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('held');
     expect(cluster.downloadedBytes).toBe(500);
   });
 
@@ -70,37 +72,37 @@ describe('a body download', () => {
     const { cluster, task } = await createCluster(1);
     const corruptBytes = Buffer.from(BYTES).fill(0, 7, 9);
     for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, corruptBytes);
-    expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('failed');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
     expect(cluster.node(3).store.hasBody(KEY, task(1).body.bodyId)).toBe(false);
     for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, BYTES);
-    expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('held');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('held');
   });
 
   test('closes its writer after a write error and succeeds on retry', async () => {
     const { cluster, task } = await createCluster(1);
     const { downloads, store } = cluster.node(3);
     store.beforeAppend = () => Promise.reject(new Error('EIO'));
-    expect(await cluster.clock.until(downloads.download(task(1)))).toBe('failed');
+    expect(await cluster.clock.runUntilSettled(downloads.download(task(1)))).toBe('failed');
     expect(store.writerCount).toBe(0);
     store.beforeAppend = () => Promise.resolve();
-    expect(await cluster.clock.until(downloads.download(task(1)))).toBe('held');
+    expect(await cluster.clock.runUntilSettled(downloads.download(task(1)))).toBe('held');
   });
 
   test('fails immediately if no replica has the body', async () => {
     const { cluster, task } = await createCluster(0);
-    expect(await cluster.clock.until(cluster.node(3).downloads.download(task(1)))).toBe('failed');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
     expect(cluster.clock.nowMs).toBe(0);
   });
 
   test('uses a source that is added while it is running', async () => {
     const { cluster, task } = await createCluster(1);
     const singleSourceTask = { ...task(1), holders: [cluster.node(0).id] };
-    cluster.interfere = (_from, to, request) =>
+    cluster.injectFault = (_from, to, request) =>
       to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= 64 ? 'lose-request' : undefined;
     const first = cluster.node(3).downloads.download(singleSourceTask);
     await flushMicrotasks();
     void cluster.node(3).downloads.download({ ...task(1), holders: [cluster.node(1).id] as NodeId[] });
-    expect(await cluster.clock.until(first)).toBe('held');
+    expect(await cluster.clock.runUntilSettled(first)).toBe('held');
   });
 
   test('fails if the disk is full or another writer is open', async () => {
@@ -119,11 +121,11 @@ describe('concurrent downloads', () => {
     const { cluster, task } = await createCluster(9);
     const { downloads, store } = cluster.node(3);
     let peakWriters = 0;
-    cluster.interfere = () => {
+    cluster.injectFault = () => {
       peakWriters = Math.max(peakWriters, store.writerCount);
       return undefined;
     };
-    const results = await cluster.clock.until(
+    const results = await cluster.clock.runUntilSettled(
       Promise.all([1, 2, 3, 4, 5, 6, 7, 8, 9].map((i) => downloads.download(task(i)))),
     );
     expect(results).toEqual(Array.from({ length: 9 }, () => 'held'));
@@ -132,7 +134,7 @@ describe('concurrent downloads', () => {
 
   test('fail on shutdown and leave no timers', async () => {
     const { cluster, task } = await createCluster(5);
-    cluster.interfere = () => 'lose-request';
+    cluster.injectFault = () => 'lose-request';
     const results = Promise.all([1, 2, 3, 4, 5].map((i) => cluster.node(3).downloads.download(task(i))));
     await flushMicrotasks();
     cluster.node(3).sleeper.stop();

@@ -18,8 +18,8 @@ const toReplicaSets = (old: string, next = old): ReplicaSets => ({
 
 function isQuorum(replicaSets: ReplicaSets, voters: string): boolean {
   const quorum = new JointQuorum(replicaSets);
-  for (const id of toNodeIds(voters)) quorum.add(id);
-  return quorum.isMet;
+  for (const id of toNodeIds(voters)) quorum.recordVote(id);
+  return quorum.isReached;
 }
 
 test.each([
@@ -65,16 +65,16 @@ describe('JointQuorum', () => {
   });
   test('a quorum is unreachable once too many nodes of either replica set have failed', () => {
     const quorum = new JointQuorum(toReplicaSets('abc', 'cde'));
-    quorum.fail(nodeId('d'));
+    quorum.recordFailure(nodeId('d'));
     expect(quorum.isImpossible()).toBe(false);
-    quorum.fail(nodeId('e'));
+    quorum.recordFailure(nodeId('e'));
     expect(quorum.isImpossible()).toBe(true);
   });
   test('a node suspected to be down counts toward a possible quorum only if it has already voted', () => {
     const quorum = new JointQuorum(toReplicaSets('abc'));
-    quorum.fail(nodeId('a'));
+    quorum.recordFailure(nodeId('a'));
     expect(quorum.isImpossible(new Set(toNodeIds('c')))).toBe(true);
-    quorum.add(nodeId('c'));
+    quorum.recordVote(nodeId('c'));
     expect(quorum.isImpossible(new Set(toNodeIds('c')))).toBe(false);
   });
 });

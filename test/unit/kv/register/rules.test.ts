@@ -9,7 +9,7 @@ import { buildRecord, findOp, isConditionMet, type PutIntent } from '../../../..
 import { ReadTally } from '../../../../src/kv/register/read-decision.ts';
 import { decideRetry } from '../../../../src/kv/register/retry-decision.ts';
 import { decideCopy } from '../../../../src/kv/register/copy-decision.ts';
-import { ballot, live, nodeId, opId, tombstone } from '../../../support/register-replica.ts';
+import { ballot, createLiveRecord, nodeId, opId, createTombstone } from '../../../support/register-replica.ts';
 
 const buildAcceptorState = (
   promised: number,
@@ -61,17 +61,17 @@ describe('copy', () => {
 });
 
 describe('conditions', () => {
-  const existing = live(ballot(5));
+  const existing = createLiveRecord(ballot(5));
   const table: readonly [WriteCondition, ObjectRecord | null, boolean][] = [
     [{ kind: 'none' }, null, true],
     [{ kind: 'absent' }, null, true],
     [{ kind: 'absent' }, existing, false],
-    [{ kind: 'absent' }, tombstone(ballot(5)), true],
+    [{ kind: 'absent' }, createTombstone(ballot(5)), true],
     [{ kind: 'present' }, existing, true],
-    [{ kind: 'present' }, tombstone(ballot(5)), false],
+    [{ kind: 'present' }, createTombstone(ballot(5)), false],
     [{ kind: 'version', versions: [ballot(4), ballot(5)] }, existing, true],
     [{ kind: 'version', versions: [ballot(4)] }, existing, false],
-    [{ kind: 'version', versions: [ballot(5)] }, tombstone(ballot(5)), false],
+    [{ kind: 'version', versions: [ballot(5)] }, createTombstone(ballot(5)), false],
   ];
   test.each(table)('%j on %j: %p', (condition, current, isMet) => {
     expect(isConditionMet(condition, current)).toBe(isMet);
@@ -111,7 +111,7 @@ describe('records', () => {
     const first = buildRecord(intent, null, ballot(5 * HLC_STEPS_PER_MS), ZERO_BALLOT);
     const second = buildRecord(intent, first, ballot(9 * HLC_STEPS_PER_MS), ZERO_BALLOT);
     expect(second).toMatchObject({ version: ballot(9 * HLC_STEPS_PER_MS), createdMs: 5 });
-    const recreated = buildRecord(intent, tombstone(ballot(9)), ballot(20 * HLC_STEPS_PER_MS), ZERO_BALLOT);
+    const recreated = buildRecord(intent, createTombstone(ballot(9)), ballot(20 * HLC_STEPS_PER_MS), ZERO_BALLOT);
     expect(recreated).toMatchObject({ createdMs: 20, ops: [{ kind: 'created' }] });
   });
 });
@@ -123,7 +123,7 @@ describe('retry', () => {
   const firstAttempt = { firstBallot: ballot(10), baseVersion: ballot(5) };
   /** Builds a record with one operation per ballot, starting at `oldest`. */
   const buildHistory = (ids: readonly ReturnType<typeof opId>[], oldest: number): ObjectRecord => {
-    const record = live(ballot(oldest + ids.length - 1), ids);
+    const record = createLiveRecord(ballot(oldest + ids.length - 1), ids);
     return { ...record, ops: record.ops.map((op, i) => ({ ...op, version: ballot(oldest + i) })) };
   };
   const withWatermark = (record: ObjectRecord, watermark: Ballot): ObjectRecord => ({
@@ -131,29 +131,34 @@ describe('retry', () => {
     historyWatermark: watermark,
   });
   test.each<readonly [string, ObjectRecord | null, Ballot, string]>([
-    ['applied if the operation is in the history', live(ballot(20), [opId('3'), ownOpId]), ZERO_BALLOT, 'applied'],
+    [
+      'applied if the operation is in the history',
+      createLiveRecord(ballot(20), [opId('3'), ownOpId]),
+      ZERO_BALLOT,
+      'applied',
+    ],
     [
       'applied if the operation is in the history, even after an intervening tombstone GC',
-      withWatermark(live(ballot(20), [ownOpId]), ballot(11)),
+      withWatermark(createLiveRecord(ballot(20), [ownOpId]), ballot(11)),
       ZERO_BALLOT,
       'applied',
     ],
     [
       'unknown if the history was purged after the first ACCEPT',
-      withWatermark(live(ballot(20), otherOpIds(1)), ballot(10)),
+      withWatermark(createLiveRecord(ballot(20), otherOpIds(1)), ballot(10)),
       ZERO_BALLOT,
       'unknown',
     ],
     ['unknown if the key is absent and the watermark has reached the first ACCEPT', null, ballot(10), 'unknown'],
     [
       'not applied if the version is unchanged since the first attempt',
-      live(ballot(5), otherOpIds(8)),
+      createLiveRecord(ballot(5), otherOpIds(8)),
       ZERO_BALLOT,
       'not-applied',
     ],
     [
       'not applied if the version changed and the history is complete',
-      live(ballot(20), otherOpIds(7)),
+      createLiveRecord(ballot(20), otherOpIds(7)),
       ZERO_BALLOT,
       'not-applied',
     ],
@@ -224,7 +229,7 @@ describe('read', () => {
   const sets = { old: [nodeId('a'), nodeId('b'), nodeId('c')], new: [], isMoving: false };
   const at = (hlc: number, version = hlc): { ballot: Ballot; record: ObjectRecord } => ({
     ballot: ballot(hlc),
-    record: live(ballot(version)),
+    record: createLiveRecord(ballot(version)),
   });
   test('completes when a quorum has the same accepted ballot', () => {
     const tally = new ReadTally(sets, ALL_RULES);

@@ -8,11 +8,11 @@ import type { WriteIntent } from '../../../../src/kv/register/proposal.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import {
   WriteOperation,
-  type FirstSent,
+  type FirstAttemptTime,
   type PromiseReport,
   type WriteStep,
 } from '../../../../src/kv/register/write-operation.ts';
-import { ballot, live, nodeId, opId } from '../../../support/register-replica.ts';
+import { ballot, createLiveRecord, nodeId, opId } from '../../../support/register-replica.ts';
 
 const [A, B, C] = [nodeId('a'), nodeId('b'), nodeId('c')];
 // `old` is the current replica set. `new` applies only during a rebalance.
@@ -27,7 +27,10 @@ const buildIntent = (condition: WriteCondition = { kind: 'none' }): WriteIntent 
   meta: [],
   body: { bodyId: 'd'.repeat(32) as never, size: 1, sha256: '', where: 'inline', chunkCrcs: [] },
 });
-const buildAcceptedValue = (timestamp: number, record: ObjectRecord = live(ballot(timestamp))): AcceptedValue => ({
+const buildAcceptedValue = (
+  timestamp: number,
+  record: ObjectRecord = createLiveRecord(ballot(timestamp)),
+): AcceptedValue => ({
   ballot: ballot(timestamp),
   record,
 });
@@ -123,11 +126,11 @@ describe('a write that the client may have sent through another node', () => {
     }));
   const buildValueWithHistory = (ops: readonly OpResult[], historyWatermark = ZERO_BALLOT): AcceptedValue => {
     const latest = ops.at(-1)?.version ?? ZERO_BALLOT;
-    return buildAcceptedValue(latest.hlc, { ...live(latest), ops, historyWatermark });
+    return buildAcceptedValue(latest.hlc, { ...createLiveRecord(latest), ops, historyWatermark });
   };
   function runPrepare(
     accepted: AcceptedValue | null,
-    firstSent: FirstSent | null,
+    firstSent: FirstAttemptTime | null,
     writeIntent = buildIntent(),
     watermark = ZERO_BALLOT,
   ): readonly [WriteOperation, WriteStep] {
@@ -136,7 +139,7 @@ describe('a write that the client may have sent through another node', () => {
     operation.onPrepareReply(A, { ...buildPromise(accepted), watermark });
     return [operation, operation.onPrepareReply(B, { ...buildPromise(accepted), watermark })];
   }
-  const sentAt = (timestamp: number): FirstSent => ({ hlc: timestamp, isCertain: true });
+  const sentAt = (timestamp: number): FirstAttemptTime => ({ hlc: timestamp, isFromClient: true });
 
   test.each([
     ['covers the time of the first attempt', buildValueWithHistory(otherOps(5)), sentAt(5), 'accept'],
@@ -186,7 +189,7 @@ describe('a write that the client may have sent through another node', () => {
     expect(operation.onHistories([])).toEqual({ kind: 'finished', result: { kind: 'earlier-attempt-unknown' } });
   });
   test('checks extended histories before proposing if the client supplied no timestamp', () => {
-    const [operation, step] = runPrepare(buildValueWithHistory(otherOps(5)), { hlc: 99, isCertain: false });
+    const [operation, step] = runPrepare(buildValueWithHistory(otherOps(5)), { hlc: 99, isFromClient: false });
     expect(step).toEqual({ kind: 'fetch-history' });
     expect(operation.onHistories([otherOps(5)]).kind).toBe('accept');
   });
@@ -207,7 +210,7 @@ test('version timestamps never decrease, even across epochs', () => {
   const previousBallot = { ...ballot(50), epoch: 1 };
   const operation = new WriteOperation(buildIntent(), ALL_RULES);
   operation.begin({ ...ballot(10), epoch: 2 }, REPLICA_SETS, NO_NODES);
-  const accepted = { ballot: previousBallot, record: live(previousBallot) };
+  const accepted = { ballot: previousBallot, record: createLiveRecord(previousBallot) };
   operation.onPrepareReply(A, buildPromise(accepted));
   expect(operation.onPrepareReply(B, buildPromise(accepted))).toEqual({
     kind: 'retry',
@@ -251,7 +254,7 @@ describe('a retry after an ACCEPT was sent', () => {
   }
   test('writes back its own earlier proposal and reports the original result', () => {
     const operation = startRetry();
-    operation.onPrepareReply(A, buildPromise(buildAcceptedValue(10, live(ballot(10), [opId('1')]))));
+    operation.onPrepareReply(A, buildPromise(buildAcceptedValue(10, createLiveRecord(ballot(10), [opId('1')]))));
     const step = operation.onPrepareReply(B, buildPromise());
     expect(step).toMatchObject({ kind: 'accept', record: { version: ballot(10) } });
     operation.onAcceptReply(A, 'accepted', ballot(20));
@@ -269,7 +272,7 @@ describe('a retry after an ACCEPT was sent', () => {
   });
   test('has an unknown outcome if the operation may have been evicted from the history', () => {
     const operation = startRetry();
-    const otherOps = live(
+    const otherOps = createLiveRecord(
       ballot(15),
       Array.from({ length: 8 }, (_, i) => opId((i + 2).toString(16))),
     );
@@ -289,7 +292,7 @@ describe('a retry after an ACCEPT was sent', () => {
 
 test('recognizes a value with the same operation ID as an earlier attempt of this write', () => {
   const operation = startOperation(buildIntent());
-  operation.onPrepareReply(A, buildPromise(buildAcceptedValue(5, live(ballot(5), [opId('1')]))));
+  operation.onPrepareReply(A, buildPromise(buildAcceptedValue(5, createLiveRecord(ballot(5), [opId('1')]))));
   operation.onPrepareReply(B, buildPromise());
   expect(operation.hasProposed).toBe(true);
 });

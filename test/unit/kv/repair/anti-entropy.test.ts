@@ -6,13 +6,13 @@ import { AntiEntropy } from '../../../../src/kv/repair/anti-entropy.ts';
 import { DigestSource } from '../../../../src/kv/repair/digest-source.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { buildPut } from '../../../support/builders.ts';
 import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
 
 interface Fixture {
-  readonly cluster: ReplicaRing;
+  readonly cluster: ReplicaCluster;
   readonly antiEntropy: AntiEntropy;
   readonly requestKinds: PeerRequest['kind'][];
   readonly results: string[];
@@ -23,7 +23,7 @@ interface Fixture {
 
 /** Runs anti-entropy on the last of three nodes. Its requests call the other two nodes' handlers directly. */
 function createFixture(): Fixture {
-  const cluster = new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
+  const cluster = new ReplicaCluster(3, (ids) => createSingleRangeLayout(1, ids, ids));
   const node = cluster.node(2);
   const call = async (target: { readonly nodeId: never }, request: PeerRequest): Promise<unknown> => {
     const peer = cluster.nodes.find(({ id }) => id === target.nodeId);
@@ -32,10 +32,10 @@ function createFixture(): Fixture {
     const syncSource = createSyncSource(peer, 100);
     const reply =
       request.kind === 'digests'
-        ? await new DigestSource({ ...peer, rules: ALL_RULES }).digests(node.id, request)
+        ? await new DigestSource({ ...peer, rules: ALL_RULES }).serveDigests(node.id, request)
         : request.kind === 'page'
-          ? await syncSource.page(request)
-          : await syncSource.records(request as never);
+          ? await syncSource.servePage(request)
+          : await syncSource.serveRecords(request as never);
     return { kind: 'reply', from: target.nodeId, reply };
   };
   const antiEntropy = new AntiEntropy(
@@ -75,9 +75,9 @@ function createFixture(): Fixture {
   return fixture;
 }
 
-async function put(cluster: ReplicaRing, name: string): Promise<void> {
+async function put(cluster: ReplicaCluster, name: string): Promise<void> {
   const outcome = cluster.node(0).coordinator.put(buildPut(name, name, { contentType: 'text/plain' }));
-  expect((await cluster.clock.until(outcome)).kind).toBe('stored');
+  expect((await cluster.clock.runUntilSettled(outcome)).kind).toBe('stored');
   await flushMicrotasks();
 }
 
@@ -102,7 +102,7 @@ describe('anti-entropy after an outage', () => {
   test('pulls only the missing record', async () => {
     const fixture = createFixture();
     await put(fixture.cluster, 'one');
-    fixture.cluster.interfere = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
+    fixture.cluster.injectFault = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
     await put(fixture.cluster, 'two');
     fixture.antiEntropy.startAfterOutage();
     await runToCompletion(fixture);
@@ -115,7 +115,7 @@ describe('anti-entropy after an outage', () => {
   test('does not accept a record whose body does not fit on disk, and repairs it once there is space', async () => {
     const fixture = createFixture();
     const { store } = fixture.cluster.node(2);
-    fixture.cluster.interfere = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
+    fixture.cluster.injectFault = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
     await put(fixture.cluster, 'one');
     const stageSpy = jest
       .spyOn(store, 'stage')
@@ -137,7 +137,7 @@ describe('anti-entropy after an outage', () => {
     const fixture = createFixture();
     const [{ store: sourceStore }, laggingNode] = [fixture.cluster.node(0), fixture.cluster.node(2)];
     await put(fixture.cluster, 'old');
-    fixture.cluster.interfere = (_from, to) => (to === laggingNode.id ? 'lose-request' : undefined);
+    fixture.cluster.injectFault = (_from, to) => (to === laggingNode.id ? 'lose-request' : undefined);
     for (let n = 0; n < 30; n++) await put(fixture.cluster, `new ${n}`);
     await put(fixture.cluster, 'old');
     laggingNode.store.isIndexFull = true;
@@ -146,7 +146,7 @@ describe('anti-entropy after an outage', () => {
     const fullRing = { from: 0 as Position, to: 0 as Position };
     const [localEntry] = laggingNode.store.scan(fullRing, null, 100).entries;
     expect(laggingNode.store.scan(fullRing, null, 100).entries).toHaveLength(1);
-    expect(localEntry?.accepted).toEqual(sourceStore.head(localEntry?.key ?? ('' as never))?.accepted);
+    expect(localEntry?.accepted).toEqual(sourceStore.getSummary(localEntry?.key ?? ('' as never))?.accepted);
     expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
     laggingNode.store.isIndexFull = false;
     await runToCompletion(fixture);

@@ -3,18 +3,18 @@ import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { CatchUp } from '../../../../src/kv/repair/catch-up.ts';
 import type { NodeStateStore } from '../../../../src/storage/register-store.ts';
-import { flushMicrotasks } from '../../../support/replica-ring.ts';
+import { flushMicrotasks } from '../../../support/replica-cluster.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { buildSyncDeps, createRebalancingRing, createSyncSource } from './repair-fixture.ts';
 
 test('catch-up starts streaming as soon as the new layout takes effect', async () => {
   const { catchUp, joiningNode, transfers } = createFixture();
   const layoutGate = Promise.withResolvers<undefined>();
-  joiningNode.views.closed = layoutGate.promise;
+  joiningNode.views.pendingBarrier = layoutGate.promise;
   catchUp.onLayout(joiningNode.views.view.layout);
   await flushMicrotasks();
   expect(transfers).toEqual([]);
-  joiningNode.views.closed = null;
+  joiningNode.views.pendingBarrier = null;
   layoutGate.resolve(undefined);
   await flushMicrotasks();
   expect(transfers).toEqual(['ok']);
@@ -52,7 +52,7 @@ function createFixture() {
     async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => ({
       kind: 'reply',
       from: target.nodeId,
-      reply: await sources.get(target.nodeId)?.page(request as never),
+      reply: await sources.get(target.nodeId)?.servePage(request as never),
     }),
   );
   const disk = { isFull: false, caughtUpRanges: new Set<Position>() };

@@ -2,8 +2,15 @@ import { describe, expect, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { KeyRepair } from '../../../../src/kv/repair/key-repair.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { flushMicrotasks, type ReplicaRing } from '../../../support/replica-ring.ts';
-import { getBodyId, generateBytes, KEY, createLargeBodyRing, putBytes, until } from '../../../support/large-bodies.ts';
+import { flushMicrotasks, type ReplicaCluster } from '../../../support/replica-cluster.ts';
+import {
+  getBodyId,
+  generateBytes,
+  KEY,
+  createLargeBodyCluster,
+  putBytes,
+  advanceUntil,
+} from '../../../support/large-bodies.ts';
 import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
 
 const BYTES = generateBytes(330);
@@ -11,18 +18,18 @@ const BYTES = generateBytes(330);
 /**
  * Creates a KeyRepair on the third node. Its sync requests bypass the simulated network and call SyncSource directly.
  */
-function createKeyRepair(cluster: ReplicaRing): KeyRepair {
+function createKeyRepair(cluster: ReplicaCluster): KeyRepair {
   const node = cluster.node(2);
   const sources = new Map(cluster.nodes.map((source) => [source.id, createSyncSource(source, 10)]));
   const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => {
     const source = sources.get(target.nodeId);
     if (source === undefined || isPartitioned) return { kind: 'not-sent', detail: 'partitioned' };
     const reply =
-      request.kind === 'page' ? await source.page(request as never) : await source.records(request as never);
+      request.kind === 'page' ? await source.servePage(request as never) : await source.serveRecords(request as never);
     return { kind: 'reply', from: target.nodeId, reply };
   };
   let isPartitioned = false;
-  cluster.interfere = () => (isPartitioned ? 'lose-request' : undefined);
+  cluster.injectFault = () => (isPartitioned ? 'lose-request' : undefined);
   setPartitioned = (value) => {
     isPartitioned = value;
   };
@@ -51,13 +58,13 @@ function createKeyRepair(cluster: ReplicaRing): KeyRepair {
 let hasSpace = true;
 let setPartitioned: (isPartitioned: boolean) => void = () => undefined;
 
-async function createClusterWithStaleReplica(): Promise<ReplicaRing> {
-  const cluster = createLargeBodyRing();
-  cluster.interfere = (_from, to, request) =>
+async function createClusterWithStaleReplica(): Promise<ReplicaCluster> {
+  const cluster = createLargeBodyCluster();
+  cluster.injectFault = (_from, to, request) =>
     to === cluster.node(2).id && request.kind !== 'read' ? 'lose-request' : undefined;
   expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
   await flushMicrotasks();
-  expect(cluster.node(2).store.head(KEY)).toBe(null);
+  expect(cluster.node(2).store.getSummary(KEY)).toBe(null);
   return cluster;
 }
 
@@ -66,8 +73,8 @@ describe('key repair', () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
     repair.addMissingBody('n');
-    await until(cluster, () => repair.pendingCount === 0);
-    expect(cluster.node(2).store.head(KEY)?.accepted).toEqual(cluster.node(0).store.head(KEY)?.accepted);
+    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    expect(cluster.node(2).store.getSummary(KEY)?.accepted).toEqual(cluster.node(0).store.getSummary(KEY)?.accepted);
     expect((await cluster.node(2).store.readBody(KEY, getBodyId(cluster.node(0)), 0, 400))?.bytes.equals(BYTES)).toBe(
       true,
     );
@@ -78,11 +85,11 @@ describe('key repair', () => {
     const repair = createKeyRepair(cluster);
     setPartitioned(true);
     repair.addMissingBody('n');
-    await until(cluster, () => cluster.clock.nowMs > 20_000);
+    await advanceUntil(cluster, () => cluster.clock.nowMs > 20_000);
     expect(repair.pendingCount).toBe(1);
     setPartitioned(false);
-    await until(cluster, () => repair.pendingCount === 0);
-    expect(cluster.node(2).store.head(KEY)?.kind).toBe('object');
+    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    expect(cluster.node(2).store.getSummary(KEY)?.kind).toBe('object');
   });
 
   test('waits while the disk is nearly full', async () => {
@@ -90,22 +97,22 @@ describe('key repair', () => {
     const repair = createKeyRepair(cluster);
     hasSpace = false;
     repair.addMissingBody('n');
-    await until(cluster, () => cluster.clock.nowMs > 20_000);
-    expect(cluster.node(2).store.head(KEY)).toBe(null);
+    await advanceUntil(cluster, () => cluster.clock.nowMs > 20_000);
+    expect(cluster.node(2).store.getSummary(KEY)).toBe(null);
     hasSpace = true;
-    await until(cluster, () => repair.pendingCount === 0);
-    expect(cluster.node(2).store.head(KEY)?.kind).toBe('object');
+    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    expect(cluster.node(2).store.getSummary(KEY)?.kind).toBe('object');
   });
 
   test('re-proposes the value (write-back) if a higher Paxos promise prevents copying the record', async () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
-    const accepted = cluster.node(0).store.head(KEY)?.accepted;
+    const accepted = cluster.node(0).store.getSummary(KEY)?.accepted;
     if (accepted === undefined) throw new Error('nothing accepted');
     await cluster.node(2).store.promise(KEY, 'n', { ...accepted, hlc: accepted.hlc + 1 }, null);
     repair.addMissingBody('n');
-    await until(cluster, () => repair.pendingCount === 0);
-    await until(cluster, () => cluster.node(2).store.head(KEY)?.kind === 'object');
+    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    await advanceUntil(cluster, () => cluster.node(2).store.getSummary(KEY)?.kind === 'object');
     expect(cluster.node(2).store.hasBody(KEY, getBodyId(cluster.node(0)))).toBe(true);
   });
 
@@ -116,16 +123,16 @@ describe('key repair', () => {
     let failures = 0;
     const repair = createKeyRepair(cluster);
     repair.addMissingBody('n');
-    await until(cluster, () => node.store.head(KEY)?.kind === 'object' && repair.pendingCount === 0);
+    await advanceUntil(cluster, () => node.store.getSummary(KEY)?.kind === 'object' && repair.pendingCount === 0);
     node.store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', `failure ${++failures}`));
     const originalHasBody = node.store.hasBody;
     node.store.hasBody = () => false;
     repair.addMissingBody('n');
-    await until(cluster, () => failures >= 5);
+    await advanceUntil(cluster, () => failures >= 5);
     expect(repair.pendingCount).toBe(1);
     node.store.load = load;
     node.store.hasBody = originalHasBody;
-    await until(cluster, () => repair.pendingCount === 0);
+    await advanceUntil(cluster, () => repair.pendingCount === 0);
   });
 
   test('bounds its queue and clears it on shutdown', async () => {

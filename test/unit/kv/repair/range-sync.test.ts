@@ -1,15 +1,15 @@
 import { describe, expect, test } from '@jest/globals';
-import { toCeilingBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { ObjectKey, Position } from '../../../../src/common/domain/ring-position.ts';
 import { RangeSync, type RangeSyncOptions, type SyncOutcome } from '../../../../src/kv/repair/range-sync.ts';
-import { ballot, tombstone } from '../../../support/register-replica.ts';
-import type { ReplicaRing, RingNode } from '../../../support/replica-ring.ts';
+import { ballot, createTombstone } from '../../../support/register-replica.ts';
+import type { ReplicaCluster, ReplicaNode } from '../../../support/replica-cluster.ts';
 import { buildSyncDeps, createRebalancingRing, createSyncSource } from './repair-fixture.ts';
 
 const KEY = 'ab'.repeat(20) as ObjectKey;
 
 interface SyncResult {
-  readonly cluster: ReplicaRing;
+  readonly cluster: ReplicaCluster;
   readonly outcome: SyncOutcome;
   /** Kinds of the requests sent to the sources, in order. */
   readonly requests: readonly string[];
@@ -17,7 +17,7 @@ interface SyncResult {
   readonly writeBacks: readonly { readonly name: string; readonly above: Ballot }[];
 }
 
-type PopulateStores = (cluster: ReplicaRing, requests: readonly string[]) => Promise<void>;
+type PopulateStores = (cluster: ReplicaCluster, requests: readonly string[]) => Promise<void>;
 
 /** Sets up a rebalance in which node d replaces node b. After `populateStores` has run, d syncs from a and b. */
 const syncNewReplica = (populateStores: PopulateStores, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
@@ -41,7 +41,9 @@ async function syncTo(
     const source = sources.get(target.nodeId);
     requests.push(request.kind);
     const reply =
-      request.kind === 'page' ? await source?.page(request as never) : await source?.records(request as never);
+      request.kind === 'page'
+        ? await source?.servePage(request as never)
+        : await source?.serveRecords(request as never);
     return { kind: 'reply', from: target.nodeId, reply };
   };
   const sync = new RangeSync(
@@ -55,7 +57,7 @@ async function syncTo(
     { pageEntriesMax, recordKeysMax, callTimeoutMs: 500 },
     {
       epoch: 2,
-      isMoving: true,
+      isRebalancing: true,
       range: { from: 0 as Position, to: 0 as Position },
       sources: others.map(({ id }) => ({ nodeId: id, advertise: '' })),
       requiredReplies: others.length,
@@ -66,20 +68,20 @@ async function syncTo(
 
 test('copies a record if no source promised a higher ballot', async () => {
   const { cluster, outcome, writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
-    for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
+    for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), createTombstone(ballot(5)));
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
-  expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
+  expect(cluster.node(3).store.getSummary(KEY)?.accepted).toEqual(ballot(5));
 });
 
 test('re-proposes a record instead of copying it if another source promised a higher ballot', async () => {
   const { cluster, outcome, writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
-    await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
-    await b?.store.accept(KEY, 'n', ballot(3), tombstone(ballot(3)));
+    await a?.store.accept(KEY, 'n', ballot(5), createTombstone(ballot(5)));
+    await b?.store.accept(KEY, 'n', ballot(3), createTombstone(ballot(3)));
     await b?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, writeBacks]).toEqual(['done', [{ name: 'n', above: ballot(6) }]]);
-  expect(cluster.node(3).store.head(KEY)).toBe(null);
+  expect(cluster.node(3).store.getSummary(KEY)).toBe(null);
 });
 
 test('copies a promise if no source has a record', async () => {
@@ -87,20 +89,20 @@ test('copies a promise if no source has a record', async () => {
     await a?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
-  expect(cluster.node(3).store.head(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
+  expect(cluster.node(3).store.getSummary(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
 });
 
 test('updates existing keys and reports a partial sync if the index is full', async () => {
   const existingKey = 'ff'.repeat(20) as ObjectKey;
   const { cluster, outcome } = await syncNewReplica(async ({ nodes: [a, b, , d] }) => {
     for (const node of [a, b])
-      for (const key of [KEY, existingKey]) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
-    await d?.store.accept(existingKey, 'n', ballot(3), tombstone(ballot(3)));
+      for (const key of [KEY, existingKey]) await node?.store.accept(key, 'n', ballot(5), createTombstone(ballot(5)));
+    await d?.store.accept(existingKey, 'n', ballot(3), createTombstone(ballot(3)));
     if (d !== undefined) d.store.isIndexFull = true;
   });
   expect(outcome).toBe('partial');
-  expect(cluster.node(3).store.head(KEY)).toBe(null);
-  expect(cluster.node(3).store.head(existingKey)?.accepted).toEqual(ballot(5));
+  expect(cluster.node(3).store.getSummary(KEY)).toBe(null);
+  expect(cluster.node(3).store.getSummary(existingKey)?.accepted).toEqual(ballot(5));
 });
 
 test('batches small records and reads them concurrently on the source', async () => {
@@ -111,7 +113,7 @@ test('batches small records and reads them concurrently on the source', async ()
     async ({ nodes: [a, b] }) => {
       for (const node of [a, b]) {
         if (node === undefined) continue;
-        for (const key of keys) await node.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
+        for (const key of keys) await node.store.accept(key, 'n', ballot(5), createTombstone(ballot(5)));
         const load = node.store.load.bind(node.store);
         node.store.load = async (key, summary) => {
           peakReads = Math.max(peakReads, ++activeReads);
@@ -124,7 +126,7 @@ test('batches small records and reads them concurrently on the source', async ()
     { pageEntriesMax: 100, recordKeysMax: 50 },
   );
   expect(outcome).toBe('done');
-  expect(keys.every((key) => cluster.node(3).store.head(key) !== null)).toBe(true);
+  expect(keys.every((key) => cluster.node(3).store.getSummary(key) !== null)).toBe(true);
   expect(requests).toEqual(['page', 'page', 'records', 'records']);
   expect(peakReads).toBeGreaterThan(10);
 });
@@ -134,7 +136,7 @@ test('fetches the next batch while the previous one is being written', async () 
   const requestsAtWrite: number[] = [];
   await syncNewReplica(async ({ nodes: [a, b, , d] }, requests) => {
     for (const node of [a, b])
-      for (const key of keys) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
+      for (const key of keys) await node?.store.accept(key, 'n', ballot(5), createTombstone(ballot(5)));
     if (d === undefined) return;
     const accept = d.store.accept.bind(d.store);
     d.store.accept = async (...record) => {
@@ -147,10 +149,10 @@ test('fetches the next batch while the previous one is being written', async () 
 });
 
 describe('with a source that may have lost promises in a crash', () => {
-  const PROMISE_UPPER_BOUND = toCeilingBallot(ballot(8));
-  const accept = (node: RingNode | undefined, hlc: number): Promise<void> | undefined =>
-    node?.store.accept(KEY, 'n', ballot(hlc), tombstone(ballot(hlc)));
-  const simulateCrash = (node: RingNode | undefined): void => {
+  const PROMISE_UPPER_BOUND = toUpperBoundBallot(ballot(8));
+  const accept = (node: ReplicaNode | undefined, hlc: number): Promise<void> | undefined =>
+    node?.store.accept(KEY, 'n', ballot(hlc), createTombstone(ballot(hlc)));
+  const simulateCrash = (node: ReplicaNode | undefined): void => {
     if (node !== undefined) node.store.recoveredPromiseCeiling = PROMISE_UPPER_BOUND;
   };
 
@@ -172,7 +174,7 @@ describe('with a source that may have lost promises in a crash', () => {
       for (const node of [a, b]) await accept(node, 5);
     });
     expect(writeBacks).toEqual([]);
-    expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
+    expect(cluster.node(3).store.getSummary(KEY)?.accepted).toEqual(ballot(5));
   });
 
   test('re-proposes a record that only the local replica stores', async () => {
@@ -194,7 +196,7 @@ describe('with a source that may have lost promises in a crash', () => {
 
 test('re-proposes a local record if a source promised a higher ballot', async () => {
   const { writeBacks } = await syncTo(0, [1], async ({ nodes: [a, b] }) => {
-    await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
+    await a?.store.accept(KEY, 'n', ballot(5), createTombstone(ballot(5)));
     await b?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect(writeBacks).toEqual([{ name: 'n', above: ballot(6) }]);

@@ -2,16 +2,16 @@
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
-import { createSingleRangeLayout, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import { createSingleRangeLayout, ReplicaCluster, type ReplicaNode } from '../../../support/replica-cluster.ts';
 
 const UNTHROTTLED = { rules: ALL_RULES, throttle: () => Promise.resolve() };
 
-export function createSyncSource({ store, views }: RingNode, pageEntriesMax: number): SyncSource {
+export function createSyncSource({ store, views }: ReplicaNode, pageEntriesMax: number): SyncSource {
   return new SyncSource({ ...UNTHROTTLED, store, views, onSent: () => undefined }, { pageEntriesMax });
 }
 
 /** Returns the dependencies that every kind of repair on this node needs. `call` stubs the peer RPC. */
-export function buildSyncDeps({ store, views, downloads }: RingNode, call: unknown) {
+export function buildSyncDeps({ store, views, downloads }: ReplicaNode, call: unknown) {
   const caller = { call: call as PeerCaller['call'] };
   return {
     ...UNTHROTTLED,
@@ -25,6 +25,6 @@ export function buildSyncDeps({ store, views, downloads }: RingNode, call: unkno
 }
 
 /** Creates four nodes in a rebalance in which the fourth node replaces the second. */
-export function createRebalancingRing(): ReplicaRing {
-  return new ReplicaRing(4, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3), ids.toSpliced(1, 1)));
+export function createRebalancingRing(): ReplicaCluster {
+  return new ReplicaCluster(4, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3), ids.toSpliced(1, 1)));
 }

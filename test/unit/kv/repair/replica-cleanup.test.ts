@@ -10,9 +10,14 @@ import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { ReceiptsReply } from '../../../../src/rpc/protocol/message.ts';
 import { ReplicaCleanup } from '../../../../src/kv/repair/replica-cleanup.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
-import { bodyId, liveRecord, tombstone } from '../../storage/store-fixture.ts';
+import { bodyId, buildLiveRecord, tombstone } from '../../storage/store-fixture.ts';
 import { silentLog } from '../../../support/silent-log.ts';
-import { flushMicrotasks, createSingleRangeLayout, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import {
+  flushMicrotasks,
+  createSingleRangeLayout,
+  ReplicaCluster,
+  type ReplicaNode,
+} from '../../../support/replica-cluster.ts';
 import { createSyncSource } from './repair-fixture.ts';
 
 const NAME = 'n';
@@ -25,7 +30,7 @@ type RecordKind = 'object' | 'tombstone';
 
 /** Nodes a, b and c are the current replicas. Node d is a previous replica that still holds one record. */
 class Fixture {
-  readonly cluster = new ReplicaRing(4, (ids) => createSingleRangeLayout(EPOCH, ids, ids.slice(0, 3)));
+  readonly cluster = new ReplicaCluster(4, (ids) => createSingleRangeLayout(EPOCH, ids, ids.slice(0, 3)));
   readonly previousReplica = this.cluster.node(3);
   readonly replicas = this.cluster.nodes.slice(0, 3);
   readonly ballot: Ballot = { epoch: EPOCH - 1, hlc: 7, nodeId: this.previousReplica.id };
@@ -33,8 +38,8 @@ class Fixture {
   /** Called after all acknowledgments have been produced but before they are delivered. */
   beforeAcks: () => void = () => undefined;
   replyEpoch = EPOCH;
-  unreachableNode: RingNode | null = null;
-  settleResult: 'chosen' | 'absent' | 'failed' = 'failed';
+  unreachableNode: ReplicaNode | null = null;
+  writeBackResult: 'chosen' | 'absent' | 'failed' = 'failed';
   doneCount = 0;
 
   constructor(kind: RecordKind = 'object') {
@@ -43,7 +48,7 @@ class Fixture {
       const replica = cluster.nodes.find(({ id }) => id === target.nodeId);
       if (replica === undefined || replica === this.unreachableNode) return { kind: 'not-sent', detail: 'unreachable' };
       const source = createSyncSource(replica, 9);
-      const reply = (await source.confirm(request)) as ReceiptsReply;
+      const reply = (await source.serveAcknowledgments(request)) as ReceiptsReply;
       if (replica === this.replicas.at(-1)) this.beforeAcks();
       return { kind: 'reply', from: replica.id, reply: { ...reply, epoch: this.replyEpoch } };
     };
@@ -55,35 +60,35 @@ class Fixture {
         store: previousReplica.store,
         views: previousReplica.views,
         rules: ALL_RULES,
-        settle: () => Promise.resolve(this.settleResult),
+        writeBackKey: () => Promise.resolve(this.writeBackResult),
         onDone: () => {
           this.doneCount++;
         },
       },
-      { pageEntriesMax: 10, callTimeoutMs: 500, minorityRecordsMax: 5, retryMs: RETRY_MS },
+      { pageEntriesMax: 10, callTimeoutMs: 500, reproposalsPerPassMax: 5, retryMs: RETRY_MS },
     );
     for (const node of cluster.nodes) this.storeRecord(node, kind);
   }
 
-  storeRecord({ store }: RingNode, kind: RecordKind): void {
+  storeRecord({ store }: ReplicaNode, kind: RecordKind): void {
     const { ballot } = this;
     if (kind === 'object') void store.stage(KEY, bodyId(1), BODY);
-    const record = kind === 'object' ? liveRecord(ballot, bodyId(1), BODY.length) : tombstone(ballot);
+    const record = kind === 'object' ? buildLiveRecord(ballot, bodyId(1), BODY.length) : tombstone(ballot);
     void store.accept(KEY, NAME, ballot, record);
   }
 
   /**
    * Simulates a tombstone purge: deletes the key and raises the watermark, the ballot up to which keys may be purged.
    */
-  async purge({ store }: RingNode): Promise<void> {
-    await store.release([{ key: KEY }]);
+  async purge({ store }: ReplicaNode): Promise<void> {
+    await store.dropRegisters([{ key: KEY }]);
     await store.raiseWatermark({ from: 0 as never, to: 0 as never }, this.ballot);
   }
 
   async runPass(layout: Layout = this.previousReplica.views.view.layout): Promise<'kept' | 'deleted'> {
     this.cleanup.onLayout(layout);
     await flushMicrotasks();
-    return this.previousReplica.store.head(KEY) === null ? 'deleted' : 'kept';
+    return this.previousReplica.store.getSummary(KEY) === null ? 'deleted' : 'kept';
   }
 }
 
@@ -114,19 +119,19 @@ describe('cleanup on a previous replica', () => {
   test('keeps a record until the last current replica has received it', async () => {
     const [replica] = fixture.replicas;
     if (replica === undefined) throw new Error('no replica');
-    await replica.store.release([{ key: KEY }]);
+    await replica.store.dropRegisters([{ key: KEY }]);
     expect(await fixture.runPass()).toBe('kept');
     expect(fixture.cleanup.isDone).toBe(false);
     expect(fixture.cleanup.progress()).not.toBeNull();
     fixture.storeRecord(replica, 'object');
     fixture.cluster.clock.step();
     await flushMicrotasks();
-    expect(fixture.previousReplica.store.head(KEY)).toBeNull();
+    expect(fixture.previousReplica.store.getSummary(KEY)).toBeNull();
   });
 
   test('keeps a record while a replica has an older version', async () => {
     const older = { ...fixture.ballot, hlc: fixture.ballot.hlc - 1 };
-    await fixture.replicas[1]?.store.accept(KEY, NAME, older, liveRecord(older, bodyId(1), BODY.length));
+    await fixture.replicas[1]?.store.accept(KEY, NAME, older, buildLiveRecord(older, bodyId(1), BODY.length));
     expect(await fixture.runPass()).toBe('kept');
   });
 
@@ -163,19 +168,22 @@ describe('cleanup on a previous replica', () => {
   });
 
   test('deletes a key that has a Paxos promise but no value, without requesting acknowledgments', async () => {
-    await fixture.previousReplica.store.release([{ key: KEY }]);
+    await fixture.previousReplica.store.dropRegisters([{ key: KEY }]);
     await fixture.previousReplica.store.promise(KEY, NAME, fixture.ballot, null);
-    for (const { store } of fixture.replicas) await store.release([{ key: KEY }]);
-    expect(fixture.previousReplica.store.head(KEY)?.accepted).toEqual(ZERO_BALLOT);
+    for (const { store } of fixture.replicas) await store.dropRegisters([{ key: KEY }]);
+    expect(fixture.previousReplica.store.getSummary(KEY)?.accepted).toEqual(ZERO_BALLOT);
     expect(await fixture.runPass()).toBe('deleted');
   });
 });
 
 describe('a record that only a previous replica holds', () => {
-  const createMinorityFixture = async (settleResult: Fixture['settleResult'], missingCount = 3): Promise<Fixture> => {
+  const createMinorityFixture = async (
+    settleResult: Fixture['writeBackResult'],
+    missingCount = 3,
+  ): Promise<Fixture> => {
     const fixture = new Fixture();
-    fixture.settleResult = settleResult;
-    for (const { store } of fixture.replicas.slice(0, missingCount)) await store.release([{ key: KEY }]);
+    fixture.writeBackResult = settleResult;
+    for (const { store } of fixture.replicas.slice(0, missingCount)) await store.dropRegisters([{ key: KEY }]);
     return fixture;
   };
 

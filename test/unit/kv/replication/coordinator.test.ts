@@ -9,32 +9,33 @@ import {
   flushMicrotasks,
   createSingleRangeLayout,
   OPTIONS,
-  ReplicaRing,
-  type RingNode,
-} from '../../../support/replica-ring.ts';
+  ReplicaCluster,
+  type ReplicaNode,
+} from '../../../support/replica-cluster.ts';
 import { opId } from '../../../support/register-replica.ts';
 import { buildPut } from '../../../support/builders.ts';
 
-const createCluster = (): ReplicaRing => new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)));
+const createCluster = (): ReplicaCluster =>
+  new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)));
 
 function put(
-  cluster: ReplicaRing,
-  node: RingNode,
+  cluster: ReplicaCluster,
+  node: ReplicaNode,
   text: string,
   condition: WriteCondition = { kind: 'none' },
   op: OpId | null = null,
 ): Promise<PutOutcome> {
-  return cluster.clock.until(
+  return cluster.clock.runUntilSettled(
     node.coordinator.put(buildPut('n', text, { contentType: 'text/plain', meta: [['k', 'v']], condition, opId: op })),
   );
 }
 
 function get(
-  cluster: ReplicaRing,
-  node: RingNode,
+  cluster: ReplicaCluster,
+  node: ReplicaNode,
   consistency: 'linearizable' | 'one' = 'linearizable',
 ): Promise<GetOutcome> {
-  return cluster.clock.until(node.coordinator.get({ name: 'n', consistency, wantBody: true }));
+  return cluster.clock.runUntilSettled(node.coordinator.get({ name: 'n', consistency, wantBody: true }));
 }
 
 const getBodyText = (outcome: GetOutcome): string | null =>
@@ -44,7 +45,7 @@ const isolate =
   (from: NodeId, to: NodeId) =>
     from !== to && (ids.includes(from) || ids.includes(to)) ? ('lose-request' as const) : undefined;
 
-let cluster: ReplicaRing;
+let cluster: ReplicaCluster;
 
 beforeEach(() => {
   cluster = createCluster();
@@ -73,7 +74,7 @@ describe('put and get', () => {
     ]).toEqual([1, 1, 3, 0]);
   });
   test('the result lists the replicas that acknowledged the write', async () => {
-    cluster.interfere = isolate(cluster.node(2).id);
+    cluster.injectFault = isolate(cluster.node(2).id);
     const outcome = await put(cluster, cluster.node(0), 'hello');
     if (outcome.kind !== 'stored') throw new Error(outcome.kind);
     expect(outcome.receipt.replicas).toEqual([
@@ -85,7 +86,7 @@ describe('put and get', () => {
     expect(outcome.receipt.etag).toBe(`"${outcome.receipt.version}"`);
   });
   test('an unresponsive replica adds no latency', async () => {
-    cluster.interfere = (from, to) => (from !== to && to === cluster.node(2).id ? 'hang' : undefined);
+    cluster.injectFault = (from, to) => (from !== to && to === cluster.node(2).id ? 'hang' : undefined);
     const outcome = cluster.node(0).coordinator.put(buildPut('n', 'x'));
     await flushMicrotasks();
     expect((await outcome).kind).toBe('stored');
@@ -94,12 +95,13 @@ describe('put and get', () => {
   test('the third replica receives the write in the background', async () => {
     await put(cluster, cluster.node(0), 'hello');
     await flushMicrotasks();
-    for (const node of cluster.nodes.slice(0, 3)) expect(node.store.head(objectKey('n', 48))?.kind).toBe('object');
+    for (const node of cluster.nodes.slice(0, 3))
+      expect(node.store.getSummary(objectKey('n', 48))?.kind).toBe('object');
   });
   test('a write without a quorum is reported as not applied', async () => {
-    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    cluster.injectFault = isolate(cluster.node(1).id, cluster.node(2).id);
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
-    expect(cluster.clock.nowMs).toBeLessThanOrEqual(OPTIONS.operationDeadlineMs + 1);
+    expect(cluster.clock.nowMs).toBeLessThanOrEqual(OPTIONS.operationTimeoutMs + 1);
     expect(await get(cluster, cluster.node(0))).toMatchObject({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM' });
   });
   test('fails early if a quorum is unreachable, but waits for the full deadline if RPCs hang', async () => {
@@ -108,7 +110,7 @@ describe('put and get', () => {
       ['hang', 29_000, 30_001],
     ] as const) {
       const cluster = createCluster();
-      cluster.interfere = (from, to) => (from !== to ? fault : undefined);
+      cluster.injectFault = (from, to) => (from !== to ? fault : undefined);
       expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({
         kind: 'not-applied',
         code: 'DHT_ERR_NO_QUORUM',
@@ -120,7 +122,7 @@ describe('put and get', () => {
     }
   });
   test('a write that has sent ACCEPT waits for the full deadline', async () => {
-    cluster.interfere = (from, to, request) =>
+    cluster.injectFault = (from, to, request) =>
       from !== to && (request.kind === 'accept' || cluster.countSent('accept') > 0) ? 'lose-request' : undefined;
     expect((await put(cluster, cluster.node(0), 'x')).kind).toBe('unknown');
     expect(cluster.clock.nowMs).toBeGreaterThan(29_000);
@@ -132,14 +134,14 @@ describe('put and get', () => {
     ] as const) {
       const cluster = createCluster();
       let isClientWaiting = true;
-      cluster.interfere = (from, to, request) => (from !== to && request.kind === lost ? 'lose-request' : undefined);
+      cluster.injectFault = (from, to, request) => (from !== to && request.kind === lost ? 'lose-request' : undefined);
       const outcome = cluster
         .node(0)
-        .coordinator.put(buildPut('n', 'x', { opId: opId('a'), isAwaited: () => isClientWaiting }));
+        .coordinator.put(buildPut('n', 'x', { opId: opId('a'), isClientWaiting: () => isClientWaiting }));
       await flushMicrotasks();
       isClientWaiting = false;
-      cluster.interfere = () => undefined;
-      expect(await cluster.clock.until(outcome)).toMatchObject(
+      cluster.injectFault = () => undefined;
+      expect(await cluster.clock.runUntilSettled(outcome)).toMatchObject(
         isApplied ? { kind: 'stored' } : { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' },
       );
       expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(isApplied ? 'x' : null);
@@ -153,7 +155,7 @@ describe('put and get', () => {
     'a delayed write is not reapplied after its retry succeeded and %i more writes followed',
     async (laterWrites, kind) => {
       const cluster = createCluster();
-      cluster.interfere = (from, to, request) =>
+      cluster.injectFault = (from, to, request) =>
         from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
       const putWithOpId = (nodeIndex: number, body: string, id: string): Promise<PutOutcome> =>
         cluster.node(nodeIndex).coordinator.put(buildPut('n', body, { opId: opId(id) }));
@@ -162,33 +164,35 @@ describe('put and get', () => {
         await flushMicrotasks();
         cluster.clock.step();
       }
-      expect((await cluster.clock.until(putWithOpId(1, 'early', 'a'))).kind).toBe('stored');
+      expect((await cluster.clock.runUntilSettled(putWithOpId(1, 'early', 'a'))).kind).toBe('stored');
       for (let i = 0; i < laterWrites; i++)
-        expect((await cluster.clock.until(put(cluster, cluster.node(1), `other ${i}`))).kind).toBe('stored');
-      cluster.interfere = () => undefined;
-      expect((await cluster.clock.until(delayedAttempt)).kind).toBe(kind);
+        expect((await cluster.clock.runUntilSettled(put(cluster, cluster.node(1), `other ${i}`))).kind).toBe('stored');
+      cluster.injectFault = () => undefined;
+      expect((await cluster.clock.runUntilSettled(delayedAttempt)).kind).toBe(kind);
       expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`other ${laterWrites - 1}`);
       // The operation ID has been evicted from the key's history, so resending it counts as a new write.
-      expect((await cluster.clock.until(putWithOpId(0, 'early', 'a'))).kind).toBe('stored');
+      expect((await cluster.clock.runUntilSettled(putWithOpId(0, 'early', 'a'))).kind).toBe('stored');
     },
   );
   test('a delayed first attempt is applied regardless of how many writes preceded it', async () => {
     for (let i = 0; i < 20; i++) await put(cluster, cluster.node(1), `before ${i}`);
     cluster.clock.nowMs += 10;
-    cluster.interfere = (from, to, request) =>
+    cluster.injectFault = (from, to, request) =>
       from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
     const delayedPut = cluster.node(0).coordinator.put(buildPut('n', 'x', { opId: opId('a') }));
     while (cluster.clock.nowMs < 5_000) {
       await flushMicrotasks();
       cluster.clock.step();
     }
-    cluster.interfere = () => undefined;
-    expect((await cluster.clock.until(delayedPut)).kind).toBe('stored');
+    cluster.injectFault = () => undefined;
+    expect((await cluster.clock.runUntilSettled(delayedPut)).kind).toBe('stored');
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('x');
   });
   test('sends no ACCEPT if the client disconnects after PREPARE', async () => {
-    const outcome = cluster.clock.until(
-      cluster.node(0).coordinator.put(buildPut('n', 'x', { isAwaited: () => cluster.countSent('prepare') === 0 })),
+    const outcome = cluster.clock.runUntilSettled(
+      cluster
+        .node(0)
+        .coordinator.put(buildPut('n', 'x', { isClientWaiting: () => cluster.countSent('prepare') === 0 })),
     );
     expect((await outcome).kind).toBe('not-applied');
     expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3, 0]);
@@ -227,14 +231,16 @@ describe('conditions and deletes', () => {
   test('a delete removes the object, and a second delete is a no-op', async () => {
     await put(cluster, cluster.node(0), 'a');
     const remove = (): Promise<unknown> =>
-      cluster.clock.until(cluster.node(1).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }));
+      cluster.clock.runUntilSettled(
+        cluster.node(1).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
+      );
     expect(await remove()).toEqual({ kind: 'deleted', wasPresent: true });
     expect(await remove()).toEqual({ kind: 'deleted', wasPresent: false });
     expect(await get(cluster, cluster.node(2))).toEqual({ kind: 'absent' });
   });
   test('deleting a key that never existed writes nothing', async () => {
     expect(
-      await cluster.clock.until(
+      await cluster.clock.runUntilSettled(
         cluster.node(0).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
       ),
     ).toEqual({ kind: 'deleted', wasPresent: false });
@@ -253,36 +259,37 @@ describe('write metrics', () => {
   test('count writes by result: all replicas, quorum only, not applied or unknown', async () => {
     const { coordinator } = cluster.node(0);
     const request = buildPut('name', 'x');
-    await cluster.clock.until(coordinator.put(request));
+    await cluster.clock.runUntilSettled(coordinator.put(request));
     await flushMicrotasks();
-    cluster.interfere = isolate(cluster.node(1).id);
-    await cluster.clock.until(coordinator.put(request));
-    await cluster.clock.until(coordinator.put({ ...request, condition: { kind: 'absent' } }));
-    await cluster.clock.until(coordinator.delete({ name: 'name', condition: { kind: 'none' }, opId: null }));
+    cluster.injectFault = isolate(cluster.node(1).id);
+    await cluster.clock.runUntilSettled(coordinator.put(request));
+    await cluster.clock.runUntilSettled(coordinator.put({ ...request, condition: { kind: 'absent' } }));
+    await cluster.clock.runUntilSettled(coordinator.delete({ name: 'name', condition: { kind: 'none' }, opId: null }));
     await flushMicrotasks();
-    expect(cluster.writes).toEqual(['full', 'quorum', 'not_applied', 'quorum']);
-    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
-    await cluster.clock.until(coordinator.put(request));
-    expect(cluster.writes.at(-1)).toBe('not_applied');
-    cluster.interfere = (from, to, message) => (from !== to && message.kind === 'accept' ? 'lose-request' : undefined);
-    await cluster.clock.until(coordinator.put(request));
-    expect(cluster.writes.at(-1)).toBe('unknown');
+    expect(cluster.writeOutcomes).toEqual(['full', 'quorum', 'not_applied', 'quorum']);
+    cluster.injectFault = isolate(cluster.node(1).id, cluster.node(2).id);
+    await cluster.clock.runUntilSettled(coordinator.put(request));
+    expect(cluster.writeOutcomes.at(-1)).toBe('not_applied');
+    cluster.injectFault = (from, to, message) =>
+      from !== to && message.kind === 'accept' ? 'lose-request' : undefined;
+    await cluster.clock.runUntilSettled(coordinator.put(request));
+    expect(cluster.writeOutcomes.at(-1)).toBe('unknown');
   });
 });
 
 describe('retries', () => {
-  const isolateMajority = (cluster: ReplicaRing): void => {
-    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+  const isolateMajority = (cluster: ReplicaCluster): void => {
+    cluster.injectFault = isolate(cluster.node(1).id, cluster.node(2).id);
   };
 
   test('are counted by operation type, and only after a failure', async () => {
     await put(cluster, cluster.node(0), 'a');
     await get(cluster, cluster.node(0));
-    expect(cluster.retried).toEqual([]);
+    expect(cluster.retriedOperations).toEqual([]);
     isolateMajority(cluster);
     await put(cluster, cluster.node(0), 'b');
     await get(cluster, cluster.node(0));
-    expect(new Set(cluster.retried)).toEqual(new Set(['put', 'get']));
+    expect(new Set(cluster.retriedOperations)).toEqual(new Set(['put', 'get']));
   });
   test('are delayed by the retry budget without failing the operations', async () => {
     isolateMajority(cluster);
@@ -296,44 +303,44 @@ describe('retries', () => {
     }
     // The budget allows a burst of 100 retries and then 100 per second. In addition, each operation may retry once
     // every 2 s, which is the maximum wait. Without the budget there would be about 1,000 retries.
-    expect(cluster.retried.length).toBeLessThan(100 + 3 * 100 + 2 * 90);
-    cluster.interfere = () => undefined;
-    for (const result of puts) expect(await cluster.clock.until(result)).toMatchObject({ kind: 'stored' });
+    expect(cluster.retriedOperations.length).toBeLessThan(100 + 3 * 100 + 2 * 90);
+    cluster.injectFault = () => undefined;
+    for (const result of puts) expect(await cluster.clock.runUntilSettled(result)).toMatchObject({ kind: 'stored' });
   });
 });
 
 describe('unknown outcomes', () => {
   test('a write with lost acknowledgments reports an unknown outcome and completes in the background', async () => {
-    cluster.interfere = (from, to, request) =>
+    cluster.injectFault = (from, to, request) =>
       request.kind === 'accept' && from !== to
         ? 'lose-reply'
         : request.kind === 'prepare' && cluster.countSent('accept') > 0 && from !== to
           ? 'lose-request'
           : undefined;
     expect(await put(cluster, cluster.node(0), 'ghost')).toMatchObject({ kind: 'unknown' });
-    expect(cluster.node(0).coordinator.load().unresolved).toBe(1);
-    cluster.interfere = () => undefined;
-    while (cluster.node(0).coordinator.load().unresolved > 0) {
+    expect(cluster.node(0).coordinator.getLoad().unresolved).toBe(1);
+    cluster.injectFault = () => undefined;
+    while (cluster.node(0).coordinator.getLoad().unresolved > 0) {
       await flushMicrotasks();
-      if (cluster.node(0).coordinator.load().unresolved > 0 && cluster.clock.timerCount > 0) cluster.clock.step();
+      if (cluster.node(0).coordinator.getLoad().unresolved > 0 && cluster.clock.timerCount > 0) cluster.clock.step();
     }
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('ghost');
   });
   test('a retry recognizes its own write by operation ID after a lost acknowledgment', async () => {
     let lost = 0;
-    cluster.interfere = (from, to, request) =>
+    cluster.injectFault = (from, to, request) =>
       request.kind === 'accept' && from !== to && lost++ < 2 ? 'lose-reply' : undefined;
     expect(await put(cluster, cluster.node(0), 'a')).toMatchObject({ kind: 'stored', isCreated: true });
     expect(lost).toBeGreaterThanOrEqual(2);
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('a');
   });
   test('with idempotent retries disabled, a retry mistakes its first attempt for another write', async () => {
-    const cluster = new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), {
+    const cluster = new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), {
       ...ALL_RULES,
       idempotentRetry: false,
     });
     let lost = 0;
-    cluster.interfere = (from, to, request) =>
+    cluster.injectFault = (from, to, request) =>
       request.kind === 'accept' && from !== to && lost++ < 2 ? 'lose-reply' : undefined;
     expect(await put(cluster, cluster.node(0), 'a', { kind: 'absent' })).toMatchObject({ kind: 'precondition-failed' });
   });
@@ -342,31 +349,31 @@ describe('unknown outcomes', () => {
 describe('reads', () => {
   test('write back a value held by a minority before returning it', async () => {
     await put(cluster, cluster.node(0), 'old');
-    cluster.interfere = (from, to, request) =>
+    cluster.injectFault = (from, to, request) =>
       request.kind === 'accept' && from !== to
         ? 'lose-request'
         : request.kind === 'prepare' && cluster.countSent('accept') > 3 && from !== to
           ? 'lose-request'
           : undefined;
     expect(await put(cluster, cluster.node(0), 'new')).toMatchObject({ kind: 'unknown' });
-    cluster.interfere = isolate(cluster.node(2).id);
+    cluster.injectFault = isolate(cluster.node(2).id);
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('new');
-    cluster.interfere = isolate(cluster.node(0).id);
+    cluster.injectFault = isolate(cluster.node(0).id);
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('new');
   });
   test('request the full record from a replica with a different ballot', async () => {
     await put(cluster, cluster.node(0), 'old');
     await flushMicrotasks();
-    cluster.interfere = isolate(cluster.node(0).id);
+    cluster.injectFault = isolate(cluster.node(0).id);
     await put(cluster, cluster.node(1), 'new');
     await flushMicrotasks();
-    cluster.interfere = () => undefined;
+    cluster.injectFault = () => undefined;
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('new');
     expect([cluster.countSent('ballots'), cluster.countSent('read')]).toEqual([1, 3]);
   });
   test('fall back to READ if a replica does not support ballot queries', async () => {
     await put(cluster, cluster.node(0), 'x');
-    cluster.interfere = (_from, _to, request) => (request.kind === 'ballots' ? 'lose-request' : undefined);
+    cluster.injectFault = (_from, _to, request) => (request.kind === 'ballots' ? 'lose-request' : undefined);
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('x');
     expect([cluster.countSent('ballots'), cluster.countSent('read')]).toEqual([1, 2]);
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('x');
@@ -375,12 +382,12 @@ describe('reads', () => {
   test('batch ballot queries issued in the same tick', async () => {
     const names = ['a', 'b', 'c', 'missing'];
     for (const name of names.slice(0, 3))
-      await cluster.clock.until(cluster.node(0).coordinator.put(buildPut(name, name)));
+      await cluster.clock.runUntilSettled(cluster.node(0).coordinator.put(buildPut(name, name)));
     await flushMicrotasks();
     const gets = names.map((name) =>
       cluster.node(0).coordinator.get({ name, consistency: 'linearizable', wantBody: true }),
     );
-    expect((await cluster.clock.until(Promise.all(gets))).map(getBodyText)).toEqual(['a', 'b', 'c', null]);
+    expect((await cluster.clock.runUntilSettled(Promise.all(gets))).map(getBodyText)).toEqual(['a', 'b', 'c', null]);
     expect(cluster.countSent('ballots')).toBeLessThanOrEqual(2);
   });
   test('are not stalled by a hung replica when the other two disagree', async () => {
@@ -394,10 +401,10 @@ describe('reads', () => {
     ] as const) {
       const cluster = createCluster();
       const reader = cluster.node(3).coordinator;
-      cluster.interfere = isolate(cluster.node(lagging).id);
-      await cluster.clock.until(reader.put(buildPut('n', 'x')));
+      cluster.injectFault = isolate(cluster.node(lagging).id);
+      await cluster.clock.runUntilSettled(reader.put(buildPut('n', 'x')));
       await flushMicrotasks();
-      cluster.interfere = (_from, to) => (to === cluster.node(hanging).id ? 'hang' : undefined);
+      cluster.injectFault = (_from, to) => (to === cluster.node(hanging).id ? 'hang' : undefined);
       for (let i = 0; i < 6; i++) {
         const startedAt = cluster.clock.nowMs;
         expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('x');
@@ -408,7 +415,7 @@ describe('reads', () => {
   test('skip a replica with a corrupt body', async () => {
     await put(cluster, cluster.node(0), 'good');
     await flushMicrotasks();
-    const summary = cluster.node(0).store.head(objectKey('n', 48));
+    const summary = cluster.node(0).store.getSummary(objectKey('n', 48));
     if (summary === null || summary.bodyId === null) throw new Error('no body');
     cluster.node(0).store.corruptBody(summary.bodyId, Buffer.from('evil'));
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
@@ -419,7 +426,7 @@ describe('reads', () => {
     await put(cluster, cluster.node(0), 'x');
     await flushMicrotasks();
     const hungNodes = new Set<NodeId>();
-    cluster.interfere = (_from, to, request) => {
+    cluster.injectFault = (_from, to, request) => {
       // Hang two replicas: the one that receives the READ with `wantBody`, and the first one that receives a body
       // fetch.
       if ((request.kind === 'read' && request.wantBody) || (request.kind === 'body-fetch' && hungNodes.size === 1))
@@ -434,14 +441,14 @@ describe('reads', () => {
   });
   test('with consistency=one need only one replica and are marked as possibly stale', async () => {
     await put(cluster, cluster.node(0), 'x');
-    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    cluster.injectFault = isolate(cluster.node(1).id, cluster.node(2).id);
     expect(await get(cluster, cluster.node(0), 'one')).toMatchObject({ kind: 'found', isStalePossible: true });
     expect(getBodyText(await get(cluster, cluster.node(3), 'one'))).toBe('x');
   });
   test('with consistency=one never return a corrupt body', async () => {
     await put(cluster, cluster.node(0), 'good');
     await flushMicrotasks();
-    const summary = cluster.node(0).store.head(objectKey('n', 48));
+    const summary = cluster.node(0).store.getSummary(objectKey('n', 48));
     if (summary === null || summary.bodyId === null) throw new Error('no body');
     cluster.node(0).store.corruptBody(summary.bodyId, Buffer.from('evil'));
     expect(getBodyText(await get(cluster, cluster.node(0), 'one'))).toBe('good');
@@ -455,7 +462,7 @@ describe('epochs', () => {
     for (const node of cluster.nodes.slice(1)) await node.views.adopt(newer);
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
     expect(cluster.node(0).views.view.layout.epoch).toBe(2);
-    expect(cluster.node(0).store.head(objectKey('n', 48))?.kind).toBe('none');
+    expect(cluster.node(0).store.getSummary(objectKey('n', 48))?.kind).toBe('none');
   });
   test('replicas with a stale layout receive the newer one', async () => {
     const ids = cluster.nodes.map((node) => node.id);
@@ -465,36 +472,38 @@ describe('epochs', () => {
     expect(cluster.node(3).views.view.layout.epoch).toBe(2);
   });
   test('a write during a rebalance needs a majority of both the old and the new replica set', async () => {
-    const cluster = new ReplicaRing(6, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3), ids.slice(3)));
-    cluster.interfere = isolate(cluster.node(4).id, cluster.node(5).id);
+    const cluster = new ReplicaCluster(6, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3), ids.slice(3)));
+    cluster.injectFault = isolate(cluster.node(4).id, cluster.node(5).id);
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'not-applied' });
-    cluster.interfere = isolate(cluster.node(5).id);
+    cluster.injectFault = isolate(cluster.node(5).id);
     expect(await put(cluster, cluster.node(0), 'x')).toMatchObject({ kind: 'stored' });
   });
 });
 
 describe('bounds', () => {
   test('writes to one key are serialized, and rejected when its queue is full', async () => {
-    const outcomes = Array.from({ length: OPTIONS.keyWaitingMax + 3 }, (_, i) =>
+    const outcomes = Array.from({ length: OPTIONS.maxQueuedWritesPerKey + 3 }, (_, i) =>
       cluster.node(0).coordinator.put(buildPut('n', `${i}`)),
     );
-    const results = await cluster.clock.until(Promise.all(outcomes));
-    expect(results.filter((result) => result.kind === 'stored')).toHaveLength(OPTIONS.keyWaitingMax + 1);
+    const results = await cluster.clock.runUntilSettled(Promise.all(outcomes));
+    expect(results.filter((result) => result.kind === 'stored')).toHaveLength(OPTIONS.maxQueuedWritesPerKey + 1);
     expect(
       results.filter((result) => result.kind === 'not-applied' && result.code === 'DHT_ERR_OVERLOADED'),
     ).toHaveLength(2);
     // No write preempted another, so each took one round.
-    expect(cluster.countSent('prepare')).toBe(3 * (OPTIONS.keyWaitingMax + 1));
-    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`${OPTIONS.keyWaitingMax}`);
+    expect(cluster.countSent('prepare')).toBe(3 * (OPTIONS.maxQueuedWritesPerKey + 1));
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`${OPTIONS.maxQueuedWritesPerKey}`);
   });
   test('concurrent writes to one key through different coordinators all complete', async () => {
-    const write = (node: RingNode, text: string): Promise<PutOutcome> => node.coordinator.put(buildPut('n', text));
-    const results = await cluster.clock.until(Promise.all(cluster.nodes.map((node, i) => write(node, `${i}`))));
+    const write = (node: ReplicaNode, text: string): Promise<PutOutcome> => node.coordinator.put(buildPut('n', text));
+    const results = await cluster.clock.runUntilSettled(
+      Promise.all(cluster.nodes.map((node, i) => write(node, `${i}`))),
+    );
     expect(results.map((result) => result.kind)).toEqual(['stored', 'stored', 'stored', 'stored']);
     expect(results.filter((result) => result.kind === 'stored' && result.isCreated)).toHaveLength(1);
   });
   test('shutdown fails waiting operations and leaves no timers', async () => {
-    cluster.interfere = isolate(cluster.node(1).id, cluster.node(2).id);
+    cluster.injectFault = isolate(cluster.node(1).id, cluster.node(2).id);
     const outcome = cluster.node(0).coordinator.put(buildPut('n', 'x'));
     await flushMicrotasks();
     cluster.node(0).coordinator.stop();

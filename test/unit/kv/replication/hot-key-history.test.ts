@@ -14,7 +14,7 @@ const recordWrites = (history: HotKeyHistory, name: string, firstHlc: number, la
 };
 
 test('keeps an extended operation history only for frequently written keys', () => {
-  const history = new HotKeyHistory({ entriesPerKeyMax: 20, totalMax: 100 });
+  const history = new HotKeyHistory({ entriesPerKeyMax: 20, totalEntriesMax: 100 });
   recordWrites(history, 'busy', 8, 25);
   history.add('quiet', buildOpsEndingAt(7).slice(1));
   expect(history.getHistory('busy').map(({ version }) => version.hlc)).toEqual(
@@ -24,7 +24,7 @@ test('keeps an extended operation history only for frequently written keys', () 
 });
 
 test('evicts the least recently written keys to stay within its limits', () => {
-  const history = new HotKeyHistory({ entriesPerKeyMax: 20, totalMax: 60 });
+  const history = new HotKeyHistory({ entriesPerKeyMax: 20, totalEntriesMax: 60 });
   recordWrites(history, 'a', 8, 200);
   recordWrites(history, 'b', 8, 30);
   history.add('a', buildOpsEndingAt(201));

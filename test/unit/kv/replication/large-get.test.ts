@@ -1,12 +1,12 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { type ReplicaRing, flushMicrotasks } from '../../../support/replica-ring.ts';
+import { type ReplicaCluster, flushMicrotasks } from '../../../support/replica-cluster.ts';
 import {
   getBodyId,
   generateBytes,
   getExisting,
   KEY,
-  createLargeBodyRing,
+  createLargeBodyCluster,
   putBytes,
   readAll,
   SMALL_BODY_LIMITS,
@@ -15,8 +15,8 @@ import {
 const BYTES = generateBytes(330);
 const FULL_RANGE = { offset: 0, length: 330 };
 
-async function createClusterWithObject(bytes: Buffer): Promise<ReplicaRing> {
-  const cluster = createLargeBodyRing();
+async function createClusterWithObject(bytes: Buffer): Promise<ReplicaCluster> {
+  const cluster = createLargeBodyCluster();
   await putBytes(cluster, cluster.node(0), bytes);
   return cluster;
 }
@@ -82,8 +82,8 @@ describe('reading a large object', () => {
   test('streams from the nearest replica with consistency=one', async () => {
     const cluster = await createClusterWithObject(BYTES);
     await flushMicrotasks();
-    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
-    const outcome = await cluster.clock.until(
+    cluster.injectFault = (from, to) => (from !== to ? 'lose-request' : undefined);
+    const outcome = await cluster.clock.runUntilSettled(
       cluster.node(2).coordinator.get({ name: 'n', consistency: 'one', wantBody: true }),
     );
     if (outcome.kind !== 'found') throw new Error(outcome.kind);
@@ -103,7 +103,7 @@ describe('replica failure during a read', () => {
       const cluster = await createClusterWithObject(BYTES);
       await flushMicrotasks();
       const { open } = await getExisting(cluster, cluster.node(0));
-      cluster.interfere = (_from, to, request) =>
+      cluster.injectFault = (_from, to, request) =>
         to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? fault : undefined;
       expect((await readAll(cluster, open(FULL_RANGE))).equals(BYTES)).toBe(true);
     }
@@ -113,9 +113,9 @@ describe('replica failure during a read', () => {
     const cluster = await createClusterWithObject(BYTES);
     const { open } = await getExisting(cluster, cluster.node(3));
     const reader = open(FULL_RANGE);
-    const first = await cluster.clock.until(reader.next());
+    const first = await cluster.clock.runUntilSettled(reader.next());
     const startedAt = cluster.clock.nowMs;
-    cluster.interfere = (_from, _to, request) =>
+    cluster.injectFault = (_from, _to, request) =>
       request.kind === 'body-fetch' && cluster.clock.nowMs < startedAt + 10_000 ? 'lose-request' : undefined;
     expect(Buffer.concat([first ?? Buffer.alloc(0), await readAll(cluster, reader)]).equals(BYTES)).toBe(true);
   });
@@ -123,8 +123,8 @@ describe('replica failure during a read', () => {
   test('rejects instead of truncating the body if all replicas stay unreachable', async () => {
     const cluster = await createClusterWithObject(generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
-    await cluster.clock.until(reader.next());
-    cluster.interfere = () => 'lose-request';
+    await cluster.clock.runUntilSettled(reader.next());
+    cluster.injectFault = () => 'lose-request';
     await expect(readAll(cluster, reader)).rejects.toThrow('no replica that holds the object data responded');
   });
 });
@@ -133,7 +133,7 @@ describe('overwriting an object', () => {
   test('fails a read in progress immediately, instead of mixing versions', async () => {
     const cluster = await createClusterWithObject(generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
-    await cluster.clock.until(reader.next());
+    await cluster.clock.runUntilSettled(reader.next());
     await putBytes(cluster, cluster.node(0), BYTES);
     await flushMicrotasks();
     const startedAt = cluster.clock.nowMs;
@@ -146,7 +146,7 @@ describe('overwriting an object', () => {
     await flushMicrotasks();
     const oldBodyId = getBodyId(cluster.node(0));
     let isReplaced = false;
-    cluster.interfere = (_from, _to, request) => {
+    cluster.injectFault = (_from, _to, request) => {
       if (request.kind !== 'body-fetch' || request.bodyId !== oldBodyId || isReplaced) return undefined;
       isReplaced = true;
       for (const { store } of cluster.nodes) store.corruptBody(oldBodyId, null);
@@ -191,9 +191,9 @@ test('a replica that cannot fetch a large body rejects the Paxos ACCEPT and queu
     record,
     holders: [a, b, c],
   };
-  const reply = await cluster.clock.until(cluster.node(2).replica.accept(request, 2_000));
+  const reply = await cluster.clock.runUntilSettled(cluster.node(2).replica.accept(request, 2_000));
   expect(reply).toMatchObject({ kind: 'accept-reply', state: 'body-missing' });
-  expect(cluster.node(2).store.head(KEY)?.accepted).toEqual(acceptRequest.ballot);
+  expect(cluster.node(2).store.getSummary(KEY)?.accepted).toEqual(acceptRequest.ballot);
   await flushMicrotasks();
   expect(cluster.node(2).queuedRepairs).toEqual(['n']);
 });

@@ -1,22 +1,27 @@
 import { hash } from 'node:crypto';
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import { countLiveChunks } from '../../../../src/common/domain/body-memory.ts';
+import { countAllocatedChunks } from '../../../../src/common/domain/body-memory.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { createSingleRangeLayout, flushMicrotasks, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import {
+  createSingleRangeLayout,
+  flushMicrotasks,
+  ReplicaCluster,
+  type ReplicaNode,
+} from '../../../support/replica-cluster.ts';
 import {
   generateBytes,
   getBodyId,
   getExisting,
   KEY,
-  createLargeBodyRing,
+  createLargeBodyCluster,
   putBytes,
   readAll,
   SMALL_BODY_LIMITS,
   startPut,
   TestSource,
-  until,
+  advanceUntil,
 } from '../../../support/large-bodies.ts';
 import { buildPut } from '../../../support/builders.ts';
 
@@ -24,32 +29,32 @@ const BYTES = generateBytes(330);
 const CHUNK_COUNT = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);
 
 /** Returns whether the node stores the object with a body equal to `bytes`. */
-async function hasObject(node: RingNode, bytes: Buffer): Promise<boolean> {
-  if (node.store.head(KEY)?.kind !== 'object') return false;
+async function hasObject(node: ReplicaNode, bytes: Buffer): Promise<boolean> {
+  if (node.store.getSummary(KEY)?.kind !== 'object') return false;
   const body = await node.store.readBody(KEY, getBodyId(node), 0, bytes.length + 1);
   return body?.bytes.equals(bytes) === true;
 }
 
-async function expectReplicated(cluster: ReplicaRing, nodes: readonly RingNode[], bytes: Buffer): Promise<void> {
-  await until(cluster, () => nodes.every((node) => node.store.head(KEY)?.kind === 'object'));
+async function expectReplicated(cluster: ReplicaCluster, nodes: readonly ReplicaNode[], bytes: Buffer): Promise<void> {
+  await advanceUntil(cluster, () => nodes.every((node) => node.store.getSummary(KEY)?.kind === 'object'));
   for (const node of nodes) expect(await hasObject(node, bytes)).toBe(true);
 }
 
-const sleep = (cluster: ReplicaRing, ms: number): Promise<void> =>
+const sleep = (cluster: ReplicaCluster, ms: number): Promise<void> =>
   new Promise((resolve) => void cluster.clock.after(ms, resolve));
 
-let cluster: ReplicaRing;
+let cluster: ReplicaCluster;
 
 beforeEach(() => {
-  cluster = createLargeBodyRing();
+  cluster = createLargeBodyCluster();
 });
 
 describe('a large put', () => {
   test.each([1, 20, 32, 33, 1000])(
     'reaches every replica in full chunks when the client sends %i bytes at a time',
     async (writeSize) => {
-      const cluster = createLargeBodyRing();
-      const outcome = await cluster.clock.until(startPut(cluster.node(3), new TestSource(BYTES, writeSize)));
+      const cluster = createLargeBodyCluster();
+      const outcome = await cluster.clock.runUntilSettled(startPut(cluster.node(3), new TestSource(BYTES, writeSize)));
       expect(outcome).toMatchObject({
         kind: 'stored',
         isCreated: true,
@@ -63,7 +68,7 @@ describe('a large put', () => {
         cluster.countSent('accept'),
       ]).toEqual([3 * CHUNK_COUNT, 3, 3, 3]);
       expect(cluster.calls.every(({ request }) => request.kind !== 'prepare' || request.body === null)).toBe(true);
-      expect(cluster.node(3).store.head(KEY)).toBe(null);
+      expect(cluster.node(3).store.getSummary(KEY)).toBe(null);
     },
   );
 
@@ -93,9 +98,9 @@ describe('replica failure during an upload', () => {
   test.each(Array.from({ length: CHUNK_COUNT }, (_, i) => i))(
     'a replica that fails permanently at chunk %i is dropped and downloads the rest from its peers',
     async (chunk) => {
-      const cluster = createLargeBodyRing();
+      const cluster = createLargeBodyCluster();
       const victim = cluster.node(2).id;
-      cluster.interfere = (_from, to, request) =>
+      cluster.injectFault = (_from, to, request) =>
         to === victim && request.kind === 'stage' && request.offset >= chunk * SMALL_BODY_LIMITS.chunkBytes
           ? 'lose-request'
           : undefined;
@@ -109,10 +114,10 @@ describe('replica failure during an upload', () => {
   test.each(Array.from({ length: CHUNK_COUNT }, (_, i) => i))(
     'chunk %i is resent after a transient failure',
     async (chunk) => {
-      const cluster = createLargeBodyRing();
+      const cluster = createLargeBodyCluster();
       const victims = [cluster.node(1).id, cluster.node(2).id];
       let failuresLeft = 2;
-      cluster.interfere = (_from, to, request) =>
+      cluster.injectFault = (_from, to, request) =>
         victims.includes(to) &&
         request.kind === 'stage' &&
         request.offset === chunk * SMALL_BODY_LIMITS.chunkBytes &&
@@ -127,14 +132,14 @@ describe('replica failure during an upload', () => {
 
   test('the final message of the upload (stage-end) is resent if its reply is lost', async () => {
     let failuresLeft = 3;
-    cluster.interfere = (_from, _to, request) =>
+    cluster.injectFault = (_from, _to, request) =>
       request.kind === 'stage-end' && failuresLeft-- > 0 ? 'lose-reply' : undefined;
     expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
   });
 
   test('fails early without proposing if two of three replicas are unreachable', async () => {
-    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
+    cluster.injectFault = (from, to) => (from !== to ? 'lose-request' : undefined);
     expect(await putBytes(cluster, cluster.node(0), BYTES)).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_NO_QUORUM',
@@ -205,7 +210,7 @@ describe('upload flow control', () => {
     for (let i = 0; i < 20; i++) await flushMicrotasks();
     expect(source.consumedBytes).toBeLessThanOrEqual(SMALL_BODY_LIMITS.lagBytesMax);
     disk.resolve(undefined);
-    expect((await cluster.clock.until(outcome)).kind).toBe('stored');
+    expect((await cluster.clock.runUntilSettled(outcome)).kind).toBe('stored');
     expect(cluster.downloadedBytes).toBe(0);
   });
 
@@ -217,7 +222,7 @@ describe('upload flow control', () => {
     expect(await outcomes[2]).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_OVERLOADED' });
     expect(sources[2]?.consumedBytes).toBe(20);
     disk.resolve(undefined);
-    expect((await cluster.clock.until(Promise.all(outcomes.slice(0, 2)))).map(({ kind }) => kind)).toEqual([
+    expect((await cluster.clock.runUntilSettled(Promise.all(outcomes.slice(0, 2)))).map(({ kind }) => kind)).toEqual([
       'stored',
       'stored',
     ]);
@@ -225,13 +230,13 @@ describe('upload flow control', () => {
 });
 
 describe('a failed upload leaves no object or staged data', () => {
-  const expectNothingStored = async (cluster: ReplicaRing): Promise<void> => {
+  const expectNothingStored = async (cluster: ReplicaCluster): Promise<void> => {
     await flushMicrotasks();
     expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([0, 0]);
     for (const { store } of cluster.nodes) expect([store.staging.size, store.writerCount]).toEqual([0, 0]);
     expect(
       (
-        await cluster.clock.until(
+        await cluster.clock.runUntilSettled(
           cluster.node(1).coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
         )
       ).kind,
@@ -241,7 +246,7 @@ describe('a failed upload leaves no object or staged data', () => {
   test.each([0, 10, 20, 40, 100, 320])('when the client aborts after %i bytes', async (abortOffset) => {
     const source = new TestSource(BYTES, 20);
     source.failAfterBytes = abortOffset;
-    expect(await cluster.clock.until(startPut(cluster.node(0), source))).toMatchObject({
+    expect(await cluster.clock.runUntilSettled(startPut(cluster.node(0), source))).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_REQUEST_INVALID',
     });
@@ -269,7 +274,7 @@ describe('a failed upload leaves no object or staged data', () => {
   });
 
   test('when the node shuts down mid-upload (no timers remain either)', async () => {
-    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
+    cluster.injectFault = (from, to) => (from !== to ? 'lose-request' : undefined);
     const outcome = startPut(cluster.node(0), new TestSource(BYTES, 20));
     await flushMicrotasks();
     cluster.node(0).coordinator.stop();
@@ -285,8 +290,8 @@ describe('a failed upload leaves no object or staged data', () => {
 
 describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
   /** On each ACCEPT, deletes the body from every node. Optionally partitions one node after the first ACCEPT. */
-  const loseBodies = (cluster: ReplicaRing, partitionedNode: NodeId | null): void => {
-    cluster.interfere = (from, to, request) => {
+  const loseBodies = (cluster: ReplicaCluster, partitionedNode: NodeId | null): void => {
+    cluster.injectFault = (from, to, request) => {
       if (request.kind === 'accept' && request.record.kind === 'object') {
         for (const { store } of cluster.nodes) store.corruptBody(request.record.body.bodyId, null);
       }
@@ -311,9 +316,9 @@ describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
   test('makes the put time out as "unknown" if one replica hangs, and does not block the next write', async () => {
     loseBodies(cluster, cluster.node(2).id);
     const first = startPut(cluster.node(0), new TestSource(BYTES, 20));
-    expect((await cluster.clock.until(first)).kind).toBe('unknown');
+    expect((await cluster.clock.runUntilSettled(first)).kind).toBe('unknown');
     expect(cluster.clock.nowMs).toBeLessThan(32_000);
-    cluster.interfere = () => undefined;
+    cluster.injectFault = () => undefined;
     const nextStartedAt = cluster.clock.nowMs;
     expect((await putBytes(cluster, cluster.node(0), generateBytes(3))).kind).toBe('stored');
     expect(cluster.clock.nowMs - nextStartedAt).toBeLessThan(1_000);
@@ -339,7 +344,9 @@ describe('conditions and retries', () => {
       }
       return next();
     };
-    const outcome = await cluster.clock.until(startPut(cluster.node(0), source, { condition: { kind: 'absent' } }));
+    const outcome = await cluster.clock.runUntilSettled(
+      startPut(cluster.node(0), source, { condition: { kind: 'absent' } }),
+    );
     expect([wasOverwritten, outcome.kind]).toEqual([true, 'precondition-failed']);
     expect((await getExisting(cluster, cluster.node(2))).body).toEqual(generateBytes(3));
   });
@@ -356,8 +363,8 @@ describe('a layout change during an upload', () => {
           void views.adopt(createSingleRangeLayout(2, [a, b, c, d], [a, b, c], [d, b, c]));
       return next();
     };
-    cluster.interfere = (_from, to, request) => (to === b && request.kind === 'accept' ? 'lose-request' : undefined);
-    const outcome = await cluster.clock.until(startPut(cluster.node(0), source));
+    cluster.injectFault = (_from, to, request) => (to === b && request.kind === 'accept' ? 'lose-request' : undefined);
+    const outcome = await cluster.clock.runUntilSettled(startPut(cluster.node(0), source));
     expect(outcome.kind).toBe('stored');
     expect(await hasObject(cluster.node(3), BYTES)).toBe(true);
     expect(cluster.downloadedBytes).toBe(330);
@@ -367,15 +374,17 @@ describe('a layout change during an upload', () => {
 
 describe('the chunk buffers of a large put', () => {
   /** Returns the number of pooled chunks still in use after all replicas have stored the object. */
-  const countChunksInUse = async (cluster: ReplicaRing): Promise<number> => {
-    const before = countLiveChunks();
+  const countChunksInUse = async (cluster: ReplicaCluster): Promise<number> => {
+    const before = countAllocatedChunks();
     const bytes = generateBytes(3 * BODY_LIMITS.chunkBytes);
-    expect((await cluster.clock.until(startPut(cluster.node(3), new TestSource(bytes, 50_000)))).kind).toBe('stored');
+    expect((await cluster.clock.runUntilSettled(startPut(cluster.node(3), new TestSource(bytes, 50_000)))).kind).toBe(
+      'stored',
+    );
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), bytes);
-    return countLiveChunks() - before;
+    return countAllocatedChunks() - before;
   };
-  const createFullSizeCluster = (): ReplicaRing =>
-    new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, BODY_LIMITS);
+  const createFullSizeCluster = (): ReplicaCluster =>
+    new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, BODY_LIMITS);
 
   test('return to the pool once every replica has written them', async () => {
     expect(await countChunksInUse(createFullSizeCluster())).toBe(0);
@@ -384,7 +393,7 @@ describe('the chunk buffers of a large put', () => {
   test('are not reused after a chunk was resent', async () => {
     const cluster = createFullSizeCluster();
     let isLost = false;
-    cluster.interfere = (_from, _to, request) => {
+    cluster.injectFault = (_from, _to, request) => {
       if (isLost || request.kind !== 'stage') return undefined;
       isLost = true;
       return 'lose-request';
@@ -408,7 +417,7 @@ describe('a read during an upload', () => {
     const before = await getExisting(cluster, cluster.node(3));
     expect((await readAll(cluster, before.open({ offset: 0, length: 200 }))).equals(first)).toBe(true);
     resumeUpload.resolve(undefined);
-    expect((await cluster.clock.until(outcome)).kind).toBe('stored');
+    expect((await cluster.clock.runUntilSettled(outcome)).kind).toBe('stored');
     const after = await getExisting(cluster, cluster.node(3));
     expect((await readAll(cluster, after.open({ offset: 0, length: 330 }))).equals(BYTES)).toBe(true);
   });

@@ -3,16 +3,19 @@ import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { ListOutcome } from '../../../../src/common/domain/object-operation.ts';
 import { getResumeBound, encodeCursor, parseCursor } from '../../../../src/common/domain/list-cursor.ts';
-import { toFoundOutcome, ListingRing, type ListingNode } from '../../../support/listing-ring.ts';
+import { toFoundOutcome, ListingCluster, type ListingNode } from '../../../support/listing-cluster.ts';
 import { ballot, nodeId } from '../../../support/register-replica.ts';
-import { createSingleRangeLayout, OPTIONS, ReplicaRing } from '../../../support/replica-ring.ts';
+import { createSingleRangeLayout, OPTIONS, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { buildStableLayout, buildMember } from '../../cluster/ring/ring-fixture.ts';
 
 const LIST_LIMITS = { entriesMax: 100, scanLimit: 200 };
 
 /** Creates three nodes that each hold all of the given keys. */
-function createCluster(names: readonly string[], options = LIST_LIMITS): { cluster: ListingRing; first: ListingNode } {
-  const cluster = new ListingRing(
+function createCluster(
+  names: readonly string[],
+  options = LIST_LIMITS,
+): { cluster: ListingCluster; first: ListingNode } {
+  const cluster = new ListingCluster(
     buildStableLayout([buildMember('a', [1]), buildMember('b', [90]), buildMember('c', [170])]),
     options,
   );
@@ -100,10 +103,10 @@ describe('a listing page', () => {
 
 describe('a key on which the replicas disagree', () => {
   /** One replica has accepted a delete of `b`, and the third replica does not reply. */
-  function createPartialDelete(): { cluster: ListingRing; first: ListingNode } {
+  function createPartialDelete(): { cluster: ListingCluster; first: ListingNode } {
     const { cluster, first: firstNode } = createCluster(['a', 'b', 'c', 'd']);
     cluster.write(firstNode.id, 'b', ballot(2048_000_000), 'tombstone');
-    cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
+    cluster.injectFault = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
     return { cluster, first: firstNode };
   }
   const names = (outcome: ListOutcome): readonly string[] => expectPage(outcome).objects.map(({ name }) => name);
@@ -136,7 +139,7 @@ describe('a key on which the replicas disagree', () => {
   test('determines whether its common prefix is listed', async () => {
     const { cluster, first: firstNode } = createCluster(['x/1', 'y/1', 'z']);
     for (const name of ['x/1', 'y/1']) cluster.write(firstNode.id, name, ballot(2048_000_000), 'tombstone');
-    cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
+    cluster.injectFault = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
     cluster.stubRead = (name) => (name === 'y/1' ? toFoundOutcome(ballot(3)) : { kind: 'absent' });
     expect(expectPage(await cluster.list(firstNode, { delimiter: '/' }))).toMatchObject({
       objects: [{ name: 'z' }],
@@ -164,7 +167,7 @@ describe('a key on which the replicas disagree', () => {
     const allNames = Array.from({ length: 100 }, (_, i) => `n${String(i).padStart(3, '0')}`);
     const { cluster, first: firstNode } = createCluster([], { entriesMax: 1000, scanLimit: 1000 });
     for (const name of allNames) cluster.write(firstNode.id, name, ballot(9), 'object');
-    cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
+    cluster.injectFault = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
     cluster.stubRead = () => toFoundOutcome(ballot(9));
     expect(names(await cluster.list(firstNode, {}))).toEqual(allNames);
     expect(cluster.reads).toEqual(allNames);
@@ -172,10 +175,10 @@ describe('a key on which the replicas disagree', () => {
 
   test('needs a quorum read during a rebalance only if it was written after the rebalance began', async () => {
     const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
-    const cluster = new ListingRing(createSingleRangeLayout(4, [a, b, c, d], [a, b, c], [b, c, d]), LIST_LIMITS);
+    const cluster = new ListingCluster(createSingleRangeLayout(4, [a, b, c, d], [a, b, c], [b, c, d]), LIST_LIMITS);
     for (const id of [a, b, c]) cluster.write(id, 'before', ballot(9, 3), 'object');
     for (const id of [a, b]) cluster.write(id, 'since', ballot(9, 4), 'object');
-    cluster.interfere = (to) => (to === c ? 'lose' : undefined);
+    cluster.injectFault = (to) => (to === c ? 'lose' : undefined);
     cluster.stubRead = () => toFoundOutcome(ballot(9, 4));
     expect(names(await cluster.list(cluster.node(a), {}))).toEqual(['before', 'since']);
     expect(cluster.reads).toEqual(['since']);
@@ -185,34 +188,34 @@ describe('a key on which the replicas disagree', () => {
 describe('a listing', () => {
   test('does not wait for a node outside the quorum', async () => {
     const { cluster, first: firstNode } = createCluster(['a']);
-    cluster.interfere = (to) => (to === cluster.nodes[2]?.id ? 'hang' : undefined);
+    cluster.injectFault = (to) => (to === cluster.nodes[2]?.id ? 'hang' : undefined);
     expect(expectPage(await cluster.list(firstNode, {})).objects).toHaveLength(1);
     expect(cluster.clock.nowMs).toBe(0);
   });
 
   test('reports the token ranges without a quorum and the unresponsive nodes', async () => {
     const { cluster, first: firstNode } = createCluster(['a']);
-    cluster.interfere = (to) => (to === firstNode.id ? undefined : 'lose');
+    cluster.injectFault = (to) => (to === firstNode.id ? undefined : 'lose');
     expect(await cluster.list(firstNode, {})).toEqual({
       kind: 'failed',
       code: 'DHT_ERR_NO_QUORUM',
       detail: '3 of 3 token ranges have no quorum; no reply from b:7000, c:7000',
     });
-    expect(cluster.clock.nowMs).toBeLessThan(OPTIONS.unreachableDeadlineMs + OPTIONS.backOffMaxMs);
+    expect(cluster.clock.nowMs).toBeLessThan(OPTIONS.unreachableTimeoutMs + OPTIONS.backOffMaxMs);
   });
 
   test('succeeds if nodes recover before the deadline', async () => {
     const { cluster, first: firstNode } = createCluster(['a', 'b']);
-    cluster.interfere = (to) => (to === firstNode.id || cluster.clock.nowMs > 100 ? undefined : 'lose');
+    cluster.injectFault = (to) => (to === firstNode.id || cluster.clock.nowMs > 100 ? undefined : 'lose');
     expect(expectPage(await cluster.list(firstNode, {})).objects).toHaveLength(2);
   });
 
   test('returns a partial page and a cursor if the quorum is lost midway', async () => {
     const { cluster, first: firstNode } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, scanLimit: 9 });
-    cluster.interfere = (to) => (to === firstNode.id || cluster.listCalls.length < 3 ? undefined : 'lose');
+    cluster.injectFault = (to) => (to === firstNode.id || cluster.listCalls.length < 3 ? undefined : 'lose');
     const partialPage = expectPage(await cluster.list(firstNode, {}));
     expect(partialPage.objects.map(({ name }) => name)).toEqual(['a', 'b']);
-    cluster.interfere = () => undefined;
+    cluster.injectFault = () => undefined;
     expect(
       expectPage(await cluster.list(firstNode, { cursor: partialPage.cursor })).objects.map(({ name }) => name),
     ).toEqual(['c', 'd']);
@@ -233,7 +236,7 @@ describe('a listing', () => {
       ],
       [],
     ]) {
-      cluster.interfere = (to) =>
+      cluster.injectFault = (to) =>
         to === faultyNode ? { kind: 'list-reply', epoch: 1, entries, isLast: false } : undefined;
       expect(expectPage(await cluster.list(firstNode, {})).objects.map(({ name }) => name)).toEqual(['a', 'b']);
     }
@@ -273,15 +276,15 @@ describe('a listing', () => {
   });
 
   test('is rejected above the concurrency limit', async () => {
-    const cluster = new ReplicaRing(1, (ids) => createSingleRangeLayout(1, ids, ids));
-    cluster.interfere = () => 'hang';
+    const cluster = new ReplicaCluster(1, (ids) => createSingleRangeLayout(1, ids, ids));
+    cluster.injectFault = () => 'hang';
     const request = { prefix: '', delimiter: null, limit: 1, cursor: null };
     const { coordinator } = cluster.node(0);
     const running = Array.from({ length: OPTIONS.listingsMax }, () => coordinator.list(request));
     expect(await coordinator.list(request)).toMatchObject({ kind: 'failed', code: 'DHT_ERR_OVERLOADED' });
     coordinator.stop();
-    await cluster.clock.until(Promise.all(running));
-    expect(await cluster.clock.until(coordinator.list(request))).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
+    await cluster.clock.runUntilSettled(Promise.all(running));
+    expect(await cluster.clock.runUntilSettled(coordinator.list(request))).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
   });
 });
 
@@ -300,9 +303,9 @@ describe('ListSource', () => {
       events.push('flush');
       return Promise.resolve();
     };
-    firstNode.views.closed = Promise.resolve().then(() => {
+    firstNode.views.pendingBarrier = Promise.resolve().then(() => {
       events.push('open');
-      firstNode.views.closed = null;
+      firstNode.views.pendingBarrier = null;
     });
     expect(await firstNode.source.list({ ...request, epoch: 1 })).toMatchObject({ kind: 'list-reply', isLast: true });
     expect(events).toEqual(['open', 'flush']);

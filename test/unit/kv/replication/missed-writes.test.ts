@@ -2,23 +2,23 @@
 import { describe, expect, test } from '@jest/globals';
 import { isZeroBallot } from '../../../../src/common/domain/ballot.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
-import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { buildPut } from '../../../support/builders.ts';
 
 const NAME = 'n';
 
-async function put(cluster: ReplicaRing, body: string): Promise<string> {
-  const outcome = await cluster.clock.until(
+async function put(cluster: ReplicaCluster, body: string): Promise<string> {
+  const outcome = await cluster.clock.runUntilSettled(
     cluster.node(0).coordinator.put(buildPut(NAME, body, { contentType: 'text/plain' })),
   );
   await flushMicrotasks();
   return outcome.kind;
 }
 
-const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
+const createCluster = (): ReplicaCluster => new ReplicaCluster(3, (ids) => createSingleRangeLayout(1, ids, ids));
 
-function dropRequests(cluster: ReplicaRing, kinds: readonly PeerRequest['kind'][]): void {
-  cluster.interfere = (_from, to, request) =>
+function dropRequests(cluster: ReplicaCluster, kinds: readonly PeerRequest['kind'][]): void {
+  cluster.injectFault = (_from, to, request) =>
     to === cluster.node(2).id && kinds.includes(request.kind) ? 'lose-request' : undefined;
 }
 
@@ -35,7 +35,7 @@ describe('hinted handoff', () => {
 
   test('stores a hint when the ACCEPT times out after the write has completed', async () => {
     const cluster = createCluster();
-    cluster.interfere = (_from, to, request) =>
+    cluster.injectFault = (_from, to, request) =>
       to === cluster.node(2).id && request.kind === 'accept' ? 'hang' : undefined;
     expect(await put(cluster, 'x')).toBe('stored');
     expect(cluster.missed).toEqual([]);
@@ -49,7 +49,7 @@ describe('hinted handoff', () => {
       const cluster = createCluster();
       const ids = cluster.nodes.map(({ id }) => id);
       const newer = createSingleRangeLayout(2, ids, ids);
-      cluster.interfere = (_from, to, request) => {
+      cluster.injectFault = (_from, to, request) => {
         if (to !== cluster.node(2).id || request.kind !== 'accept' || request.epoch === newer.epoch) return undefined;
         cluster.node(2).views.view = { ...cluster.node(2).views.view, layout: newer };
         return 'late';
@@ -88,7 +88,7 @@ describe('hinted handoff', () => {
 
   test('stores no hint for a write that did not reach a quorum', async () => {
     const cluster = createCluster();
-    cluster.interfere = (_from, to, request) =>
+    cluster.injectFault = (_from, to, request) =>
       to !== cluster.node(0).id && request.kind === 'accept' ? 'lose-request' : undefined;
     void put(cluster, 'x');
     await flushMicrotasks();
@@ -102,9 +102,9 @@ describe('read repair', () => {
     dropRequests(cluster, ['prepare', 'accept']);
     await put(cluster, 'x');
     cluster.missed.length = 0;
-    cluster.interfere = () => undefined;
+    cluster.injectFault = () => undefined;
     // Node 2 first reads from itself and one peer. The two replies differ, so it also reads from the third replica.
-    const outcome = await cluster.clock.until(
+    const outcome = await cluster.clock.runUntilSettled(
       cluster.node(2).coordinator.get({ name: NAME, consistency: 'linearizable', wantBody: true }),
     );
     expect(outcome.kind).toBe('found');

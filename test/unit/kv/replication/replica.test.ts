@@ -6,19 +6,19 @@ import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
 import type { AcceptRequest, PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
-import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
-import { ballot, live } from '../../../support/register-replica.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
+import { ballot, createLiveRecord } from '../../../support/register-replica.ts';
 
 const KEY = objectKey('n', 48);
 const BODY = Buffer.from('hello');
 const BODY_ID = '1'.repeat(32) as BodyId;
 const SHA = hash('sha256', BODY, 'hex');
 
-const createCluster = (rules: Rules = ALL_RULES): ReplicaRing =>
-  new ReplicaRing(4, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3)), rules);
+const createCluster = (rules: Rules = ALL_RULES): ReplicaCluster =>
+  new ReplicaCluster(4, (ids) => createSingleRangeLayout(2, ids, ids.slice(0, 3)), rules);
 
 function buildRecord(hlc: number): LiveRecord {
-  const base = live(ballot(hlc, 2));
+  const base = createLiveRecord(ballot(hlc, 2));
   if (base.kind !== 'object') throw new Error(base.kind);
   return { ...base, body: { bodyId: BODY_ID, size: BODY.length, sha256: SHA, where: 'inline', chunkCrcs: [] } };
 }
@@ -32,7 +32,7 @@ const buildPrepare = (hlc: number, epoch = 2, body: Buffer | null = BODY): Prepa
   body,
 });
 
-const buildAccept = (cluster: ReplicaRing, hlc: number, epoch = 2): AcceptRequest => ({
+const buildAccept = (cluster: ReplicaCluster, hlc: number, epoch = 2): AcceptRequest => ({
   kind: 'accept',
   epoch,
   name: 'n',
@@ -50,7 +50,7 @@ const isSettled = async (promise: Promise<unknown>): Promise<boolean> => {
   return isDone;
 };
 
-let cluster: ReplicaRing;
+let cluster: ReplicaCluster;
 
 beforeEach(() => {
   cluster = createCluster();
@@ -59,7 +59,7 @@ beforeEach(() => {
 describe('fsync before reply', () => {
   test('PREPARE, ACCEPT, rejection and read replies wait for fsync', async () => {
     const { replica, store } = cluster.node(0);
-    store.hold();
+    store.pauseSyncs();
     const pendingReplies = [
       replica.prepare(buildPrepare(5), 1_000),
       replica.prepare(buildPrepare(4), 1_000),
@@ -67,7 +67,7 @@ describe('fsync before reply', () => {
     ];
     const read = replica.read({ kind: 'read', epoch: 2, name: 'n', wantBody: false }, 1_000);
     for (const reply of [...pendingReplies, read]) expect(await isSettled(reply)).toBe(false);
-    store.sync();
+    store.resumeSyncs();
     expect(await Promise.all(pendingReplies)).toMatchObject([
       { state: 'promised' },
       { state: 'rejected' },
@@ -77,7 +77,7 @@ describe('fsync before reply', () => {
   });
   test('replies do not wait if the replyAfterFsync rule is disabled', async () => {
     const { replica, store } = createCluster({ ...ALL_RULES, replyAfterFsync: false }).node(0);
-    store.hold();
+    store.pauseSyncs();
     expect(await isSettled(replica.prepare(buildPrepare(5), 1_000))).toBe(true);
   });
 });
@@ -101,20 +101,20 @@ describe('layout epoch check', () => {
   test('holds requests while a new layout is being persisted, then checks the epoch', async () => {
     const { replica, views } = cluster.node(0);
     const { promise: barrier, resolve: releaseBarrier } = Promise.withResolvers<void>();
-    views.closed = barrier;
+    views.pendingBarrier = barrier;
     const reply = replica.prepare(buildPrepare(5), 1_000);
     expect(await isSettled(reply)).toBe(false);
     const ids = cluster.nodes.map((node) => node.id);
     await views.adopt(createSingleRangeLayout(3, ids, ids.slice(0, 3)));
-    views.closed = null;
+    views.pendingBarrier = null;
     releaseBarrier();
     expect(await reply).toMatchObject({ kind: 'stale-epoch', epoch: 3 });
   });
   test.each([
-    ['prepare', (cluster: ReplicaRing) => cluster.node(0).replica.prepare(buildPrepare(5), 1_000)],
+    ['prepare', (cluster: ReplicaCluster) => cluster.node(0).replica.prepare(buildPrepare(5), 1_000)],
     [
       'accept',
-      (cluster: ReplicaRing) =>
+      (cluster: ReplicaCluster) =>
         cluster
           .node(0)
           .replica.accept(
@@ -124,7 +124,7 @@ describe('layout epoch check', () => {
     ],
     [
       'read',
-      (cluster: ReplicaRing) =>
+      (cluster: ReplicaCluster) =>
         cluster.node(0).replica.read({ kind: 'read', epoch: 2, name: 'n', wantBody: false }, 1_000),
     ],
   ])('drops a %s that expired while a new layout was being persisted', async (_kind, send) => {
@@ -137,13 +137,13 @@ describe('layout epoch check', () => {
       // Store the body first, so that only the layout change delays the ACCEPT.
       await replica.prepare(buildPrepare(4), 1_000);
       const { promise: barrier, resolve: releaseBarrier } = Promise.withResolvers<void>();
-      views.closed = barrier;
+      views.pendingBarrier = barrier;
       const reply = send(cluster);
       cluster.clock.nowMs += waitedMs;
-      views.closed = null;
+      views.pendingBarrier = null;
       releaseBarrier();
       expect((await reply).kind === 'fault').toBe(isExpired);
-      if (isExpired) expect(store.head(KEY)).toMatchObject({ promised: ballot(4, 2) });
+      if (isExpired) expect(store.getSummary(KEY)).toMatchObject({ promised: ballot(4, 2) });
     }
   });
   test('keeps waiting if a second layout arrives right after the first is persisted', async () => {
@@ -192,7 +192,7 @@ describe('bodies', () => {
     expect(await cluster.node(0).replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({
       state: 'body-missing',
     });
-    expect(cluster.node(0).store.head(KEY)).toBeNull();
+    expect(cluster.node(0).store.getSummary(KEY)).toBeNull();
   });
   test('a fetched body with the wrong digest is rejected', async () => {
     await cluster.node(1).store.stage(KEY, BODY_ID, Buffer.from('jello'));
@@ -202,7 +202,7 @@ describe('bodies', () => {
   });
   test('ACCEPT honors a promise made while the body was being fetched', async () => {
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
-    cluster.interfere = (_from, _to, request) => {
+    cluster.injectFault = (_from, _to, request) => {
       if (request.kind === 'body-fetch') void cluster.node(0).replica.prepare(buildPrepare(9, 2, null), 1_000);
       return undefined;
     };
@@ -221,13 +221,13 @@ describe('bodies', () => {
     const { replica, store } = createCluster().node(3);
     await store.stage(KEY, BODY_ID, BODY);
     const request = { kind: 'body-fetch', bodyId: BODY_ID, name: 'n', offset: 1, length: 3 } as const;
-    expect(await replica.bodyFetch(request)).toEqual({
+    expect(await replica.readBody(request)).toEqual({
       kind: 'body-fetch-reply',
-      isHeld: true,
+      hasBody: true,
       size: 5,
       body: Buffer.from('ell'),
     });
-    expect(await replica.bodyFetch({ ...request, bodyId: '2'.repeat(32) as BodyId })).toMatchObject({ isHeld: false });
+    expect(await replica.readBody({ ...request, bodyId: '2'.repeat(32) as BodyId })).toMatchObject({ hasBody: false });
   });
 });
 

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import { RetryBudget, type RetryBudgetOptions } from '../../../../src/kv/replication/retry-budget.ts';
 
-const OPTIONS: RetryBudgetOptions = { share: 0.1, perSecond: 10, burst: 5, waitMsMax: 1_000 };
+const OPTIONS: RetryBudgetOptions = { tokensPerSuccess: 0.1, perSecond: 10, burst: 5, waitMsMax: 1_000 };
 const toMonotonicMs = (ms: number): MonotonicMs => ms as MonotonicMs;
 
 /** Takes `count` retry tokens and returns the delay in milliseconds before each retry. */

@@ -3,22 +3,22 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
-import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { buildPut } from '../../../support/builders.ts';
 
-const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
+const createCluster = (): ReplicaCluster => new ReplicaCluster(3, (ids) => createSingleRangeLayout(1, ids, ids));
 const IF_ABSENT: WriteCondition = { kind: 'absent' };
 
-async function put(cluster: ReplicaRing, condition: WriteCondition = { kind: 'none' }): Promise<string> {
-  const { kind } = await cluster.clock.until(
+async function put(cluster: ReplicaCluster, condition: WriteCondition = { kind: 'none' }): Promise<string> {
+  const { kind } = await cluster.clock.runUntilSettled(
     cluster.node(0).coordinator.put(buildPut('n', 'x', { contentType: 'text/plain', condition })),
   );
   return kind;
 }
 
-async function remove(cluster: ReplicaRing): Promise<string> {
+async function remove(cluster: ReplicaCluster): Promise<string> {
   return (
-    await cluster.clock.until(
+    await cluster.clock.runUntilSettled(
       cluster.node(0).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
     )
   ).kind;
@@ -28,55 +28,56 @@ test('counts writes that all replicas acknowledged as "full", and ignores a dele
   const cluster = createCluster();
   expect(await remove(cluster)).toBe('deleted');
   await flushMicrotasks();
-  expect(cluster.writes).toEqual([]);
+  expect(cluster.writeOutcomes).toEqual([]);
   await put(cluster);
   await flushMicrotasks();
   await remove(cluster);
   await flushMicrotasks();
-  expect(cluster.writes).toEqual(['full', 'full']);
+  expect(cluster.writeOutcomes).toEqual(['full', 'full']);
 });
 
 describe('with one of three replicas down', () => {
   test('counts a write as "quorum"', async () => {
     const cluster = createCluster();
-    cluster.interfere = (_from, to) => (to === cluster.node(2).id ? 'lose-request' : undefined);
+    cluster.injectFault = (_from, to) => (to === cluster.node(2).id ? 'lose-request' : undefined);
     expect(await put(cluster)).toBe('stored');
     await flushMicrotasks();
-    expect(cluster.writes).toEqual(['quorum']);
+    expect(cluster.writeOutcomes).toEqual(['quorum']);
   });
 
   test('responds to the client before the write is counted', async () => {
     const cluster = createCluster();
-    cluster.interfere = (_from, to, { kind }) => (to === cluster.node(2).id && kind === 'accept' ? 'hang' : undefined);
+    cluster.injectFault = (_from, to, { kind }) =>
+      to === cluster.node(2).id && kind === 'accept' ? 'hang' : undefined;
     expect(await put(cluster)).toBe('stored');
-    expect(cluster.writes).toEqual([]);
+    expect(cluster.writeOutcomes).toEqual([]);
     cluster.clock.step();
     await flushMicrotasks();
-    expect(cluster.writes).toEqual(['quorum']);
+    expect(cluster.writeOutcomes).toEqual(['quorum']);
   });
 });
 
 describe('without a quorum', () => {
   test('counts a write that was never proposed as not applied', async () => {
     const cluster = createCluster();
-    cluster.interfere = (_from, to) => (to === cluster.node(0).id ? undefined : 'lose-request');
+    cluster.injectFault = (_from, to) => (to === cluster.node(0).id ? undefined : 'lose-request');
     expect(await put(cluster)).toBe('not-applied');
-    expect(cluster.writes).toEqual(['not_applied']);
+    expect(cluster.writeOutcomes).toEqual(['not_applied']);
   });
 
   test('counts a proposed write as "unknown", and does not count it again when it is resolved', async () => {
     const cluster = createCluster();
-    cluster.interfere = (_from, to, { kind }) =>
+    cluster.injectFault = (_from, to, { kind }) =>
       to !== cluster.node(0).id && kind === 'accept' ? 'lose-request' : undefined;
     expect(await put(cluster)).toBe('unknown');
-    cluster.interfere = () => undefined;
+    cluster.injectFault = () => undefined;
     const { coordinator } = cluster.node(0);
-    expect(coordinator.load().unresolved).toBe(1);
-    while (coordinator.load().unresolved > 0) {
+    expect(coordinator.getLoad().unresolved).toBe(1);
+    while (coordinator.getLoad().unresolved > 0) {
       cluster.clock.step();
       await flushMicrotasks();
     }
-    expect(cluster.writes).toEqual(['unknown']);
+    expect(cluster.writeOutcomes).toEqual(['unknown']);
   });
 });
 
@@ -86,5 +87,5 @@ test('counts a failed precondition as not applied', async () => {
   await flushMicrotasks();
   expect(await put(cluster, IF_ABSENT)).toBe('precondition-failed');
   await flushMicrotasks();
-  expect(cluster.writes).toEqual(['full', 'not_applied']);
+  expect(cluster.writeOutcomes).toEqual(['full', 'not_applied']);
 });

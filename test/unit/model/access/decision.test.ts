@@ -8,7 +8,7 @@ import {
   type ObjectAccess,
 } from '../../../../src/model/access/decision.ts';
 import { parsePolicy, type Policy } from '../../../../src/model/access/policy.ts';
-import { ANONYMOUS, adminUser, type Grant, type Principal } from '../../../../src/model/access/principal.ts';
+import { ANONYMOUS, createAdminUser, type Grant, type Principal } from '../../../../src/model/access/principal.ts';
 
 // Stored names: `rights` holds permissions, the role "see" means viewer, and the role "run" means operator.
 const user = (name: string, grants: readonly Grant[] = []): Principal => ({
@@ -65,7 +65,7 @@ test('an authorization records the principal, action and object', () => {
 
 test('by default only the bucket owner and administrators have access', () => {
   expect(getDecision(OWNER)).toBe('granted');
-  expect(getDecision(adminUser('root'))).toBe('granted');
+  expect(getDecision(createAdminUser('root'))).toBe('granted');
   expect(getDecision(OTHER_USER)).toBe('denied');
   expect(getDecision(ANONYMOUS)).toBe('denied');
   expect(getDecision(OWNER, { settings: null })).toBe('denied');
@@ -112,7 +112,7 @@ describe('bucket policies', () => {
       expect(getDecision(OWNER, { settings: denySettings, key: null, action })).toBe('granted');
       expect(getDecision(fullyGranted, { settings: denySettings, key: null, action })).toBe('denied');
     }
-    expect(getDecision(adminUser('root'), { settings: denySettings })).toBe('granted');
+    expect(getDecision(createAdminUser('root'), { settings: denySettings })).toBe('granted');
   });
 
   test('an Allow grants access to anonymous clients unless RestrictPublicBuckets is set', () => {

@@ -68,7 +68,7 @@ describe('access keys', () => {
     let reads = 0;
     let maxReads = 0;
     const { promise, resolve } = Promise.withResolvers<void>();
-    store.before = async () => {
+    store.beforeOperation = async () => {
       maxReads = Math.max(maxReads, ++reads);
       await promise;
       reads--;
@@ -139,7 +139,7 @@ describe('access keys', () => {
 });
 
 test('the root key works without a quorum', async () => {
-  store.before = () => Promise.reject(new Error('no quorum'));
+  store.beforeOperation = () => Promise.reject(new Error('no quorum'));
   expect(await identities.findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
 });
 

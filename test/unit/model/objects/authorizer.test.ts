@@ -26,7 +26,7 @@ async function isAllowed(
 ): Promise<boolean> {
   const registers = new MemoryObjects();
   const documents = new Documents(registers);
-  const buckets = new Buckets({ documents, objects: registers, clock: new NodeClock(), isAlone: () => true });
+  const buckets = new Buckets({ documents, objects: registers, clock: new NodeClock(), isSingleNode: () => true });
   await buckets.create('photos', { ...newBucket('anna'), ...settings }, true);
   const meta = encodeAttributes({ tags: '[["color","red"]]' });
   const condition = { kind: 'none' } as const;

@@ -14,7 +14,7 @@ import { createTestObjectStore, authorizeOwner } from '../../../support/object-m
 test('an uncached read observes an update or deletion through another node', async () => {
   const objects = new MemoryObjects();
   const createNode = (): Buckets =>
-    new Buckets({ documents: new Documents(objects), objects, clock: new NodeClock(), isAlone: () => true });
+    new Buckets({ documents: new Documents(objects), objects, clock: new NodeClock(), isSingleNode: () => true });
   const [item, other] = [createNode(), createNode()];
   await item.create('photos', { owner: 'anna' }, false);
   expect(await other.find('photos')).toMatchObject({ versioning: 'off' });

@@ -26,7 +26,7 @@ describe('DeleteBucket', () => {
     const fixture = await StoreFixture.create();
     fixture.timeOutFirstPages();
     await fixture.node.buckets.delete(BUCKET);
-    expect(fixture.registers.names()).toEqual([]);
+    expect(fixture.registers.listLiveKeys()).toEqual([]);
   });
 
   test.each([`${BUCKET}/`, `${VERSION_PREFIX}${BUCKET}/`])('reports a failure to list %j', async (prefix) => {
@@ -38,7 +38,7 @@ describe('DeleteBucket', () => {
 
   test('fails if it stalls after the listing and a write is acknowledged', async () => {
     const fixture = await StoreFixture.create();
-    fixture.before(isRemoval, () => fixture.run(fixture.put('data')));
+    fixture.runBefore(isRemoval, () => fixture.run(fixture.put('data')));
     await expect(fixture.node.buckets.delete(BUCKET)).rejects.toMatchObject({ code: 'OperationAborted' });
     expect(await fixture.read()).toBe('data');
   });
@@ -48,13 +48,13 @@ describe('DeleteBucket', () => {
     async (versioning) => {
       const fixture = await StoreFixture.create({ versioning });
       let write: Promise<unknown> = Promise.resolve();
-      fixture.before(isRemoval, async () => {
+      fixture.runBefore(isRemoval, async () => {
         write = fixture.peer.objects.put(AUTHZ, LATE);
         await new Promise(setImmediate);
       });
       await fixture.node.buckets.delete(BUCKET);
       expect(await fixture.run(write)).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NOT_FOUND' });
-      expect(fixture.registers.names()).toEqual([]);
+      expect(fixture.registers.listLiveKeys()).toEqual([]);
     },
   );
 
@@ -62,7 +62,7 @@ describe('DeleteBucket', () => {
     const fixture = await StoreFixture.create({ versioning });
     await fixture.node.buckets.find(BUCKET);
     await fixture.peer.buckets.delete(BUCKET);
-    fixture.before(
+    fixture.runBefore(
       (operation, name) => operation === 'get' && name === BUCKET_PREFIX + BUCKET,
       () => fixture.registers.put({ ...WRITE, name: AUTHZ.name, body: Buffer.from('written through /v1') }),
     );
@@ -74,12 +74,12 @@ describe('DeleteBucket', () => {
 test('a write is rolled back if the bucket is deleted just before the write would reopen it', async () => {
   const fixture = await StoreFixture.create({ state: 'closing' });
   const name = BUCKET_PREFIX + BUCKET;
-  fixture.before(
+  fixture.runBefore(
     (operation, actual) => operation === 'put' && actual === name,
     () => fixture.registers.delete({ ...UNCONDITIONAL, name }),
   );
   expect(await fixture.run(fixture.node.objects.put(AUTHZ, LATE))).toMatchObject({ code: 'DHT_ERR_NOT_FOUND' });
-  expect(fixture.registers.names()).toEqual([]);
+  expect(fixture.registers.listLiveKeys()).toEqual([]);
 });
 
 test('only one of two requests re-creates a bucket', async () => {
@@ -111,7 +111,7 @@ describe('a request that was authorized for a deleted bucket', () => {
     expect(await objects.delete(authz, UNCONDITIONAL)).toMatchObject(noBucket);
     await expect(objects.deleteVersion(authz, 'null', () => true)).rejects.toMatchObject(noBucket);
     await expect(objects.updateAttributes(authz, null, () => ({ tags: null }))).rejects.toMatchObject(noBucket);
-    expect(await fixture.versions()).toEqual(['data']);
+    expect(await fixture.listVersionBodies()).toEqual(['data']);
   });
 
   test.each(['off', 'enabled'] as const)('cannot finish a slow upload, with versioning %s', async (versioning) => {
@@ -126,7 +126,7 @@ describe('a request that was authorized for a deleted bucket', () => {
       source: { next },
     });
     expect(outcome).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NOT_FOUND' });
-    expect(await fixture.versions()).toEqual(['data']);
+    expect(await fixture.listVersionBodies()).toEqual(['data']);
   });
 
   test('cannot configure or delete the new bucket', async () => {

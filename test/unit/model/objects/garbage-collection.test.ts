@@ -30,12 +30,12 @@ async function collect(fixture: StoreFixture): Promise<void> {
 }
 
 function count({ registers }: StoreFixture, prefix = PART_PREFIX): number {
-  return registers.names().filter((name) => name.startsWith(prefix)).length;
+  return registers.listLiveKeys().filter((name) => name.startsWith(prefix)).length;
 }
 
 /** Makes the next matching register operation throw, as if the node had crashed. */
 function crashAt(fixture: StoreFixture, operation: string, prefix: string): void {
-  fixture.before(
+  fixture.runBefore(
     (actual, name) => actual === operation && name.startsWith(prefix),
     () => Promise.reject(new Error('crash')),
   );
@@ -257,7 +257,7 @@ describe('AbortMultipartUpload', () => {
   test('keeps the parts for a day in case a delayed completion still writes the object', async () => {
     const fixture = await StoreFixture.create();
     const upload = await fixture.startUpload('data');
-    fixture.before(
+    fixture.runBefore(
       (operation, name) => operation === 'put' && name === AUTHZ.name,
       async () => {
         await fixture.advance(DAY_MS / 2);

@@ -3,13 +3,13 @@ import { expect, test } from '@jest/globals';
 import { DAY_MS, type LifecycleRule } from '../../../../src/model/objects/lifecycle-rules.ts';
 import { LifecycleWorker, type LifecycleAction } from '../../../../src/model/objects/lifecycle-worker.ts';
 import { silentLog } from '../../../support/silent-log.ts';
-import { BUCKET, LEGAL_HOLD, lifecycleRule, StoreFixture } from '../../../support/store-fixture.ts';
+import { BUCKET, LEGAL_HOLD, buildLifecycleRule, StoreFixture } from '../../../support/store-fixture.ts';
 
 const EXPIRE = { expiration: { days: 1 } };
 const NONCURRENT = { noncurrent: { days: 1, kept: 0 } };
 
 function setUp(rule: Partial<LifecycleRule>): Promise<StoreFixture> {
-  return StoreFixture.create({ versioning: 'enabled', lifecycle: [lifecycleRule(rule)] });
+  return StoreFixture.create({ versioning: 'enabled', lifecycle: [buildLifecycleRule(rule)] });
 }
 
 async function scan(fixture: StoreFixture): Promise<LifecycleAction[]> {

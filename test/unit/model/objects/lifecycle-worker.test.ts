@@ -8,7 +8,7 @@ import {
   BUCKET,
   forEachInterleaving,
   LEGAL_HOLD,
-  lifecycleRule,
+  buildLifecycleRule,
   StoreFixture,
 } from '../../../support/store-fixture.ts';
 
@@ -20,13 +20,13 @@ const TEMPORARY = [['class', 'temporary']] as const;
 const TAGGED = { tags: encodeTags(TEMPORARY) };
 
 function setUp(rule: Partial<LifecycleRule>, versioning: BucketSettings['versioning'] = 'enabled') {
-  return StoreFixture.create({ versioning, lifecycle: [lifecycleRule(rule)] });
+  return StoreFixture.create({ versioning, lifecycle: [buildLifecycleRule(rule)] });
 }
 
 async function scanAfter(fixture: StoreFixture, days: number): Promise<(string | null)[]> {
   await fixture.advance(days * DAY_MS);
   await fixture.node.lifecycle.scan();
-  return await fixture.versions();
+  return await fixture.listVersionBodies();
 }
 
 const isListing = (operation: string, name: string): boolean => operation === 'list' && name.startsWith(VERSION_PREFIX);
@@ -54,7 +54,7 @@ describe('Expiration', () => {
     NONCURRENT,
     ABORT,
   ])('keeps the object under %j', async (rule) => {
-    const lifecycle = [lifecycleRule(rule), lifecycleRule({ ...EXPIRE, prefix: 'other/' })];
+    const lifecycle = [buildLifecycleRule(rule), buildLifecycleRule({ ...EXPIRE, prefix: 'other/' })];
     const fixture = await StoreFixture.create({ lifecycle });
     await fixture.put('data');
     expect(await scanAfter(fixture, 5)).toEqual(['data']);
@@ -105,7 +105,7 @@ describe('NoncurrentVersionExpiration', () => {
       isRelisted ||= isNullDeleted && operation === 'list' && name === `${BUCKET}/`;
       return isRelisted && isObjectRead(operation, name);
     };
-    fixture.before(isReadAfterRelisting, () => fixture.put('new'));
+    fixture.runBefore(isReadAfterRelisting, () => fixture.put('new'));
     await scanAfter(fixture, 2);
     expect([await fixture.read('null'), await fixture.read(current)]).toEqual([null, 'current']);
   });
@@ -183,7 +183,7 @@ describe('NoncurrentVersionExpiration', () => {
     const fixture = await setUp({ noncurrent: { days: 1, kept: 2 } });
     for (const body of ['first', 'second']) await fixture.put(body);
     const [third, fourth] = [await fixture.put('third'), await fixture.put('fourth')];
-    fixture.before(isObjectRead, () => fixture.deleteVersion(which === 'current' ? fourth : third));
+    fixture.runBefore(isObjectRead, () => fixture.deleteVersion(which === 'current' ? fourth : third));
     expect((await scanAfter(fixture, 2)).slice(1)).toEqual(['second', 'first']);
   });
 
@@ -192,7 +192,7 @@ describe('NoncurrentVersionExpiration', () => {
     await fixture.put('old');
     await fixture.configure({ versioning: 'suspended' });
     const marker = await fixture.delete();
-    fixture.before(isObjectRead, async () => {
+    fixture.runBefore(isObjectRead, async () => {
       await fixture.deleteVersion(marker);
       await fixture.put('new');
     });
@@ -207,10 +207,10 @@ describe('NoncurrentVersionExpiration', () => {
     await fixture.configure({ versioning: 'enabled' });
     await fixture.put('new');
     const { registers } = fixture.registers;
-    const oldest = fixture.registers.names().findLast((name) => name.startsWith(VERSION_PREFIX)) ?? '';
+    const oldest = fixture.registers.listLiveKeys().findLast((name) => name.startsWith(VERSION_PREFIX)) ?? '';
     const stored = registers.get(oldest);
     // After the listing, "old" becomes current although "null" is still stored.
-    fixture.before(isObjectRead, () => Promise.resolve(stored && registers.set(`${BUCKET}/a`, stored)));
+    fixture.runBefore(isObjectRead, () => Promise.resolve(stored && registers.set(`${BUCKET}/a`, stored)));
     await scanAfter(fixture, 2);
     expect(await fixture.read()).toBe('old');
   });
@@ -236,7 +236,7 @@ describe('ExpiredObjectDeleteMarker', () => {
   test('keeps a marker that became noncurrent', async () => {
     const fixture = await setUp(MARKERS);
     await fixture.delete();
-    fixture.before(isObjectRead, () => fixture.put('new'));
+    fixture.runBefore(isObjectRead, () => fixture.put('new'));
     expect(await scanAfter(fixture, 2)).toEqual(['new', 'marker']);
   });
 
@@ -248,14 +248,14 @@ describe('ExpiredObjectDeleteMarker', () => {
         fixture,
         work: () => fixture.node.lifecycle.scan(),
         concurrent: () => fixture.put('new'),
-        check: async () => expect(await fixture.versions()).toEqual(['new']),
+        check: async () => expect(await fixture.listVersionBodies()).toEqual(['new']),
       };
     }));
 });
 
 describe('AbortIncompleteMultipartUpload', () => {
   const uploadCount = ({ registers }: StoreFixture): number =>
-    registers.names().filter((name) => name.startsWith(UPLOAD_PREFIX)).length;
+    registers.listLiveKeys().filter((name) => name.startsWith(UPLOAD_PREFIX)).length;
 
   test('aborts an upload when due and not before', async () => {
     const fixture = await setUp(ABORT);
@@ -275,7 +275,7 @@ describe('AbortIncompleteMultipartUpload', () => {
     { abortUploadsDays: 0 },
     EXPIRE,
   ])('keeps an upload under %j', async (rule) => {
-    const lifecycle = [lifecycleRule(rule), lifecycleRule({ ...ABORT, prefix: 'other/' })];
+    const lifecycle = [buildLifecycleRule(rule), buildLifecycleRule({ ...ABORT, prefix: 'other/' })];
     const fixture = await StoreFixture.create({ lifecycle });
     await fixture.startUpload('data');
     await scanAfter(fixture, 5);
@@ -284,7 +284,7 @@ describe('AbortIncompleteMultipartUpload', () => {
 
   test('keeps an upload if the bucket is re-created without the rule during the scan', async () => {
     const fixture = await setUp(ABORT);
-    fixture.before(
+    fixture.runBefore(
       (operation, name) => operation === 'list' && name.startsWith(UPLOAD_PREFIX),
       async () => {
         await fixture.recreateBucket();
@@ -299,7 +299,7 @@ describe('AbortIncompleteMultipartUpload', () => {
   test('keeps an upload if the rule is removed during the scan', async () => {
     const fixture = await setUp(ABORT);
     await fixture.startUpload('data');
-    fixture.before(isListing, () => fixture.configure({ lifecycle: [] }));
+    fixture.runBefore(isListing, () => fixture.configure({ lifecycle: [] }));
     await scanAfter(fixture, 2);
     expect(uploadCount(fixture)).toBe(1);
   });
@@ -310,7 +310,7 @@ describe('a scan', () => {
     const fixture = await setUp(rule);
     for (const body of ['old', 'new']) await fixture.put(body);
     await fixture.delete('b');
-    fixture.before(isListing, () => fixture.configure({ lifecycle: [] }));
+    fixture.runBefore(isListing, () => fixture.configure({ lifecycle: [] }));
     expect(await scanAfter(fixture, 2)).toEqual(['new', 'old', 'marker']);
   });
 
@@ -329,13 +329,13 @@ describe('a scan', () => {
 
   test('continues after a key or a bucket fails', async () => {
     const fixture = await setUp(EXPIRE);
-    await fixture.peer.buckets.create('broken', { owner: 'anna', lifecycle: [lifecycleRule(EXPIRE)] }, false);
+    await fixture.peer.buckets.create('broken', { owner: 'anna', lifecycle: [buildLifecycleRule(EXPIRE)] }, false);
     for (const key of ['a', 'b']) await fixture.put(key, {}, key);
     await fixture.advance(2 * DAY_MS);
     const recover = fixture.failReads((name) => name === `${BUCKET_PREFIX}broken` || name === `${BUCKET}/a`);
     await fixture.node.lifecycle.scan();
     recover();
-    expect(await fixture.versions()).toEqual(['a', 'marker', 'b']);
+    expect(await fixture.listVersionBodies()).toEqual(['a', 'marker', 'b']);
   });
 
   test('deletes nothing when the rules cannot be read again', async () => {

@@ -1,6 +1,6 @@
 /** Compares bucket listings with a naive model that sorts, filters and groups all keys at once. */
 import { expect, test } from '@jest/globals';
-import { adminUser } from '../../../../src/model/access/principal.ts';
+import { createAdminUser } from '../../../../src/model/access/principal.ts';
 import { compareNames } from '../../../../src/common/domain/name-order.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
@@ -95,7 +95,11 @@ test('pagination returns every version once; ListObjects omits prefixes with onl
       const bucket = await store.buckets.get(BUCKET);
       const versions = new Map<string, string[]>();
       for (const [key, isPut] of operations) {
-        const query = { principal: adminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
+        const query = {
+          principal: createAdminUser('anna'),
+          action: 's3:PutObject',
+          conditionValues: () => [],
+        } as const;
         const authz = await store.authorizer.authorize(query, bucket, key);
         if (authz === null) throw new Error('access denied');
         const write = { condition: { kind: 'none' }, opId: null } as const;

@@ -15,9 +15,9 @@ test.each<readonly [string, Attributes, boolean, boolean]>([
   ['compliance', until('COMPLIANCE', NOW + 1), true, true],
   ['expired compliance retention', until('COMPLIANCE', NOW), false, false],
   ['a legal hold with governance retention', { ...until('GOVERNANCE', NOW + 1), 'legal-hold': 'ON' }, true, true],
-])('%s', (_name, attributes, isHeld, isHeldWithBypass) => {
+])('%s', (_name, attributes, hasBody, isHeldWithBypass) => {
   const record = { meta: encodeAttributes(attributes) } as LiveRecord;
-  expect([isLocked(record, NOW, false), isLocked(record, NOW, true)]).toEqual([isHeld, isHeldWithBypass]);
+  expect([isLocked(record, NOW, false), isLocked(record, NOW, true)]).toEqual([hasBody, isHeldWithBypass]);
 });
 
 test('a new object inherits the default retention of its bucket', () => {

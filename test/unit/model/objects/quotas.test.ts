@@ -107,7 +107,7 @@ describe('a byte quota', () => {
     expect(known.taken).toBe(0);
     expect(await putStream('a', unknown)).toMatchObject(FULL);
     expect(unknown.taken).toBe(5);
-    expect(registers.names()).not.toContain('photos/a');
+    expect(registers.listLiveKeys()).not.toContain('photos/a');
     expect(await putStream('a', small)).toMatchObject(STORED);
   });
 
@@ -125,7 +125,7 @@ describe('a byte quota', () => {
     await createBucket({ bytes: 100, objects: null });
     const { upload, part } = await createUpload();
     expect(await part(source(4))).toMatchObject(STORED);
-    registers.before = async (operation) => {
+    registers.beforeOperation = async (operation) => {
       if (operation === 'delete') await new Promise(setImmediate);
     };
     await Promise.all([1, 2, 3, 4].map(() => store.uploads.discard(upload)));

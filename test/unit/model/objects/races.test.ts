@@ -48,10 +48,10 @@ test('ExpiredObjectDeleteMarker keeps an object that concurrently replaced the m
   await store.buckets.update('photos', () => ({ versioning: 'suspended', lifecycle: [{ ...rule, ...actions }] }));
   await store.objects.delete(AUTHZ, NO_CONDITION);
   let listings = 0;
-  registers.before = async (operation, prefix) => {
+  registers.beforeOperation = async (operation, prefix) => {
     // After the search for noncurrent versions, just before the marker is deleted.
     if (operation !== 'get' || prefix !== 'photos/a' || listings++ > 0) return;
-    registers.before = () => Promise.resolve();
+    registers.beforeOperation = () => Promise.resolve();
     await put(store, 'new');
   };
   await store.lifecycle.scan();
@@ -63,11 +63,11 @@ test('DeleteBucket fails if the bucket is reopened concurrently', async () => {
   const { registers, store } = await createBucket('off');
   const other = createTestObjectStore(registers, ALL_RULES, 'other');
   let writes = 0;
-  registers.before = async (operation) => {
+  registers.beforeOperation = async (operation) => {
     // After the bucket is marked as closing, before that state is read back.
     if (operation === 'put') writes++;
     if (operation !== 'get' || writes !== 1) return;
-    registers.before = () => Promise.resolve();
+    registers.beforeOperation = () => Promise.resolve();
     await other.buckets.update('photos', () => ({ state: 'open' }));
   };
   await expect(store.buckets.delete('photos')).rejects.toMatchObject({ code: 'OperationAborted' });
@@ -79,7 +79,7 @@ test('a write fails if its bucket was deleted after authorization', async () => 
   await store.buckets.delete('photos');
   const write = { ...NO_CONDITION, body: Buffer.from('late'), contentType: '', meta: [] };
   expect(await store.objects.put(AUTHZ, write)).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NOT_FOUND' });
-  expect(registers.names()).toEqual([]);
+  expect(registers.listLiveKeys()).toEqual([]);
 });
 
 test('retried writes and deletes are idempotent in a versioned bucket', async () => {
@@ -117,22 +117,22 @@ test('two writes of one key that race with DeleteBucket are both rolled back', a
   await item?.buckets.create('photos', { owner: 'anna', versioning: 'enabled' }, false);
   for (const store of [item, two]) await store?.buckets.find('photos');
   const writes: Promise<unknown>[] = [];
-  registers.before = async (operation, name) => {
+  registers.beforeOperation = async (operation, name) => {
     // The bucket was found empty and is about to be deleted.
     if (operation !== 'delete' || name !== `${BUCKET_PREFIX}photos`) return;
-    registers.before = () => Promise.resolve();
+    registers.beforeOperation = () => Promise.resolve();
     for (const store of [item, two]) {
       const write = { ...NO_CONDITION, body: Buffer.from('late'), contentType: '', meta: [] };
       writes.push(store?.objects.put(AUTHZ, write) ?? Promise.resolve());
       await new Promise((resolve) => void clock.after(5, () => resolve(null)));
     }
     // The second write has made the first noncurrent.
-    expect(registers.names().filter((found) => found.includes('photos/a'))).toHaveLength(2);
+    expect(registers.listLiveKeys().filter((found) => found.includes('photos/a'))).toHaveLength(2);
   };
   await createTestObjectStore(registers, ALL_RULES, 'three', clock).buckets.delete('photos');
   const rejection = { kind: 'not-applied', code: 'DHT_ERR_NOT_FOUND' };
   expect(await Promise.all(writes)).toMatchObject([rejection, rejection]);
-  expect(registers.names()).toEqual([]);
+  expect(registers.listLiveKeys()).toEqual([]);
 });
 
 test('CompleteMultipartUpload can be retried after a crash before unused parts are deleted', async () => {
@@ -159,14 +159,15 @@ test('CompleteMultipartUpload can be retried after a crash before unused parts a
       isMatchWanted: false,
       checksum: null,
     });
-  registers.before = (operation) => (operation === 'delete' ? Promise.reject(new Error('crash')) : Promise.resolve());
+  registers.beforeOperation = (operation) =>
+    operation === 'delete' ? Promise.reject(new Error('crash')) : Promise.resolve();
   await expect(complete()).rejects.toThrow('crash');
-  registers.before = () => Promise.resolve();
+  registers.beforeOperation = () => Promise.resolve();
   await complete();
   const found = await store.objects.get(AUTHZ, READ);
   expect(found.kind === 'found' && getAttribute(found.record, 'parts')).toBe(upload.id);
   // The bucket, the object, its manifest and its part.
-  expect(registers.names()).toHaveLength(4);
+  expect(registers.listLiveKeys()).toHaveLength(4);
 });
 
 /**
@@ -179,15 +180,15 @@ async function interleave(
   other: () => Promise<void>,
 ) {
   let steps = 0;
-  registers.before = async () => {
+  registers.beforeOperation = async () => {
     if (steps++ !== step) return;
-    const before = registers.before;
-    registers.before = () => Promise.resolve();
+    const before = registers.beforeOperation;
+    registers.beforeOperation = () => Promise.resolve();
     await other();
-    registers.before = before;
+    registers.beforeOperation = before;
   };
   await work();
-  registers.before = () => Promise.resolve();
+  registers.beforeOperation = () => Promise.resolve();
   return steps > step;
 }
 
@@ -203,20 +204,20 @@ describe('a legal hold that races with deletion either protects the version or f
       const other = createTestObjectStore(registers, ALL_RULES, 'other');
       await put(store, 'earlier');
       const version = await put(store, 'held');
-      let isHeld = false;
+      let hasBody = false;
       let deleted: unknown = null;
       const remove = async (): Promise<void> => {
         deleted = await store.objects.deleteVersion(AUTHZ, version, (record) => !hasLegalHold(record));
       };
       isDone = !(await interleave(registers, step, remove, async () => {
         await prepare(other);
-        isHeld = (await other.objects.updateAttributes(AUTHZ, version, () => HELD)) !== null;
+        hasBody = (await other.objects.updateAttributes(AUTHZ, version, () => HELD)) !== null;
       }));
       await put(store, 'next');
       const found = await other.objects.get(AUTHZ, READ, version);
-      const observed = { step, isHeld, deleted, isThere: found.kind === 'found' };
-      const kind = isHeld ? 'locked' : 'deleted';
-      expect(observed).toMatchObject({ step, isThere: isHeld, deleted: { kind } });
+      const observed = { step, hasBody, deleted, isThere: found.kind === 'found' };
+      const kind = hasBody ? 'locked' : 'deleted';
+      expect(observed).toMatchObject({ step, isThere: hasBody, deleted: { kind } });
     }
   });
 });

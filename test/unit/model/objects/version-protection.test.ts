@@ -1,9 +1,9 @@
 /** Requests in flight, and nodes with cached bucket settings, must not destroy a version that is now protected. */
 import { describe, expect, test } from '@jest/globals';
-import { adminUser } from '../../../../src/model/access/principal.ts';
+import { createAdminUser } from '../../../../src/model/access/principal.ts';
 import { BUCKET_PREFIX, VERSION_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { SETTINGS_CACHE } from '../../../../src/model/documents/document-cache.ts';
-import { must } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { hasLegalHold } from '../../../../src/model/objects/object-lock.ts';
 import type { Objects } from '../../../../src/model/objects/objects.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
@@ -47,7 +47,7 @@ describe.each(['off', 'suspended'] as const)('a request that began with versioni
           check: async () => {
             await fixture.put('next');
             const { registers } = fixture.registers;
-            const bodies = fixture.registers.names().map((name) => String(registers.get(name)?.body));
+            const bodies = fixture.registers.listLiveKeys().map((name) => String(registers.get(name)?.body));
             if (isLocked) expect(bodies).toContain('evidence');
           },
         };
@@ -63,8 +63,8 @@ test('a write under suspended versioning keeps a noncurrent null version that is
     await fixture.configure({ versioning: 'enabled' });
     await fixture.put('newer');
     await fixture.configure({ versioning: 'suspended' });
-    const name = must(
-      fixture.registers.names().find((item) => item.startsWith(VERSION_PREFIX)),
+    const name = assertDefined(
+      fixture.registers.listLiveKeys().find((item) => item.startsWith(VERSION_PREFIX)),
       'version',
     );
     let isLocked = false;
@@ -78,7 +78,7 @@ test('a write under suspended versioning keeps a noncurrent null version that is
         const meta = [...current.meta, ['!legal-hold', 'ON'] as const];
         isLocked = (await fixture.registers.updateMetadata({ ...WRITE, name, current, meta })).kind === 'stored';
       },
-      check: () => Promise.resolve(expect(fixture.registers.names().includes(name)).toBe(isLocked)),
+      check: () => Promise.resolve(expect(fixture.registers.listLiveKeys().includes(name)).toBe(isLocked)),
     };
   }));
 
@@ -89,12 +89,12 @@ test('a write under suspended versioning replaces only the null version', async 
   for (const body of ['first', 'second']) await fixture.put(body);
   await fixture.configure({ versioning: 'suspended' });
   await fixture.put('new');
-  expect(await fixture.versions()).toEqual(['new', 'second', 'first']);
+  expect(await fixture.listVersionBodies()).toEqual(['new', 'second', 'first']);
 });
 
 test('a write under suspended versioning keeps a null version that is newer than itself', async () => {
   const fixture = await StoreFixture.create({ versioning: 'suspended' });
-  fixture.before(
+  fixture.runBefore(
     (operation) => operation === 'list',
     async () => {
       await fixture.put('newer');
@@ -103,7 +103,7 @@ test('a write under suspended versioning keeps a null version that is newer than
     },
   );
   await fixture.node.objects.put(AUTHZ, LATE);
-  expect(await fixture.versions()).toEqual(['newest', 'newer']);
+  expect(await fixture.listVersionBodies()).toEqual(['newest', 'newer']);
 });
 
 test.each(Object.entries(WRITES).slice(0, 3))('an unversioned %s keeps a version with an ID', async (_name, write) => {
@@ -142,7 +142,7 @@ describe('a slow unversioned upload fails', () => {
     await fixture.put('data');
     const enable = () => fixture.run(fixture.peer.buckets.updateOnAllNodes(BUCKET, () => ({ versioning: 'enabled' })));
     expect(await fixture.node.objects.putStream(AUTHZ, uploadWhile(enable))).toMatchObject(RETRY);
-    expect(await fixture.versions()).toEqual(['data']);
+    expect(await fixture.listVersionBodies()).toEqual(['data']);
   });
 
   test.each(['off', 'enabled'] as const)(
@@ -154,7 +154,7 @@ describe('a slow unversioned upload fails', () => {
       const enable = () => fixture.run(fixture.peer.buckets.updateOnAllNodes(BUCKET, () => ({ encryption })));
       expect(await fixture.node.objects.putStream(AUTHZ, uploadWhile(enable))).toMatchObject(RETRY);
       expect(await fixture.node.objects.put(AUTHZ, { ...LATE, cipher: null })).toMatchObject(RETRY);
-      expect(await fixture.versions()).toEqual(['data']);
+      expect(await fixture.listVersionBodies()).toEqual(['data']);
     },
   );
 
@@ -172,8 +172,8 @@ describe('a slow unversioned upload fails', () => {
   test('through /v1 if a bucket was created over its name', async () => {
     const fixture = await StoreFixture.create();
     await fixture.peer.buckets.delete(BUCKET);
-    const request = { principal: adminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
-    const authz = must(await fixture.node.authorizer.authorizeName(request, AUTHZ.name), 'authorization');
+    const request = { principal: createAdminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
+    const authz = assertDefined(await fixture.node.authorizer.authorizeName(request, AUTHZ.name), 'authorization');
     const upload = uploadWhile(async () => {
       await fixture.run(fixture.peer.buckets.create(BUCKET, { owner: 'bob' }, false));
       await fixture.put('data');
@@ -182,7 +182,7 @@ describe('a slow unversioned upload fails', () => {
     await fixture.configure(LOCK_ENABLED);
     await fixture.update(null, LEGAL_HOLD);
     expect(await fixture.node.objects.put(authz, LATE)).toMatchObject(RETRY);
-    expect(await fixture.versions()).toEqual(['data']);
+    expect(await fixture.listVersionBodies()).toEqual(['data']);
   });
 });
 
@@ -191,11 +191,11 @@ describe('a slow unversioned upload fails', () => {
  * noncurrent copy and crashes, so that the copy no longer shows that the version is current.
  */
 function restoreBeforeRead(fixture: StoreFixture, marker: string, then: () => Promise<unknown>): void {
-  fixture.before(
+  fixture.runBefore(
     (operation, name) => operation === 'get' && name.startsWith(VERSION_PREFIX),
     async () => {
       await fixture.deleteVersion(marker);
-      fixture.before(
+      fixture.runBefore(
         (operation, name) => operation === 'put' && name === AUTHZ.name,
         () => Promise.reject(new Error('crash')),
       );
@@ -206,7 +206,7 @@ function restoreBeforeRead(fixture: StoreFixture, marker: string, then: () => Pr
 }
 
 describe('a legal hold stays in effect', () => {
-  const isHeld = async ({ node }: StoreFixture, versionId: string): Promise<boolean> =>
+  const hasBody = async ({ node }: StoreFixture, versionId: string): Promise<boolean> =>
     (await node.objects.deleteVersion(AUTHZ, versionId, (record) => !hasLegalHold(record))).kind === 'locked';
 
   test('if its version becomes current while it is set', async () => {
@@ -214,7 +214,7 @@ describe('a legal hold stays in effect', () => {
     const versionId = await fixture.put('data');
     restoreBeforeRead(fixture, await fixture.delete(), () => Promise.resolve());
     await fixture.node.objects.updateAttributes(AUTHZ, versionId, () => LEGAL_HOLD);
-    expect(await isHeld(fixture, versionId)).toBe(true);
+    expect(await hasBody(fixture, versionId)).toBe(true);
   });
 
   test('if a write has read its version before it was set', () =>
@@ -225,7 +225,7 @@ describe('a legal hold stays in effect', () => {
         fixture,
         work: () => fixture.node.objects.put(AUTHZ, LATE),
         concurrent: () => fixture.update(versionId, LEGAL_HOLD).then(() => fixture.put('newer')),
-        check: async () => expect(await isHeld(fixture, versionId)).toBe(true),
+        check: async () => expect(await hasBody(fixture, versionId)).toBe(true),
       };
     }));
 });
@@ -258,7 +258,7 @@ describe('DeleteObjectVersion', () => {
         fixture,
         work: () => fixture.node.objects.deleteVersion(AUTHZ, versionId, () => true),
         concurrent: () => fixture.put('new'),
-        check: async () => expect(await fixture.versions()).toEqual(older === '' ? ['new'] : ['new', older]),
+        check: async () => expect(await fixture.listVersionBodies()).toEqual(older === '' ? ['new'] : ['new', older]),
       };
     }),
   );
@@ -269,14 +269,14 @@ describe('DeleteObjectVersion', () => {
     restoreBeforeRead(fixture, await fixture.delete(), () => fixture.update(versionId, LEGAL_HOLD));
     await fixture.node.objects.deleteVersion(AUTHZ, versionId, (record) => !hasLegalHold(record));
     await fixture.put('next');
-    expect(await fixture.versions()).toEqual(['next', 'data']);
+    expect(await fixture.listVersionBodies()).toEqual(['next', 'data']);
   });
 
   test('deletes only one null version', async () => {
     const fixture = await StoreFixture.create({ versioning: 'suspended' });
     await fixture.put('old');
     let isFlagged = false;
-    fixture.before(
+    fixture.runBefore(
       (operation) => {
         isFlagged ||= operation === 'updateMetadata';
         return isFlagged && operation === 'get';
@@ -284,7 +284,7 @@ describe('DeleteObjectVersion', () => {
       () => fixture.put('new'),
     );
     await fixture.node.objects.deleteVersion(AUTHZ, 'null', () => true);
-    expect(await fixture.versions()).toEqual(['new']);
+    expect(await fixture.listVersionBodies()).toEqual(['new']);
   });
 
   test('keeps a version that fails the condition', async () => {
@@ -303,7 +303,8 @@ test('concurrent writes each keep their version', () =>
       fixture,
       work: () => fixture.node.objects.put(AUTHZ, LATE),
       concurrent: () => fixture.put('other'),
-      check: async () => expect((await fixture.versions()).map(String).toSorted()).toEqual(['first', 'late', 'other']),
+      check: async () =>
+        expect((await fixture.listVersionBodies()).map(String).toSorted()).toEqual(['first', 'late', 'other']),
     };
   }));
 
@@ -317,7 +318,7 @@ test('a write fails if the current version cannot be read or kept', async () => 
   const recover = fixture.failReads((name) => name === AUTHZ.name);
   await expect(fixture.node.objects.put(AUTHZ, LATE)).rejects.toMatchObject({ code: failure.code });
   recover();
-  expect(await fixture.versions()).toEqual(['data']);
+  expect(await fixture.listVersionBodies()).toEqual(['data']);
 });
 
 test('a locked copy that inherited the deletion flag in release 0.2.0 survives updates and overwrites', async () => {
@@ -327,5 +328,5 @@ test('a locked copy that inherited the deletion flag in release 0.2.0 survives u
   for (const tags of ['[]', null]) expect(await fixture.update(null, { tags })).toBe(true);
   await fixture.deleteVersion(await fixture.put('deleted'));
   await fixture.deleteVersion(await fixture.put('deleted'));
-  expect(await fixture.versions()).toEqual(['updated', 'overwritten']);
+  expect(await fixture.listVersionBodies()).toEqual(['updated', 'overwritten']);
 });

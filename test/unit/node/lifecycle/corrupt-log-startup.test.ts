@@ -7,14 +7,14 @@ import {
 } from '../../../../src/node/lifecycle/corrupt-log-startup.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import { buildStableLayout, buildMember, toSortableNodeId } from '../../cluster/ring/ring-fixture.ts';
-import { testClock } from '../../storage/test-disk.ts';
+import { createTestClock } from '../../storage/test-disk.ts';
 
 const MEMBERS = ['a', 'b', 'c', 'd'].map((label, i) => buildMember(label, [i * 50]));
 const LAYOUT = buildStableLayout(MEMBERS, { epoch: 9 });
 
 /** Runs the startup decision on node `a`. The listed peers reply with their layouts; the rest are unreachable. */
 async function decideStartup(layoutsByPeer: Readonly<Record<string, Layout | null>>): Promise<CorruptLogDecision> {
-  const clock = testClock();
+  const clock = createTestClock();
   const caller = {
     call: ({ advertise }: { readonly advertise: string }) => {
       const label = advertise.split(':')[0] ?? '';

@@ -58,9 +58,9 @@ test('records the join duration only once, and records when the cluster layout l
     const initialTimestamp = Number((await scrape())['last_change_timestamp_seconds']);
     await sleep(2_000);
     metrics.recordLayoutChange();
-    metrics.recordServing();
+    metrics.recordReady();
     await sleep(3_000);
-    metrics.recordServing();
+    metrics.recordReady();
     const samples = await scrape();
     expect(Number(samples['last_change_timestamp_seconds']) - initialTimestamp).toBeCloseTo(2);
     expect([samples['join_duration_seconds_count'], Number(samples['join_duration_seconds_sum'])]).toEqual(['1', 2]);

@@ -1,16 +1,16 @@
 import { describe, expect, test } from '@jest/globals';
-import { openWhenFree } from '../../../../src/node/lifecycle/lock-wait.ts';
+import { openWhenUnlocked } from '../../../../src/node/lifecycle/lock-wait.ts';
 import { SimDisk } from '../../../simulation/harness/sim-disk.ts';
-import { testClock, testRandom } from '../../storage/test-disk.ts';
+import { createTestClock, createTestRandom } from '../../storage/test-disk.ts';
 
 const OPTIONS = { waitMs: 1_000, retryMs: 250 };
 
 /** Locks a directory as another process would, then starts an attempt to open it, which waits for the lock. */
 async function setUpLockedDirectory() {
-  const clock = testClock();
+  const clock = createTestClock();
   const latency = { minMs: 0, maxMs: 0 };
   const disk = new SimDisk(
-    { clock, random: testRandom('disk') },
+    { clock, random: createTestRandom('disk') },
     { capacityBytes: 2 ** 20, syncLatency: latency, otherLatency: latency },
   ).boot();
   await disk.makeDirectory('/data');
@@ -31,7 +31,7 @@ async function setUpLockedDirectory() {
     lock,
     advance,
     waitCalls,
-    opening: openWhenFree(clock, OPTIONS, open, () => {
+    opening: openWhenUnlocked(clock, OPTIONS, open, () => {
       waitCalls.push('wait');
     }),
   };

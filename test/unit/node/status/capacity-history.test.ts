@@ -2,8 +2,8 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import type { Disk } from '../../../../src/common/ports/disk.ts';
 import { CapacityHistory, downsample } from '../../../../src/node/status/capacity-history.ts';
-import { ManualClock } from '../../../support/replica-ring.ts';
-import { testSimDisk } from '../../storage/test-disk.ts';
+import { ManualClock } from '../../../support/replica-cluster.ts';
+import { createTestDisk } from '../../storage/test-disk.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -46,14 +46,14 @@ describe('CapacityHistory', () => {
 
   beforeEach(async () => {
     clock = new WallClock();
-    disk = testSimDisk('capacity').boot();
+    disk = createTestDisk('capacity').boot();
     await disk.makeDirectory('/data');
   });
 
   test('samples immediately and then every five minutes', async () => {
     const history = createHistory();
     await advanceAndSample(history, 21 * MINUTE_MS);
-    expect((await history.samples()).map(({ atMs }) => (atMs - START_MS) / MINUTE_MS)).toEqual([0, 5, 10, 15, 20]);
+    expect((await history.getSamples()).map(({ atMs }) => (atMs - START_MS) / MINUTE_MS)).toEqual([0, 5, 10, 15, 20]);
   });
 
   test('resumes sampling after the clock is set back', async () => {
@@ -61,9 +61,9 @@ describe('CapacityHistory', () => {
     await advanceAndSample(createHistory(), 2 * HOUR_MS);
     clock.wallMs = START_MS;
     const history = createHistory();
-    await history.samples();
+    await history.getSamples();
     await advanceAndSample(history, 11 * MINUTE_MS);
-    expect((await history.samples()).map(({ atMs }) => (atMs - START_MS) / MINUTE_MS)).toEqual([0, 5, 10]);
+    expect((await history.getSamples()).map(({ atMs }) => (atMs - START_MS) / MINUTE_MS)).toEqual([0, 5, 10]);
   });
 
   test('saves hourly, so a restart loses at most one hour', async () => {
@@ -75,7 +75,7 @@ describe('CapacityHistory', () => {
     await advanceAndSample(beforeRestart, 29 * MINUTE_MS);
     const afterRestart = createHistory();
     await advanceAndSample(afterRestart, MINUTE_MS);
-    const samples = await afterRestart.samples();
+    const samples = await afterRestart.getSamples();
     expect(samples[0]).toEqual({ atMs: START_MS, usedBytes: expect.any(Number), bodyBytes: 7 });
     expect((samples.at(-1)?.atMs ?? 0) - START_MS).toBe(90 * MINUTE_MS);
     expect(samples).toHaveLength(14);
@@ -86,6 +86,6 @@ describe('CapacityHistory', () => {
     await file.write(0, [Buffer.from(text)]);
     const history = createHistory();
     await advanceAndSample(history, MINUTE_MS);
-    expect(await history.samples()).toHaveLength(1);
+    expect(await history.getSamples()).toHaveLength(1);
   });
 });

@@ -19,7 +19,7 @@ async function collectEvents(): Promise<readonly RingEvent[]> {
   const violations = await scenario.run(async () => {
     const [a, b] = await scenario.bootstrap(NAMES);
     if (a === undefined || b === undefined) throw new Error('Expected at least two nodes.');
-    scenario.add('d:1', NAMES, 3);
+    scenario.addNode('d:1', NAMES, 3);
     await scenario.waitUntilQuiescent();
     await scenario.put(a, 'x', 'one');
     b.kill();
@@ -28,7 +28,7 @@ async function collectEvents(): Promise<readonly RingEvent[]> {
     b.start();
     await scenario.waitUntilQuiescent();
     await scenario.sleep(5_000);
-    events = scenario.program(a).service.events.after(null);
+    events = scenario.getProgram(a).service.events.listEventsAfter(null);
   });
   expect(violations).toEqual([]);
   return events;
@@ -64,19 +64,19 @@ describe('EventLog', () => {
   test('returns the events after an ID, or all events for an unknown ID', () => {
     const log = new EventLog(7);
     for (const message of ['one', 'two', 'three']) log.add(buildChange(message), 0);
-    const [first] = log.after(null);
+    const [first] = log.listEventsAfter(null);
     expect(first).toMatchObject({ id: '7-1', at: '1970-01-01T00:00:00.000Z', message: 'one' });
-    expect(log.after('7-2').map(({ message }) => message)).toEqual(['three']);
-    expect(log.after('7-3')).toEqual([]);
-    expect(log.after('6-2')).toHaveLength(3);
+    expect(log.listEventsAfter('7-2').map(({ message }) => message)).toEqual(['three']);
+    expect(log.listEventsAfter('7-3')).toEqual([]);
+    expect(log.listEventsAfter('6-2')).toHaveLength(3);
   });
 
   test('keeps the last 256 events', () => {
     const log = new EventLog(1);
     for (let i = 0; i < 300; i++) log.add(buildChange(String(i)), 0);
-    expect(log.after(null)).toHaveLength(256);
-    expect(log.after(null)[0]?.message).toBe('44');
-    expect(log.after('1-299').map(({ message }) => message)).toEqual(['299']);
+    expect(log.listEventsAfter(null)).toHaveLength(256);
+    expect(log.listEventsAfter(null)[0]?.message).toBe('44');
+    expect(log.listEventsAfter('1-299').map(({ message }) => message)).toEqual(['299']);
   });
 
   test('notifies listeners of new events until they unsubscribe', () => {

@@ -10,14 +10,14 @@ test('the desired member count follows the latest StatefulSet read, and is null 
   const sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 10_000, linesMax: 10 });
   let desired: DesiredNodes = THREE_REPLICAS;
   const info: ClusterInfo = {
-    desired: () => Promise.resolve(desired),
-    retainedClaims: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
-    record: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
-    fill: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
+    getDesiredNodes: () => Promise.resolve(desired),
+    listRetainedClaims: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
+    readRecord: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
+    updateRecord: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
   };
   const installation = new Installation(
     { info, clock: sim.clock, random: sim.random, log: new RecordingLog() },
-    { podName: 'dht-0', statefulSet: 'dht', leavePolicy: 'auto', reapAfterMs: 600_000 },
+    { podName: 'dht-0', statefulSet: 'dht', leavePolicy: 'auto', orphanRemovalDelayMs: 600_000 },
   );
   const { violations } = await sim.run(async () => {
     expect(installation.desiredMembers).toBeNull();

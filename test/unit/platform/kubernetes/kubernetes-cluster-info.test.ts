@@ -33,13 +33,25 @@ afterEach(() => api.stop());
 
 describe('desired replica count', () => {
   test('is read from the StatefulSet spec on every call', async () => {
-    expect(await info.desired()).toEqual({ kind: 'known', uid: 'u1', replicas: 3, firstOrdinal: 0, isDeleting: false });
+    expect(await info.getDesiredNodes()).toEqual({
+      kind: 'known',
+      uid: 'u1',
+      replicas: 3,
+      firstOrdinal: 0,
+      isDeleting: false,
+    });
     api.statefulSet = {
       metadata: { uid: 'u1', deletionTimestamp: '2026-01-01T00:00:00Z' },
       spec: { replicas: 5, ordinals: { start: 2 } },
       status: { replicas: 9 },
     };
-    expect(await info.desired()).toEqual({ kind: 'known', uid: 'u1', replicas: 5, firstOrdinal: 2, isDeleting: true });
+    expect(await info.getDesiredNodes()).toEqual({
+      kind: 'known',
+      uid: 'u1',
+      replicas: 5,
+      firstOrdinal: 2,
+      isDeleting: true,
+    });
   });
 
   test('updates the last-sync metric only on success', async () => {
@@ -49,28 +61,28 @@ describe('desired replica count', () => {
       );
     expect(await readLastSyncTime()).toBe(0);
     const startTime = Date.now() / 1000;
-    await info.desired();
+    await info.getDesiredNodes();
     const syncTime = await readLastSyncTime();
     expect(syncTime).toBeGreaterThanOrEqual(startTime - 0.001);
     api.fault = 500;
-    await info.desired();
+    await info.getDesiredNodes();
     expect(await readLastSyncTime()).toBe(syncTime);
   });
 
   test('is "gone" only for a 404', async () => {
     api.statefulSet = null;
-    expect(await info.desired()).toEqual({ kind: 'gone' });
+    expect(await info.getDesiredNodes()).toEqual({ kind: 'gone' });
   });
 
   test.each([401, 403, 429, 500, 503])('is unknown if the API returns %d', async (status) => {
     api.fault = status;
-    expect((await info.desired()).kind).toBe('unknown');
+    expect((await info.getDesiredNodes()).kind).toBe('unknown');
   });
 
   test('is unknown if the API times out, and the timeout is counted', async () => {
     api.fault = 'silent';
     meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
-    expect((await (await load(100)).desired()).kind).toBe('unknown');
+    expect((await (await load(100)).getDesiredNodes()).kind).toBe('unknown');
     expect(await meter.text()).toContain(
       'dht_kubernetes_requests_total{resource="statefulsets",verb="get",code="timeout"} 1',
     );
@@ -78,9 +90,9 @@ describe('desired replica count', () => {
 
   test('is unknown if the response is incomplete or the API is unreachable', async () => {
     api.statefulSet = { metadata: {}, spec: {} };
-    expect((await info.desired()).kind).toBe('unknown');
+    expect((await info.getDesiredNodes()).kind).toBe('unknown');
     await api.stop();
-    expect((await info.desired()).kind).toBe('unknown');
+    expect((await info.getDesiredNodes()).kind).toBe('unknown');
     api = await MockApi.start();
   });
 });
@@ -101,9 +113,9 @@ describe('coordination through the Secret', () => {
   });
 
   test("a node that loses an update race adopts the winner's value and preserves the other entries", async () => {
-    api.write({ secret: 'an operator-provided cluster secret' });
+    api.updateSecret({ secret: 'an operator-provided cluster secret' });
     api.beforeUpdate = () => {
-      api.write({ clusterId: 'first' });
+      api.updateSecret({ clusterId: 'first' });
     };
     expect(await createAgreement().recordMember('second', 'u1')).toBe('first');
     expect(await createAgreement().ensureSecret()).toBe('an operator-provided cluster secret');
@@ -118,15 +130,15 @@ describe('coordination through the Secret', () => {
   });
 
   test('a cluster that predates API tokens keeps anonymous access unless the caller disallows it', async () => {
-    api.write({ secret: 'an operator-provided cluster secret', clusterId: 'old' });
+    api.updateSecret({ secret: 'an operator-provided cluster secret', clusterId: 'old' });
     expect(await createAgreement().ensureTokens(true)).toBe('anonymous');
     expect(await createAgreement().ensureTokens(false)).toBe('anonymous');
-    api.write({ tokens: '' });
+    api.updateSecret({ tokens: '' });
     expect(await createAgreement().ensureTokens(false)).toMatch(/^first:/);
   });
 
   test('keeps tokens set by an operator', async () => {
-    api.write({ tokens: 'web:a-token-of-the-operator\n' });
+    api.updateSecret({ tokens: 'web:a-token-of-the-operator\n' });
     expect(await createAgreement().ensureTokens(true)).toBe('web:a-token-of-the-operator');
   });
 
@@ -136,7 +148,7 @@ describe('coordination through the Secret', () => {
     await sleep(400);
     expect(api.requests.length).toBeGreaterThan(0);
     api.fault = null;
-    api.write({ secret: 'a secret written after the outage' });
+    api.updateSecret({ secret: 'a secret written after the outage' });
     expect(await pendingSecret).toBe('a secret written after the outage');
   });
 });
@@ -150,7 +162,7 @@ describe('bootstrapping when the Secret records another cluster', () => {
   const oldClaim = (name: string): object => ({ metadata: { name, creationTimestamp: '2026-01-31T23:59:59Z' } });
 
   beforeEach(() => {
-    api.write({ secret: 'kept', tokens: 'first:kept', clusterId: 'old', statefulSetUid: 'u1' });
+    api.updateSecret({ secret: 'kept', tokens: 'first:kept', clusterId: 'old', statefulSetUid: 'u1' });
     api.statefulSet = { metadata: { uid: 'u2', creationTimestamp: INSTALLED_AT }, spec: { replicas: 3 } };
     api.claims = [newClaim('data-dht-0'), oldClaim('data-other-dht-0'), oldClaim('data-dht-backup-0')];
   });
@@ -185,7 +197,7 @@ describe('bootstrapping when the Secret records another cluster', () => {
       'this StatefulSet',
       () =>
         (api.beforeUpdate = (): void => {
-          api.write({ statefulSetUid: 'u2' });
+          api.updateSecret({ statefulSetUid: 'u2' });
         }),
     ],
   ])('is rejected if %s', async (_when, detail, arrange) => {

@@ -11,7 +11,7 @@ const createMember = (ordinal: number, downMs: number | null): OrphanCheckInput[
 });
 const createInput = (overrides: Partial<OrphanCheckInput> = {}): OrphanCheckInput => ({
   statefulSet: 'dht',
-  reapAfterMs: 600_000,
+  orphanRemovalDelayMs: 600_000,
   latestRead: THREE_REPLICAS,
   previousRead: THREE_REPLICAS,
   uidAtStart: 'u',

@@ -2,7 +2,7 @@
 import { beforeEach, expect, test } from '@jest/globals';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { RELOAD_INTERVAL_MS, watchFiles } from '../../../../src/platform/runtime/file-reloader.ts';
-import { flushMicrotasks, ManualClock } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, ManualClock } from '../../../support/replica-cluster.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
 let clock: ManualClock;

@@ -75,7 +75,7 @@ describe('an output that is out of disk space', () => {
         freeBytes -= accepted.length;
         return accepted.length;
       },
-      onLost: (count) => {
+      onLinesDropped: (count) => {
         lostCounts.push(count);
       },
     });
@@ -103,7 +103,7 @@ describe('an output with a stalled reader', () => {
         written += accepted.toString();
         return accepted.length;
       },
-      onLost: (count) => {
+      onLinesDropped: (count) => {
         lostCounts.push(count);
       },
     });

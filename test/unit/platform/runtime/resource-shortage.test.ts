@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { retryOnShortage } from '../../../../src/platform/runtime/resource-shortage.ts';
+import { retryOnResourceShortage } from '../../../../src/platform/runtime/resource-shortage.ts';
 
 const createFailingOperation = (
   code: string,
@@ -15,12 +15,12 @@ const createFailingOperation = (
 describe('a file operation', () => {
   test.each(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EAGAIN', 'EINTR'])('is retried after %s', async (code) => {
     const { run, calls } = createFailingOperation(code, 2);
-    expect(await retryOnShortage(run)).toBe('done');
+    expect(await retryOnResourceShortage(run)).toBe('done');
     expect(calls()).toBe(3);
   });
 
   test('fails with DHT_ERR_OVERLOADED if file descriptors stay exhausted', async () => {
-    await expect(retryOnShortage(createFailingOperation('EMFILE', Infinity).run)).rejects.toMatchObject({
+    await expect(retryOnResourceShortage(createFailingOperation('EMFILE', Infinity).run)).rejects.toMatchObject({
       code: 'DHT_ERR_OVERLOADED',
       cause: { code: 'EMFILE' },
     });
@@ -28,7 +28,7 @@ describe('a file operation', () => {
 
   test.each(['EIO', 'ENOSPC', 'ENOENT', 'EROFS'])('is not retried after the disk error %s', async (code) => {
     const { run, calls } = createFailingOperation(code, 1);
-    await expect(retryOnShortage(run)).rejects.toMatchObject({ code });
+    await expect(retryOnResourceShortage(run)).rejects.toMatchObject({ code });
     expect(calls()).toBe(1);
   });
 });

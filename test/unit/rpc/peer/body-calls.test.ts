@@ -4,14 +4,14 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { countLiveChunks, freeBody } from '../../../../src/common/domain/body-memory.ts';
+import { countAllocatedChunks, freeBody } from '../../../../src/common/domain/body-memory.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { encodeMessage } from '../../../../src/rpc/protocol/codec.ts';
 import type { PeerReply, StageRequest } from '../../../../src/rpc/protocol/message.ts';
 import { encodeFakeHello } from './hello-bytes.ts';
-import { CLUSTER, runPeerSimulation } from './peer-simulation.ts';
+import { CLUSTER_ID, runPeerSimulation } from './peer-simulation.ts';
 
 const A = 'a:1';
 const B = { advertise: 'b:1', nodeId: null };
@@ -39,7 +39,7 @@ const readReply: PeerReply = {
 
 describe('large body transfer', () => {
   test('delivers chunks of any size intact and in order across concurrent uploads', async () => {
-    await runPeerSimulation(1, { splitProbability: 0.4, lossProbability: 0.1 }, async ({ node }) => {
+    await runPeerSimulation(1, { splitProbability: 0.4, lossProbability: 0.1 }, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       const offsetsByBody = new Map<BodyId, number[]>();
       b.handle = (_from, request) => {
@@ -68,7 +68,7 @@ describe('large body transfer', () => {
   });
 
   test('uses one connection per body and at most four in total', async () => {
-    await runPeerSimulation(2, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(2, {}, async ({ startNode: node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       b.handle = () => Promise.resolve(stageReply(1));
       for (let offset = 0; offset < 40; offset++) void a.client.call(B, stageRequest(1, offset, CHUNK_BYTES), 60_000);
@@ -80,28 +80,28 @@ describe('large body transfer', () => {
   });
 
   test('receives fetched chunks in pooled buffers', async () => {
-    const before = countLiveChunks();
-    await runPeerSimulation(6, {}, async ({ node }) => {
+    const before = countAllocatedChunks();
+    await runPeerSimulation(6, {}, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       b.handle = () =>
         Promise.resolve({
           kind: 'body-fetch-reply',
-          isHeld: true,
+          hasBody: true,
           size: 40 * CHUNK_BYTES,
           body: Buffer.alloc(CHUNK_BYTES, 7),
         });
       for (let i = 0; i < 40; i++) {
         const outcome = await a.client.call(B, fetchRequest(i * CHUNK_BYTES, CHUNK_BYTES), 60_000);
         const body = outcome.kind === 'reply' && 'body' in outcome.reply ? outcome.reply.body : null;
-        expect([body?.length, body?.at(-1), countLiveChunks()]).toEqual([CHUNK_BYTES, 7, before + 1]);
+        expect([body?.length, body?.at(-1), countAllocatedChunks()]).toEqual([CHUNK_BYTES, 7, before + 1]);
         if (body !== null) freeBody(body);
       }
     });
-    expect(countLiveChunks()).toBe(before);
+    expect(countAllocatedChunks()).toBe(before);
   });
 
   test('applies backpressure without failing calls or blocking other channels', async () => {
-    await runPeerSimulation(3, {}, async ({ node, sleep }) => {
+    await runPeerSimulation(3, {}, async ({ startNode: node, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 4 })];
       let isUnblocked = false;
       let inFlight = 0;
@@ -135,7 +135,7 @@ describe('large body transfer', () => {
   });
 
   test('never sends a chunk that times out in the queue', async () => {
-    await runPeerSimulation(4, {}, async ({ node, sleep }) => {
+    await runPeerSimulation(4, {}, async ({ startNode: node, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 })];
       const started: number[] = [];
       b.handle = async (_from, request) => {
@@ -153,7 +153,7 @@ describe('large body transfer', () => {
   });
 
   test('fails pending chunks when the connection breaks, then reconnects', async () => {
-    await runPeerSimulation(5, {}, async ({ node, crash, sim, sleep }) => {
+    await runPeerSimulation(5, {}, async ({ startNode: node, crash, sim, sleep }) => {
       const a = await node(A, '1');
       const b = await node(B.advertise, '2', { bodyRequestsInFlightMax: 1 });
       b.handle = () => new Promise(() => {});
@@ -175,7 +175,7 @@ describe('large body transfer', () => {
   });
 
   test('is rejected if the sender does not belong to a cluster', async () => {
-    await runPeerSimulation(6, {}, async ({ node }) => {
+    await runPeerSimulation(6, {}, async ({ startNode: node }) => {
       const a = await node(A, '1');
       await node(B.advertise, '2');
       a.self.clusterId = null;
@@ -183,14 +183,14 @@ describe('large body transfer', () => {
         kind: 'reply',
         reply: { kind: 'fault', code: 'DHT_ERR_CLUSTER_FOREIGN' },
       });
-      a.self.clusterId = CLUSTER;
+      a.self.clusterId = CLUSTER_ID;
     });
   });
 });
 
 describe('body fetch', () => {
   test('spreads 1 MiB requests over the least loaded connections, with bounded server concurrency', async () => {
-    await runPeerSimulation(7, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(7, {}, async ({ startNode: node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2', { bodyRequestsInFlightMax: 4 })];
       let inFlight = 0;
       let maxInFlight = 0;
@@ -199,7 +199,7 @@ describe('body fetch', () => {
         maxInFlight = Math.max(maxInFlight, ++inFlight);
         await sleep(1);
         inFlight--;
-        return { kind: 'body-fetch-reply', isHeld: true, size: 1, body: Buffer.alloc(request.length, request.offset) };
+        return { kind: 'body-fetch-reply', hasBody: true, size: 1, body: Buffer.alloc(request.length, request.offset) };
       };
       expect(await a.client.call(B, fetchRequest(0, MAX_FRAME_BODY_BYTES), 1000)).toMatchObject({ kind: 'reply' });
       expect(await a.client.call(B, fetchRequest(1, MAX_FRAME_BODY_BYTES), 1000)).toMatchObject({ kind: 'reply' });
@@ -219,11 +219,11 @@ describe('body fetch', () => {
   });
 
   test.each([0, 1, 2, 3, 4, 5])('reuses the idle connection that was opened to upload body %i', async (body) => {
-    await runPeerSimulation(10, {}, async ({ node, network }) => {
+    await runPeerSimulation(10, {}, async ({ startNode: node, network }) => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       b.handle = (_from, request) =>
         Promise.resolve(
-          request.kind === 'stage' ? stageReply(1) : { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null },
+          request.kind === 'stage' ? stageReply(1) : { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null },
         );
       await a.client.call(B, stageRequest(body, 0), 1000);
       expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
@@ -232,14 +232,14 @@ describe('body fetch', () => {
   });
 
   test('stops processing requests while the client is not reading', async () => {
-    await runPeerSimulation(9, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(9, {}, async ({ startNode: node, network, sleep }) => {
       const b = await node(B.advertise, '2');
       let started = 0;
       b.handle = () => {
         started++;
         return Promise.resolve({
           kind: 'body-fetch-reply',
-          isHeld: true,
+          hasBody: true,
           size: 1,
           body: Buffer.alloc(MAX_FRAME_BODY_BYTES),
         });
@@ -253,7 +253,7 @@ describe('body fetch', () => {
         const request = encodeMessage(fetchRequest(i, MAX_FRAME_BODY_BYTES), {
           reqId: i,
           epoch: 1,
-          deadlineMs: 60_000,
+          timeoutMs: 60_000,
         });
         if (request.kind === 'encoded') stream.write(request.chunks);
       }
@@ -268,12 +268,12 @@ describe('body fetch', () => {
   });
 
   test('uses an open connection during dial backoff', async () => {
-    await runPeerSimulation(8, {}, async ({ node, sleep }) => {
+    await runPeerSimulation(8, {}, async ({ startNode: node, sleep }) => {
       const a = await node(A, '1');
       const b = await node(B.advertise, '2', { acceptedConnectionsMax: 1 });
       b.handle = async () => {
         await sleep(300);
-        return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
+        return { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
       };
       expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
       const first = a.client.call(B, fetchRequest(1, 1), 1000);

@@ -2,14 +2,14 @@
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { encodeHello } from '../../../../src/rpc/protocol/hello.ts';
 import type { Channel } from '../../../../src/rpc/protocol/message.ts';
-import { CLUSTER } from './peer-simulation.ts';
+import { CLUSTER_ID } from './peer-simulation.ts';
 
 export function encodeFakeHello(channel: Channel = 'data'): Buffer {
   return encodeHello({
     versionMin: 3,
     versionMax: 3,
     features: 0,
-    clusterId: CLUSTER,
+    clusterId: CLUSTER_ID,
     identity: { nodeId: '9'.repeat(32) as NodeId, name: 'evil:1', advertise: 'evil:1', incarnation: 1 },
     position: { boot: 1, position: 1 },
     epoch: 1,

@@ -9,7 +9,7 @@ import { FrameDecoder } from '../../../../src/rpc/protocol/frame.ts';
 import { HELLO_TYPE } from '../../../../src/rpc/protocol/hello.ts';
 import type { FindSuccessorRequest, PeerReply, PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
 import { encodeFakeHello } from './hello-bytes.ts';
-import { CLUSTER, runPeerSimulation, type PeerNode } from './peer-simulation.ts';
+import { CLUSTER_ID, runPeerSimulation, type PeerNode } from './peer-simulation.ts';
 import type { SimNetwork } from '../../../simulation/harness/sim-network.ts';
 import type { ByteStream } from '../../../../src/common/ports/byte-network.ts';
 
@@ -55,7 +55,7 @@ describe('mixed protocol versions', () => {
   const NEWER_VERSION_REQUEST = { kind: 'capacity' } as const;
 
   test('sends only messages that the negotiated version supports, in both directions', async () => {
-    await runPeerSimulation(31, {}, async ({ node }) => {
+    await runPeerSimulation(31, {}, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.versions = { min: 3, max: 3 };
       for (const [from, to] of [
@@ -72,7 +72,7 @@ describe('mixed protocol versions', () => {
   });
 
   test('replies to an unsupported request with an error and keeps the connection open', async () => {
-    await runPeerSimulation(32, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(32, {}, async ({ startNode: node, network, sleep }) => {
       await node(B, '2');
       const stream = await network.endpoint('old:1').dial({ host: 'b', port: 1 }, 1000);
       const frames: PeerReply['kind'][] = [];
@@ -93,7 +93,7 @@ describe('mixed protocol versions', () => {
       });
       stream.write([encodeFakeHello()]);
       for (const [i, request] of ([NEWER_VERSION_REQUEST, FIND_SUCCESSOR] as const).entries()) {
-        const encoded = encodeMessage(request, { reqId: i + 1, epoch: 1, deadlineMs: 1000 });
+        const encoded = encodeMessage(request, { reqId: i + 1, epoch: 1, timeoutMs: 1000 });
         if (encoded.kind === 'encoded') stream.write(encoded.chunks);
       }
       await sleep(500);
@@ -106,7 +106,7 @@ describe('mixed protocol versions', () => {
 
 describe('a successful call', () => {
   test('returns the reply and the responder ID', async () => {
-    await runPeerSimulation(1, {}, async ({ node }) => {
+    await runPeerSimulation(1, {}, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       const outcome = await a.client.call(toTarget(B, '2'), FIND_SUCCESSOR, 1000);
       expect(outcome).toMatchObject({
@@ -118,7 +118,7 @@ describe('a successful call', () => {
   });
 
   test('transfers bodies intact in both directions', async () => {
-    await runPeerSimulation(2, { splitProbability: 0.5 }, async ({ node }) => {
+    await runPeerSimulation(2, { splitProbability: 0.5 }, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       let storedBody: Buffer | null = null;
       b.handle = (_from, request) => {
@@ -138,7 +138,7 @@ describe('a successful call', () => {
   });
 
   test('shares one connection per channel (control or data) and matches out-of-order replies', async () => {
-    await runPeerSimulation(3, { splitProbability: 0.2 }, async ({ node, network, sim }) => {
+    await runPeerSimulation(3, { splitProbability: 0.2 }, async ({ startNode: node, network, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = async (_from, request) => {
         await sim.clock.sleep(sim.random.float() * 50);
@@ -157,8 +157,8 @@ describe('a successful call', () => {
   });
 
   test('opens more data connections under load, up to the limit', async () => {
-    await runPeerSimulation(4, {}, async ({ node, network, sleep }) => {
-      const [a, b] = [await node(A, '1', { spreadCallsMin: 4, dataConnectionsMax: 3 }), await node(B, '2')];
+    await runPeerSimulation(4, {}, async ({ startNode: node, network, sleep }) => {
+      const [a, b] = [await node(A, '1', { busyCallThreshold: 4, dataConnectionsMax: 3 }), await node(B, '2')];
       b.handle = neverReply;
       for (let i = 0; i < 40; i++) {
         void a.client.call(toTarget(B), READ, 60_000);
@@ -169,7 +169,7 @@ describe('a successful call', () => {
   });
 
   test('to the local node bypasses the network, starts asynchronously and respects its deadline', async () => {
-    await runPeerSimulation(5, {}, async ({ node, network }) => {
+    await runPeerSimulation(5, {}, async ({ startNode: node, network }) => {
       const a = await node(A, '1');
       let started = false;
       const defaultHandler = a.handle;
@@ -189,7 +189,7 @@ describe('a successful call', () => {
   });
 
   test('propagates the remaining deadline', async () => {
-    await runPeerSimulation(6, { latencyMinMs: 50, latencyMaxMs: 50 }, async ({ node }) => {
+    await runPeerSimulation(6, { latencyMinMs: 50, latencyMaxMs: 50 }, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       const deadlines: number[] = [];
       b.handle = (_from, _request, remainingMs) => {
@@ -205,7 +205,7 @@ describe('a successful call', () => {
 
 describe('a failed call', () => {
   test('reports "not-sent" if the connection is refused, and fails immediately during backoff', async () => {
-    await runPeerSimulation(7, {}, async ({ node, sim }) => {
+    await runPeerSimulation(7, {}, async ({ startNode: node, sim }) => {
       const a = await node(A, '1');
       expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
       const before = sim.clock.nowMs();
@@ -216,14 +216,14 @@ describe('a failed call', () => {
   });
 
   test('reports "not-sent" if the address is invalid', async () => {
-    await runPeerSimulation(8, {}, async ({ node }) => {
+    await runPeerSimulation(8, {}, async ({ startNode: node }) => {
       const a = await node(A, '1');
       expect(await a.client.call(toTarget('nonsense'), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'not-sent' });
     });
   });
 
   test('reports "not-sent" if it times out before connecting', async () => {
-    await runPeerSimulation(9, {}, async ({ node, network, sim }) => {
+    await runPeerSimulation(9, {}, async ({ startNode: node, network, sim }) => {
       const a = await node(A, '1');
       await node(B, '2');
       network.block(A, B);
@@ -234,7 +234,7 @@ describe('a failed call', () => {
   });
 
   test('reports "no-reply" if it times out after being sent', async () => {
-    await runPeerSimulation(10, {}, async ({ node, sim }) => {
+    await runPeerSimulation(10, {}, async ({ startNode: node, sim }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = neverReply;
       await a.client.call(toTarget(B), { kind: 'layout-fetch' }, 10);
@@ -251,7 +251,7 @@ describe('a failed call', () => {
   });
 
   test('reports "no-reply" if the connection breaks after it was sent', async () => {
-    await runPeerSimulation(11, {}, async ({ node, crash, sleep }) => {
+    await runPeerSimulation(11, {}, async ({ startNode: node, crash, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = neverReply;
       const call = a.client.call(toTarget(B), FIND_SUCCESSOR, 60_000);
@@ -267,13 +267,13 @@ describe('a failed call', () => {
       await runPeerSimulation(
         seed,
         { resetProbability: 0.05, splitProbability: 0.3, lossProbability: 0.05 },
-        async ({ node, sleep, sim }) => {
+        async ({ startNode: node, sleep, sim }) => {
           const [a, b] = [await node(A, '1'), await node(B, '2')];
           const deliveredOffsets = new Set<number>();
           b.handle = async (_from, request) => {
             if (request.kind === 'body-fetch') deliveredOffsets.add(request.offset);
             await sim.clock.sleep(sim.random.float() * 40);
-            return { kind: 'body-fetch-reply', isHeld: false, size: 0, body: null };
+            return { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
           };
           const outcomes: CallOutcome<'body-fetch'>[] = [];
           for (let offset = 0; offset < 60; offset++) {
@@ -305,7 +305,7 @@ describe('a failed call', () => {
 
 describe('a peer', () => {
   test('is reachable within a second of restarting', async () => {
-    await runPeerSimulation(12, {}, async ({ node, crash, sleep, sim }) => {
+    await runPeerSimulation(12, {}, async ({ startNode: node, crash, sleep, sim }) => {
       const a = await node(A, '1');
       await node(B, '2');
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
@@ -322,7 +322,7 @@ describe('a peer', () => {
   });
 
   test('is reachable soon after a partition heals', async () => {
-    await runPeerSimulation(13, {}, async ({ node, network, sleep, sim }) => {
+    await runPeerSimulation(13, {}, async ({ startNode: node, network, sleep, sim }) => {
       const a = await node(A, '1');
       await node(B, '2');
       await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
@@ -342,7 +342,7 @@ describe('a peer', () => {
   });
 
   test('with an unexpected node ID receives no request but is reported to onPeerSeen', async () => {
-    await runPeerSimulation(14, {}, async ({ node }) => {
+    await runPeerSimulation(14, {}, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       let calls = 0;
       b.handle = () => {
@@ -351,14 +351,14 @@ describe('a peer', () => {
       };
       expect(await a.client.call(toTarget(B, '3'), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
       expect(calls).toBe(0);
-      expect(a.seen).toMatchObject([
+      expect(a.peerContacts).toMatchObject([
         { peer: { nodeId: '2'.repeat(32), advertise: B }, epoch: 1, boot: { boot: 1, position: 100 } },
       ]);
     });
   });
 
   test('from another cluster is rejected, counted and logged', async () => {
-    await runPeerSimulation(15, {}, async ({ node }) => {
+    await runPeerSimulation(15, {}, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.self.clusterId = 'd'.repeat(32) as ClusterId;
       expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).toMatchObject({
@@ -367,12 +367,12 @@ describe('a peer', () => {
       });
       expect(b.meter.value('dht_peer_handshake_failures_total', { reason: 'cluster_id' })).toBe(1);
       expect(b.log.lines).toMatchObject([{ level: 'warn', fields: { code: 'DHT_ERR_CLUSTER_FOREIGN' } }]);
-      expect(b.seen).toEqual([]);
+      expect(b.peerContacts).toEqual([]);
     });
   });
 
   test('that has not joined a cluster may send control requests but not data requests', async () => {
-    await runPeerSimulation(16, {}, async ({ node }) => {
+    await runPeerSimulation(16, {}, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       a.self.clusterId = null;
       expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'reply' });
@@ -380,7 +380,7 @@ describe('a peer', () => {
         kind: 'reply',
         reply: { kind: 'fault', code: 'DHT_ERR_CLUSTER_FOREIGN' },
       });
-      a.self.clusterId = CLUSTER;
+      a.self.clusterId = CLUSTER_ID;
       b.handle = () => Promise.resolve(buildReadReply(null));
       expect(await a.client.call(toTarget(B), READ, 500)).toMatchObject({
         kind: 'reply',
@@ -390,7 +390,7 @@ describe('a peer', () => {
   });
 
   test('is disconnected when it joins a different cluster', async () => {
-    await runPeerSimulation(17, {}, async ({ node }) => {
+    await runPeerSimulation(17, {}, async ({ startNode: node }) => {
       const a = await node(A, '1');
       await node(B, '2');
       a.self.clusterId = null;
@@ -402,20 +402,20 @@ describe('a peer', () => {
   });
 
   test('reports its epoch in every frame', async () => {
-    await runPeerSimulation(18, {}, async ({ node }) => {
+    await runPeerSimulation(18, {}, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
       b.self.epoch = 7;
       await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
       await a.client.call(toTarget(B), FIND_SUCCESSOR, 500);
-      expect(a.seen.map(({ epoch }) => epoch)).toEqual([1, 7]);
+      expect(a.peerContacts.map(({ epoch }) => epoch)).toEqual([1, 7]);
     });
   });
 });
 
 describe('a server', () => {
   test('limits concurrent requests per connection and eventually serves all of them', async () => {
-    await runPeerSimulation(19, {}, async ({ node, sim }) => {
+    await runPeerSimulation(19, {}, async ({ startNode: node, sim }) => {
       const [a, b] = [await node(A, '1', { dataConnectionsMax: 1 }), await node(B, '2', { requestsInFlightMax: 8 })];
       let inFlight = 0;
       let maxInFlight = 0;
@@ -432,7 +432,7 @@ describe('a server', () => {
   });
 
   test('drops requests that expire while queued', async () => {
-    await runPeerSimulation(20, {}, async ({ node, sim }) => {
+    await runPeerSimulation(20, {}, async ({ startNode: node, sim }) => {
       const [a, b] = [await node(A, '1', { dataConnectionsMax: 1 }), await node(B, '2', { requestsInFlightMax: 1 })];
       let startedCount = 0;
       b.handle = async () => {
@@ -448,7 +448,7 @@ describe('a server', () => {
   });
 
   test('replaces an oversized reply with an error', async () => {
-    await runPeerSimulation(21, {}, async ({ node }) => {
+    await runPeerSimulation(21, {}, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       b.handle = () => Promise.resolve(buildReadReply(Buffer.alloc(200_000)));
       expect(await a.client.call(toTarget(B), READ, 500)).toMatchObject({
@@ -459,7 +459,7 @@ describe('a server', () => {
   });
 
   test('bounds buffering for a peer that stops reading, then disconnects it', async () => {
-    await runPeerSimulation(22, {}, async ({ node, network, sim }) => {
+    await runPeerSimulation(22, {}, async ({ startNode: node, network, sim }) => {
       const b = await node(B, '2', { queuedBytesMax: 1024 * 1024, requestsInFlightMax: 8 });
       let startedCount = 0;
       b.handle = () => {
@@ -471,7 +471,7 @@ describe('a server', () => {
       await sim.clock.sleep(100);
       stream.pause();
       for (let i = 1; i <= 100; i++) {
-        const read = encodeMessage(READ, { reqId: i, epoch: 1, deadlineMs: 1_000_000 });
+        const read = encodeMessage(READ, { reqId: i, epoch: 1, timeoutMs: 1_000_000 });
         if (read.kind === 'encoded') stream.write(read.chunks);
       }
       await sim.clock.sleep(5000);
@@ -484,7 +484,7 @@ describe('a server', () => {
   });
 
   test('closes connections that exceed the connection limit', async () => {
-    await runPeerSimulation(23, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(23, {}, async ({ startNode: node, network, sleep }) => {
       const b = await node(B, '2', { acceptedConnectionsMax: 3 });
       for (let i = 0; i < 10; i++) await dialRaw(network);
       await sleep(10);
@@ -499,7 +499,7 @@ describe('a server', () => {
 
 describe('a server at its connection limit', () => {
   test('evicts connections that have not completed the handshake in order to admit members', async () => {
-    await runPeerSimulation(25, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(25, {}, async ({ startNode: node, network, sleep }) => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
       await node(B, '2', { acceptedConnectionsMax: 3 });
       expect((await a.client.call(toTarget(B), FIND_SUCCESSOR, 500)).kind).toBe('reply');
@@ -513,7 +513,7 @@ describe('a server at its connection limit', () => {
   });
 
   test('evicts a non-member, but not a member, to admit a new connection', async () => {
-    await runPeerSimulation(26, {}, async ({ node }) => {
+    await runPeerSimulation(26, {}, async ({ startNode: node }) => {
       const [a, c] = [await node(A, '1'), await node(C, '3')];
       const b = await node(B, '2', { acceptedConnectionsMax: 1 });
       b.self.isMember = false;
@@ -530,7 +530,7 @@ describe('invalid input', () => {
     bytes: (node: PeerNode) => readonly Buffer[],
     check: (b: PeerNode) => void,
   ): Promise<void> {
-    await runPeerSimulation(24, {}, async ({ node, network, sleep }) => {
+    await runPeerSimulation(24, {}, async ({ startNode: node, network, sleep }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
       let calls = 0;
       const defaultHandler = b.handle;
@@ -560,7 +560,7 @@ describe('invalid input', () => {
   });
 
   test('closes the connection on a request before HELLO', async () => {
-    const read = encodeMessage(FIND_SUCCESSOR, { reqId: 1, epoch: 1, deadlineMs: 1000 });
+    const read = encodeMessage(FIND_SUCCESSOR, { reqId: 1, epoch: 1, timeoutMs: 1000 });
     await expectDisconnect(
       () => (read.kind === 'encoded' ? read.chunks.map((chunk) => Buffer.from(chunk)) : []),
       () => {},
@@ -578,7 +578,7 @@ describe('invalid input', () => {
   });
 
   test('closes the connection on an unsolicited reply', async () => {
-    const reply = encodeMessage({ kind: 'notify-reply' }, { reqId: 1, epoch: 1, deadlineMs: 0 });
+    const reply = encodeMessage({ kind: 'notify-reply' }, { reqId: 1, epoch: 1, timeoutMs: 0 });
     await expectDisconnect(
       () => [encodeFakeHello(), ...(reply.kind === 'encoded' ? reply.chunks.map((chunk) => Buffer.from(chunk)) : [])],
       () => {},
@@ -591,7 +591,7 @@ test('runs are deterministic for a given seed', async () => {
     runPeerSimulation(
       seed,
       { resetProbability: 0.02, splitProbability: 0.3, lossProbability: 0.1 },
-      async ({ node, sleep }) => {
+      async ({ startNode: node, sleep }) => {
         const [a, b] = [await node(A, '1'), await node(B, '2')];
         for (let i = 0; i < 50; i++) {
           void a.client.call(toTarget(B), FIND_SUCCESSOR, 200);

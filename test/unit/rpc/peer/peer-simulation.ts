@@ -20,7 +20,7 @@ export const PEER_OPTIONS: PeerOptions = {
   dialBackoffMaxMs: 500,
   dataConnectionsMax: 8,
   bodyConnectionsMax: 4,
-  spreadCallsMin: 64,
+  busyCallThreshold: 64,
   callsPerConnectionMax: 1000,
   queuedBytesMax: 4 * 1024 * 1024,
   unresponsiveMs: 3000,
@@ -33,7 +33,7 @@ export const PEER_OPTIONS: PeerOptions = {
   sweepIntervalMs: 1000,
 };
 
-export const CLUSTER = 'c'.repeat(32) as ClusterId;
+export const CLUSTER_ID = 'c'.repeat(32) as ClusterId;
 
 export type FakeHandler = (from: PeerIdentity, request: PeerRequest, remainingMs: number) => Promise<PeerReply>;
 
@@ -43,7 +43,7 @@ export interface PeerNode {
   readonly meter: RecordingMeter;
   readonly log: RecordingLog;
   /** Each `onPeerSeen` call: the peer, its layout epoch, and its boot count and log position. */
-  readonly seen: {
+  readonly peerContacts: {
     readonly peer: PeerIdentity;
     readonly epoch: number;
     readonly boot: { readonly boot: number; readonly position: number };
@@ -67,7 +67,7 @@ export interface PeerSimulation {
   /** Drops the connections of a node without stopping it cleanly. */
   crash(name: string): void;
   /** Starts a node that listens on `name` (`host:port`). Its node ID is `idDigit` repeated 32 times. */
-  node(name: string, idDigit: string, options?: Partial<PeerOptions>): Promise<PeerNode>;
+  startNode(name: string, idDigit: string, options?: Partial<PeerOptions>): Promise<PeerNode>;
 }
 
 /** Runs `main`, stops the nodes that it started, and returns the digest of the run. */
@@ -90,7 +90,7 @@ export async function runPeerSimulation(
       nodes.delete(name);
     },
     sleep: (ms) => sim.clock.sleep(ms),
-    node: async (name, idDigit, options = {}) => {
+    startNode: async (name, idDigit, options = {}) => {
       const node = await startNode(sim, network, name, idDigit, { ...PEER_OPTIONS, ...options });
       nodes.set(name, node);
       return node;
@@ -113,19 +113,19 @@ async function startNode(
 ): Promise<PeerNode> {
   const self = {
     identity: { nodeId: idDigit.repeat(32) as NodeId, name, advertise: name, incarnation: 1 } as PeerIdentity,
-    clusterId: CLUSTER as ClusterId | null,
+    clusterId: CLUSTER_ID as ClusterId | null,
     epoch: 1,
     versions: PROTOCOL_VERSIONS as VersionSpan,
     isMember: true,
   };
-  const seen: PeerNode['seen'] = [];
+  const seen: PeerNode['peerContacts'] = [];
   const local: LocalNode = {
     get versions() {
       return self.versions;
     },
     identity: () => self.identity,
     clusterId: () => self.clusterId,
-    position: () => ({ boot: self.identity.incarnation, position: 100 }),
+    bootPosition: () => ({ boot: self.identity.incarnation, position: 100 }),
     epoch: () => self.epoch,
     isMember: () => self.isMember,
     onPeerSeen: (peer, epoch, boot) => {
@@ -151,7 +151,7 @@ async function startNode(
     server,
     meter,
     log,
-    seen,
+    peerContacts: seen,
     self,
     handle: (_from, request) =>
       Promise.resolve(

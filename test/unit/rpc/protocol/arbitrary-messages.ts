@@ -124,7 +124,7 @@ const layout: fc.Arbitrary<Layout> = fc.uniqueArray(nodeId, { minLength: 1, maxL
         end: position,
         old: idSubset,
         new: idSubset,
-        since: idSubset.chain((subset) => fc.constant(new Map(subset.map((id, i) => [id, i])))),
+        replicaStartEpochs: idSubset.chain((subset) => fc.constant(new Map(subset.map((id, i) => [id, i])))),
       }),
     ),
     recoveries: list(fc.record({ epoch, fromEpoch: epoch, atMs: u64, by: address, lost: list(address) })),
@@ -286,7 +286,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'body-fetch': fc.record({ kind: literal('body-fetch'), bodyId, name, offset: u64, length: count }),
   'body-fetch-reply': fc.record({
     kind: literal('body-fetch-reply'),
-    isHeld: fc.boolean(),
+    hasBody: fc.boolean(),
     size: u64,
     body: orNull(body),
   }),
@@ -390,7 +390,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
 
 export const anyMessage: fc.Arbitrary<PeerMessage> = fc.oneof(...Object.values(messageByKind));
 
-export const anyEnvelope = fc.record({ reqId: u64, epoch, deadlineMs: count });
+export const anyEnvelope = fc.record({ reqId: u64, epoch, timeoutMs: count });
 
 export const anyHello: fc.Arbitrary<Hello> = fc.record({
   versionMin: u16,

@@ -19,7 +19,7 @@ import {
 import { anyEnvelope, anyMessage, messageByKind } from './arbitrary-messages.ts';
 import { parseFrame } from '../../../support/parse-frame.ts';
 
-const ENVELOPE = { reqId: 7, epoch: 3, deadlineMs: 250 };
+const ENVELOPE = { reqId: 7, epoch: 3, timeoutMs: 250 };
 
 function encode(message: PeerMessage, envelope = ENVELOPE): Buffer {
   const outcome = encodeMessage(message, envelope);
@@ -34,7 +34,7 @@ describe('message codec', () => {
     fc.assert(
       fc.property(arbitrary, anyEnvelope, (message, envelope) => {
         const frame = parseFrame(encode(message, envelope));
-        expect({ reqId: frame.reqId, epoch: frame.epoch, deadlineMs: frame.deadlineMs }).toEqual(envelope);
+        expect({ reqId: frame.reqId, epoch: frame.epoch, timeoutMs: frame.timeoutMs }).toEqual(envelope);
         expect(decodeMessage(frame)).toEqual({ kind: 'message', message });
       }),
       { numRuns: 40 },
@@ -153,7 +153,7 @@ describe('message codec', () => {
         ENVELOPE,
       ).kind,
     ).toBe('too-large');
-    expect(encodeMessage({ kind: 'body-fetch-reply', isHeld: true, size: 5, body }, ENVELOPE).kind).toBe('encoded');
+    expect(encodeMessage({ kind: 'body-fetch-reply', hasBody: true, size: 5, body }, ENVELOPE).kind).toBe('encoded');
   });
 
   test.each([1, 7, MAX_NAME_BYTES])(

@@ -16,7 +16,7 @@ const PING_TYPE = 0x10;
 function encodeAll(messages: readonly PeerMessage[]): Buffer {
   return Buffer.concat(
     messages.flatMap((message, i) => {
-      const outcome = encodeMessage(message, { reqId: i, epoch: 0, deadlineMs: 0 });
+      const outcome = encodeMessage(message, { reqId: i, epoch: 0, timeoutMs: 0 });
       if (outcome.kind !== 'encoded') throw new Error(outcome.detail);
       return [...outcome.chunks];
     }),
@@ -44,7 +44,7 @@ function decodeChunks(chunks: readonly Buffer[]): {
 
 function buildHeader(mutate: (header: Buffer) => void, type = PING_TYPE): Buffer {
   const bytes = Buffer.alloc(FRAME_HEADER_BYTES);
-  writeFrameHeader(bytes, new Uint8Array(0), type, { reqId: 1, epoch: 2, deadlineMs: 3 });
+  writeFrameHeader(bytes, new Uint8Array(0), type, { reqId: 1, epoch: 2, timeoutMs: 3 });
   mutate(bytes);
   return bytes;
 }
@@ -54,7 +54,7 @@ describe('FrameDecoder', () => {
     const messages: PeerMessage[] = [
       { kind: 'probe-reply', isReachable: true },
       { kind: 'notify-reply' },
-      { kind: 'body-fetch-reply', isHeld: true, size: 100, body: Buffer.alloc(100, 7) },
+      { kind: 'body-fetch-reply', hasBody: true, size: 100, body: Buffer.alloc(100, 7) },
       { kind: 'read', epoch: 4, name: 'a name', wantBody: false },
     ];
     const bytes = encodeAll(messages);
@@ -175,7 +175,7 @@ describe('FrameDecoder', () => {
 
   test('copies a small body so that it does not retain the socket buffer', () => {
     const chunk = Buffer.alloc(64 * 1024);
-    encodeAll([{ kind: 'body-fetch-reply', isHeld: true, size: 10, body: Buffer.alloc(10) }]).copy(chunk);
+    encodeAll([{ kind: 'body-fetch-reply', hasBody: true, size: 10, body: Buffer.alloc(10) }]).copy(chunk);
     const decoder = new FrameDecoder(FRAME_LIMITS);
     decoder.push(chunk);
     const frame = decoder.next();
@@ -183,7 +183,7 @@ describe('FrameDecoder', () => {
   });
 
   test('gives a large body its own buffer, which the receiver can free', () => {
-    const reply = { kind: 'body-fetch-reply', isHeld: true, size: 60_000, body: Buffer.alloc(60_000, 7) } as const;
+    const reply = { kind: 'body-fetch-reply', hasBody: true, size: 60_000, body: Buffer.alloc(60_000, 7) } as const;
     const bytes = Buffer.from(new Uint8Array(encodeAll([reply, reply])));
     const decoder = new FrameDecoder(FRAME_LIMITS);
     decoder.push(bytes);

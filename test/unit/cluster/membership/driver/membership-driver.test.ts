@@ -4,7 +4,7 @@ import {
   type MembershipDriverDeps,
 } from '../../../../../src/cluster/membership/driver/membership-driver.ts';
 import type { MembershipEvent } from '../../../../../src/cluster/membership/membership-event.ts';
-import { ManualClock } from '../../../../support/replica-ring.ts';
+import { ManualClock } from '../../../../support/replica-cluster.ts';
 
 const PAUSE_MS = 10_000;
 

@@ -1,14 +1,14 @@
 import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { addRun, NO_TOTALS, findCoverageGaps } from '../harness/swarm-summary.ts';
-import type { WholeNodeRunResult } from '../harness/whole-node-run.ts';
-import { WholeNodeRun } from '../harness/whole-node-run.ts';
+import type { FullNodeRunResult } from '../harness/full-node-run.ts';
+import { FullNodeRun } from '../harness/full-node-run.ts';
 import type { InjectedBug } from './fake-node.ts';
 import { MAX_INLINE_BYTES, FakeCluster } from './fake-node.ts';
 
-function run(seed: number, bug: InjectedBug): Promise<WholeNodeRunResult> {
+function run(seed: number, bug: InjectedBug): Promise<FullNodeRunResult> {
   const cluster = new FakeCluster(bug);
-  return new WholeNodeRun(cluster.startProgram, {
+  return new FullNodeRun(cluster.startProgram, {
     simulation: { seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 1_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {
@@ -36,7 +36,7 @@ function run(seed: number, bug: InjectedBug): Promise<WholeNodeRunResult> {
     convergeMsMax: 30_000,
     runCase: null,
     versions: null,
-    tombstonesMsMax: null,
+    tombstoneGcTimeoutMs: null,
   }).run();
 }
 

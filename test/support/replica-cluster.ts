@@ -18,7 +18,7 @@ import type { ClusterView, ViewSource } from '../../src/cluster/ring/cluster-vie
 import { BodyDownloads } from '../../src/kv/bodies/download.ts';
 import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
-import { StoreOperations } from '../../src/storage/store-operations.ts';
+import { StoreOperationMetrics } from '../../src/storage/store-operations.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
 import { FaultyStore } from './faulty-store.ts';
 import { nodeId } from './register-replica.ts';
@@ -61,7 +61,7 @@ export class ManualClock implements Clock {
   }
 
   /** Fires timers until the promise settles, and returns its value. */
-  async until<T>(promise: Promise<T>): Promise<T> {
+  async runUntilSettled<T>(promise: Promise<T>): Promise<T> {
     let isDone = false;
     const trackedPromise = promise.finally(() => {
       isDone = true;
@@ -92,14 +92,14 @@ export function createSingleRangeLayout(
   return buildLayout(
     members.map((id, i) => buildMember(id, `node:${i}`, [i])),
     members.slice(0, 1),
-    [{ end: 0 as Position, old: oldReplicas, new: newReplicas, since: new Map() }],
+    [{ end: 0 as Position, old: oldReplicas, new: newReplicas, replicaStartEpochs: new Map() }],
     { epoch, phase: oldReplicas === newReplicas ? 'stable' : 'moving' },
   );
 }
 
 export class FakeViews implements ViewSource {
   view: ClusterView;
-  closed: Promise<void> | null = null;
+  pendingBarrier: Promise<void> | null = null;
 
   constructor(self: NodeId, layout: Layout) {
     this.view = { self, layout, unreachable: new Set(), overload: NO_OVERLOAD };
@@ -110,7 +110,7 @@ export class FakeViews implements ViewSource {
   }
 
   layoutBarrier(): Promise<void> | null {
-    return this.closed;
+    return this.pendingBarrier;
   }
 
   adopt(layout: Layout): Promise<void> {
@@ -120,24 +120,24 @@ export class FakeViews implements ViewSource {
 }
 
 /** Injects a fault into a peer call or stubs its reply. Returning undefined delivers the call normally. */
-export type Interference = (
+export type FaultInjector = (
   from: NodeId,
   to: NodeId,
   request: PeerRequest,
 ) => 'lose-request' | 'lose-reply' | 'hang' | 'late' | PeerReply | undefined;
 
 export const OPTIONS: CoordinatorOptions = {
-  operationDeadlineMs: 30_000,
+  operationTimeoutMs: 30_000,
   callTimeoutMs: 2_000,
   backOffMinMs: 5,
   backOffMaxMs: 500,
-  retries: { share: 0.1, perSecond: 100, burst: 100, waitMsMax: 2_000 },
+  retries: { tokensPerSuccess: 0.1, perSecond: 100, burst: 100, waitMsMax: 2_000 },
   readHedgeDelayMs: 20,
   operationsMax: 100,
-  keyWaitingMax: 4,
+  maxQueuedWritesPerKey: 4,
   listingsMax: 4,
   resolver: { pendingMax: 10, delayMinMs: 1_000, delayMaxMs: 30_000 },
-  unreachableDeadlineMs: 10_000,
+  unreachableTimeoutMs: 10_000,
   fanOutsMax: 2,
   fanOutBytesMax: 1 << 30,
   readAheadBytesMax: 1 << 20,
@@ -157,7 +157,7 @@ export function createStreamOptions({ chunkBytes, progressTimeoutMs }: BodyLimit
   };
 }
 
-export interface RingNode {
+export interface ReplicaNode {
   readonly id: NodeId;
   readonly store: FaultyStore;
   readonly views: FakeViews;
@@ -171,9 +171,9 @@ export interface RingNode {
 }
 
 /** Real replicas and coordinators on nodes a, b, c and so on, connected by direct function calls. */
-export class ReplicaRing {
+export class ReplicaCluster {
   readonly clock = new ManualClock();
-  readonly nodes: readonly RingNode[];
+  readonly nodes: readonly ReplicaNode[];
   readonly calls: { readonly from: NodeId; readonly to: NodeId; readonly request: PeerRequest }[] = [];
   /** Missed writes that coordinators reported for repair. */
   readonly missed: {
@@ -183,13 +183,13 @@ export class ReplicaRing {
     readonly accepted: Ballot;
     readonly cause: string;
   }[] = [];
-  interfere: Interference = () => undefined;
+  injectFault: FaultInjector = () => undefined;
   /** The delay of a 'late' reply, in microtask ticks. */
   replyDelayTicks = 0;
   /** The operation type of each retried Paxos round. */
-  readonly retried: string[] = [];
+  readonly retriedOperations: string[] = [];
   /** The outcomes of client writes, in order. */
-  readonly writes: string[] = [];
+  readonly writeOutcomes: string[] = [];
   /** Total bytes that replicas downloaded for large objects. */
   downloadedBytes = 0;
 
@@ -218,7 +218,7 @@ export class ReplicaRing {
           },
           throttle: () => Promise.resolve(),
         },
-        { ...streams, downloadsMax: 2, waitingMax: 10 },
+        { ...streams, downloadsMax: 2, maxQueuedDownloads: 10 },
       );
       const staging = new UploadSessions(
         { store, views, sleeper },
@@ -226,7 +226,7 @@ export class ReplicaRing {
           chunkBytes: bodies.chunkBytes,
           sessionsMax: 4,
           progressTimeoutMs: bodies.progressTimeoutMs,
-          awaitedIdleMs: 2_000,
+          contendedIdleTimeoutMs: 2_000,
         },
       );
       const replica = new Replica(
@@ -238,7 +238,7 @@ export class ReplicaRing {
           sleeper,
           staging,
           downloads,
-          operations: new StoreOperations(SIM_METER, this.clock),
+          operations: new StoreOperationMetrics(SIM_METER, this.clock),
           onMissingBody: (name) => {
             queuedRepairs.push(name);
           },
@@ -248,7 +248,7 @@ export class ReplicaRing {
           bodyFetchTimeoutMs: 500,
           bodyHedgeDelayMs: 20,
           pendingDownloads: { tasksMax: 4, waitMs: 1_000 },
-          hotKeys: { entriesPerKeyMax: 20, totalMax: 1_000 },
+          hotKeys: { entriesPerKeyMax: 20, totalEntriesMax: 1_000 },
         },
       );
       const repair: RepairListener = {
@@ -266,10 +266,10 @@ export class ReplicaRing {
           rules,
           repair,
           onRetry: (op) => {
-            this.retried.push(op);
+            this.retriedOperations.push(op);
           },
           onWrite: (result) => {
-            this.writes.push(result);
+            this.writeOutcomes.push(result);
           },
         },
         { ...OPTIONS, bodies, streams },
@@ -278,7 +278,7 @@ export class ReplicaRing {
     });
   }
 
-  node(index: number): RingNode {
+  node(index: number): ReplicaNode {
     const node = this.nodes[index];
     if (node === undefined) throw new Error(`no node ${index}`);
     return node;
@@ -298,7 +298,7 @@ export class ReplicaRing {
       const to = this.nodes.find((node) => node.id === target.nodeId);
       if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
       this.calls.push({ from, to: to.id, request });
-      const fault = this.interfere(from, to.id, request);
+      const fault = this.injectFault(from, to.id, request);
       if (fault === 'lose-request') return { kind: 'not-sent', detail: 'disconnected' };
       if (fault === 'hang')
         return new Promise((resolve) => {
@@ -315,7 +315,7 @@ export class ReplicaRing {
   }
 }
 
-async function dispatch(node: RingNode, request: PeerRequest): Promise<PeerReply> {
+async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerReply> {
   switch (request.kind) {
     case 'prepare':
       return node.replica.prepare(request, 2_000);
@@ -324,9 +324,9 @@ async function dispatch(node: RingNode, request: PeerRequest): Promise<PeerReply
     case 'read':
       return node.replica.read(request, 2_000);
     case 'ballots':
-      return node.replica.ballots(request, 2_000);
+      return node.replica.readBallots(request, 2_000);
     case 'body-fetch':
-      return node.replica.bodyFetch(request);
+      return node.replica.readBody(request);
     case 'inspect':
       return node.replica.inspect(request, 2_000);
     case 'stage':

@@ -17,7 +17,7 @@ const ROOT = path.resolve(import.meta.dirname, '../..');
 const MIN_PORT = 10_240;
 const MAX_PORT = 32_000;
 
-export interface RealRingOptions {
+export interface RealClusterOptions {
   /** Additional flags for every node, such as ['--key-bits', '16']. */
   readonly flags?: readonly string[];
   /** Plain TCP between the nodes instead of TLS. */
@@ -25,7 +25,7 @@ export interface RealRingOptions {
   /** If false, the nodes get no --cluster-secret-file flag. */
   readonly hasSecretFile?: boolean;
   /** Run the compiled build instead of the TypeScript sources, which start slower and use more memory. */
-  readonly isBuilt?: boolean;
+  readonly usesCompiledBuild?: boolean;
   /** Directory for data and logs. Defaults to a temporary directory that `stop` removes. */
   readonly directory?: string;
 }
@@ -68,7 +68,7 @@ export class RealNode {
     return this.process !== null && this.process.exitCode === null && this.process.signalCode === null;
   }
 
-  async admin<T>(route: string, init?: RequestInit): Promise<T> {
+  async requestAdmin<T>(route: string, init?: RequestInit): Promise<T> {
     const response = await fetch(`${this.adminUrl}${route}`, {
       signal: AbortSignal.timeout(60_000),
       ...(this.authorization !== null && { headers: { authorization: this.authorization } }),
@@ -80,19 +80,19 @@ export class RealNode {
   }
 
   view(): Promise<NodeView> {
-    return this.admin('/v1/node');
+    return this.requestAdmin('/v1/node');
   }
 
   ring(): Promise<RingView> {
-    return this.admin('/v1/ring');
+    return this.requestAdmin('/v1/ring');
   }
 
   files(): Promise<NodeView & FilesPage> {
-    return this.admin('/v1/node?files=true');
+    return this.requestAdmin('/v1/node?files=true');
   }
 
   explain(name: string): Promise<ExplainView> {
-    return this.admin(`/v1/ring/lookup?name=${encodeURIComponent(name)}`);
+    return this.requestAdmin(`/v1/ring/lookup?name=${encodeURIComponent(name)}`);
   }
 
   kill(signal: NodeJS.Signals): void {
@@ -104,7 +104,7 @@ export class RealNode {
   }
 
   /** Sums the series of a metric whose labels contain `labels`. Returns 0 if there are none. */
-  async metric(name: string, labels = ''): Promise<number> {
+  async readMetric(name: string, labels = ''): Promise<number> {
     const response = await fetch(`${this.adminUrl}/metrics`, { signal: AbortSignal.timeout(10_000) });
     let sum = 0;
     for (const line of (await response.text()).split('\n')) {
@@ -115,7 +115,7 @@ export class RealNode {
   }
 }
 
-export class RealRing {
+export class RealCluster {
   readonly directory: string;
   readonly #flags: readonly string[];
   readonly #program: string;
@@ -123,10 +123,10 @@ export class RealRing {
   readonly #secretFlags: readonly string[];
   readonly nodes: RealNode[] = [];
 
-  private constructor(directory: string, options: RealRingOptions) {
+  private constructor(directory: string, options: RealClusterOptions) {
     this.directory = directory;
     this.#flags = options.flags ?? [];
-    this.#program = path.join(ROOT, options.isBuilt === true ? 'bin/dht.js' : 'src/app/main.ts');
+    this.#program = path.join(ROOT, options.usesCompiledBuild === true ? 'bin/dht.js' : 'src/app/main.ts');
     this.#isTemporary = options.directory === undefined;
     this.#secretFlags =
       options.isInsecure === true
@@ -136,11 +136,11 @@ export class RealRing {
           : ['--cluster-secret-file', path.join(directory, 'cluster-secret')];
   }
 
-  static async create(options: RealRingOptions = {}): Promise<RealRing> {
+  static async create(options: RealClusterOptions = {}): Promise<RealCluster> {
     const directory = options.directory ?? (await mkdtemp(path.join(os.tmpdir(), 'dht-ring-')));
     await mkdir(directory, { recursive: true });
     await writeFile(path.join(directory, 'cluster-secret'), randomBytes(32).toString('hex'), { mode: 0o600 });
-    return new RealRing(directory, options);
+    return new RealCluster(directory, options);
   }
 
   /** Allocates a node without starting it. `host` affects only its name; all nodes listen on loopback. */
@@ -235,7 +235,7 @@ export class RealRing {
 
   /** Waits until every node reports all members and no rebalance in progress. */
   async waitUntilStable(): Promise<void> {
-    await until(
+    await waitUntil(
       async () =>
         (await Promise.all(this.nodes.map((node) => node.ring()))).every(
           (ring) => ring.phase === 'stable' && ring.members.length === this.nodes.length,
@@ -246,7 +246,7 @@ export class RealRing {
   }
 
   async waitUntilReady(node: RealNode, timeoutMs = 60_000): Promise<void> {
-    await until(
+    await waitUntil(
       async () => {
         if (!node.isRunning) throw new Error(`Node ${node.name} exited; see ${node.logFile}`);
         return (await fetch(`${node.adminUrl}/readyz`).catch(() => null))?.ok === true;
@@ -274,7 +274,7 @@ export class RealRing {
  *
  * @throws After `timeoutMs`.
  */
-export async function until(
+export async function waitUntil(
   condition: () => Promise<boolean>,
   timeoutMs: number,
   description: string,

@@ -10,21 +10,21 @@ import type { ExplainView, NodeView, RingView } from '../../../src/node/status/n
 import { CHART } from '../../deploy/chart/chart-files.ts';
 import {
   runCommand,
-  fullname,
-  helm,
+  getHelmFullName,
+  runHelm,
   buildImageArguments,
   install,
   toNodeArgument,
   uninstall,
-  until,
+  pollUntil,
   type KubeClient,
   type PodState,
 } from '../../deploy/kube/kube-client.ts';
 import { forwardPort } from '../../deploy/kube/port-forward.ts';
-import { adminUrl, fetchJson, scrapeMetric } from '../../deploy/kube/ring-watch.ts';
-import { http } from '../../support/retrying-load.ts';
+import { adminUrl, fetchJson, scrapeMetric } from '../../deploy/kube/cluster-monitor.ts';
+import { sendRequest } from '../../support/retrying-load.ts';
 import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
-import type { Capability, ChaosNode, ChaosRing } from './chaos-ring.ts';
+import type { Capability, ChaosNode, ChaosCluster } from './chaos-cluster.ts';
 import { killPod, type Kill, type KillMethod } from './cluster-kill.ts';
 import type { PodWatch } from './pod-watch.ts';
 
@@ -80,7 +80,7 @@ class PodNode implements ChaosNode {
   }
 }
 
-export class ClusterRing implements ChaosRing {
+export class KubernetesCluster implements ChaosCluster {
   readonly client: KubeClient;
   readonly release: string;
   readonly capabilities = CLUSTER_CAPABILITIES;
@@ -171,7 +171,7 @@ export class ClusterRing implements ChaosRing {
   }
 
   podName(ordinal: number): string {
-    return `${fullname(this.release)}-${ordinal}`;
+    return `${getHelmFullName(this.release)}-${ordinal}`;
   }
 
   /** Ordinals of the desired pods. */
@@ -202,7 +202,7 @@ export class ClusterRing implements ChaosRing {
   }
 
   /** Sets the pod watcher that reports unexpected exits and fatal log lines. */
-  follow(watch: PodWatch): void {
+  setPodWatch(watch: PodWatch): void {
     this.#podWatch = watch;
   }
 
@@ -226,7 +226,7 @@ export class ClusterRing implements ChaosRing {
 
   async stop(keepData: boolean): Promise<string> {
     this.#isWatching = false;
-    if (!keepData) await this.client.remove();
+    if (!keepData) await this.client.deleteNamespace();
     return `namespace ${this.client.namespace}`;
   }
 
@@ -237,15 +237,15 @@ export class ClusterRing implements ChaosRing {
   async restart(ordinal: number): Promise<void> {
     const { uid } = this.pod(ordinal);
     await this.deletePod(ordinal);
-    await until(
+    await pollUntil(
       () => Promise.resolve(!this.#pods.some((pod) => pod.uid === uid)),
       TERMINATION_TIMEOUT_MS,
       `${this.podName(ordinal)} has terminated`,
     );
   }
 
-  async loseVolumes(ordinals: readonly number[]): Promise<void> {
-    await Promise.all(ordinals.map((ordinal) => this.loseVolume(ordinal)));
+  async wipeVolumes(ordinals: readonly number[]): Promise<void> {
+    await Promise.all(ordinals.map((ordinal) => this.wipeVolume(ordinal)));
   }
 
   /**
@@ -296,7 +296,7 @@ export class ClusterRing implements ChaosRing {
   }
 
   /** Deletes the claim before the pod, so that the replacement pod gets a new volume. */
-  async loseVolume(ordinal: number): Promise<void> {
+  async wipeVolume(ordinal: number): Promise<void> {
     const { uid } = this.pod(ordinal);
     await this.#ignoreNotFound(
       this.client.core.deleteNamespacedPersistentVolumeClaim({
@@ -305,7 +305,7 @@ export class ClusterRing implements ChaosRing {
       }),
     );
     await this.deletePod(ordinal, 0);
-    await until(
+    await pollUntil(
       async () =>
         (await this.client.listPods(this.release)).some((pod) => pod.name === this.podName(ordinal) && pod.uid !== uid),
       60_000,
@@ -315,7 +315,7 @@ export class ClusterRing implements ChaosRing {
 
   /** Equivalent to `kubectl rollout restart`. */
   async rollingRestart(): Promise<void> {
-    const set = { namespace: this.client.namespace, name: fullname(this.release) };
+    const set = { namespace: this.client.namespace, name: getHelmFullName(this.release) };
     const statefulSet = await this.client.apps.readNamespacedStatefulSet(set);
     const { template } = statefulSet.spec ?? {};
     if (template?.metadata === undefined) throw new Error('the StatefulSet has no template');
@@ -332,7 +332,7 @@ export class ClusterRing implements ChaosRing {
    * rollout.
    */
   async upgrade(...helmValues: readonly string[]): Promise<void> {
-    await helm(
+    await runHelm(
       'upgrade',
       this.release,
       CHART,
@@ -346,7 +346,7 @@ export class ClusterRing implements ChaosRing {
 
   async uninstall(): Promise<void> {
     await uninstall(this.client, this.release);
-    await until(
+    await pollUntil(
       async () => (await this.client.listPods(this.release)).length === 0,
       180_000,
       'all pods have terminated',
@@ -412,7 +412,7 @@ export class ClusterRing implements ChaosRing {
     try {
       for (const pod of this.#pods.filter((other) => other.node === node)) {
         const podOrdinal = Number(pod.name.slice(pod.name.lastIndexOf('-') + 1));
-        await until(() => this.evict(podOrdinal), 120_000, `${pod.name} is evicted`);
+        await pollUntil(() => this.evict(podOrdinal), 120_000, `${pod.name} is evicted`);
       }
     } finally {
       await this.#cordon(node, false);
@@ -426,7 +426,7 @@ export class ClusterRing implements ChaosRing {
   }
 
   async waitUntilReady(ordinals: readonly number[], timeoutMs: number): Promise<number> {
-    return await until(
+    return await pollUntil(
       () => {
         const { nodes } = this;
         return Promise.resolve(ordinals.every((ordinal) => nodes[ordinal]?.isReady === true));
@@ -448,7 +448,7 @@ export class ClusterRing implements ChaosRing {
   swapAddresses(): Promise<void> {
     return this.#rejectUnsupported();
   }
-  impersonate(): Promise<void> {
+  replaceWithForeignNode(): Promise<void> {
     return this.#rejectUnsupported();
   }
   fillDisk(): Promise<void> {
@@ -505,9 +505,9 @@ export class ClusterRing implements ChaosRing {
   async #isRoutable(serviceUrl: string): Promise<boolean> {
     const pod = (await this.client.listPods(this.release)).find(({ isReady }) => isReady);
     const urls = [serviceUrl, `${adminUrl(pod?.ip ?? '')}/livez`];
-    const allRespond = (): Promise<boolean> => Promise.all(urls.map((url) => http('GET', url))).then(Boolean);
+    const allRespond = (): Promise<boolean> => Promise.all(urls.map((url) => sendRequest('GET', url))).then(Boolean);
     // Retried because the Service's routes lag behind pod readiness.
-    return await until(allRespond, ROUTABLE_TIMEOUT_MS, 'the pods respond').then(
+    return await pollUntil(allRespond, ROUTABLE_TIMEOUT_MS, 'the pods respond').then(
       () => true,
       () => false,
     );
@@ -551,8 +551,8 @@ export class ClusterRing implements ChaosRing {
   }
 
   async #waitForRollout(): Promise<void> {
-    const set = { namespace: this.client.namespace, name: fullname(this.release) };
-    await until(
+    const set = { namespace: this.client.namespace, name: getHelmFullName(this.release) };
+    await pollUntil(
       async () => {
         const { metadata, status } = await this.client.apps.readNamespacedStatefulSet(set);
         return (

@@ -21,7 +21,7 @@ const HOUR_MS = 3600_000;
 /** The garbage collector's grace period is longer than any operation. */
 const GC_OPTIONS = { graceMs: 60_000, scanIntervalMs: 5_000, waitingMax: 1_000 };
 
-export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport> {
+export async function runS3Cluster(seed: number, rules: Rules): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 5_000_000 });
   const { clock } = sim;
   const random = sim.random.fork('run');
@@ -122,7 +122,7 @@ export async function runS3Ring(seed: number, rules: Rules): Promise<SeedReport>
     const violation = checkS3History(workload.history());
     if (violation !== null) sim.fail(violation);
     for (const store of stores.values()) store.stop();
-    cluster.stopWatching();
+    cluster.stopChecks();
   });
   return { seed, violation: violations[0] ?? null, counts: { crashes, ...Object.fromEntries(workload.counts) } };
 }

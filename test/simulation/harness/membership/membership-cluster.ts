@@ -8,7 +8,7 @@
  *
  * A node's `generation` identifies its current process, so that callbacks from before a crash are ignored.
  */
-import { assert, assertNever, must } from '../../../../src/common/domain/assert.ts';
+import { assert, assertNever, assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -24,7 +24,7 @@ import { EventQueue } from '../event-queue.ts';
 import { SimRandom, between, chance } from '../sim-random.ts';
 import { MembershipNode, type WriteEffect } from './membership-node.ts';
 
-export interface RingFaults {
+export interface NetworkFaultRates {
   /** Probability that a message is lost. */
   lossRate: number;
   /** Probability that a request is duplicated. */
@@ -33,7 +33,7 @@ export interface RingFaults {
   slowRate: number;
 }
 
-export interface MembershipRingOptions {
+export interface MembershipClusterOptions {
   readonly ring: TokenAllocationOptions;
   readonly latencyMs: readonly [number, number];
   readonly writeMs: readonly [number, number];
@@ -41,29 +41,29 @@ export interface MembershipRingOptions {
   /** Milliseconds before a down member is automatically removed. Defaults to the production value. */
   readonly outAfterMs?: number | null;
   /** Whether a node must claim an external record (a lock shared by all nodes) before it bootstraps a cluster. */
-  readonly hasRecord?: boolean;
+  readonly requiresBootstrapLock?: boolean;
 }
 
 type SendEffect = Extract<MembershipEffect, { kind: 'send' }>;
 
-export class MembershipRing {
+export class MembershipCluster {
   readonly nodes = new Map<string, MembershipNode>();
-  readonly faults: RingFaults = { lossRate: 0, duplicateRate: 0, slowRate: 0 };
+  readonly faults: NetworkFaultRates = { lossRate: 0, duplicateRate: 0, slowRate: 0 };
   /** One-way blocked links, each written as `from>to`. */
   readonly blockedLinks = new Set<string>();
   readonly random: SimRandom;
-  readonly #options: MembershipRingOptions;
+  readonly #options: MembershipClusterOptions;
   readonly #queue = new EventQueue();
   readonly #layouts = new Map<string, string>();
   readonly clusters = new Set<ClusterId>();
   readonly #replies = new Map<number, (reply: PeerReply) => void>();
   #nextRequestId = 1;
   #nowMs = 0;
-  messages = 0;
+  messageCount = 0;
   /** The first node to claim the external cluster record. */
   recordedBootstrapNode: NodeId | null = null;
 
-  constructor(seed: number, options: MembershipRingOptions) {
+  constructor(seed: number, options: MembershipClusterOptions) {
     this.random = new SimRandom(`membership/${seed}`);
     this.#options = options;
   }
@@ -80,7 +80,7 @@ export class MembershipRing {
       this.random.fork(name),
       this.#options.ring,
       { ...MEMBERSHIP_TIMES, outAfterMs: this.#options.outAfterMs ?? MEMBERSHIP_TIMES.outAfterMs },
-      this.#options.hasRecord ?? false,
+      this.#options.requiresBootstrapLock ?? false,
     );
     this.nodes.set(name, node);
     return node;
@@ -92,7 +92,7 @@ export class MembershipRing {
     if (node.machine !== null) return;
     node.start(this.#now());
     if (node.disk.layout !== null) this.#catchUp(node, node.disk.layout);
-    this.#tick(node, node.generation);
+    this.#tick(node, node.crashCount);
     if (command !== null) this.dispatch(name, command);
   }
 
@@ -123,7 +123,7 @@ export class MembershipRing {
       const next = this.#queue.pop();
       if (next === null) return condition();
       if (next.atMs > untilMs) {
-        this.#queue.push(next.atMs, must(next.run, 'the event'));
+        this.#queue.push(next.atMs, assertDefined(next.run, 'the event'));
         this.#nowMs = untilMs;
         return condition();
       }
@@ -132,12 +132,12 @@ export class MembershipRing {
     }
   }
 
-  at(delayMs: number, run: () => void): void {
+  schedule(delayMs: number, run: () => void): void {
     this.#queue.push(this.#nowMs + delayMs, run);
   }
 
   machine(name: string): Membership {
-    return must(this.node(name).machine, `${name}'s process`);
+    return assertDefined(this.node(name).machine, `${name}'s process`);
   }
 
   /**
@@ -190,9 +190,9 @@ export class MembershipRing {
   }
 
   #tick(node: MembershipNode, generation: number): void {
-    if (node.generation !== generation || node.machine === null) return;
+    if (node.crashCount !== generation || node.machine === null) return;
     this.#step(node, { kind: 'tick', position: 0, lateMs: 0 });
-    this.at(MEMBERSHIP_TIMES.tickMs, () => {
+    this.schedule(MEMBERSHIP_TIMES.tickMs, () => {
       this.#tick(node, generation);
     });
   }
@@ -250,19 +250,19 @@ export class MembershipRing {
   }
 
   #deliverLater(node: MembershipNode, event: MembershipEvent): void {
-    const { generation } = node;
-    this.at(between(this.random, ...this.#options.latencyMs), () => {
-      if (node.generation === generation) this.#step(node, event);
+    const { crashCount: generation } = node;
+    this.schedule(between(this.random, ...this.#options.latencyMs), () => {
+      if (node.crashCount === generation) this.#step(node, event);
     });
   }
 
   #write(node: MembershipNode, write: WriteEffect): void {
-    const { generation } = node;
-    node.writes.push(write);
+    const { crashCount: generation } = node;
+    node.pendingWrites.push(write);
     node.writeDoneAtMs = Math.max(node.writeDoneAtMs, this.#nowMs + between(this.random, ...this.#options.writeMs));
     this.#queue.push(node.writeDoneAtMs, () => {
-      if (node.generation !== generation) return;
-      node.writes.shift();
+      if (node.crashCount !== generation) return;
+      node.pendingWrites.shift();
       if (write.kind === 'adopt') {
         assert(write.layout.epoch > (node.disk.layout?.epoch ?? 0), 'I1: the epoch on a disk never regresses');
         this.#checkLayout(write.layout);
@@ -275,27 +275,27 @@ export class MembershipRing {
 
   /** Reports, after a random delay, that the node has finished streaming its new token ranges. */
   #catchUp(node: MembershipNode, layout: Layout): void {
-    const { generation } = node;
+    const { crashCount: generation } = node;
     const rangeEnds = layout.ranges
       .filter((range) => isMovingRange(range) && range.new.includes(node.disk.nodeId))
       .map((range) => range.end);
     if (rangeEnds.length === 0) return;
-    this.at(between(this.random, ...this.#options.catchUpMs), () => {
-      if (node.generation !== generation || node.disk.layout !== layout) return;
+    this.schedule(between(this.random, ...this.#options.catchUpMs), () => {
+      if (node.crashCount !== generation || node.disk.layout !== layout) return;
       node.disk.caughtUpRanges = new Set(rangeEnds);
       this.#step(node, { kind: 'caught', epoch: layout.epoch, rangeEnds });
     });
   }
 
   #send(sender: MembershipNode, { tag: effectId, target, request, timeoutMs }: SendEffect): void {
-    const { generation } = sender;
+    const { crashCount: generation } = sender;
     let isComplete = false;
     const complete = (event: MembershipEvent): void => {
-      if (isComplete || sender.generation !== generation) return;
+      if (isComplete || sender.crashCount !== generation) return;
       isComplete = true;
       this.#step(sender, event);
     };
-    this.at(timeoutMs, () => {
+    this.schedule(timeoutMs, () => {
       complete({ kind: 'no-reply', tag: effectId, failure: 'no-reply', detail: 'timed out' });
     });
     const receiver = this.nodes.get(target.advertise);
@@ -336,7 +336,7 @@ export class MembershipRing {
             epoch: receiver.disk.layout?.epoch ?? 0,
           };
           this.#transmit(receiver.name, sender.name, () => {
-            if (sender.generation === generation) this.#step(sender, peerSeenEvent);
+            if (sender.crashCount === generation) this.#step(sender, peerSeenEvent);
             complete({ kind: 'reply', tag: effectId, from: peerSeenEvent.peer.nodeId, reply });
           });
         });
@@ -346,11 +346,11 @@ export class MembershipRing {
   }
 
   #transmit(from: string, to: string, onArrival: () => void): void {
-    this.messages += 1;
+    this.messageCount += 1;
     if (from !== to && (this.blockedLinks.has(`${from}>${to}`) || chance(this.random, this.faults.lossRate))) return;
     const delayMs = chance(this.random, this.faults.slowRate)
       ? between(this.random, 0, 1000)
       : between(this.random, ...this.#options.latencyMs);
-    this.at(from === to ? 0 : delayMs, onArrival);
+    this.schedule(from === to ? 0 : delayMs, onArrival);
   }
 }

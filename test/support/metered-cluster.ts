@@ -1,15 +1,15 @@
 /** A simulated three-node cluster that records the metrics of each node. */
 import { expect } from '@jest/globals';
-import { must } from '../../src/common/domain/assert.ts';
+import { assertDefined } from '../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import type { Labels } from '../../src/common/ports/meter.ts';
 import type { SimNode } from '../simulation/harness/sim-node.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { Scenario } from './scenario.ts';
 
-export const METERED_NAMES = ['a:1', 'b:1', 'c:1'];
+export const METERED_NODE_NAMES = ['a:1', 'b:1', 'c:1'];
 
-export class MeteredRing {
+export class MeteredCluster {
   readonly scenario = new Scenario(ALL_RULES);
   readonly #meters = new Map<string, RecordingMeter>();
 
@@ -21,18 +21,18 @@ export class MeteredRing {
     };
   }
 
-  value(node: SimNode, name: string, labels: Labels = {}): number {
-    return must(this.#meters.get(node.name), `the meter of ${node.name}`).value(name, labels);
+  readMetric(node: SimNode, name: string, labels: Labels = {}): number {
+    return assertDefined(this.#meters.get(node.name), `the meter of ${node.name}`).value(name, labels);
   }
 
   nodeId(node: SimNode): string {
-    return this.scenario.program(node).service.view().nodeId;
+    return this.scenario.getProgram(node).service.view().nodeId;
   }
 
   async run(steps: (nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>): Promise<void> {
     const violations = await this.scenario.run(async () => {
-      const [a, b, c] = await this.scenario.bootstrap(METERED_NAMES);
-      await steps([must(a, 'a'), must(b, 'b'), must(c, 'c')]);
+      const [a, b, c] = await this.scenario.bootstrap(METERED_NODE_NAMES);
+      await steps([assertDefined(a, 'a'), assertDefined(b, 'b'), assertDefined(c, 'c')]);
     });
     expect(violations).toEqual([]);
   }

@@ -21,7 +21,7 @@ export interface BackgroundRateOptions {
   readonly clientLatency: LatencyMonitorOptions;
 }
 
-export class BackgroundRate {
+export class BackgroundThrottle {
   readonly #receiving: RateLimit;
   readonly #sending: RateLimit;
   /** Tracked separately, because a combined median would jump when the read/write mix changes. */
@@ -58,7 +58,7 @@ export class BackgroundRate {
    * @returns This node's own slowdown.
    */
   adjust(neighborSlowdown: number): number {
-    const slowdowns = [this.#latencyMonitors.read.slowdown(), this.#latencyMonitors.write.slowdown()];
+    const slowdowns = [this.#latencyMonitors.read.measureSlowdown(), this.#latencyMonitors.write.measureSlowdown()];
     const slowdown = Math.max(...slowdowns.map((value) => value ?? 0));
     // Leave the rates unchanged while there are too few latency samples.
     const isSlowdownKnown = slowdown > 0 || !slowdowns.includes(null);

@@ -14,7 +14,7 @@ import { assertNever } from '../../common/domain/assert.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { IsAwaited } from '../../common/domain/object-operation.ts';
+import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord, OpResult } from '../../common/domain/stored-object.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
@@ -23,14 +23,19 @@ import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/rin
 import type { AcceptRequest, PrepareRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { WriteIntent } from '../register/proposal.ts';
-import { WriteOperation, type FirstSent, type WriteResult, type WriteStep } from '../register/write-operation.ts';
+import {
+  WriteOperation,
+  type FirstAttemptTime,
+  type WriteResult,
+  type WriteStep,
+} from '../register/write-operation.ts';
 import { DownloadProgress } from '../bodies/download-progress.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
   rankReplicas,
-  nextBackoffMs,
+  takeBackoffDelayMs,
   shortenDeadlineIfUnreachable,
-  isTooFull,
+  isQuorumOutOfSpace,
   getRemainingMs,
   type OperationContext,
 } from './operation-context.ts';
@@ -45,12 +50,12 @@ export interface FinalRound {
 }
 
 export interface WriteRequester {
-  readonly isAwaited: IsAwaited;
+  readonly isClientWaiting: IsClientWaiting;
   /** The earliest time at which the client may have sent the write to another node. Null without an idempotency key. */
-  readonly firstSent: FirstSent | null;
+  readonly firstSent: FirstAttemptTime | null;
 }
 
-export type WriteRunResult =
+export type QuorumWriteResult =
   | { readonly kind: 'settled'; readonly result: WriteResult; readonly round: FinalRound }
   /**
    * The write timed out, the node has not joined a cluster, the body was lost, or the client disconnected before the
@@ -79,16 +84,16 @@ interface Round {
    */
   layoutSentTo: NodeId[] | null;
   /** Replicas to which the request could not be sent. */
-  unsent: NodeId[] | null;
+  unreachableReplicas: NodeId[] | null;
   /** Replicas whose ACCEPT failed. Hints are stored for them once the value is chosen. */
   missed: NodeId[] | null;
   isChosen: boolean;
   acceptsInFlight: number;
   ackCount: number;
-  fullReplicas: { readonly id: NodeId; readonly rejection: WriteRejection }[] | null;
+  outOfSpaceReplicas: { readonly id: NodeId; readonly rejection: WriteRejection }[] | null;
 }
 
-export class WriteRun {
+export class QuorumWrite {
   readonly #context: OperationContext;
   readonly #name: string;
   readonly #body: WriteBody;
@@ -96,7 +101,7 @@ export class WriteRun {
   #deadline: MonotonicMs;
   readonly #operation: WriteOperation;
   readonly #requester: WriteRequester;
-  readonly #onComplete: (outcome: WriteRunResult) => void;
+  readonly #onComplete: (outcome: QuorumWriteResult) => void;
   #round: Round | null = null;
   /** Null until a replica reports the body missing. */
   #downloadProgress: DownloadProgress | null = null;
@@ -112,7 +117,7 @@ export class WriteRun {
     body: WriteBody,
     deadline: MonotonicMs,
     requester: WriteRequester,
-    done: (outcome: WriteRunResult) => void,
+    done: (outcome: QuorumWriteResult) => void,
   ) {
     this.#context = context;
     this.#name = name;
@@ -152,8 +157,8 @@ export class WriteRun {
       position,
       ballot,
       layoutSentTo: null,
-      unsent: null,
-      fullReplicas: null,
+      unreachableReplicas: null,
+      outOfSpaceReplicas: null,
       missed: null,
       isChosen: false,
       acceptsInFlight: 0,
@@ -191,9 +196,9 @@ export class WriteRun {
           () => undefined,
         );
       else {
-        if (outcome.kind === 'not-sent') round.unsent = [...(round.unsent ?? []), id];
+        if (outcome.kind === 'not-sent') round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
         const rejection = parseOutOfSpace(reply);
-        if (rejection !== null) round.fullReplicas = [...(round.fullReplicas ?? []), { id, rejection }];
+        if (rejection !== null) round.outOfSpaceReplicas = [...(round.outOfSpaceReplicas ?? []), { id, rejection }];
         onFailure();
       }
     });
@@ -269,14 +274,14 @@ export class WriteRun {
       case 'retry': {
         this.#round = null;
         // Retrying cannot help if too many replicas are out of space.
-        const [fullReplica] = round.fullReplicas ?? [];
+        const [fullReplica] = round.outOfSpaceReplicas ?? [];
         if (
           fullReplica !== undefined &&
           !this.#operation.hasProposed &&
-          isTooFull(
+          isQuorumOutOfSpace(
             round.view,
             round.sets,
-            (round.fullReplicas ?? []).map(({ id }) => id),
+            (round.outOfSpaceReplicas ?? []).map(({ id }) => id),
           )
         ) {
           this.#finish({
@@ -288,17 +293,17 @@ export class WriteRun {
           });
           return;
         }
-        if (round.unsent !== null && !this.#operation.hasProposed) {
+        if (round.unreachableReplicas !== null && !this.#operation.hasProposed) {
           this.#deadline = shortenDeadlineIfUnreachable(
             this.#context,
-            round.unsent,
+            round.unreachableReplicas,
             round.sets,
             this.#startedAt,
             this.#deadline,
           );
         }
         const delayMs = Math.min(
-          nextBackoffMs(this.#context, this.#attempt, this.#operation.intent.kind),
+          takeBackoffDelayMs(this.#context, this.#attempt, this.#operation.intent.kind),
           getRemainingMs(this.#context, this.#deadline),
         );
         this.#context.timers.after(delayMs, () => {
@@ -342,9 +347,9 @@ export class WriteRun {
           pendingReplyCount--;
           if (outcome.kind === 'reply' && outcome.reply.kind === 'history-reply') {
             histories.push(outcome.reply.ops);
-            responders.add(id);
+            responders.recordVote(id);
           }
-          if (round === this.#round && (responders.isMet || pendingReplyCount === 0))
+          if (round === this.#round && (responders.isReached || pendingReplyCount === 0))
             this.#executeStep(round, this.#operation.onHistories(histories));
         });
     }
@@ -415,12 +420,12 @@ export class WriteRun {
    * another node, and this write must not overwrite it.
    */
   #abortIfAbandoned(isFirstProposal: boolean): boolean {
-    if (!isFirstProposal || this.#requester.isAwaited()) return false;
+    if (!isFirstProposal || this.#requester.isClientWaiting()) return false;
     this.#finish({ kind: 'aborted', isProposed: false, reason: 'abandoned' });
     return true;
   }
 
-  #finish(outcome: WriteRunResult): void {
+  #finish(outcome: QuorumWriteResult): void {
     this.#isDone = true;
     this.#round = null;
     this.#onComplete(outcome);

@@ -7,7 +7,7 @@
  * node (protocol rule L10). Discarding less would let stale data count toward a quorum, and discarding more would lose
  * acknowledged data.
  */
-import { must } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';
 import { isInTokenRange, type Position } from '../../../../src/common/domain/ring-position.ts';
@@ -19,13 +19,13 @@ import { formatLayoutLabel, serializeLayout } from './layout-format.ts';
 import { replicaId } from './register-scope.ts';
 import type { StateSpace } from './search.ts';
 
-export interface SinceScope {
+export interface LayoutSkipScope {
   readonly name: string;
   /**
    * How `since` is computed. `moving` (the epoch in which the rebalance began) is correct; the others are injected
    * bugs.
    */
-  readonly since: 'moving' | 'per-range' | 'stable' | 'ignored';
+  readonly startEpochVariant: 'moving' | 'per-range' | 'stable' | 'ignored';
   readonly nodes: number;
   readonly members: number;
   /** Replication factor. */
@@ -39,8 +39,8 @@ interface LayoutSkipState {
   readonly adopted: readonly number[];
 }
 
-export class SinceSpace implements StateSpace {
-  readonly #scope: SinceScope;
+export class LayoutSkipSpace implements StateSpace {
+  readonly #scope: LayoutSkipScope;
   readonly #nodes: readonly NodeId[];
   readonly #layouts = new Interner<Layout>(serializeLayout);
   readonly #historyIds = new Interner<readonly number[]>((ids) => ids.join(' '));
@@ -48,17 +48,17 @@ export class SinceSpace implements StateSpace {
   readonly #violationCache = new Memo<string | null>();
   readonly initial: string;
 
-  constructor(scope: SinceScope) {
+  constructor(scope: LayoutSkipScope) {
     this.#scope = scope;
     this.#nodes = Array.from({ length: scope.nodes }, (_, i) => replicaId(i));
-    const initialLayoutId = this.#layouts.id(createScopeLayout(scope.members, scope.replicas));
+    const initialLayoutId = this.#layouts.intern(createScopeLayout(scope.members, scope.replicas));
     this.initial = pack({
       history: [initialLayoutId],
       adopted: this.#nodes.map((_, i) => (i < scope.members ? 0 : -1)),
     });
   }
 
-  successors(packed: string, visit: (next: string, action: () => string) => void): void {
+  forEachSuccessor(packed: string, visit: (next: string, action: () => string) => void): void {
     const { history, adopted: adoptedIndexes } = this.#unpack(packed);
     for (let node = 0; node < adoptedIndexes.length; node++) {
       for (let layoutIndex = (adoptedIndexes[node] as number) + 1; layoutIndex < history.length; layoutIndex++) {
@@ -73,7 +73,7 @@ export class SinceSpace implements StateSpace {
       visit(
         pack({ history: [...history, next], adopted: adoptedIndexes }),
         () =>
-          `${formatLayoutLabel(this.#layouts.value(next))} is decided: ${formatStartEpochs(this.#layouts.value(next))}`,
+          `${formatLayoutLabel(this.#layouts.lookup(next))} is decided: ${formatStartEpochs(this.#layouts.lookup(next))}`,
       );
   }
 
@@ -82,7 +82,7 @@ export class SinceSpace implements StateSpace {
     const key = `${history.at(-1)} ${adoptedIndexes.join(' ')}`;
     const cached = this.#nextLayoutCache.get(key);
     if (cached !== undefined) return cached;
-    const current = this.#layouts.value(must(history.at(-1), 'a layout'));
+    const current = this.#layouts.lookup(assertDefined(history.at(-1), 'a layout'));
     const layoutIds = new Set<number>();
     for (let reportedMask = 0; reportedMask < 1 << adoptedIndexes.length; reportedMask++) {
       const reportedEpochs = new Map(
@@ -93,7 +93,8 @@ export class SinceSpace implements StateSpace {
       );
       for (const change of this.#listChanges()) {
         const next = planScopeLayout({ nodes: this.#nodes }, current, change, reportedEpochs);
-        if (next !== null) layoutIds.add(this.#layouts.id(this.#applyStartEpochVariant(current, next, reportedEpochs)));
+        if (next !== null)
+          layoutIds.add(this.#layouts.intern(this.#applyStartEpochVariant(current, next, reportedEpochs)));
       }
     }
     const next = [...layoutIds];
@@ -111,7 +112,7 @@ export class SinceSpace implements StateSpace {
   }
 
   #applyStartEpochVariant(current: Layout, next: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
-    switch (this.#scope.since) {
+    switch (this.#scope.startEpochVariant) {
       case 'moving':
         return next;
       case 'per-range':
@@ -119,12 +120,15 @@ export class SinceSpace implements StateSpace {
       case 'stable':
         return injectLateStartEpoch(current, next, reportedEpochs);
       case 'ignored':
-        return { ...next, ranges: next.ranges.map((range) => ({ ...range, since: new Map<NodeId, Epoch>() })) };
+        return {
+          ...next,
+          ranges: next.ranges.map((range) => ({ ...range, replicaStartEpochs: new Map<NodeId, Epoch>() })),
+        };
     }
   }
 
   /** Checks every adoption possible in this state. */
-  violation(packed: string): string | null {
+  findViolation(packed: string): string | null {
     const { history, adopted: adoptedIndexes } = this.#unpack(packed);
     for (let node = 0; node < adoptedIndexes.length; node++) {
       const from = adoptedIndexes[node] as number;
@@ -138,11 +142,11 @@ export class SinceSpace implements StateSpace {
 
   /** Checks an adoption that skips from the first of these layouts to the last. */
   #checkAdoption(ids: readonly number[], node: number): string | null {
-    return this.#violationCache.get(this.#historyIds.id(ids), node, () => {
-      const layouts = ids.map((id) => this.#layouts.value(id));
-      const self = must(this.#nodes[node], 'a node');
-      const [current, next] = [must(layouts[0], 'a layout'), must(layouts.at(-1), 'a layout')];
-      const { discards } = planAdoption(current, next, self);
+    return this.#violationCache.get(this.#historyIds.intern(ids), node, () => {
+      const layouts = ids.map((id) => this.#layouts.lookup(id));
+      const self = assertDefined(this.#nodes[node], 'a node');
+      const [current, next] = [assertDefined(layouts[0], 'a layout'), assertDefined(layouts.at(-1), 'a layout')];
+      const { rangesToDiscard: discards } = planAdoption(current, next, self);
       for (const position of new Set(layouts.flatMap(({ ranges }) => ranges.map((range) => range.end)))) {
         if (!isReplica(next, position, self)) continue;
         const hadLostRange = layouts.some((layout) => !isReplica(layout, position, self));
@@ -158,7 +162,7 @@ export class SinceSpace implements StateSpace {
     });
   }
 
-  canonical(packed: string): string {
+  canonicalize(packed: string): string {
     return packed;
   }
 
@@ -185,7 +189,7 @@ function formatStartEpochs(layout: Layout): string {
   return layout.ranges
     .map(
       (range) =>
-        `(${range.end}: ${[...range.since].map(([id, epoch]) => `${id.charAt(0).toUpperCase()}${epoch}`).join(' ')})`,
+        `(${range.end}: ${[...range.replicaStartEpochs].map(([id, epoch]) => `${id.charAt(0).toUpperCase()}${epoch}`).join(' ')})`,
     )
     .join(' ');
 }
@@ -200,11 +204,11 @@ function injectLateStartEpoch(current: Layout, next: Layout, reportedEpochs: Rea
     const since = new Map<NodeId, Epoch>();
     for (const nodeId of isRebalancing ? before.old : after.old) {
       const startEpoch = before.old.includes(nodeId)
-        ? (current.ranges.find((range) => range.end === before.end)?.since.get(nodeId) ?? 0)
+        ? (current.ranges.find((range) => range.end === before.end)?.replicaStartEpochs.get(nodeId) ?? 0)
         : next.epoch;
       if (startEpoch > (reportedEpochs.get(nodeId) ?? 0)) since.set(nodeId, startEpoch);
     }
-    return { end, old: after.old, new: after.new, since };
+    return { end, old: after.old, new: after.new, replicaStartEpochs: since };
   });
   return { ...next, ranges };
 }
@@ -213,10 +217,10 @@ function injectLateStartEpoch(current: Layout, next: Layout, reportedEpochs: Rea
 function injectSharedStartEpoch(next: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
   const ranges = next.ranges.map((range): LayoutRange => {
     const members = [...new Set([...range.old, ...range.new])];
-    const minSince = Math.min(...members.map((nodeId) => range.since.get(nodeId) ?? 0));
+    const minSince = Math.min(...members.map((nodeId) => range.replicaStartEpochs.get(nodeId) ?? 0));
     const since = new Map<NodeId, Epoch>();
     for (const nodeId of members) if (minSince > (reportedEpochs.get(nodeId) ?? 0)) since.set(nodeId, minSince);
-    return { ...range, since };
+    return { ...range, replicaStartEpochs: since };
   });
   return { ...next, ranges };
 }

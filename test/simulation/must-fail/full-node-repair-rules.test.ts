@@ -3,7 +3,7 @@
  * R12). With the rule disabled, the replicas must fail to converge.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { equalBallots, HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
@@ -17,12 +17,12 @@ async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
   const scenario = new Scenario(rules);
   return scenario.run(async () => {
     const [a, , c] = await scenario.bootstrap(['node:1', 'node:2', 'node:3']);
-    const [first, third] = [must(a, 'a'), must(c, 'c')];
+    const [first, third] = [assertDefined(a, 'a'), assertDefined(c, 'c')];
     await scenario.put(first, 'file', 'before');
     await scenario.sleep(100);
     const key = objectKey('file', KEY_BITS);
-    const { store } = scenario.program(third);
-    const initialSummary = must(store.head(key), 'the record');
+    const { store } = scenario.getProgram(third);
+    const initialSummary = assertDefined(store.getSummary(key), 'the record');
     await store.promise(
       key,
       'file',
@@ -31,8 +31,10 @@ async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
     );
     expect(await scenario.put(first, 'file', 'after')).toBe('stored');
     await scenario.sleep(20_000);
-    const ballots = [first, third].map((node) => must(scenario.program(node).store.head(key), 'the record').accepted);
-    if (!equalBallots(must(ballots[0], 'a ballot'), must(ballots[1], 'a ballot')))
+    const ballots = [first, third].map(
+      (node) => assertDefined(scenario.getProgram(node).store.getSummary(key), 'the record').accepted,
+    );
+    if (!equalBallots(assertDefined(ballots[0], 'a ballot'), assertDefined(ballots[1], 'a ballot')))
       scenario.sim.fail('a replica still lacks the record');
   });
 }

@@ -3,22 +3,22 @@
  * objects.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ChaosRing } from './chaos-ring.ts';
+import type { ChaosCluster } from './chaos-cluster.ts';
 
 const POLL_INTERVAL_MS = 1_000;
 
-export class RingMonitor {
+export class ClusterMonitor {
   readonly clusterIds = new Map<string, string>();
   samples = 0;
   maxUnderReplicated = 0;
   /** Samples in which some node reported a token range without quorum. */
   unavailableSamples = 0;
   minReady: number;
-  readonly #cluster: ChaosRing;
+  readonly #cluster: ChaosCluster;
   readonly #loop: Promise<void>;
   #isRunning = true;
 
-  constructor(cluster: ChaosRing) {
+  constructor(cluster: ChaosCluster) {
     this.#cluster = cluster;
     this.minReady = cluster.replicas;
     this.#loop = this.#run();
@@ -30,7 +30,7 @@ export class RingMonitor {
       : [`split brain: ${[...this.clusterIds].map(([id, nodeName]) => `${id} (${nodeName})`).join(', ')}`];
   }
 
-  async end(): Promise<void> {
+  async stop(): Promise<void> {
     this.#isRunning = false;
     await this.#loop;
   }

@@ -1,6 +1,6 @@
 /**
- * The interface between chaos scenarios and a cluster driver, either local processes (local-ring.ts) or Kubernetes pods
- * (cluster-ring.ts). Nodes are identified by their StatefulSet ordinals.
+ * The interface between chaos scenarios and a cluster driver, either local processes (local-cluster.ts) or Kubernetes pods
+ * (kubernetes-cluster.ts). Nodes are identified by their StatefulSet ordinals.
  *
  * Every action has a driver-specific timeout. Optional actions are declared as capabilities, and a scenario fails if
  * the driver lacks a capability that it needs.
@@ -62,7 +62,7 @@ export interface ChaosNode extends AuditedNode {
   metric(name: string, labels?: string): Promise<number | null>;
 }
 
-export interface ChaosRing {
+export interface ChaosCluster {
   readonly capabilities: ReadonlySet<Capability>;
   /** Explains why a capability is unavailable. */
   explainUnsupported(capability: Capability): string;
@@ -84,14 +84,14 @@ export interface ChaosRing {
   /** Sets the desired node count without waiting. */
   scale(replicas: number): Promise<void>;
   /** Kills the nodes and wipes their volumes. They restart after at least `downMs`. */
-  loseVolumes(ordinals: readonly number[], downMs?: number): Promise<void>;
+  wipeVolumes(ordinals: readonly number[], downMs?: number): Promise<void>;
   pause(ordinal: number): Promise<void>;
   resume(ordinal: number): Promise<void>;
   /** Applies a fault to the traffic from `from` to `to`. */
   setLinkFault(from: readonly number[], to: readonly number[], fault: LinkFault): Promise<void>;
   swapAddresses(a: number, b: number): Promise<void>;
   /** Kills the node and starts a node of another cluster at its address. */
-  impersonate(ordinal: number): Promise<void>;
+  replaceWithForeignNode(ordinal: number): Promise<void>;
   fillDisk(ordinal: number): Promise<void>;
   freeDisk(ordinal: number): Promise<void>;
   /** Kills the node and corrupts its files before it restarts. Returns the number of files affected. */

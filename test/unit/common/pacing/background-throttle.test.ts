@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
-import { BackgroundRate } from '../../../../src/common/pacing/background-rate.ts';
+import { BackgroundThrottle } from '../../../../src/common/pacing/background-throttle.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
-import { ManualClock } from '../../../support/replica-ring.ts';
+import { ManualClock } from '../../../support/replica-cluster.ts';
 
 const MIB = 2 ** 20;
 const INITIAL_RATE = 64 * MIB;
@@ -12,7 +12,7 @@ const INITIAL_RATE = 64 * MIB;
  */
 function simulateRate(seconds: readonly (readonly [clientMs: number, neighborSlowdown: number])[]): number {
   const clock = new ManualClock();
-  const rate = new BackgroundRate(new Sleeper(clock), {
+  const rate = new BackgroundThrottle(new Sleeper(clock), {
     pacing: { rateMin: 3 * MIB, rateStart: INITIAL_RATE, rateMax: 2 ** 40, burstBytes: MIB, waitMsMax: 1000 },
     clientLatency: { samplesMax: 100, samplesMin: 1, noiseFloorMs: 5 },
   });

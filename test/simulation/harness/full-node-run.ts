@@ -46,7 +46,7 @@ import { Simulation } from './simulation.ts';
 import type { WorkloadOptions } from './workload.ts';
 import { Workload } from './workload.ts';
 
-export interface WholeNodeRunOptions {
+export interface FullNodeRunOptions {
   readonly simulation: SimulationOptions;
   readonly disk: SimDiskOptions;
   readonly faults: FaultPlanOptions;
@@ -63,10 +63,10 @@ export interface WholeNodeRunOptions {
   /** Null if all nodes run the same version. */
   readonly versions: MixedVersions | null;
   /** Virtual milliseconds allowed for tombstone GC after quiescence. Null if tombstones outlive the run. */
-  readonly tombstonesMsMax: number | null;
+  readonly tombstoneGcTimeoutMs: number | null;
 }
 
-export interface WholeNodeRunResult extends SimulationResult {
+export interface FullNodeRunResult extends SimulationResult {
   /** Counters for faults, operation outcomes and other events. */
   readonly counts: ReadonlyMap<string, number>;
 }
@@ -85,9 +85,9 @@ const REPAIR_WAIT_MS = 5_000;
 /** Key prefixes. The last two sort differently in UTF-8 and UTF-16. */
 const KEY_PREFIXES: readonly string[] = ['', 'a/', '', '\u{ff5e}/b/', '\u{10400}/'];
 
-export class WholeNodeRun {
+export class FullNodeRun {
   readonly plan: FaultPlan;
-  readonly #options: WholeNodeRunOptions;
+  readonly #options: FullNodeRunOptions;
   readonly #sim: Simulation;
   readonly #random: Random;
   readonly #cluster: SimCluster;
@@ -103,7 +103,7 @@ export class WholeNodeRun {
   #livenessRuns = 0;
   #disasters = 0;
 
-  constructor(startProgram: StartProgram, options: WholeNodeRunOptions) {
+  constructor(startProgram: StartProgram, options: FullNodeRunOptions) {
     this.#options = options;
     const sim = new Simulation(options.simulation);
     this.#sim = sim;
@@ -126,7 +126,7 @@ export class WholeNodeRun {
         this.#join();
       },
     });
-    const nameCount = options.namesMin + this.#random.below(options.namesMax - options.namesMin + 1);
+    const nameCount = options.namesMin + this.#random.intBelow(options.namesMax - options.namesMin + 1);
     this.#objectKeys = Array.from(
       { length: nameCount },
       (_, i) => `${KEY_PREFIXES[i % KEY_PREFIXES.length] ?? ''}file ${i}`,
@@ -156,10 +156,10 @@ export class WholeNodeRun {
   /** Records every message and log line in a message sequence chart. */
   attachChart(chart: MessageChart): void {
     this.#network.watchFrames((from, to, frame) => {
-      chart.frame(this.#sim.clock.nowMs(), from, to, frame);
+      chart.addFrame(this.#sim.clock.nowMs(), from, to, frame);
     });
     this.#sim.transcript.watch((atMs, source, text) => {
-      chart.line(atMs, source, text);
+      chart.addLine(atMs, source, text);
     });
   }
 
@@ -168,7 +168,7 @@ export class WholeNodeRun {
     this.#sim.abort(text);
   }
 
-  async run(): Promise<WholeNodeRunResult> {
+  async run(): Promise<FullNodeRunResult> {
     const result = await this.#sim.run(() => this.#main());
     const { counts: faults } = this.#faults;
     const counts = new Map<string, number>([
@@ -202,7 +202,7 @@ export class WholeNodeRun {
     this.#checkHistory();
     if (plan.disaster !== null && !this.#sim.hasFailed()) await this.#runDisaster(plan.disaster);
     if (this.#sim.hasFailed()) return;
-    this.#cluster.stopWatching();
+    this.#cluster.stopChecks();
     await Promise.all(this.#cluster.nodes().map((node) => node.stop()));
   }
 
@@ -245,7 +245,7 @@ export class WholeNodeRun {
     core.injectOutsideFaults(null);
     this.#livenessCore = core;
     this.#livenessRuns++;
-    const mayGrow = core.canGrow();
+    const mayGrow = core.mustAcceptJoin();
     const joiningNode = this.#join();
     core.add(joiningNode);
     const hasGrown = await this.#sim.waitUntil(
@@ -253,7 +253,7 @@ export class WholeNodeRun {
       quiesceMsMax,
       50,
     );
-    if (mayGrow && !hasGrown && core.canGrow())
+    if (mayGrow && !hasGrown && core.mustAcceptJoin())
       this.#sim.fail(
         `the core made no progress within ${quiesceMsMax} ms: ${core.describeInstability(joiningNode) ?? ''}`,
       );
@@ -322,7 +322,7 @@ export class WholeNodeRun {
 
   /** Checks that all tombstones are purged. Skipped after clock faults, which can create future-dated tombstones. */
   async #checkTombstoneGc(): Promise<void> {
-    const { tombstonesMsMax } = this.#options;
+    const { tombstoneGcTimeoutMs: tombstonesMsMax } = this.#options;
     if (tombstonesMsMax === null || this.#hadClockFault()) return;
     const findTombstones = (): readonly string[] =>
       this.#cluster.nodes().flatMap((node) => {
@@ -336,7 +336,7 @@ export class WholeNodeRun {
   async #findBodyViolations(node: SimNode, program: NodeProgram): Promise<readonly string[]> {
     for (let attempt = 1; ; attempt++) {
       try {
-        return await checkBodies(node.name, program.store, (bodyId) => node.mayHaveLost(bodyId));
+        return await checkBodies(node.name, program.store, (bodyId) => node.mayHaveLostBody(bodyId));
       } catch (error) {
         if (
           !(error instanceof DhtError) ||
@@ -383,9 +383,9 @@ export class WholeNodeRun {
         {
           nodeId,
           store: {
-            head: (key) => store.head(key),
+            getSummary: (key) => store.getSummary(key),
             watermark: (key) => store.watermark(key),
-            hasBody: (key, bodyId) => store.hasBody(key, bodyId) || node.mayHaveLost(bodyId),
+            hasBody: (key, bodyId) => store.hasBody(key, bodyId) || node.mayHaveLostBody(bodyId),
           },
         } satisfies CheckedNode,
       ];

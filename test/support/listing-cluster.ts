@@ -18,16 +18,16 @@ import { objectKey } from '../../src/common/domain/hasher.ts';
 import { ReadAheadBudget } from '../../src/kv/bodies/body-reader.ts';
 import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
-import { StoreOperations } from '../../src/storage/store-operations.ts';
+import { StoreOperationMetrics } from '../../src/storage/store-operations.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
 import type { NamedEntry } from '../../src/storage/register-store.ts';
-import { live } from './register-replica.ts';
-import { FakeViews, ManualClock, OPTIONS } from './replica-ring.ts';
+import { createLiveRecord } from './register-replica.ts';
+import { FakeViews, ManualClock, OPTIONS } from './replica-cluster.ts';
 
 /** Builds the result of a linearizable read that finds this version. */
 export const toFoundOutcome = (version: Ballot): GetOutcome => ({
   kind: 'found',
-  record: live(version) as LiveRecord,
+  record: createLiveRecord(version) as LiveRecord,
   body: null,
   open: () => {
     throw new Error('Unexpected body read.');
@@ -88,15 +88,15 @@ export interface ListingNode {
  * Fault injection hook, called before each `list` request to a peer. It may change the nodes' state. It returns `lose`
  * to drop the request, `hang` to time it out, a reply to substitute, or undefined to deliver the request.
  */
-export type ListInterference = (to: NodeId, request: ListMessage) => 'lose' | 'hang' | PeerReply | undefined;
+export type ListFaultHook = (to: NodeId, request: ListMessage) => 'lose' | 'hang' | PeerReply | undefined;
 
 /** Runs the real listing code on several nodes, connected by direct function calls. */
-export class ListingRing {
+export class ListingCluster {
   readonly clock = new ManualClock();
   readonly nodes: readonly ListingNode[];
   readonly listCalls: ListMessage[] = [];
   readonly #keyBits: number;
-  interfere: ListInterference = () => undefined;
+  injectFault: ListFaultHook = () => undefined;
   /** The keys that were read, in order. */
   readonly reads: string[] = [];
   /** Stubs the read of a key. Defaults to absent. */
@@ -114,13 +114,13 @@ export class ListingRing {
         source: new ListSource(
           {
             store: {
-              head: () => null,
+              getSummary: () => null,
               load: () => Promise.resolve(null),
               scanNames: (...args) => names.scanNames(...args),
-              flushed: () => names.flushed(),
+              waitForFlush: () => names.flushed(),
             },
             views,
-            operations: new StoreOperations(SIM_METER, new ManualClock()),
+            operations: new StoreOperationMetrics(SIM_METER, new ManualClock()),
           },
           options,
         ),
@@ -157,8 +157,8 @@ export class ListingRing {
       options: OPTIONS,
       repair: { onMissedWrite: () => undefined, onReadRepair: () => undefined },
     };
-    const deadline = plusMs(clock.monotonicNow(), OPTIONS.operationDeadlineMs);
-    return clock.until(
+    const deadline = plusMs(clock.monotonicNow(), OPTIONS.operationTimeoutMs);
+    return clock.runUntilSettled(
       listNames(
         context,
         (name) => this.#read(name),
@@ -181,7 +181,7 @@ export class ListingRing {
     ): Promise<CallOutcome<RequestKind>> => {
       const to = this.nodes.find((node) => node.id === target.nodeId);
       if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
-      const fault = request.kind === 'list' ? this.interfere(to.id, request as ListMessage) : undefined;
+      const fault = request.kind === 'list' ? this.injectFault(to.id, request as ListMessage) : undefined;
       if (request.kind === 'list') this.listCalls.push(request as ListMessage);
       if (fault === 'lose') return { kind: 'not-sent', detail: 'disconnected' };
       if (fault === 'hang')

@@ -3,18 +3,18 @@
  * that the node enforces the rule and that the checkers detect its absence.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { OpId } from '../../../src/common/domain/ids.ts';
 import type { PutOutcome } from '../../../src/common/domain/object-operation.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { hasher, objectKey } from '../../../src/common/domain/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { KEY_BITS, Scenario, SYNC_MS, TRANSIT_MS } from '../../support/scenario.ts';
+import { KEY_BITS, Scenario, SYNC_MS, NETWORK_LATENCY_MS } from '../../support/scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 /** Time from the start of a put until its ACCEPT is sent: a PREPARE round trip and one fsync. */
-const ACCEPT_SENT_MS = 2 * TRANSIT_MS + SYNC_MS;
+const ACCEPT_SENT_MS = 2 * NETWORK_LATENCY_MS + SYNC_MS;
 
 /** Time for every node to declare a failed peer down. */
 const FAILURE_DETECTION_MS = 12_000;
@@ -26,7 +26,7 @@ async function startThreeNodes(scenario: Scenario): Promise<readonly [SimNode, S
   // Open all peer connections up front so that connection setup does not affect timing.
   for (const node of nodes) await scenario.put(node, 'something else', 'to warm up');
   const [a, b, c] = nodes;
-  return [must(a, 'a'), must(b, 'b'), must(c, 'c')];
+  return [assertDefined(a, 'a'), assertDefined(b, 'b'), assertDefined(c, 'c')];
 }
 
 /** Writes through `a` so that `c` misses the write, then crashes `a` to discard the hint for `c`. */
@@ -43,13 +43,13 @@ async function putSkippingReplica(
   a.crash();
   scenario.network.heal(a.name, c.name);
   a.start();
-  await scenario.until(() => a.program()?.service.view().state === 'serving', 'the coordinator has restarted');
+  await scenario.waitUntil(() => a.program()?.service.view().state === 'serving', 'the coordinator has restarted');
 }
 
 /** Acknowledged writes must survive a power failure on all nodes. */
 const powerFailureAfterAck: Script = async (scenario) => {
   const nodes = await startThreeNodes(scenario);
-  for (const node of nodes) node.slowDisk(100);
+  for (const node of nodes) node.setDiskLatency(100);
   const names = ['one', 'two', 'three', 'four'];
   for (const name of names) {
     await scenario.put(nodes[0], name, `value ${name}`);
@@ -63,14 +63,14 @@ const readFromTwoQuorums: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   await scenario.put(a, 'file', 'first');
   void scenario.put(a, 'file', 'second');
-  await scenario.sleep(ACCEPT_SENT_MS + TRANSIT_MS / 2);
+  await scenario.sleep(ACCEPT_SENT_MS + NETWORK_LATENCY_MS / 2);
   scenario.partition(a, b);
   scenario.partition(a, c);
   await scenario.sleep(50);
   a.crash();
   a.start();
   scenario.heal(a, b);
-  await scenario.until(() => a.program()?.service.view().state === 'serving', 'node a is serving');
+  await scenario.waitUntil(() => a.program()?.service.view().state === 'serving', 'node a is serving');
   scenario.partition(b, c);
   expect(await scenario.get(b, 'file')).toBe('second');
   scenario.partition(a, b);
@@ -82,7 +82,7 @@ const readFromTwoQuorums: Script = async (scenario) => {
 const retryAfterLostReplies: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   const put = scenario.put(a, 'file', 'early');
-  await scenario.sleep(ACCEPT_SENT_MS + TRANSIT_MS + SYNC_MS + TRANSIT_MS / 2);
+  await scenario.sleep(ACCEPT_SENT_MS + NETWORK_LATENCY_MS + SYNC_MS + NETWORK_LATENCY_MS / 2);
   scenario.network.block(b.name, a.name);
   scenario.network.block(c.name, a.name);
   expect(await scenario.get(b, 'file')).toBe('early');
@@ -106,7 +106,7 @@ const lateRetry: Script = async (scenario) => {
     firstSentMs: scenario.sim.clock.wallNow(),
   };
   const send = (coordinator: SimNode): Promise<PutOutcome> =>
-    scenario.program(coordinator).service.objects.put({ ...write, body: Buffer.from('early') });
+    scenario.getProgram(coordinator).service.objects.put({ ...write, body: Buffer.from('early') });
   await scenario.put(a, 'file', 'first');
   await send(a);
   for (let i = 0; i < 10; i++) await scenario.put(b, 'file', `late ${i}`);
@@ -122,20 +122,23 @@ const joiningNodeCrashes: Script = async (scenario) => {
   const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
   // Replicas are listed in preference order. The joining node will come first and displace the last replica.
   const [first, second] = scenario.findReplicas(name, a).map((replica) => scenario.getNode(replica));
-  const upToDateReplica = must(first, 'the first replica');
-  const staleReplica = must(second, 'the second replica');
+  const upToDateReplica = assertDefined(first, 'the first replica');
+  const staleReplica = assertDefined(second, 'the second replica');
   await putSkippingReplica(scenario, name, 'acknowledged', upToDateReplica, staleReplica);
-  const d = scenario.add(joiningNode, NODE_NAMES, 1);
-  await scenario.until(() => d.program()?.layout()?.phase === 'moving', 'the rebalance starts');
+  const d = scenario.addNode(joiningNode, NODE_NAMES, 1);
+  await scenario.waitUntil(() => d.program()?.layout()?.phase === 'moving', 'the rebalance starts');
   // The joining node can still acknowledge the layout, but receives no data.
   for (const node of [a, b, c]) scenario.network.block(node.name, d.name);
-  await scenario.sleep(10 * TRANSIT_MS);
+  await scenario.sleep(10 * NETWORK_LATENCY_MS);
   d.crash();
   scenario.network.healAll();
-  await scenario.until(() => scenario.program(upToDateReplica).layout()?.phase === 'stable', 'the rebalance completes');
+  await scenario.waitUntil(
+    () => scenario.getProgram(upToDateReplica).layout()?.phase === 'stable',
+    'the rebalance completes',
+  );
   scenario.partition(d, upToDateReplica);
   d.start();
-  await scenario.until(() => d.program()?.service.view().state === 'serving', 'the joining node is serving');
+  await scenario.waitUntil(() => d.program()?.service.view().state === 'serving', 'the joining node is serving');
   expect(scenario.findReplicas(name, d)).toEqual([joiningNode, upToDateReplica.name, staleReplica.name]);
   scenario.partition(staleReplica, upToDateReplica);
   await scenario.get(staleReplica, name);
@@ -147,30 +150,30 @@ const rangeLostAndRegained: Script = async (scenario) => {
   const joiningNode = 'node:4';
   const name = findKeyOwnedBy(NODE_NAMES, joiningNode);
   const [first, second, last] = scenario.findReplicas(name, a).map((replica) => scenario.getNode(replica));
-  const offlineNode = must(last, 'the last replica');
-  const firstReplica = must(first, 'the first replica');
+  const offlineNode = assertDefined(last, 'the last replica');
+  const firstReplica = assertDefined(first, 'the first replica');
   await scenario.put(firstReplica, name, 'stale value');
   offlineNode.crash();
-  const d = scenario.add(joiningNode, NODE_NAMES, 1);
+  const d = scenario.addNode(joiningNode, NODE_NAMES, 1);
   const isStable = (members: number) => (): boolean => {
     const layout = firstReplica.program()?.layout();
     return layout?.phase === 'stable' && layout.members.length === members;
   };
-  await scenario.until(() => isStable(4)() && d.program()?.layout()?.phase === 'stable', 'the node has joined');
-  await scenario.program(d).service.leave();
-  await scenario.until(isStable(3), 'the node has left');
+  await scenario.waitUntil(() => isStable(4)() && d.program()?.layout()?.phase === 'stable', 'the node has joined');
+  await scenario.getProgram(d).service.leave();
+  await scenario.waitUntil(isStable(3), 'the node has left');
   expect(scenario.findReplicas(name, firstReplica)).toEqual([
     firstReplica.name,
-    must(second, 'the second replica').name,
+    assertDefined(second, 'the second replica').name,
     offlineNode.name,
   ]);
-  const { epoch } = must(scenario.program(firstReplica).layout(), 'a layout');
+  const { epoch } = assertDefined(scenario.getProgram(firstReplica).layout(), 'a layout');
   offlineNode.start();
-  await scenario.until(
+  await scenario.waitUntil(
     () => offlineNode.program()?.layout()?.epoch === epoch,
     'the restarted node has the latest layout',
   );
-  const summary = scenario.program(offlineNode).store.head(objectKey(name, KEY_BITS));
+  const summary = scenario.getProgram(offlineNode).store.getSummary(objectKey(name, KEY_BITS));
   if (summary !== null && summary.kind !== 'none')
     scenario.sim.fail(`${offlineNode.name} kept a record of epoch ${summary.accepted.epoch}`);
 };
@@ -188,20 +191,20 @@ const recordWithoutItsBody: Script = async (scenario) => {
 const prematureCleanup: Script = async (scenario) => {
   const nodes = await scenario.bootstrap(['node:1', 'node:2', 'node:3', 'node:4']);
   const name = 'file';
-  await scenario.put(must(nodes[0], 'a node'), name, 'on three');
+  await scenario.put(assertDefined(nodes[0], 'a node'), name, 'on three');
   await scenario.waitUntilQuiescent();
-  const replicas = scenario.findReplicas(name, must(nodes[0], 'a node'));
+  const replicas = scenario.findReplicas(name, assertDefined(nodes[0], 'a node'));
   const leavingNode = scenario.getNode(replicas[2]);
-  const newReplica = must(
+  const newReplica = assertDefined(
     nodes.find((node) => !replicas.includes(node.name)),
     'the node that is not a replica',
   );
   const other = scenario.getNode(replicas[0]);
   const isObjectMissing = (): boolean =>
-    scenario.program(newReplica).store.head(objectKey(name, KEY_BITS))?.kind !== 'object';
+    scenario.getProgram(newReplica).store.getSummary(objectKey(name, KEY_BITS))?.kind !== 'object';
   for (const node of nodes) if (node !== newReplica) scenario.partition(newReplica, node);
-  await scenario.program(leavingNode).service.leave();
-  await scenario.until(
+  await scenario.getProgram(leavingNode).service.leave();
+  await scenario.waitUntil(
     () => other.program()?.layout()?.phase === 'stable' && other.program()?.layout()?.members.length === 3,
     'the rebalance completes',
   );
@@ -209,7 +212,7 @@ const prematureCleanup: Script = async (scenario) => {
   if (leavingNode.isGone() && isObjectMissing())
     scenario.sim.fail(`${leavingNode.name} cleaned up its replica before ${newReplica.name} had the object`);
   for (const node of nodes) if (node !== newReplica) scenario.heal(newReplica, node);
-  await scenario.until(
+  await scenario.waitUntil(
     () => leavingNode.isGone() && !isObjectMissing(),
     'the leaving node is gone and the new replica has the object',
   );
@@ -219,14 +222,14 @@ const prematureCleanup: Script = async (scenario) => {
 const oldSnapshotVotes: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   const snapshot = b.disk.takeSnapshot();
-  const { nodeId } = scenario.program(b).service.view();
+  const { nodeId } = scenario.getProgram(b).service.view();
   for (const name of ['one', 'two', 'three']) await scenario.put(b, name, 'since the snapshot');
   // Let pings propagate the node's log position to its peers.
   await scenario.sleep(3000);
   b.restore(snapshot, [a.name, c.name]);
   b.start();
-  await scenario.until(() => b.program()?.service.view().state === 'serving', 'node b is serving');
-  if (scenario.program(b).service.view().nodeId === nodeId)
+  await scenario.waitUntil(() => b.program()?.service.view().state === 'serving', 'node b is serving');
+  if (scenario.getProgram(b).service.view().nodeId === nodeId)
     scenario.sim.fail(`${b.name} kept its node ID after losing promises`);
 };
 
@@ -236,18 +239,18 @@ const oldSnapshotVotes: Script = async (scenario) => {
  */
 const oneReplicaSurvives: Script = async (scenario) => {
   const nodes = await scenario.bootstrap([...NODE_NAMES, 'node:4', 'node:5']);
-  const replicas = scenario.findReplicas('file', must(nodes[0], 'a node'));
+  const replicas = scenario.findReplicas('file', assertDefined(nodes[0], 'a node'));
   const [upToDateReplica, ...lostNodes] = replicas.map((name) => scenario.getNode(name));
   const reader = scenario.getNode(nodes.find(({ name }) => !replicas.includes(name))?.name);
   await scenario.put(reader, 'file', 'content');
-  for (const node of lostNodes) node.lose();
+  for (const node of lostNodes) node.destroyPermanently();
   await scenario.sleep(FAILURE_DETECTION_MS);
-  expect(await scenario.program(reader).service.recover(true)).toMatchObject({ kind: 'recovered' });
-  scenario.partition(must(upToDateReplica, 'the holder'), reader);
+  expect(await scenario.getProgram(reader).service.recover(true)).toMatchObject({ kind: 'recovered' });
+  scenario.partition(assertDefined(upToDateReplica, 'the holder'), reader);
   await scenario.get(reader, 'file').catch((error: unknown) => {
     scenario.sim.note('reader', String(error));
   });
-  scenario.heal(must(upToDateReplica, 'the holder'), reader);
+  scenario.heal(assertDefined(upToDateReplica, 'the holder'), reader);
   await scenario.waitUntilQuiescent();
   await scenario.get(reader, 'file');
 };
@@ -257,7 +260,7 @@ function findKeyOwnedBy(members: readonly string[], joiningNode: string): string
   const hashNodeName = (name: string): number => hasher(name.replace(':', ''), KEY_BITS);
   const keys = members.map(hashNodeName).sort((a, b) => a - b);
   const end = hashNodeName(joiningNode);
-  const start = keys.findLast((key) => key < end) ?? must(keys.at(-1), 'a key');
+  const start = keys.findLast((key) => key < end) ?? assertDefined(keys.at(-1), 'a key');
   for (let i = 0; ; i++) {
     const position = hasher(`file ${i}`, KEY_BITS);
     if (start < end ? position > start && position <= end : position > start || position <= end) return `file ${i}`;

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingView } from '../../../src/node/status/node-service.ts';
 import type { KubeClient } from './kube-client.ts';
-import { http } from '../../support/retrying-load.ts';
+import { sendRequest } from '../../support/retrying-load.ts';
 
 const ADMIN_PORT = 9464;
 
@@ -13,14 +13,14 @@ export function fetchAdminJson<T>(ip: string, route: string): Promise<T> {
 }
 
 export async function fetchJson<T>(url: string): Promise<T> {
-  const { status, body } = await http('GET', url);
+  const { status, body } = await sendRequest('GET', url);
   if (status !== 200) throw new Error(`${url}: ${status} ${body.toString()}`);
   return JSON.parse(body.toString()) as T;
 }
 
 /** Sums the series whose labels contain `labels`. Returns null if the admin port at `url` does not respond. */
 export async function scrapeMetric(url: string, name: string, labels = ''): Promise<number | null> {
-  const response = await http('GET', `${url}/metrics`).catch(() => null);
+  const response = await sendRequest('GET', `${url}/metrics`).catch(() => null);
   if (response?.status !== 200) return null;
   let sum = 0;
   for (const line of response.body.toString().split('\n')) {
@@ -32,14 +32,14 @@ export async function scrapeMetric(url: string, name: string, labels = ''): Prom
 
 export interface WatchResult {
   /** Unavailable token ranges at each scrape, summed over the pods. */
-  readonly unavailable: readonly number[];
+  readonly unavailableRangeCounts: readonly number[];
   /** Each cluster layout observed while no rebalance was running, oldest first. */
-  readonly stable: readonly RingView[];
+  readonly stableLayouts: readonly RingView[];
   /** Bytes streamed since the watch started, including by pods that have since terminated. */
-  readonly movedBytes: number;
+  readonly streamedBytes: number;
 }
 
-export class RingWatch {
+export class ClusterMonitor {
   readonly #client: KubeClient;
   readonly #release: string;
   #isRunning = true;
@@ -55,8 +55,8 @@ export class RingWatch {
     this.#loops = [this.#repeat(1000, () => this.#scrape()), this.#repeat(50, () => this.#pollLayout())];
   }
 
-  static async start(client: KubeClient, release: string): Promise<RingWatch> {
-    const watch = new RingWatch(client, release);
+  static async start(client: KubeClient, release: string): Promise<ClusterMonitor> {
+    const watch = new ClusterMonitor(client, release);
     await watch.#scrape();
     for (const [uid, bytes] of watch.#streamedBytesByPod) watch.#initialStreamedBytesByPod.set(uid, bytes);
     return watch;
@@ -71,7 +71,11 @@ export class RingWatch {
       (sum, [uid, bytes]) => sum + bytes - (this.#initialStreamedBytesByPod.get(uid) ?? 0),
       0,
     );
-    return { unavailable: this.#unavailableRangeCounts, stable: this.#stableLayouts, movedBytes };
+    return {
+      unavailableRangeCounts: this.#unavailableRangeCounts,
+      stableLayouts: this.#stableLayouts,
+      streamedBytes: movedBytes,
+    };
   }
 
   async #repeat(delayMs: number, run: () => Promise<void>): Promise<void> {

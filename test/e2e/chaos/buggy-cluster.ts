@@ -5,7 +5,7 @@
 import { VERSION_PREFIX } from '../../../src/model/documents/reserved-names.ts';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
-import type { ChaosNode, ChaosRing } from './chaos-ring.ts';
+import type { ChaosNode, ChaosCluster } from './chaos-cluster.ts';
 
 export const INJECTED_BUGS = [
   'lost-write',
@@ -27,7 +27,7 @@ const NODE_COUNT = 3;
 const BUG_PERIOD = 3;
 const LEAKED_FILE_COUNT = 1_000;
 
-export class BuggyRing implements ChaosRing {
+export class BuggyCluster implements ChaosCluster {
   readonly capabilities = new Set<never>();
   readonly replicas = NODE_COUNT;
   readonly unexpectedExits: readonly string[];
@@ -46,8 +46,8 @@ export class BuggyRing implements ChaosRing {
     this.nodes = Array.from({ length: NODE_COUNT }, (_, ordinal) => this.#createNode(ordinal));
   }
 
-  static async start(bug: InjectedBug | null): Promise<BuggyRing> {
-    return new BuggyRing(bug, await S3Gateway.start());
+  static async start(bug: InjectedBug | null): Promise<BuggyCluster> {
+    return new BuggyCluster(bug, await S3Gateway.start());
   }
 
   get serviceUrl(): string {
@@ -60,12 +60,12 @@ export class BuggyRing implements ChaosRing {
   rollingRestart = rejectUnsupported;
   evict = rejectUnsupported;
   scale = rejectUnsupported;
-  loseVolumes = rejectUnsupported;
+  wipeVolumes = rejectUnsupported;
   pause = rejectUnsupported;
   resume = rejectUnsupported;
   setLinkFault = rejectUnsupported;
   swapAddresses = rejectUnsupported;
-  impersonate = rejectUnsupported;
+  replaceWithForeignNode = rejectUnsupported;
   fillDisk = rejectUnsupported;
   freeDisk = rejectUnsupported;
   corruptFiles = rejectUnsupported;
@@ -95,7 +95,7 @@ export class BuggyRing implements ChaosRing {
   }
 
   #createNode(ordinal: number): ChaosNode {
-    const cluster: BuggyRing = this;
+    const cluster: BuggyCluster = this;
     return {
       ordinal,
       isReady: true,

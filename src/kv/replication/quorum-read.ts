@@ -26,17 +26,17 @@ import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { objectKey, getNamePosition } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
-import { locateBody, openBytes, openStored, type OpenBody } from './large-body.ts';
+import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener, type BodyOpener } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
   rankReplicas,
-  nextBackoffMs,
+  takeBackoffDelayMs,
   getBodySourceDeps,
   shortenDeadlineIfUnreachable,
   getRemainingMs,
   type OperationContext,
 } from './operation-context.ts';
-import type { WriteRunResult } from './write-run.ts';
+import type { QuorumWriteResult } from './quorum-write.ts';
 
 interface Round {
   readonly view: ClusterView;
@@ -45,29 +45,29 @@ interface Round {
   /** The replica from which the body was requested. */
   readonly bodyReplicaId: NodeId | null;
   bodyReply: ReadReply | null;
-  unqueried: readonly NodeId[];
+  unqueriedReplicas: readonly NodeId[];
   readsInFlight: number;
   /** Ballot-only replies not yet matched to a record. */
   readonly ballotReplies: { readonly id: NodeId; readonly accepted: Ballot }[];
-  outstanding: number;
+  pendingReplyCount: number;
   isBodyPending: boolean;
   layoutSentTo: NodeId[] | null;
   /** The accepted ballot that each replica reported. */
   readonly replies: { readonly id: NodeId; readonly accepted: Ballot }[];
   /** Replicas to which the request could not be sent. */
-  unsent: NodeId[] | null;
+  unreachableReplicas: NodeId[] | null;
   hedgeTimer: Timer | null;
   /** Set when the hedge delay expires, so the read proceeds with the replies that it has. */
   isHedgeDelayExpired: boolean;
 }
 
-export class ReadRun {
+export class QuorumRead {
   readonly #context: OperationContext;
   readonly #name: string;
   readonly #wantBody: boolean;
   readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
-  readonly #writeBack: (done: (outcome: WriteRunResult) => void) => void;
+  readonly #writeBack: (done: (outcome: QuorumWriteResult) => void) => void;
   readonly #onComplete: (outcome: GetOutcome) => void;
   #round: Round | null = null;
   #attempt = 0;
@@ -81,7 +81,7 @@ export class ReadRun {
     name: string,
     wantBody: boolean,
     deadline: MonotonicMs,
-    writeBack: (done: (outcome: WriteRunResult) => void) => void,
+    writeBack: (done: (outcome: QuorumWriteResult) => void) => void,
     done: (outcome: GetOutcome) => void,
   ) {
     this.#context = context;
@@ -115,14 +115,14 @@ export class ReadRun {
       tally: new ReadTally(sets, this.#context.rules),
       bodyReplicaId,
       bodyReply: null,
-      unqueried: order.slice(quorum),
+      unqueriedReplicas: order.slice(quorum),
       readsInFlight: 0,
       ballotReplies: [],
-      outstanding: quorum,
+      pendingReplyCount: quorum,
       isBodyPending: bodyReplicaId !== null,
       layoutSentTo: null,
       replies: [],
-      unsent: null,
+      unreachableReplicas: null,
       hedgeTimer: null,
       isHedgeDelayExpired: false,
     };
@@ -134,7 +134,7 @@ export class ReadRun {
         this.#requestRecord(round, id, this.#wantBody && i === 0);
       else this.#requestBallot(round, id);
     });
-    if (round.unqueried.length > 0) this.#startHedgeTimer(round);
+    if (round.unqueriedReplicas.length > 0) this.#startHedgeTimer(round);
   }
 
   /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
@@ -142,7 +142,7 @@ export class ReadRun {
     const order = rankReplicas(view, sets);
     const isDegraded = (id: NodeId): boolean => view.unreachable.has(id) || view.overload.slow.has(id);
     const reachable = order.filter((id) => id !== view.self && !isDegraded(id));
-    const first = reachable.length > 1 ? this.#context.random.below(reachable.length) : 0;
+    const first = reachable.length > 1 ? this.#context.random.intBelow(reachable.length) : 0;
     return [
       ...(order.includes(view.self) && !isDegraded(view.self) ? [view.self] : []),
       ...reachable.slice(first),
@@ -152,9 +152,9 @@ export class ReadRun {
   }
 
   #queryRemaining(round: Round): void {
-    const { unqueried } = round;
-    round.unqueried = [];
-    round.outstanding += unqueried.length;
+    const { unqueriedReplicas: unqueried } = round;
+    round.unqueriedReplicas = [];
+    round.pendingReplyCount += unqueried.length;
     for (const id of unqueried) this.#requestRecord(round, id, false);
   }
 
@@ -204,7 +204,7 @@ export class ReadRun {
         });
         return;
       }
-      if (outcome.kind === 'not-sent') round.unsent = [...(round.unsent ?? []), id];
+      if (outcome.kind === 'not-sent') round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
       if (id === round.bodyReplicaId) {
         round.isBodyPending = false;
         round.bodyReply = reply?.kind === 'read-reply' ? reply : null;
@@ -214,7 +214,7 @@ export class ReadRun {
   }
 
   #recordReply(round: Round, id: NodeId, accepted: AcceptedValue | null | 'failed'): void {
-    round.outstanding--;
+    round.pendingReplyCount--;
     if (accepted === 'failed') round.tally.fail(id);
     else {
       round.replies.push({ id, accepted: accepted?.ballot ?? ZERO_BALLOT });
@@ -227,7 +227,11 @@ export class ReadRun {
   #evaluate(round: Round): void {
     const { tally } = round;
     const { decision } = tally;
-    if (decision !== 'agreed' && round.unqueried.length > 0 && (round.outstanding === 0 || decision === 'split')) {
+    if (
+      decision !== 'agreed' &&
+      round.unqueriedReplicas.length > 0 &&
+      (round.pendingReplyCount === 0 || decision === 'split')
+    ) {
       this.#queryRemaining(round);
       return;
     }
@@ -235,10 +239,10 @@ export class ReadRun {
       case 'wait':
         return;
       case 'impossible':
-        if (round.unsent !== null)
+        if (round.unreachableReplicas !== null)
           this.#deadline = shortenDeadlineIfUnreachable(
             this.#context,
-            round.unsent,
+            round.unreachableReplicas,
             round.sets,
             this.#startedAt,
             this.#deadline,
@@ -246,7 +250,7 @@ export class ReadRun {
         this.#retry(round);
         return;
       case 'split':
-        if (round.outstanding > 0 && !round.isHedgeDelayExpired) this.#startHedgeTimer(round);
+        if (round.pendingReplyCount > 0 && !round.isHedgeDelayExpired) this.#startHedgeTimer(round);
         else this.#resolveByWriteBack(round);
         return;
       case 'agreed':
@@ -287,7 +291,7 @@ export class ReadRun {
     round.hedgeTimer ??= this.#context.timers.after(this.#context.options.readHedgeDelayMs, () => {
       round.hedgeTimer = null;
       if (round !== this.#round) return;
-      if (round.unqueried.length > 0) {
+      if (round.unqueriedReplicas.length > 0) {
         this.#queryRemaining(round);
         this.#startHedgeTimer(round);
         return;
@@ -305,7 +309,7 @@ export class ReadRun {
   #retry(round: Round): void {
     this.#endRound(round);
     const delayMs = Math.min(
-      nextBackoffMs(this.#context, this.#attempt, 'get'),
+      takeBackoffDelayMs(this.#context, this.#attempt, 'get'),
       getRemainingMs(this.#context, this.#deadline),
     );
     this.#context.timers.after(delayMs, () => {
@@ -333,7 +337,7 @@ export class ReadRun {
     }
     const { record } = value;
     if (!this.#wantBody) {
-      this.#completeStreamed(record, openStored(this.#context, this.#name, record.body, holders));
+      this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, holders));
       return;
     }
     if (record.body.where === 'file') {
@@ -372,19 +376,19 @@ export class ReadRun {
     );
     void locateBody(this.#context, this.#name, record, holders, timeoutMs).then((rankedHolders) => {
       if (rankedHolders !== null)
-        this.#completeStreamed(record, openStored(this.#context, this.#name, record.body, rankedHolders));
+        this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, rankedHolders));
       else this.#retry(round);
     });
   }
 
-  #completeStreamed(record: LiveRecord, open: OpenBody): void {
+  #completeStreamed(record: LiveRecord, open: BodyOpener): void {
     this.#context.retries.recordSuccess();
     this.#onComplete({ kind: 'found', record, body: null, open, isStalePossible: false });
   }
 
   #completeInline(record: LiveRecord, body: Buffer): void {
     this.#context.retries.recordSuccess();
-    this.#onComplete({ kind: 'found', record, body, open: openBytes(body), isStalePossible: false });
+    this.#onComplete({ kind: 'found', record, body, open: createMemoryBodyOpener(body), isStalePossible: false });
   }
 
   #onStaleEpoch(round: Round, id: NodeId, reply: StaleEpochReply, resend: () => void): void {

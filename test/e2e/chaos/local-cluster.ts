@@ -12,18 +12,18 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
-import { reservePorts, RealRing, until, type RealNode } from '../../support/real-ring.ts';
+import { reservePorts, RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import type {
   ApiFault,
   Capability,
   CertificateStep,
   ChaosNode,
-  ChaosRing,
+  ChaosCluster,
   CorruptionKind,
   LinkFault,
   SecretStep,
-} from './chaos-ring.ts';
+} from './chaos-cluster.ts';
 import { LocalCredentials } from './local-credentials.ts';
 import type { Control } from './local-node.ts';
 import { LocalService } from './local-service.ts';
@@ -38,7 +38,7 @@ import {
 } from './local-volumes.ts';
 import { PeerLinks } from './peer-links.ts';
 
-export interface LocalRingOptions {
+export interface LocalClusterOptions {
   readonly replicas: number;
   readonly isOrdered?: boolean;
   readonly hasOwnVolumes?: boolean;
@@ -113,29 +113,29 @@ class LocalNode implements ChaosNode {
 
   async #getAdminJson<T>(route: string): Promise<T> {
     if (!this.#pod.node.isRunning) throw new Error(`${this.name} is not running`);
-    return await this.#pod.node.admin<T>(route, { signal: AbortSignal.timeout(ADMIN_TIMEOUT_MS) });
+    return await this.#pod.node.requestAdmin<T>(route, { signal: AbortSignal.timeout(ADMIN_TIMEOUT_MS) });
   }
 }
 
-export class LocalRing implements ChaosRing {
+export class LocalCluster implements ChaosCluster {
   readonly capabilities: ReadonlySet<Capability>;
   readonly #unsupportedReasons: ReadonlyMap<Capability, string>;
-  readonly #processCluster: RealRing;
+  readonly #processCluster: RealCluster;
   readonly #api: MockApi;
   readonly #links: PeerLinks;
   readonly #statefulSet: LocalStatefulSet;
   readonly #credentials: LocalCredentials;
   readonly #proxyPorts: number[] = [];
-  readonly #options: LocalRingOptions;
+  readonly #options: LocalClusterOptions;
   #service: LocalService | null = null;
   readonly #paused = new Set<Pod>();
   readonly #fullVolumes = new Set<string>();
   readonly #mountedVolumes: string[] = [];
-  #foreignCluster: RealRing | null = null;
+  #foreignCluster: RealCluster | null = null;
   /** Protocol version overrides, by ordinal. */
   readonly #protocolMax = new Map<number, number>();
 
-  private constructor(cluster: RealRing, api: MockApi, options: LocalRingOptions, volumeProblem: string | null) {
+  private constructor(cluster: RealCluster, api: MockApi, options: LocalClusterOptions, volumeProblem: string | null) {
     this.#processCluster = cluster;
     this.#api = api;
     this.#options = options;
@@ -177,13 +177,13 @@ export class LocalRing implements ChaosRing {
   }
 
   /** Returns without waiting for the cluster to bootstrap. */
-  static async create(options: LocalRingOptions): Promise<LocalRing> {
-    const cluster = await RealRing.create({
+  static async create(options: LocalClusterOptions): Promise<LocalCluster> {
+    const cluster = await RealCluster.create({
       directory: await mkdtemp(path.join(os.tmpdir(), 'dht-chaos-ring-')),
       hasSecretFile: false,
     });
     await mkdir(path.join(cluster.directory, 'data'), { recursive: true });
-    const driver = new LocalRing(cluster, await MockApi.start(), options, await checkVolumeSupport());
+    const driver = new LocalCluster(cluster, await MockApi.start(), options, await checkVolumeSupport());
     // The seed list needs the addresses of the initial nodes before any of them starts.
     for (let ordinal = 0; ordinal < BOOTSTRAP_NODE_COUNT; ordinal++) await driver.#allocateNode();
     driver.#service = await LocalService.start(
@@ -247,7 +247,7 @@ export class LocalRing implements ChaosRing {
     return Promise.resolve();
   }
 
-  async loseVolumes(ordinals: readonly number[], downMs = 0): Promise<void> {
+  async wipeVolumes(ordinals: readonly number[], downMs = 0): Promise<void> {
     await this.#statefulSet.kill(ordinals, Math.max(downMs, 1_000));
     for (const ordinal of ordinals)
       await rm(this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node), {
@@ -283,8 +283,8 @@ export class LocalRing implements ChaosRing {
   async leave(ordinal: number, timeoutMs: number): Promise<void> {
     const pod = this.#statefulSet.pod(ordinal);
     pod.isLeaving = true;
-    await pod.node.admin('/v1/node/leave', { method: 'POST' });
-    await until(() => Promise.resolve(!pod.isLeaving), timeoutMs, `${pod.node.name} has left`);
+    await pod.node.requestAdmin('/v1/node/leave', { method: 'POST' });
+    await waitUntil(() => Promise.resolve(!pod.isLeaving), timeoutMs, `${pod.node.name} has left`);
   }
 
   swapAddresses(a: number, b: number): Promise<void> {
@@ -293,9 +293,11 @@ export class LocalRing implements ChaosRing {
     return Promise.resolve();
   }
 
-  async impersonate(ordinal: number): Promise<void> {
+  async replaceWithForeignNode(ordinal: number): Promise<void> {
     await this.#statefulSet.kill([ordinal], READY_TIMEOUT_MS);
-    this.#foreignCluster = await RealRing.create({ directory: path.join(this.#processCluster.directory, 'foreign') });
+    this.#foreignCluster = await RealCluster.create({
+      directory: path.join(this.#processCluster.directory, 'foreign'),
+    });
     await writeFile(path.join(this.#foreignCluster.directory, 'cluster-secret'), this.#credentials.secret);
     const node = await this.#foreignCluster.startNew([]);
     this.#links.retarget(ordinal, node.port);
@@ -347,7 +349,7 @@ export class LocalRing implements ChaosRing {
 
   async bootstrapNewCluster(random: () => number): Promise<ReadonlySet<string>> {
     const startDelaysMs = Array.from({ length: BOOTSTRAP_NODE_COUNT }, () => random() * 3_000);
-    const cluster = await LocalRing.create({
+    const cluster = await LocalCluster.create({
       ...this.#options,
       replicas: BOOTSTRAP_NODE_COUNT,
       hasOwnVolumes: false,
@@ -406,7 +408,7 @@ export class LocalRing implements ChaosRing {
   }
 
   waitUntilReady(ordinals: readonly number[], timeoutMs: number): Promise<number> {
-    return until(
+    return waitUntil(
       () => Promise.resolve(ordinals.every((ordinal) => this.nodes[ordinal]?.isReady === true)),
       timeoutMs,
       `nodes ${ordinals.join(', ')} are ready`,
