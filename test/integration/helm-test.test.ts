@@ -41,7 +41,7 @@ async function runScript(
   script: string,
   args: readonly string[],
   environment: Readonly<Record<string, string>>,
-): Promise<{ readonly isOk: boolean; readonly stdout: string }> {
+): Promise<{ readonly isOk: boolean; readonly output: string }> {
   const child = spawn(process.execPath, [path.join(SCRIPTS, script), ...args], { env: environment });
   let output = '';
   for (const stream of [child.stdout, child.stderr])
@@ -59,7 +59,7 @@ test('object-test.mjs writes, reads and deletes an object using the first token 
   const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('tls.crt') };
   expect(await runScript('object-test.mjs', [node.url], environment)).toEqual({
     isOk: true,
-    stdout: expect.stringContaining('Object write, read and delete succeeded'),
+    output: expect.stringContaining('Object write, read and delete succeeded'),
   });
 });
 
@@ -67,17 +67,17 @@ test('object-test.mjs fails if the gateway presents an untrusted certificate', a
   const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('other.crt') };
   expect(await runScript('object-test.mjs', [node.url], environment)).toEqual({
     isOk: false,
-    stdout: expect.stringContaining('certificate'),
+    output: expect.stringContaining('certificate'),
   });
 });
 
 test("ring-test.mjs checks the cluster's member count without a token", async () => {
   expect(await runScript('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '1'], {})).toEqual({
     isOk: true,
-    stdout: expect.stringContaining('All 1 pods belong to one cluster'),
+    output: expect.stringContaining('All 1 pods belong to one cluster'),
   });
   expect(await runScript('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '2'], {})).toEqual({
     isOk: false,
-    stdout: expect.stringContaining('1 pods, expected 2'),
+    output: expect.stringContaining('1 pods, expected 2'),
   });
 });

@@ -358,7 +358,7 @@ describe('dht dev', () => {
     expect(fs.readFileSync(path.join(directory, 'greetings/hello.txt'), 'utf8')).toBe('hello, ring\n');
     expect(await run('get', 'none', '--url', gatewayUrl(1))).toMatchObject({ code: 4 });
 
-    const view = JSON.parse((await run('status', '--json', '--admin-url', adminUrl(0))).output) as {
+    const view = JSON.parse((await run('status', '--json', '--admin-url', adminUrl(0))).stdout) as {
       members: unknown[];
     };
     expect(view.members).toHaveLength(3);
