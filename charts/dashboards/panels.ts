@@ -163,7 +163,7 @@ export function stat(spec: StatSpec): PanelBuilder {
     .thresholds(buildThresholds(spec.steps ?? [[null, 'text']]));
   return spec.valueLabels === undefined
     ? panel
-    : panel.mappings([toValueMapping(Object.entries(spec.valueLabels).map(([value, word]) => ({ value, word })))]);
+    : panel.mappings([toValueMapping(Object.entries(spec.valueLabels).map(([value, text]) => ({ value, text })))]);
 }
 
 export interface TimeSeriesSpec extends PanelSpec {
@@ -209,7 +209,7 @@ export function timeSeries(spec: TimeSeriesSpec): PanelBuilder {
 
 export interface StateTimelineSpec extends PanelSpec {
   /** State names and colors, for the values 1, 2, and so on. */
-  readonly states: readonly (readonly [word: string, color: Color])[];
+  readonly states: readonly (readonly [text: string, color: Color])[];
 }
 
 /** Builds a state timeline with one row per node. */
@@ -226,7 +226,7 @@ export function stateTimeline(spec: StateTimelineSpec): PanelBuilder {
     .mergeValues(true)
     .fillOpacity(80)
     .thresholds(buildThresholds([[null, 'text']]))
-    .mappings([toValueMapping(spec.states.map(([word, color], i) => ({ value: String(i + 1), word, color })))]);
+    .mappings([toValueMapping(spec.states.map(([text, color], i) => ({ value: String(i + 1), text, color })))]);
 }
 
 /** Builds a heatmap from histogram buckets. */
@@ -264,14 +264,14 @@ export function barGauge(spec: BarGaugeSpec): PanelBuilder {
 }
 
 function toValueMapping(
-  entries: readonly { readonly value: string; readonly word: string; readonly color?: Color }[],
+  entries: readonly { readonly value: string; readonly text: string; readonly color?: Color }[],
 ): ValueMapping {
   return {
     type: MappingType.ValueToText,
     options: Object.fromEntries(
-      entries.map(({ value, word, color }, index) => [
+      entries.map(({ value, text, color }, index) => [
         value,
-        { text: word, index, ...(color === undefined ? {} : { color }) },
+        { text, index, ...(color === undefined ? {} : { color }) },
       ]),
     ),
   };

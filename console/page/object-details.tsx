@@ -42,7 +42,7 @@ export function ObjectDetails({
   onChange,
 }: DetailsProps): JSX.Element {
   const { key } = entry;
-  const canWrite = allowedActions.includes('s3:PutObject');
+  const mayWrite = allowedActions.includes('s3:PutObject');
   const path = toObjectUrl(bucket, key);
   const headResponse = useRequest(async () => (await apiFetch(path, { method: 'HEAD' })).headers, [path]);
   const rename = async (fields: FormData): Promise<void> => {
@@ -69,8 +69,8 @@ export function ObjectDetails({
       <Share bucket={bucket} objectKey={key} />
       {headResponse.value !== null && <Properties entry={entry} headers={headResponse.value} />}
       <Tags bucket={bucket} objectKey={key} mayEdit={allowedActions.includes('s3:PutObjectTagging')} />
-      {hasVersions && <Versions bucket={bucket} objectKey={key} mayWrite={canWrite} onChange={onChange} />}
-      {canWrite && allowedActions.includes('s3:DeleteObject') && (
+      {hasVersions && <Versions bucket={bucket} objectKey={key} mayWrite={mayWrite} onChange={onChange} />}
+      {mayWrite && allowedActions.includes('s3:DeleteObject') && (
         <details>
           <summary>Rename</summary>
           <ActionForm action={rename} label="Rename">
@@ -265,7 +265,7 @@ function Tags({
 function Versions({
   bucket,
   objectKey,
-  mayWrite: canWrite,
+  mayWrite,
   onChange,
 }: {
   readonly bucket: string;
@@ -295,7 +295,7 @@ function Versions({
           Download
         </a>
       )}
-      {!isDeleteMarker && !isLatest && canWrite && (
+      {!isDeleteMarker && !isLatest && mayWrite && (
         <button type="button" onClick={() => runAction(restoreVersion(bucket, objectKey, id), 'Version restored.')}>
           Restore
         </button>

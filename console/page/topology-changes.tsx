@@ -95,7 +95,7 @@ export function RemoveNode({
 
 function ImpactSummary({ preview }: { readonly preview: Preview }): JSX.Element {
   const {
-    refusal: rejectionReason,
+    refusal,
     // `arcs` is the API's field name for token ranges.
     arcs: rangeCount,
     bytes,
@@ -105,7 +105,7 @@ function ImpactSummary({ preview }: { readonly preview: Preview }): JSX.Element 
     bytesPerSecond,
     risks,
   } = preview;
-  if (rejectionReason !== null) return <ErrorMessage text={`Cannot proceed: ${rejectionReason}`} />;
+  if (refusal !== null) return <ErrorMessage text={`Cannot proceed: ${refusal}`} />;
   const throughput = `${formatBytes(bytesPerSecond)}/s`;
   return (
     <div class="impact">

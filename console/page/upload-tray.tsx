@@ -63,7 +63,7 @@ export function UploadTray({ uploads }: { readonly uploads: UploadQueue }): JSX.
 }
 
 function Row({ upload, uploads }: { readonly upload: Upload; readonly uploads: UploadQueue }): JSX.Element {
-  const { state, file, sentBytes, statusMessage: detail, key } = upload;
+  const { state, file, sentBytes, statusMessage, key } = upload;
   const name = getBaseName(key);
   const progress =
     state === 'done'
@@ -95,7 +95,7 @@ function Row({ upload, uploads }: { readonly upload: Upload; readonly uploads: U
         </button>
       )}
       {state !== 'done' && <progress aria-label={name} value={sentBytes} max={Math.max(1, file.size)} />}
-      <small class={state === 'failed' ? 'bad' : 'muted'}>{detail === '' ? progress : detail}</small>
+      <small class={state === 'failed' ? 'bad' : 'muted'}>{statusMessage === '' ? progress : statusMessage}</small>
     </li>
   );
 }

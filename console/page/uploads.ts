@@ -80,7 +80,7 @@ export class UploadQueue {
 
   /** Requeues a paused, failed or conflicting upload. */
   resume(upload: Upload, mayOverwrite = upload.mayOverwrite): void {
-    Object.assign(upload, { state: 'waiting', detail: '', mayOverwrite, controller: new AbortController() });
+    Object.assign(upload, { state: 'waiting', statusMessage: '', mayOverwrite, controller: new AbortController() });
     this.#schedule();
   }
 

@@ -27,7 +27,7 @@ export function Dialog({
   title,
   onClose,
   children,
-  isSidePanel: side = false,
+  isSidePanel = false,
 }: {
   readonly title: string;
   readonly onClose: () => void;
@@ -53,7 +53,7 @@ export function Dialog({
     <dialog
       ref={dialog}
       tabIndex={-1}
-      class={side ? 'side' : ''}
+      class={isSidePanel ? 'side' : ''}
       aria-label={title}
       onClose={onClose}
       onClick={(event) => {

@@ -33,9 +33,9 @@ export class MixedLoad {
   readonly #recentKeys: number[] = [];
   #random: SeededRandom | null = null;
 
-  /** @param noncurrent - Whether noncurrent S3 versions accumulate and are verified, or are deleted. */
-  constructor(keys: KeySpace, noncurrent: 'verify' | 'prune' = 'verify') {
-    this.#noncurrentPolicy = noncurrent;
+  /** @param noncurrentPolicy - Whether noncurrent S3 versions accumulate and are verified, or are deleted. */
+  constructor(keys: KeySpace, noncurrentPolicy: 'verify' | 'prune' = 'verify') {
+    this.#noncurrentPolicy = noncurrentPolicy;
     this.#keys = keys;
   }
 

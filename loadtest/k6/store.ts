@@ -83,31 +83,31 @@ export class GatewayStore implements StoreClient {
     this.#timeoutMs = timeoutMs;
   }
 
-  put(name: string, generation: number, body: ArrayBuffer, extraHeaders: StringMap = {}): Promise<WriteResult> {
+  put(key: string, generation: number, body: ArrayBuffer, extraHeaders: StringMap = {}): Promise<WriteResult> {
     const headers = { ...extraHeaders, ...buildGenerationHeader(generation) };
     const isMultipart =
-      api === 's3' && (body.byteLength > PART_BYTES || (hashText(name) + generation) % MULTIPART_EVERY === 0);
+      api === 's3' && (body.byteLength > PART_BYTES || (hashText(key) + generation) % MULTIPART_EVERY === 0);
     this.lastDurationMs = 0;
     const result = isMultipart
-      ? this.#putMultipart(name, body, headers)
-      : toWriteResult(this.#recordResponse('put', this.send('put', 'PUT', name, body, headers)));
+      ? this.#putMultipart(key, body, headers)
+      : toWriteResult(this.#recordResponse('put', this.send('put', 'PUT', key, body, headers)));
     if (result.kind === 'acknowledged') {
       ackedPuts.add(1);
-      logAcked(name, generation, result.version);
-      this.#trackVersion(name, generation, result.version);
+      logAcked(key, generation, result.version);
+      this.#trackVersion(key, generation, result.version);
     } else if (result.kind === 'unknown') unknownWrites.add(1);
     return Promise.resolve(result);
   }
 
-  get(name: string): Promise<ReadResult> {
+  get(key: string): Promise<ReadResult> {
     this.lastDurationMs = 0;
-    return Promise.resolve(this.#read('get', name, {}));
+    return Promise.resolve(this.#read('get', key, {}));
   }
 
-  remove(name: string): Promise<WriteResult> {
-    const result = toWriteResult(this.#recordResponse('delete', this.send('delete', 'DELETE', name, null)));
-    if (shouldLogAcks && result.kind !== 'not-applied') console.log(formatRemovedLine(name));
-    if (result.kind === 'acknowledged') this.#trackVersion(name, null, result.version);
+  remove(key: string): Promise<WriteResult> {
+    const result = toWriteResult(this.#recordResponse('delete', this.send('delete', 'DELETE', key, null)));
+    if (shouldLogAcks && result.kind !== 'not-applied') console.log(formatRemovedLine(key));
+    if (result.kind === 'acknowledged') this.#trackVersion(key, null, result.version);
     else if (result.kind === 'unknown') unknownWrites.add(1);
     return Promise.resolve(result);
   }
@@ -119,46 +119,46 @@ export class GatewayStore implements StoreClient {
       this.#trackedVersions.shift();
   }
 
-  verifyAndPruneNoncurrent(name: string): void {
-    const noncurrent = this.#trackedVersions.filter(({ key }) => key === name).slice(0, -1);
+  verifyAndPruneNoncurrent(key: string): void {
+    const noncurrent = this.#trackedVersions.filter((written) => written.key === key).slice(0, -1);
     this.#trackedVersions = this.#trackedVersions.filter((written) => !noncurrent.includes(written));
     for (const written of noncurrent) {
       if (written.generation !== null) this.#verifyVersion(written);
-      this.#deleteVersion(name, written.version);
+      this.#deleteVersion(key, written.version);
     }
   }
 
   /**
    * Deletes the noncurrent versions of a key that all virtual users share. Such keys must not be read by version ID.
    */
-  pruneNoncurrent(name: string): void {
+  pruneNoncurrent(key: string): void {
     if (api !== 's3') return;
-    const query = { versions: '', prefix: name, 'max-keys': '20' };
+    const query = { versions: '', prefix: key, 'max-keys': '20' };
     const listing = this.#recordResponse('list', this.send('list', 'GET', '', null, {}, { query }));
     for (const version of extractXmlValues(listing.text(), 'Version')) {
-      if (extractXmlValues(version, 'Key')[0] === name && extractXmlValues(version, 'IsLatest')[0] === 'false')
-        this.#deleteVersion(name, extractXmlValues(version, 'VersionId')[0] ?? '');
+      if (extractXmlValues(version, 'Key')[0] === key && extractXmlValues(version, 'IsLatest')[0] === 'false')
+        this.#deleteVersion(key, extractXmlValues(version, 'VersionId')[0] ?? '');
     }
   }
 
-  /** Sends one request to the next gateway. The empty name addresses the bucket. */
+  /** Sends one request to the next gateway. The empty key addresses the bucket. */
   send(
     operation: Operation,
     method: Method,
-    name: string,
+    key: string,
     body: ArrayBuffer | string | null,
     headers: StringMap = {},
     { query = {}, responseType = 'text' }: { readonly query?: StringMap; readonly responseType?: ResponseType } = {},
   ): Response {
     const params: Params = {
-      tags: { op: operation, name: getRouteName(name) },
+      tags: { op: operation, name: getRouteName(key) },
       timeout: this.#timeoutMs,
       redirects: 0,
       responseType,
     };
     for (let attempt = 1; ; attempt++) {
       const url = this.#nextUrl();
-      const request = buildRequest(url, { method, key: name, query, headers, body });
+      const request = buildRequest(url, { method, key, query, headers, body });
       const response = http.request(method, request.url, body, { ...params, headers: request.headers });
       if (!isUnsent(response.error_code)) return response;
       this.#skipUntil.set(url, Date.now() + GATEWAY_BACKOFF_MS);
@@ -166,14 +166,14 @@ export class GatewayStore implements StoreClient {
     }
   }
 
-  #putMultipart(name: string, body: ArrayBuffer, headers: StringMap): WriteResult {
+  #putMultipart(key: string, body: ArrayBuffer, headers: StringMap): WriteResult {
     const call = (
       method: Method,
       query: StringMap,
       content: ArrayBuffer | string | null,
       requestHeaders: StringMap = {},
     ): HttpResponse =>
-      this.#recordResponse('multipart', this.send('multipart', method, name, content, requestHeaders, { query }));
+      this.#recordResponse('multipart', this.send('multipart', method, key, content, requestHeaders, { query }));
     const created = call('POST', { uploads: '' }, null, headers);
     const [uploadId] = extractXmlValues(created.text(), 'UploadId');
     if (created.status !== 200 || uploadId === undefined)
@@ -195,8 +195,8 @@ export class GatewayStore implements StoreClient {
     return toWriteResult(completed);
   }
 
-  #read(operation: Operation, name: string, query: StringMap): ReadResult {
-    const response = this.send(operation, 'GET', name, null, {}, { query, responseType: 'binary' });
+  #read(operation: Operation, key: string, query: StringMap): ReadResult {
+    const response = this.send(operation, 'GET', key, null, {}, { query, responseType: 'binary' });
     return toReadResult(this.#recordResponse(operation, response), () => {
       const bytes = response.body as ArrayBuffer;
       return { size: bytes.byteLength, sha256: sha256(bytes) };
@@ -212,10 +212,10 @@ export class GatewayStore implements StoreClient {
     return true;
   }
 
-  #deleteVersion(name: string, versionId: string): void {
+  #deleteVersion(key: string, versionId: string): void {
     this.#recordResponse(
       'delete-version',
-      this.send('delete-version', 'DELETE', name, null, {}, { query: { versionId } }),
+      this.send('delete-version', 'DELETE', key, null, {}, { query: { versionId } }),
     );
   }
 

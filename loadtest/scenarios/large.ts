@@ -39,14 +39,14 @@ export const options = buildOptions(
 export const setup = (): SetupData => setUpRun(keys, 0);
 
 export async function transfer(): Promise<void> {
-  const version = exec.vu.iterationInScenario + 1;
-  const key = keys.getExclusiveKey(exec.vu.idInTest, version % KEYS_PER_USER);
+  const generation = exec.vu.iterationInScenario + 1;
+  const key = keys.getExclusiveKey(exec.vu.idInTest, generation % KEYS_PER_USER);
   const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isExclusive: true, initial: null });
   checkers.set(key, checker);
-  const body = generatePayload(key, version, settings.mib * 1024 * 1024);
+  const body = generatePayload(key, generation, settings.mib * 1024 * 1024);
   await recordThroughput('put', async () => {
-    const result = await store.put(key, version, body);
-    checker.recordWrite(version, result);
+    const result = await store.put(key, generation, body);
+    checker.recordWrite(generation, result);
     return result.kind === 'acknowledged';
   });
   await recordThroughput('get', async () => {

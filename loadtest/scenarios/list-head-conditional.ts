@@ -35,10 +35,10 @@ export function journey(): void {
   const key = keys.getExclusiveKey(exec.vu.idInTest, exec.vu.iterationInScenario);
   const size = profile.bodyBytes;
   const firstBody = generatePayload(key, 1, size);
-  const put = (writeNumber: number, headers: Record<string, string>): RefinedResponse<ResponseType> =>
-    store.send('put', 'PUT', key, generatePayload(key, writeNumber, size), {
+  const put = (generation: number, headers: Record<string, string>): RefinedResponse<ResponseType> =>
+    store.send('put', 'PUT', key, generatePayload(key, generation, size), {
       ...headers,
-      ...buildGenerationHeader(writeNumber),
+      ...buildGenerationHeader(generation),
     });
   const get = (headers: Record<string, string> = {}): RefinedResponse<ResponseType> =>
     store.send('get', 'GET', key, null, headers, { responseType: 'binary' });

@@ -52,12 +52,12 @@ export const setup = (): SetupData => setUpRun(keys, 0);
 export async function writeAndVerify(): Promise<void> {
   random ??= new SeededRandom(seed * 1_000_003 + exec.vu.idInTest);
   const size = sampleLogNormalSize(random);
-  const writeSequence = exec.vu.iterationInInstance + 1;
+  const generation = exec.vu.iterationInInstance + 1;
   const key = keys.getExclusiveKey(exec.vu.idInTest, random.nextInt(KEYS_PER_USER));
   const checker = checkers.get(key) ?? new KeyChecker(key, expectedDigest, { isExclusive: true, initial: null });
   checkers.set(key, checker);
   exec.vu.metrics.tags['size'] = getSizeClass(size);
-  checker.recordWrite(writeSequence, await store.put(key, writeSequence, generatePayload(key, writeSequence, size)));
+  checker.recordWrite(generation, await store.put(key, generation, generatePayload(key, generation, size)));
   recorder.recordCheck(checker.checkRead(await store.get(key)));
   store.verifyAndPruneNoncurrent(key);
 }

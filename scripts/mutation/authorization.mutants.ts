@@ -18,7 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['policy: a Deny ignores a reused user name', '(isDeny && candidate === name)', 'false'],
     ['policy: any action matches', '=== isNotAction) return false;', '=== null) return false;'],
     ['policy: any resource matches', '!== isNotResource,', '!== null,'],
-    ['policy: an unknown value counts as absent', 'if (values === undefined) this.#unknownReads++;', ''],
+    ['policy: an unknown value counts as absent', 'if (values === undefined) this.#unknownValueCount++;', ''],
     ['policy: condition keys apply to every action', 'appliesTo(key, primaryAction ?? action) ?', 'true ?'],
     ['public access: a negated condition counts as a restriction', '!candidate.isNegated &&', ''],
     ['public access: IfExists counts as a restriction', '!candidate.isIfExists &&', ''],
@@ -40,8 +40,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['condition: negation is dropped', 'actual.some(isMatch) !== isNegated', 'actual.some(isMatch)'],
     [
       'condition: ForAllValues requires only one match',
-      'actual.every(holds)',
-      'actual.length === 0 || actual.some(holds)',
+      'actual.every(isSatisfied)',
+      'actual.length === 0 || actual.some(isSatisfied)',
     ],
     ['condition: StringEquals expands wildcards', "!operator.startsWith('StringEquals')", 'true'],
   ]),
@@ -63,7 +63,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/model/access/wildcard.ts', POLICY_TESTS, [
     ['wildcard: a missing variable is empty', 'if (value === null) return false;', 'if (value === null) continue;'],
-    ['wildcard: a prefix matches', 'return at === text.length;', 'return true;'],
+    ['wildcard: a prefix matches', 'return offset === text.length;', 'return true;'],
   ]),
   ...createMutants('src/model/access/acl.ts', DECISION_TESTS, [
     ['acl: any permission suffices', "permission !== required && permission !== 'FULL_CONTROL'", 'false'],
@@ -105,7 +105,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       ['decision: a grant covers every key', 'resource.startsWith(grant.resource) &&', ''],
       ['decision: a grant covers every action', 'permission === getRequiredPermission(action)', 'true'],
-      ['decision: a prefix grant covers bucket settings', 'LISTINGS.includes(action) ?', 'true ?'],
+      ['decision: a prefix grant covers bucket settings', 'LIST_ACTIONS.includes(action) ?', 'true ?'],
       ['backup user: may overwrite unversioned objects', 'return settings?.isVersioned === true;', 'return true;'],
       ['backup user: may change tags', "return mode === 'upload-option';", 'return true;'],
       [
@@ -180,7 +180,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ]),
   ...createMutants('src/api/s3/user-lookup.ts', API_TESTS, [
-    ['s3: principals need not exist', 'user === null && !bound.has(name)', 'false && !bound.has(name)'],
+    ['s3: principals need not exist', 'user === null && !existingIds.has(name)', 'false && !existingIds.has(name)'],
     ['s3: a canonical ID matches on the user name alone', 'user?.name === nameOrId ||', 'true ||'],
   ]),
   ...createMutants('src/api/s3/operations/bucket-acl.ts', API_TESTS, [
@@ -206,8 +206,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/s3/operations/object-retention.ts', API_TESTS, [
     [
       's3: shortening retention needs no bypass permission',
-      "withRetention.authorize('s3:BypassGovernanceRetention'",
-      "withRetention.authorize('s3:PutObjectRetention'",
+      "requestWithRetention.authorize('s3:BypassGovernanceRetention'",
+      "requestWithRetention.authorize('s3:PutObjectRetention'",
     ],
   ]),
   ...createMutants('src/api/s3/operations/delete-object.ts', API_TESTS, [

@@ -46,16 +46,20 @@ export const MUTANTS: readonly Mutant[] = [
         "if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);",
         '',
       ],
-      ['references from the current version are ignored', "found.kind === 'found' && names(found.record)", 'false'],
+      [
+        'references from the current version are ignored',
+        "found.kind === 'found' && referencesParts(found.record)",
+        'false',
+      ],
       [
         'references from noncurrent versions are ignored',
-        '(await findNoncurrent(registers, bucket, key, names)) !== null',
+        '(await findNoncurrent(registers, bucket, key, referencesParts)) !== null',
         'false',
       ],
       [
         'unavailable noncurrent versions count as missing',
-        'findNoncurrent(registers, bucket, key, names)',
-        'findNoncurrent(registers, bucket, key, names).catch(() => null)',
+        'findNoncurrent(registers, bucket, key, referencesParts)',
+        'findNoncurrent(registers, bucket, key, referencesParts).catch(() => null)',
       ],
       [
         'an unavailable bucket counts as deleted',

@@ -37,7 +37,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);
   addBucketRoutes(app.router, { ...deps, store: () => deps.service()?.store ?? null });
-  app.use(requireRole('open', deps)); // 'open' means that no role is required.
+  app.use(requireRole('none', deps));
   app
     .route('/v1/openapi.json')
     .get(serveOpenApi('gateway', options.version, deps.requestIds))

@@ -139,7 +139,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       const memberAddresses = states.flatMap(
         ({ node }) => node.layout?.members.map(({ advertise }) => advertise) ?? [],
       );
-      return { ...outcome, addresses: [...new Set([...memberAddresses, ...outcome.rejoin])] };
+      return { ...outcome, addresses: [...new Set([...memberAddresses, ...outcome.rejoinSeeds])] };
     }
     if (outcome.kind !== 'opened') return outcome;
     const { recovered, lock } = outcome.opened;
@@ -173,7 +173,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#identity = identity;
     this.#lock = lock;
     this.#ownership = new OwnershipMonitor(deps, options.directory, identity);
-    const confirmOwner = (): Promise<void> => this.#ownership.verifyOwnership();
+    const verifyOwnership = (): Promise<void> => this.#ownership.verifyOwnership();
     this.#spaceGuard = space;
     this.#indexBudget = new IndexBudget(state, options.indexBytesMax, deps.log);
     this.#recordCache = new LogCache(options.recordCacheBytes);
@@ -191,7 +191,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
           this.#onDurable();
         },
         retryUntilSpace: (write) => space.retryUntilSpace(write),
-        confirmOwner,
+        verifyOwnership,
       },
       {
         directory: logDirectory,
@@ -209,7 +209,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         operatorLog: deps.log,
         log: this.#log,
         state,
-        verifyDirectoryOwnership: confirmOwner,
+        verifyOwnership,
         onCorruption: (detail, key) => {
           this.#reportCorruption(detail, key);
         },
@@ -245,7 +245,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   /** The member addresses to contact if this node has discarded its data and taken a new ID. Otherwise empty. */
   get rejoinSeeds(): readonly string[] {
-    return this.#identity.rejoin;
+    return this.#identity.rejoinSeeds;
   }
 
   #onDurable(): void {
@@ -295,7 +295,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   get recoveredPromiseCeiling(): Ballot {
-    return this.#state.node.promiseFloor;
+    return this.#state.node.recoveredPromiseCeiling;
   }
 
   async load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
@@ -305,13 +305,13 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const cachedRecord = cached === null ? null : parseAcceptedRecord(cached, bytes);
     if (cachedRecord !== null) return cachedRecord;
     if (!this.#log.contains(position)) return null;
-    const storedValue = await this.#log.read(position, bytes).catch(throwReadError);
-    const loaded = parseAcceptedRecord(storedValue, bytes);
+    const stored = await this.#log.read(position, bytes).catch(throwReadError);
+    const loaded = parseAcceptedRecord(stored, bytes);
     if (loaded === null) {
       this.#reportCorruption(`checksum mismatch in the record at log position ${position}`, key);
       throw new DhtError('DHT_ERR_DATA_DAMAGED', `checksum mismatch in the record at log position ${position}`);
     }
-    this.#recordCache.put(position, storedValue);
+    this.#recordCache.put(position, stored);
     return loaded;
   }
 
@@ -334,10 +334,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       const current = this.#state.index.find(key);
       return current !== null && current.recordAt === recordAt && equalBallots(current.accepted, entry.accepted);
     };
-    const storedValue = this.#log.contains(recordAt)
+    const stored = this.#log.contains(recordAt)
       ? await readWithRetry(() => this.#log.read(recordAt, recordBytes), throttle)
       : null;
-    const loaded = storedValue === null ? null : parseAcceptedRecord(storedValue, recordBytes);
+    const loaded = stored === null ? null : parseAcceptedRecord(stored, recordBytes);
     if (loaded === null) {
       if (!isUnchanged()) return { bytes: recordBytes, isIntact: true };
       this.#recordCache.delete(recordAt);
@@ -460,6 +460,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   ): Promise<void> {
     const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
     if (!this.#promiseCeiling.covers(ballot)) return this.#commitChange(record, staged?.bytes ?? null, key);
+    // This promise needs no fsync: after a crash, every ballot up to the durable ceiling counts as promised (R1).
     try {
       this.#apply(record, staged?.bytes ?? null, 'none');
     } catch (error) {
@@ -489,7 +490,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
     const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
-    return keys.length === 0 ? Promise.resolve() : this.#commitChange({ kind: 'release', keys }, null, 'all');
+    return keys.length === 0 ? Promise.resolve() : this.#commitChange({ kind: 'drop-registers', keys }, null, 'all');
   }
 
   async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
@@ -502,8 +503,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   get nodeId(): NodeId {
     return this.#identity.nodeId;
   }
-  get incarnation(): number {
-    return this.#identity.boot;
+  get bootCount(): number {
+    return this.#identity.bootCount;
   }
   layout(): Layout | null {
     return this.#state.node.layout;
@@ -517,7 +518,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   promisedBootstrapNode(): NodeId | null {
     return this.#state.node.promisedBootstrapNode;
   }
-  getPeerPosition(peer: NodeId): { readonly boot: number; readonly position: number } | null {
+  getPeerPosition(peer: NodeId): { readonly bootCount: number; readonly position: number } | null {
     return this.#state.node.getPeerPosition(peer);
   }
   durablePosition(): number {
@@ -531,7 +532,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#commitChange({ kind: 'adopt-layout', layout, discards }, null, 'all');
   }
   saveLayoutPaxosState(slot: LayoutSlot): Promise<void> {
-    return this.#commitChange({ kind: 'slot', slot }, null, 'none');
+    return this.#commitChange({ kind: 'layout-paxos-state', slot }, null, 'none');
   }
   saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
     return this.#commitChange({ kind: 'caught-up', epoch, rangeEnds: [...rangeEnds] }, null, 'none');
@@ -542,8 +543,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   abandonLayout(clusterId: ClusterId): Promise<void> {
     return this.#commitChange({ kind: 'abandon-layout', clusterId }, null, 'none');
   }
-  recordPeerPosition(peer: NodeId, boot: number, position: number): void {
-    if (this.#state.node.recordPeerPosition(peer, boot, position)) this.#dirtyPeers.add(peer);
+  recordPeerPosition(peer: NodeId, bootCount: number, position: number): void {
+    if (this.#state.node.recordPeerPosition(peer, bootCount, position)) this.#dirtyPeers.add(peer);
   }
 
   /** Appends, applies and commits a record. If it cannot be stored, rejects without side effects. */
@@ -616,10 +617,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   #appendPeerPositions(): void {
     for (const peer of this.#dirtyPeers) {
-      const storedValue = this.#state.node.getPeerPosition(peer);
-      if (storedValue !== null)
+      const stored = this.#state.node.getPeerPosition(peer);
+      if (stored !== null)
         this.#log.append(
-          { kind: 'peer-position', peer, boot: storedValue.boot, position: storedValue.position },
+          { kind: 'peer-position', peer, bootCount: stored.bootCount, position: stored.position },
           null,
           'none',
         );

@@ -11,9 +11,9 @@ import type { Position } from '../common/domain/ring-position.ts';
 import type { LogRecord } from './log/log-record.ts';
 import type { LayoutSlot } from './register-store.ts';
 
-/** A peer's last known restart count (`boot`) and write-ahead log position. */
+/** A peer's last known boot count and write-ahead log position. */
 export interface PeerPosition {
-  readonly boot: number;
+  readonly bootCount: number;
   readonly position: number;
 }
 
@@ -31,7 +31,7 @@ export class NodeState {
    */
   promiseCeiling: Ballot = ZERO_BALLOT;
   /** The promise ceiling at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
-  promiseFloor: Ballot = ZERO_BALLOT;
+  recoveredPromiseCeiling: Ballot = ZERO_BALLOT;
   /** Ordered from least to most recently updated. */
   readonly #peers = new Map<NodeId, PeerPosition>();
 
@@ -53,7 +53,7 @@ export class NodeState {
     this.caughtUpRanges = new Set();
     this.promisedBootstrapNode = null;
     this.promiseCeiling = ZERO_BALLOT;
-    this.promiseFloor = ZERO_BALLOT;
+    this.recoveredPromiseCeiling = ZERO_BALLOT;
   }
 
   /** Returns the log records that rebuild this state from an empty one. */
@@ -61,13 +61,14 @@ export class NodeState {
     const { layout, slot, caughtUpRanges, promisedBootstrapNode } = this;
     const records: LogRecord[] = [];
     if (layout !== null) records.push({ kind: 'adopt-layout', layout, discards: [] });
-    records.push({ kind: 'slot', slot });
+    records.push({ kind: 'layout-paxos-state', slot });
     if (layout !== null && caughtUpRanges.size > 0)
       records.push({ kind: 'caught-up', epoch: layout.epoch, rangeEnds: [...caughtUpRanges] });
     if (promisedBootstrapNode !== null)
       records.push({ kind: 'promised-bootstrap', bootstrapNode: promisedBootstrapNode });
     if (!isZeroBallot(this.promiseCeiling)) records.push({ kind: 'ceiling', ballot: this.promiseCeiling });
-    for (const [peer, { boot, position }] of this.#peers) records.push({ kind: 'peer-position', peer, boot, position });
+    for (const [peer, { bootCount, position }] of this.#peers)
+      records.push({ kind: 'peer-position', peer, bootCount, position });
     return records;
   }
 
@@ -76,13 +77,15 @@ export class NodeState {
   }
 
   /** Records a peer's position. Returns false if it is not newer than the stored position. */
-  recordPeerPosition(peer: NodeId, boot: number, position: number): boolean {
+  recordPeerPosition(peer: NodeId, bootCount: number, position: number): boolean {
     const existing = this.#peers.get(peer);
     const isHigher =
-      existing === undefined || boot > existing.boot || (boot === existing.boot && position > existing.position);
+      existing === undefined ||
+      bootCount > existing.bootCount ||
+      (bootCount === existing.bootCount && position > existing.position);
     if (!isHigher) return false;
     this.#peers.delete(peer);
-    this.#peers.set(peer, { boot, position: Math.max(position, existing?.position ?? 0) });
+    this.#peers.set(peer, { bootCount, position: Math.max(position, existing?.position ?? 0) });
     const [oldest] = this.#peers.keys();
     if (this.#peers.size > MAX_TRACKED_PEERS && oldest !== undefined) this.#peers.delete(oldest);
     return true;

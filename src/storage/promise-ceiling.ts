@@ -1,7 +1,7 @@
 /**
  * Lets a Paxos acceptor reply to PREPARE without waiting for an fsync. The node logs a "ceiling" ballot in advance, and
  * may acknowledge any promise up to the ceiling before that promise is durable. After a crash, the node treats every
- * ballot up to the logged ceiling as promised. That recovered ceiling is called the floor.
+ * ballot up to the logged ceiling as promised.
  *
  * Ballots contain a hybrid logical clock (HLC) timestamp. Each group commit to the log (a batch) may advance the
  * ceiling to CEILING_LEAD_MS ahead of the clock. Under load, no PREPARE waits for an fsync; after an idle period, the
@@ -36,7 +36,7 @@ export class PromiseCeiling {
     this.#state = state;
     this.#self = self;
     this.#durableCeiling = state.promiseCeiling;
-    state.promiseFloor = state.promiseCeiling;
+    state.recoveredPromiseCeiling = state.promiseCeiling;
   }
 
   covers(ballot: Ballot): boolean {
@@ -47,12 +47,12 @@ export class PromiseCeiling {
 
   /** Returns the ceiling to log in the current batch, or null if it is unchanged or this node is not a member. */
   getNextCeiling(wallMs: number): Ballot | null {
-    const { layout, promiseCeiling: ceiling, promiseFloor: floor } = this.#state;
+    const { layout, promiseCeiling: ceiling, recoveredPromiseCeiling } = this.#state;
     if (this.#isClosed || layout?.members.some(({ nodeId }) => nodeId === this.#self) !== true) return null;
     const leadMs = ceiling.epoch === layout.epoch ? ceiling.hlc / HLC_STEPS_PER_MS - wallMs : 0;
     if (leadMs > CEILING_LEAD_MS / 2 && leadMs <= CEILING_LEAD_MS) return null;
     const hlc = Math.floor(wallMs + CEILING_LEAD_MS) * HLC_STEPS_PER_MS;
-    const nextCeiling = maxBallot(floor, toUpperBoundBallot({ epoch: layout.epoch, hlc }));
+    const nextCeiling = maxBallot(recoveredPromiseCeiling, toUpperBoundBallot({ epoch: layout.epoch, hlc }));
     return equalBallots(nextCeiling, ceiling) ? null : nextCeiling;
   }
 
@@ -63,11 +63,11 @@ export class PromiseCeiling {
 
   /**
    * Returns the ceiling to log at a clean shutdown, or null if it is unchanged. All promises are durable by then, so
-   * the ceiling drops to the floor.
+   * the ceiling drops to the one recovered at startup.
    */
   close(): Ballot | null {
     this.#isClosed = true;
-    const { promiseCeiling: ceiling, promiseFloor: floor } = this.#state;
-    return equalBallots(floor, ceiling) ? null : floor;
+    const { promiseCeiling: ceiling, recoveredPromiseCeiling } = this.#state;
+    return equalBallots(recoveredPromiseCeiling, ceiling) ? null : recoveredPromiseCeiling;
   }
 }

@@ -63,9 +63,9 @@ export interface BodyWriter {
   append(bytes: Buffer): Promise<void>;
   /**
    * Validates the body, fsyncs its file and logs it as staged (stored but not yet referenced by a record). Resolves to
-   * `held` on success. On `mismatch` the file is deleted.
+   * `stored` on success. On `mismatch` the file is deleted.
    */
-  finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'>;
+  finish(expected: { readonly size: number; readonly sha256: string }): Promise<'stored' | 'mismatch'>;
   /** Aborts the write. With `keep`, the partial file can be resumed until STAGING_TTL_MS expires. */
   abort(keep: 'keep' | 'drop'): Promise<void>;
 }
@@ -145,7 +145,7 @@ export interface RegisterStore {
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void>;
   /**
    * Starts or resumes writing a large body under `staging/`. The body counts as stored only once `finish` resolves with
-   * `held`. Returns `busy` if another writer has the body open.
+   * `stored`. Returns `busy` if another writer has the body open.
    *
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
@@ -233,26 +233,26 @@ export interface LayoutSlot {
 /** Durable node state other than registers. Changes apply immediately and resolve when durable. */
 export interface NodeStateStore {
   readonly nodeId: NodeId;
-  /** The boot number, incremented and fsynced before the store opens. */
-  readonly incarnation: number;
+  /** The boot count, incremented and fsynced before the store opens. */
+  readonly bootCount: number;
   layout(): Layout | null;
   getLayoutSlot(): LayoutSlot;
   /** Returns the end tokens of the ranges that this node has finished streaming in the current epoch. */
   caughtUpRanges(): ReadonlySet<Position>;
   promisedBootstrapNode(): NodeId | null;
-  /** Returns the highest boot number and durable log position seen from a peer, to detect a disk rollback (R16). */
-  getPeerPosition(peer: NodeId): { readonly boot: number; readonly position: number } | null;
+  /** Returns the highest boot count and durable log position seen from a peer, to detect a disk rollback (R16). */
+  getPeerPosition(peer: NodeId): { readonly bootCount: number; readonly position: number } | null;
 
   /**
    * Adopts a newer layout and atomically drops the registers in `discards` (L10; R14). A bucket's watermark is cleared
-   * only if the discarded ranges cover the entire bucket. Also resets `slot` and `caughtUpRanges`.
+   * only if the discarded ranges cover the entire bucket. Also resets the `LayoutSlot` and `caughtUpRanges`.
    */
   adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void>;
   saveLayoutPaxosState(slot: LayoutSlot): Promise<void>;
   saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void>;
   savePromisedBootstrapNode(bootstrapNode: NodeId): Promise<void>;
   /** Records a peer's position. Persisted with the next batch, without forcing a commit. */
-  recordPeerPosition(peer: NodeId, boot: number, position: number): void;
+  recordPeerPosition(peer: NodeId, bootCount: number, position: number): void;
   /** Abandons an empty single-node cluster, clearing the layout and this node's vote for a bootstrap node. */
   abandonLayout(clusterId: ClusterId): Promise<void>;
   /** Returns the durable log position, which increases monotonically. */

@@ -62,7 +62,7 @@ export interface RecoveredStore {
 }
 
 export type StoreRecoveryOutcome =
-  RecoveredStore | { readonly kind: 'newer'; readonly version: number } | LogCorruption;
+  RecoveredStore | { readonly kind: 'unsupported-version'; readonly version: number } | LogCorruption;
 
 /** Delay before retrying a failed read. */
 const READ_RETRY_MS = 1000;
@@ -98,8 +98,8 @@ export async function recoverStore(
       state,
       clock.monotonicNow(),
     );
-    if (readResult.kind === 'newer') return readResult;
-    if (readResult.kind === 'read') return replayLog(deps, options, createPlan(state, readResult));
+    if (readResult.kind === 'unsupported-version') return readResult;
+    if (readResult.kind === 'valid') return replayLog(deps, options, createPlan(state, readResult));
     corruption ??= { ...readResult, file };
     log.error('Unreadable checkpoint; falling back to an older one and a longer log replay', {
       file,

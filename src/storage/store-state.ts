@@ -41,7 +41,7 @@ export interface StoreStateOptions {
   readonly bodies: BodyLimits;
 }
 
-/** The concrete type of `RegisterSummary.recordAt`. */
+/** The concrete type of `RegisterSummary.recordLocation`. */
 export interface RecordLocation {
   readonly position: number;
   readonly bytes: number;
@@ -118,7 +118,7 @@ export class StoreState {
         for (const buckets of findOverlappingBuckets(record.range, this.#keyBits))
           this.watermarks.raise(buckets, record.watermark);
         return;
-      case 'release':
+      case 'drop-registers':
         for (const key of record.keys) this.#removeRegister(key);
         return;
       case 'purge':
@@ -132,7 +132,7 @@ export class StoreState {
         this.#discard(record.discards, now);
         this.node.adoptLayout(record.layout);
         return;
-      case 'slot':
+      case 'layout-paxos-state':
         this.node.slot = record.slot;
         return;
       case 'caught-up':
@@ -142,7 +142,7 @@ export class StoreState {
         this.node.promisedBootstrapNode = record.bootstrapNode;
         return;
       case 'peer-position':
-        this.node.recordPeerPosition(record.peer, record.boot, record.position);
+        this.node.recordPeerPosition(record.peer, record.bootCount, record.position);
         return;
       case 'abandon-layout':
         this.node.abandonLayout(record.clusterId);

@@ -37,8 +37,7 @@ export function runIndexMemoryBench(report: Report): void {
       retained.push(indexes);
       report({
         label: `${count} ${pattern}: resident bytes per key`,
-        // The report's value column is named `perSecond`, but here the value is bytes per key.
-        perSecond: (measureResidentBytes() - before) / count,
+        value: (measureResidentBytes() - before) / count,
         budget: estimateIndexBytes(indexes) / count,
       });
     }

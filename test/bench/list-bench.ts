@@ -42,7 +42,7 @@ export async function runListBench(report: Report): Promise<void> {
     for (const node of cluster.nodes) await cluster.waitUntilReady(node, 120_000);
     report({
       label: `startup of 3 nodes with ${KEY_COUNT} objects each, seconds`,
-      perSecond: (performance.now() - startMs) / 1000,
+      value: (performance.now() - startMs) / 1000,
     });
     // Wait for the anti-entropy pass that follows startup.
     await waitUntil(
@@ -67,7 +67,7 @@ export async function runListBench(report: Report): Promise<void> {
     await benchPages(report, cluster, 'page of 1,000 objects over S3', () => '', fetchS3Page);
     await benchPagination(report, bootstrapNode);
     const rssMiB = await Promise.all(cluster.nodes.map((node) => readRssMiB(node.process?.pid ?? 0)));
-    report({ label: 'largest node RSS, MiB', perSecond: Math.max(...rssMiB) });
+    report({ label: 'largest node RSS, MiB', value: Math.max(...rssMiB) });
   } finally {
     await cluster.stop();
   }
@@ -123,7 +123,7 @@ async function benchPages(
   const p50Ms = latenciesMs[PAGES >> 1] ?? NaN;
   report({
     label: `listing: ${label}, pages/s`,
-    perSecond: (1000 * PAGES) / latenciesMs.reduce((sum, ms) => sum + ms, 0),
+    value: (1000 * PAGES) / latenciesMs.reduce((sum, ms) => sum + ms, 0),
     p50Ms,
     p99Ms: latenciesMs.at(-1) ?? NaN,
   });
@@ -139,7 +139,7 @@ async function benchPagination(report: Report, node: RealNode): Promise<void> {
     if (next.cursor === undefined) break;
     cursor = next.cursor;
   }
-  report({ label: 'listing: pagination, keys/s', perSecond: keyCount / ((performance.now() - startMs) / 1000) });
+  report({ label: 'listing: pagination, keys/s', value: keyCount / ((performance.now() - startMs) / 1000) });
 }
 
 async function fetchPage(node: RealNode, query: string): Promise<Page> {

@@ -4,12 +4,12 @@ import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
 import type { LocalNode } from '../../src/rpc/peer/local-node.ts';
 
 export function createBenchNode(idDigit: string, name: string): LocalNode {
-  const identity = { nodeId: idDigit.repeat(32) as NodeId, name, advertise: name, incarnation: 1 };
+  const identity = { nodeId: idDigit.repeat(32) as NodeId, name, advertise: name, bootCount: 1 };
   return {
     versions: PROTOCOL_VERSIONS,
     identity: () => identity,
     clusterId: () => 'c'.repeat(32) as ClusterId,
-    bootPosition: () => ({ boot: 1, position: 1 }),
+    bootPosition: () => ({ bootCount: 1, position: 1 }),
     epoch: () => 1,
     isMember: () => true,
     onPeerSeen: () => {},

@@ -68,8 +68,10 @@ export async function runPeerBench(report: Report): Promise<void> {
       ['READ with a 4 KiB reply', () => client.call(target, READ, 5000)],
       ['PREPARE with 4 KiB', () => client.call(target, PREPARE, 5000)],
     ] as const) {
-      for (const concurrency of CONCURRENCIES)
-        report({ label: `peer call, ${transport}: ${label}`, concurrency, ...(await measure(call, concurrency)) });
+      for (const concurrency of CONCURRENCIES) {
+        const { perSecond, ...rest } = await measure(call, concurrency);
+        report({ label: `peer call, ${transport}: ${label}`, concurrency, value: perSecond, ...rest });
+      }
     }
     for (const bytes of [CHUNK_BYTES, MAX_FRAME_BODY_BYTES]) {
       const body = Buffer.alloc(bytes, 6);
@@ -87,7 +89,7 @@ export async function runPeerBench(report: Report): Promise<void> {
           report({
             label: `peer call, ${transport}: ${label} of ${bytes / 1024} KiB, MB/s`,
             concurrency,
-            perSecond: (perSecond * bytes) / 1e6,
+            value: (perSecond * bytes) / 1e6,
             ...rest,
             budget: MIN_THROUGHPUT_MB_PER_SECOND[transport],
           });

@@ -2,7 +2,7 @@ export interface Row {
   readonly label: string;
   readonly concurrency?: number;
   /** Operations per second, unless `label` gives another unit. */
-  readonly perSecond: number;
+  readonly value: number;
   readonly p50Ms?: number;
   readonly p99Ms?: number;
   readonly failures?: number;
@@ -18,7 +18,7 @@ export function formatRow(row: Row): string {
   const cells = [
     row.label.padEnd(52),
     (row.concurrency === undefined ? '' : `x${row.concurrency}`).padStart(5),
-    format(row.perSecond).padStart(12),
+    format(row.value).padStart(12),
     (row.p50Ms === undefined ? '' : `p50 ${row.p50Ms.toFixed(2)} ms`).padStart(14),
     (row.p99Ms === undefined ? '' : `p99 ${row.p99Ms.toFixed(2)} ms`).padStart(15),
     (row.ratioToBaseline === undefined ? '' : `${row.ratioToBaseline.toFixed(3)} of baseline`).padStart(20),

@@ -67,14 +67,14 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
   const logReplayMs = await measureMs(async () => {
     await (await openTunedStore(directory, { checkpointBytes: Infinity })).close();
   });
-  report({ label: `restart with ${OBJECT_COUNT} objects, full log replay, seconds`, perSecond: logReplayMs / 1000 });
+  report({ label: `restart with ${OBJECT_COUNT} objects, full log replay, seconds`, value: logReplayMs / 1000 });
 
   // Closing the store writes a checkpoint.
   const checkpointStore = await openTunedStore(directory, {});
   const closeMs = await measureMs(() => checkpointStore.close());
   const { checkpointBytes } = checkpointStore.maintenanceStats();
-  report({ label: 'shutdown checkpoint, seconds', perSecond: closeMs / 1000 });
-  report({ label: 'checkpoint size, bytes per object', perSecond: checkpointBytes / OBJECT_COUNT });
+  report({ label: 'shutdown checkpoint, seconds', value: closeMs / 1000 });
+  report({ label: 'checkpoint size, bytes per object', value: checkpointBytes / OBJECT_COUNT });
 
   globalThis.gc?.();
   const before = process.memoryUsage();
@@ -85,16 +85,16 @@ async function benchRestart(directory: string, report: Report): Promise<void> {
   const after = process.memoryUsage();
   report({
     label: `restart with ${OBJECT_COUNT} objects from a checkpoint, seconds`,
-    perSecond: checkpointLoadMs / 1000,
+    value: checkpointLoadMs / 1000,
     budget: 5,
     ratioToBaseline: checkpointLoadMs / logReplayMs,
   });
-  report({ label: 'RSS growth during restart, MB', perSecond: (after.rss - before.rss) / 1e6 });
+  report({ label: 'RSS growth during restart, MB', value: (after.rss - before.rss) / 1e6 });
   globalThis.gc?.();
   const afterGc = process.memoryUsage();
   report({
     label: 'key and name index memory, bytes per object',
-    perSecond: (afterGc.external + afterGc.heapUsed - before.external - before.heapUsed) / OBJECT_COUNT,
+    value: (afterGc.external + afterGc.heapUsed - before.external - before.heapUsed) / OBJECT_COUNT,
   });
   if (store === null) return;
   await benchCheckpointUnderLoad(store, report);
@@ -115,11 +115,11 @@ async function benchCheckpointUnderLoad(store: LocalStore, report: Report): Prom
   loopDelay.disable();
   report({
     label: 'throttled checkpoint under write load, seconds',
-    perSecond: store.maintenanceStats().checkpointMs / 1000,
+    value: store.maintenanceStats().checkpointMs / 1000,
   });
   report({
     label: 'max event loop delay during checkpoint, ms',
-    perSecond: loopDelay.max / 1e6,
+    value: loopDelay.max / 1e6,
     p99Ms: loopDelay.percentile(99) / 1e6,
   });
   await store.close();
@@ -151,11 +151,11 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
   const rateLabel = Number.isFinite(writesPerSecond) ? `${writesPerSecond} writes/s` : 'unthrottled';
   report({
     label: `space amplification after ${OVERWRITES_PER_KEY} overwrites per key, ${rateLabel}`,
-    perSecond: logBytes / liveBytes,
+    value: logBytes / liveBytes,
     budget: 2,
   });
-  report({ label: 'peak space amplification', perSecond: peakAmplification });
-  report({ label: 'compaction bytes / bytes written', perSecond: copiedBytes / store.durablePosition() });
+  report({ label: 'peak space amplification', value: peakAmplification });
+  report({ label: 'compaction bytes / bytes written', value: copiedBytes / store.durablePosition() });
   await store.close();
 }
 

@@ -67,10 +67,10 @@ export async function runS3Bench(report: Report): Promise<void> {
           if (load.failures > 0) throw new Error(`${load.failures} of ${load.requests} requests failed`);
           if (round === 0) continue;
           cpuSamples.push(((await readCpuSeconds(node.process?.pid ?? 0)) - before) / load.requests);
-          if (round === ROUNDS) report({ label: `${method} 4 KiB via ${api}, ops/s`, ...load });
+          if (round === ROUNDS) report({ label: `${method} 4 KiB via ${api}, ops/s`, ...load, value: load.perSecond });
         }
       const [v1Cpu = NaN, s3Cpu = NaN] = interfaces.map(({ cpuSamples }) => median(cpuSamples));
-      report({ label: `${method}: CPU time ratio, S3 to /v1`, perSecond: s3Cpu / v1Cpu });
+      report({ label: `${method}: CPU time ratio, S3 to /v1`, value: s3Cpu / v1Cpu });
     }
     await benchMultipartUpload(report, `http://${host}`);
   } finally {
@@ -106,5 +106,5 @@ async function benchMultipartUpload(report: Report, url: string): Promise<void> 
   const startMs = performance.now();
   const document = `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`;
   await (await send('POST', `uploadId=${id}`, document)).text();
-  report({ label: `CompleteMultipartUpload with ${PARTS} parts, ms`, perSecond: performance.now() - startMs });
+  report({ label: `CompleteMultipartUpload with ${PARTS} parts, ms`, value: performance.now() - startMs });
 }

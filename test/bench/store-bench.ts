@@ -41,7 +41,7 @@ export async function runStoreBench(report: Report): Promise<void> {
       report({
         label: 'baseline: file per writer, 4 KiB write + fdatasync',
         concurrency: writers,
-        perSecond: baselineRate,
+        value: baselineRate,
       });
       for (const kind of ['stage', 'promise, then accept'] as const) {
         const perSecond = await benchStoreAppends(
@@ -52,7 +52,7 @@ export async function runStoreBench(report: Report): Promise<void> {
         report({
           label: `store: ${kind}, 4 KiB`,
           concurrency: writers,
-          perSecond,
+          value: perSecond,
           ratioToBaseline: perSecond / baselineRate,
         });
       }
@@ -131,7 +131,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
       await file.datasync();
       await file.close();
     }));
-  report({ label: `baseline: write + fdatasync a ${megabytes.toFixed(0)} MB file, MB/s`, perSecond: baselineRate });
+  report({ label: `baseline: write + fdatasync a ${megabytes.toFixed(0)} MB file, MB/s`, value: baselineRate });
   const store = await openStore(path.join(directory, 'bodies'), OPTIONS);
   const key = makeKey(1);
   let count = 0;
@@ -142,7 +142,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
       const writer = await store.openBody(key, bodyId, 'sha256');
       if (typeof writer === 'string') throw new Error(writer);
       for (let n = 0; n < chunks; n++) await writer.append(chunk);
-      if ((await writer.finish(expected)) !== 'held') throw new Error('Failed to store the body');
+      if ((await writer.finish(expected)) !== 'stored') throw new Error('Failed to store the body');
       await store.accept(key, 'bench', BALLOT, {
         ...makeVersion(count),
         body: { bodyId, ...expected, where: 'file', chunkCrcs: [] },
@@ -150,7 +150,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
     }));
   report({
     label: 'store: write and accept a large body, MB/s',
-    perSecond: writeRate,
+    value: writeRate,
     ratioToBaseline: writeRate / baselineRate,
   });
   const bodyId = makeBodyId(count);
@@ -162,7 +162,7 @@ async function benchBodies(directory: string, report: Report): Promise<void> {
           throw new Error('Failed to read the body');
       }
     }));
-  report({ label: 'store: read and verify in 1 MiB chunks, MB/s', perSecond: readRate });
+  report({ label: 'store: read and verify in 1 MiB chunks, MB/s', value: readRate });
   await store.close();
 }
 
@@ -175,21 +175,21 @@ function benchNames(report: Report): void {
   names.finishLoading();
   report({
     label: `name index: bulk sort of ${INDEX_ENTRIES} names, names/s`,
-    perSecond: INDEX_ENTRIES / ((performance.now() - start) / 1000),
+    value: INDEX_ENTRIES / ((performance.now() - start) / 1000),
   });
   report({
     label: `name index of ${INDEX_ENTRIES} names: inserts/s`,
-    perSecond: measureRate(NAMES_ADDED, (n) => {
+    value: measureRate(NAMES_ADDED, (n) => {
       names.add(`${makeName(n * 13)}+`, computeObjectKey(`${makeName(n * 13)}+`, 48));
     }),
   });
   report({
     label: 'name index: bytes per 30-byte name',
-    perSecond: names.bytes / (INDEX_ENTRIES + NAMES_ADDED),
+    value: names.bytes / (INDEX_ENTRIES + NAMES_ADDED),
   });
   report({
     label: `name index: pages/s (${MAX_LIST_PAGE_SIZE} names each)`,
-    perSecond: measureRate(1000, (n) => {
+    value: measureRate(1000, (n) => {
       let remaining = MAX_LIST_PAGE_SIZE;
       names.scan('photos/', { name: makeName(n * 997), isInclusive: true }, () =>
         --remaining === 0 ? 'stop' : 'continue',
@@ -217,11 +217,11 @@ function benchIndex(report: Report): void {
   });
   globalThis.gc?.();
   const after = process.memoryUsage();
-  report({ label: `key index of ${INDEX_ENTRIES} keys: inserts/s`, perSecond: insertRate });
-  report({ label: 'key index: allocated bytes per key', perSecond: index.allocatedBytes / INDEX_ENTRIES });
+  report({ label: `key index of ${INDEX_ENTRIES} keys: inserts/s`, value: insertRate });
+  report({ label: 'key index: allocated bytes per key', value: index.allocatedBytes / INDEX_ENTRIES });
   if (globalThis.gc !== undefined) {
     const total = after.external + after.heapUsed - before.external - before.heapUsed;
-    report({ label: 'key index: heap and external bytes per key', perSecond: total / INDEX_ENTRIES });
+    report({ label: 'key index: heap and external bytes per key', value: total / INDEX_ENTRIES });
   }
   let foundCount = 0;
   const lookupRate = measureRate(LOOKUP_COUNT, (n) => {
@@ -229,7 +229,7 @@ function benchIndex(report: Report): void {
     if (key !== undefined && index.find(key) !== null) foundCount++;
   });
   if (foundCount !== LOOKUP_COUNT) throw new Error('the index lost keys');
-  report({ label: `key index of ${INDEX_ENTRIES} keys: lookups/s`, perSecond: lookupRate });
+  report({ label: `key index of ${INDEX_ENTRIES} keys: lookups/s`, value: lookupRate });
 }
 
 function measureRate(count: number, step: (n: number) => void): number {

@@ -434,7 +434,7 @@ describe('policy conditions', () => {
       [`${SSE_C}-key`]: key,
       [`${SSE_C}-key-md5`]: md5,
     });
-    expect([...gateway.registers.registers.values()].filter(({ body }) => body.includes(key))).toEqual([]);
+    expect([...gateway.registers.entries.values()].filter(({ body }) => body.includes(key))).toEqual([]);
   });
 
   test.each(['files/a', '/files/a', '%2Ffiles%2F%61', 'files/a?versionId=null'])(

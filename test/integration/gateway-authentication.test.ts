@@ -17,6 +17,7 @@ import { HttpFixture, readProblem } from './http-fixture.ts';
 const ANNA_TOKEN = 'anna-token-0123456789';
 const BERT_TOKEN = 'bert-token-0123456789';
 const BERT_OLD_TOKEN = 'bert-token-of-last-year';
+const OPERATOR_TOKEN = 'operator-token';
 const TOKENS = parseBearerTokens(`anna:${ANNA_TOKEN}\n\nbert: ${BERT_TOKEN}\r\nbert:${BERT_OLD_TOKEN}\n`);
 const TLS = { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) };
 const bearer = (token: string): { headers: { authorization: string } } => ({
@@ -226,20 +227,20 @@ describe('admin port with bearer tokens', () => {
   });
 
   test('allows reads with any token, and cluster operations only with the operator token', async () => {
-    await start('of-the-operator');
+    await start(OPERATOR_TOKEN);
     for (const path of ['/v1/node', '/v1/ring', '/v1/events']) {
-      for (const init of [bearer(ANNA_TOKEN), bearer('of-the-operator'), basic(BERT_TOKEN), basic('of-the-operator')])
+      for (const init of [bearer(ANNA_TOKEN), bearer(OPERATOR_TOKEN), basic(BERT_TOKEN), basic(OPERATOR_TOKEN)])
         expect([path, await getStatus(path, init)]).toEqual([path, 200]);
     }
     expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer(ANNA_TOKEN) })).toBe(401);
-    expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer('of-the-operator') })).toBe(202);
+    expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer(OPERATOR_TOKEN) })).toBe(202);
   });
 
   test('shows object keys and digests only to administrators', async () => {
-    await start('of-the-operator');
+    await start(OPERATOR_TOKEN);
     for (const path of ['/v1/node?files=true', '/v1/node?limit=1&files=true', '/v1/ring/lookup?name=a']) {
       expect([path, await getStatus(path, bearer(ANNA_TOKEN))]).toEqual([path, 401]);
-      expect([path, await getStatus(path, bearer('of-the-operator'))]).toEqual([path, 200]);
+      expect([path, await getStatus(path, bearer(OPERATOR_TOKEN))]).toEqual([path, 200]);
     }
     fixture.node.storedObjects.clear();
     expect(await getStatus('/v1/node?files=true', bearer(ANNA_TOKEN))).toBe(200);

@@ -57,7 +57,7 @@ interface Layer {
   readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
 }
 
-const HOSTING: DeploymentPlatform = {
+const PLATFORM: DeploymentPlatform = {
   describeNextNode: (host) => ({ name: `${host || 'new'}:7400`, command: `start ${host}`, isElsewhere: true }),
   describeRemoval: (member) => (member === 'pod:7400' ? { command: 'scale' } : null),
 };
@@ -177,7 +177,7 @@ export class HttpFixture {
       {
         ...deps,
         metrics: meter,
-        hosting: HOSTING,
+        platform: PLATFORM,
         signInLinks,
         adminKeyId: () => rootKey?.id ?? null,
         waitReason: () => null,

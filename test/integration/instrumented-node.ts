@@ -4,15 +4,14 @@ import { constants, PerformanceObserver, type PerformanceNodeEntry } from 'node:
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 
 export interface GcAndSyncCounts {
-  /** Major (full-heap) garbage collections. */
-  readonly collections: number;
-  /** Young-generation collections: about one per 8 MiB allocated, and more shortly after startup. */
-  readonly scavenges: number;
+  readonly majorGcs: number;
+  /** About one per 8 MiB allocated, and more shortly after startup. */
+  readonly minorGcs: number;
   /** File syncs, directory syncs and durable writes. */
   readonly syncs: number;
 }
 
-const counts = { collections: 0, scavenges: 0, syncs: 0 } satisfies GcAndSyncCounts;
+const counts = { majorGcs: 0, minorGcs: 0, syncs: 0 } satisfies GcAndSyncCounts;
 
 function increment(counter: keyof GcAndSyncCounts): void {
   counts[counter] += 1;
@@ -22,8 +21,8 @@ function increment(counter: keyof GcAndSyncCounts): void {
 new PerformanceObserver((list) => {
   for (const { detail } of list.getEntries() as PerformanceNodeEntry[]) {
     const { kind } = detail as { readonly kind: number };
-    if (kind === constants.NODE_PERFORMANCE_GC_MAJOR) increment('collections');
-    if (kind === constants.NODE_PERFORMANCE_GC_MINOR) increment('scavenges');
+    if (kind === constants.NODE_PERFORMANCE_GC_MAJOR) increment('majorGcs');
+    if (kind === constants.NODE_PERFORMANCE_GC_MINOR) increment('minorGcs');
   }
 }).observe({ entryTypes: ['gc'] });
 

@@ -64,7 +64,7 @@ describe('NodeLocalFiles', () => {
   });
 
   test('checking for a partial download creates nothing', async () => {
-    expect(await (await files.resolveTarget(['a', 'b', 'c.txt'])).findPartialTag()).toBeNull();
+    expect(await (await files.resolveTarget(['a', 'b', 'c.txt'])).findPartialEtag()).toBeNull();
     expect(fs.readdirSync('.')).toEqual([]);
   });
 
@@ -84,7 +84,7 @@ describe('NodeLocalFiles', () => {
       ['up', 'new', 'x'],
     ]) {
       const target = await files.resolveTarget(segments);
-      await expect(target.findPartialTag()).rejects.toThrow('is a symlink to outside');
+      await expect(target.findPartialEtag()).rejects.toThrow('is a symlink to outside');
       await expect(target.openPartial('1')).rejects.toThrow('is a symlink to outside');
     }
     fs.writeFileSync('../outside', 'kept');
@@ -198,7 +198,7 @@ describe('NodeLocalFiles', () => {
       const one = await (await files.resolveTarget(['x'])).openPartial(etags[0]);
       await one.append(Buffer.from('one'));
       const target = await files.resolveTarget(['d', 'x']);
-      expect(await target.findPartialTag()).toBeNull();
+      expect(await target.findPartialEtag()).toBeNull();
       const two = await target.openPartial(etags[1]);
       await two.append(Buffer.from('2'));
       await one.finish();
@@ -244,8 +244,8 @@ describe('NodeLocalFiles', () => {
     const part = await target.openPartial('1-a');
     await part.append(Buffer.from('half'));
     await part.abandon('keep');
-    expect(await target.findPartialTag()).toBe('1-a');
-    expect(await (await resolveTarget('f.b')).findPartialTag()).toBeNull();
+    expect(await target.findPartialEtag()).toBe('1-a');
+    expect(await (await resolveTarget('f.b')).findPartialEtag()).toBeNull();
     const second = await target.openPartial('1-a');
     const existingData = await second.openExisting();
     expect([second.size, (await existingData.next())?.toString(), await existingData.next()]).toEqual([
@@ -267,7 +267,7 @@ describe('NodeLocalFiles', () => {
   test('ignores files that resemble partial downloads, and rejects reserved target names', async () => {
     const others = ['.f.0123abc.part', '.f.1-a.part', '.f.part'];
     for (const name of others) fs.writeFileSync(name, 'precious');
-    expect(await (await resolveTarget('f')).findPartialTag()).toBeNull();
+    expect(await (await resolveTarget('f')).findPartialEtag()).toBeNull();
     await save(await resolveTarget('f'), 'x');
     expect(fs.readdirSync('.')).toEqual([...others, 'f']);
     const message = '.f.1-a.dht-part is reserved for partial downloads; use -o with another name';
@@ -277,7 +277,7 @@ describe('NodeLocalFiles', () => {
       await resolveTarget('.f.1-a.dht-part'),
       await resolveTarget('link'),
     ]) {
-      await expect(target.findPartialTag()).rejects.toThrow(message);
+      await expect(target.findPartialEtag()).rejects.toThrow(message);
       await expect(target.openPartial('2-b')).rejects.toThrow(message);
     }
     fs.rmSync('link');
@@ -295,12 +295,12 @@ describe('NodeLocalFiles', () => {
     const buildLongName = (end: string): string => `${'ä'.repeat(60)}${end}`;
     const one = await (await files.resolveTarget([buildLongName('1')])).openPartial('1-a');
     const two = await (await files.resolveTarget([buildLongName('2')])).openPartial('2-b');
-    const [weakTagged, other] = [
+    const [withWeakEtag, other] = [
       await (await files.resolveTarget(['x'])).openPartial('W/"weak"'),
       await (await files.resolveTarget(['x'])).openPartial(''),
     ];
     expect(fs.readdirSync('.')).toHaveLength(4);
-    for (const part of [one, two, weakTagged, other]) await part.abandon('drop');
+    for (const part of [one, two, withWeakEtag, other]) await part.abandon('drop');
     expect(fs.readdirSync('.')).toEqual([]);
   });
 
@@ -429,14 +429,14 @@ describe('NodeLocalFiles', () => {
     expect(result.size).toBe(symbols.length < 262_144 ? symbols.length : null);
   });
 
-  /** Returns one line per entry: its name and size, or why it was omitted ("missing" is an error, "skipped" is not). */
+  /** Returns one line per entry: its name and size, or why it was omitted. */
   async function listEntries(directory: string): Promise<readonly string[]> {
     const lines = [];
     for await (const file of files.walk(directory))
       lines.push(
         'size' in file
           ? `${file.segments.join('/')} ${file.size}`
-          : `${file.isError ? 'missing' : 'skipped'}: ${file.path}: ${file.skipReason}`,
+          : `${file.isError ? 'error' : 'skipped'}: ${file.path}: ${file.skipReason}`,
       );
     return lines;
   }
@@ -454,16 +454,16 @@ describe('NodeLocalFiles', () => {
     fs.writeFileSync(Buffer.from('d/caf\xe9', 'latin1'), 'x');
     expect(await listEntries('d')).toEqual([
       'b 2',
-      'missing: d/caf\ufffd: its name is not UTF-8; rename it',
+      'error: d/caf\ufffd: its name is not UTF-8; rename it',
       'link 2',
-      'missing: d/pipe: it is not a regular file',
+      'error: d/pipe: it is not a regular file',
       'sub/a 1',
-      expect.stringMatching(/^missing: d\/void: ENOENT/),
+      expect.stringMatching(/^error: d\/void: ENOENT/),
       'skipped: d/within: it is a symlink to a directory',
-      'missing: d/without: it is a symlink to a directory',
+      'error: d/without: it is a symlink to a directory',
     ]);
     expect([await files.isDirectory('d'), await files.isDirectory('d/b')]).toEqual([true, false]);
-    expect(await listEntries('none')).toEqual([expect.stringMatching(/^missing: none: ENOENT/)]);
+    expect(await listEntries('none')).toEqual([expect.stringMatching(/^error: none: ENOENT/)]);
   });
 
   /** Creates a directory with the layout of a node's data directory. */
@@ -476,11 +476,11 @@ describe('NodeLocalFiles', () => {
     name: 'localhost:7400',
     keyBits: 48,
     nodeId: '8df5bc053bd7b5ad67cd75c40acd8e1f' as NodeId,
-    boot: 1,
+    bootCount: 1,
     logSalt: '9545119cf6ede394',
     logName: 'log',
     hasLog: true,
-    rejoin: [],
+    rejoinSeeds: [],
   });
 
   test("does not skip directories that only resemble a node's data directory", async () => {
@@ -491,7 +491,7 @@ describe('NodeLocalFiles', () => {
     fs.writeFileSync('hosts/logs/web_01.log', 'x');
     fs.writeFileSync('hosts/cluster-secret', 'x');
     const userFiles = ['cluster-secret 1', 'logs/web_01.log 1', 'web_01/node.json 15'];
-    const pipe = 'missing: hosts/web_02/node.json: it is not a regular file';
+    const pipe = 'error: hosts/web_02/node.json: it is not a regular file';
     expect(await listEntries('hosts')).toEqual([...userFiles, pipe]);
     expect(await listEntries('hosts/web_01')).toEqual(['node.json 15']);
     // Once a real node directory exists here, the walk skips that directory and the cluster secret, but nothing else.
@@ -515,8 +515,8 @@ describe('NodeLocalFiles', () => {
     const reason = "it belongs to a node's data directory";
     expect(await listEntries('work')).toEqual([`skipped: work/data: ${reason}`, 'notes 1']);
     // If the user names the data directory explicitly, omitting it is an error.
-    expect(await listEntries('work/data')).toEqual([`missing: work/data: ${reason}`]);
-    expect(await listEntries('work/data/localhost_7400')).toEqual([`missing: work/data/localhost_7400: ${reason}`]);
+    expect(await listEntries('work/data')).toEqual([`error: work/data: ${reason}`]);
+    expect(await listEntries('work/data/localhost_7400')).toEqual([`error: work/data/localhost_7400: ${reason}`]);
     fs.writeFileSync('work/data/own', 'x');
     expect(await listEntries('work/data')).toEqual([
       ...['cluster-secret', 'localhost_7400', 'localhost_7401', 'logs'].map(

@@ -52,8 +52,8 @@ test('a 64 MiB PUT causes few major GCs and fsyncs on each node', async () => {
     for (let i = 0; i < LARGE_OBJECT_COUNT; i++)
       expect((await fetch(node.objectUrl(`large-${i}`), { method: 'PUT', body: BODY })).status).toBe(201);
   });
-  for (const [i, { collections, syncs }] of counts.entries()) {
-    expect(collections / LARGE_OBJECT_COUNT).toBeLessThan(MAX_MAJOR_GCS[i] ?? 0);
+  for (const [i, { majorGcs, syncs }] of counts.entries()) {
+    expect(majorGcs / LARGE_OBJECT_COUNT).toBeLessThan(MAX_MAJOR_GCS[i] ?? 0);
     expect(syncs / LARGE_OBJECT_COUNT).toBeLessThan(MAX_SYNCS);
     expect(syncs).toBeGreaterThan(0);
   }
@@ -67,9 +67,9 @@ test('a 4 KiB PUT causes one fsync and few allocations on each node', async () =
       expect(body.equals(await (await fetch(node.objectUrl(`small-${i}`))).bytes())).toBe(true);
     }
   });
-  for (const { scavenges, syncs } of counts) {
+  for (const { minorGcs, syncs } of counts) {
     expect(syncs / SMALL_OBJECT_COUNT).toBeGreaterThanOrEqual(1);
     expect(syncs / SMALL_OBJECT_COUNT).toBeLessThan(1.5);
-    expect(scavenges).toBeLessThan(MAX_MINOR_GCS);
+    expect(minorGcs).toBeLessThan(MAX_MINOR_GCS);
   }
 }, 120_000);

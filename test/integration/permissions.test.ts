@@ -19,12 +19,12 @@ const credentialWithOnly = (permission: UserPermission): string => credentialFor
 const credentialWithout = (permission: UserPermission): string => credentialFor(`all-but-${permission}`);
 
 let gateway: S3Gateway;
-let initialRegisters: S3Gateway['registers']['registers'] extends Map<infer K, infer V> ? [K, V][] : never;
+let initialEntries: S3Gateway['registers']['entries'] extends Map<infer K, infer V> ? [K, V][] : never;
 let uploadId = '';
 
 /** Returns the version of every stored record except access keys, whose last-used time changes on any request. */
 const snapshotState = (): readonly string[] =>
-  [...gateway.registers.registers]
+  [...gateway.registers.entries]
     .filter(([name]) => !name.startsWith(KEY_PREFIX))
     .map(([name, { record }]) => `${name} ${record.version.hlc}`);
 
@@ -58,12 +58,12 @@ beforeAll(async () => {
   await sendAsRoot('PUT', '/photos');
   await sendAsRoot('PUT', '/photos/a.txt', { body: CONTENT });
   uploadId = /<UploadId>(\w+)</.exec(await sendAsRoot('POST', '/photos/a.txt?uploads'))?.[1] ?? '';
-  initialRegisters = [...gateway.registers.registers];
+  initialEntries = [...gateway.registers.entries];
 });
 afterAll(() => gateway.stop());
 const restoreInitialState = (): void => {
-  gateway.registers.registers.clear();
-  for (const [name, value] of initialRegisters) gateway.registers.registers.set(name, value);
+  gateway.registers.entries.clear();
+  for (const [name, value] of initialEntries) gateway.registers.entries.set(name, value);
 };
 beforeEach(restoreInitialState);
 

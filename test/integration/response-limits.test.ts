@@ -196,8 +196,8 @@ test('the caches of buckets and parsed policies are bounded', async () => {
 });
 
 test('ListParts and ListMultipartUploads reserve memory for a full page even with a lower limit', async () => {
-  const authorization = { bucket: 'files', key: 'a', owner: null, contentType: '', meta: [] };
-  const { id } = await gateway.store.uploads.create({ ...authorization, storageClass: null, checksum: null });
+  const upload = { bucket: 'files', key: 'a', owner: null, contentType: '', meta: [] };
+  const { id } = await gateway.store.uploads.create({ ...upload, storageClass: null, checksum: null });
   const runListing = jest.spyOn(Exchange.prototype, 'runListing');
   await gateway.send('GET', `/files/a?max-parts=1&uploadId=${id}`);
   await gateway.send('GET', '/files?max-uploads=1&uploads');

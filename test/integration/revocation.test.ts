@@ -193,12 +193,10 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
     };
   };
   const cases = ['/NAME', '/NAME?versions', '/NAME?uploads', '/v1/objects?prefix=NAME%2F', '/', '/v1/buckets']
-    .flatMap((target) =>
-      (['none', 'key', 'grant', 'policy'] as const).map((revocation) => ({ target, revoked: revocation })),
-    )
-    .filter(({ target, revoked: revocation }) => target.includes('NAME') || revocation !== 'policy');
+    .flatMap((target) => (['none', 'key', 'grant', 'policy'] as const).map((revocation) => ({ target, revocation })))
+    .filter(({ target, revocation }) => target.includes('NAME') || revocation !== 'policy');
   const listingStarters = await Promise.all(
-    cases.map(({ target, revoked: revocation }, i) => prepareListing(`listing${i}`, target, revocation)),
+    cases.map(({ target, revocation }, i) => prepareListing(`listing${i}`, target, revocation)),
   );
   const spy = jest.spyOn(FairSemaphore.prototype, 'run').mockImplementation(async function (
     this: FairSemaphore,
@@ -214,7 +212,5 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
   spy.mockRestore();
   gate.resolve();
   const succeeded = await outcomes;
-  expect(cases.filter((_, i) => succeeded[i])).toEqual(
-    cases.filter(({ revoked: revocation }) => revocation === 'none'),
-  );
+  expect(cases.filter((_, i) => succeeded[i])).toEqual(cases.filter(({ revocation }) => revocation === 'none'));
 }, 30_000);

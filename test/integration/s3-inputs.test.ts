@@ -37,7 +37,7 @@ async function expectRejected(
 ): Promise<void> {
   // Names under `\0key/` are internal access key records, not objects.
   const snapshot = (): string[] =>
-    [...gateway.registers.registers]
+    [...gateway.registers.entries]
       .filter(([name]) => !name.startsWith('\0key/'))
       .map(([name, { record }]) => `${name} ${record.version.hlc}`);
   const before = snapshot();

@@ -307,7 +307,7 @@ test.each(['Suspended', 'Enabled', null])(
       const head = await gateway.sendWithToken('HEAD', `/${name}`, { key });
       expect(head.headers.get('x-amz-server-side-encryption')).toBe('AES256');
     }
-    expect([...gateway.registers.registers.values()].filter(({ body }) => body.includes('in plain sight'))).toEqual([]);
+    expect([...gateway.registers.entries.values()].filter(({ body }) => body.includes('in plain sight'))).toEqual([]);
   },
 );
 

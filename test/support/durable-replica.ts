@@ -57,6 +57,7 @@ export class DurableReplica {
     this.replica = new Replica(
       {
         ...this.#node,
+        uploadSessions: this.#node.staging,
         store: this.store,
         caller: { call: () => Promise.resolve({ kind: 'not-sent', detail: 'no network' }) },
         rules: this.#rules,

@@ -130,7 +130,7 @@ export class FaultyStore extends MemoryStore {
         const bytes = Buffer.concat(chunks);
         if (bytes.length !== size || (check === 'sha256' && hash('sha256', bytes, 'hex') !== sha256)) return 'mismatch';
         await this.stage(key, bodyId, bytes);
-        return 'held'; // Durably stored.
+        return 'stored';
       },
       abort: (disposition) => {
         close();

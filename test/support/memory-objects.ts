@@ -42,7 +42,7 @@ interface StoredEntry {
 
 export class MemoryObjects implements ObjectService {
   /** The record and body of each key, including tombstones. */
-  readonly registers = new Map<string, StoredEntry>();
+  readonly entries = new Map<string, StoredEntry>();
   /** Unix time in milliseconds, used for versions. */
   nowMs = START_MS;
   /** Hook that is awaited before each operation. Tests use it to inject delays and failures. */
@@ -52,7 +52,7 @@ export class MemoryObjects implements ObjectService {
 
   /** Returns the sorted keys of the live objects. */
   listLiveKeys(): readonly string[] {
-    return [...this.registers]
+    return [...this.entries]
       .filter(([, { record }]) => record.kind === 'object')
       .map(([name]) => name)
       .sort(compareNames);
@@ -94,26 +94,26 @@ export class MemoryObjects implements ObjectService {
     await this.beforeOperation('updateMetadata', request.name);
     const { current } = request;
     const condition = { kind: 'version', versions: [current.version] } as const;
-    const body = this.registers.get(request.name)?.body ?? Buffer.alloc(0);
+    const body = this.entries.get(request.name)?.body ?? Buffer.alloc(0);
     return this.#write({ ...request, condition }, current.body, body);
   }
 
   async delete(request: DeleteRequest): Promise<DeleteOutcome> {
     await this.beforeOperation('delete', request.name);
-    const current = this.registers.get(request.name)?.record ?? null;
+    const current = this.entries.get(request.name)?.record ?? null;
     if (!isConditionMet(request.condition, current))
       return { kind: 'precondition-failed', current: getVersion(current) };
     if (current?.kind !== 'object') return { kind: 'deleted', wasPresent: false };
     if (request.onReplace?.(current) === false) return { kind: 'precondition-failed', current: current.version };
     const intent = { kind: 'delete', opId: '' as OpId, condition: request.condition } as const;
     const record = buildRecord(intent, current, this.#nextBallot(), ZERO_BALLOT);
-    this.registers.set(request.name, { record, body: Buffer.alloc(0) });
+    this.entries.set(request.name, { record, body: Buffer.alloc(0) });
     return { kind: 'deleted', wasPresent: true };
   }
 
   async get({ name, wantBody }: GetRequest): Promise<GetOutcome> {
     await this.beforeOperation('get', name);
-    const entry = this.registers.get(name);
+    const entry = this.entries.get(name);
     if (entry?.record.kind !== 'object') return { kind: 'absent' };
     const { record, body } = entry;
     return {
@@ -149,7 +149,7 @@ export class MemoryObjects implements ObjectService {
       last = commonPrefix === null ? { kind: 'name', text: name } : { kind: 'prefix', text: commonPrefix };
       if (commonPrefix !== null) commonPrefixes.push(commonPrefix);
       else {
-        const record = this.registers.get(name)?.record as LiveRecord;
+        const record = this.entries.get(name)?.record as LiveRecord;
         const { size } = record.body;
         objects.push({
           name,
@@ -165,7 +165,7 @@ export class MemoryObjects implements ObjectService {
 
   #write(request: Omit<PutRequest, 'body' | 'sha256'>, body: RecordBody, bytes: Buffer): PutOutcome {
     const { name, condition, contentType, meta, onReplace } = request;
-    const current = this.registers.get(name)?.record ?? null;
+    const current = this.entries.get(name)?.record ?? null;
     const write = { kind: 'put', condition, body, contentType, meta } as const;
     const id =
       request.opId === null
@@ -189,7 +189,7 @@ export class MemoryObjects implements ObjectService {
     if (onReplace?.(current?.kind === 'object' ? current : null) === false)
       return { kind: 'precondition-failed', current: getVersion(current) };
     const record = buildRecord({ ...write, opId: id ?? ('' as OpId) }, current, this.#nextBallot(), ZERO_BALLOT);
-    this.registers.set(name, { record, body: bytes });
+    this.entries.set(name, { record, body: bytes });
     return {
       kind: 'stored',
       isCreated: current?.kind !== 'object',

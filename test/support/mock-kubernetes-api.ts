@@ -13,8 +13,8 @@ export class MockApi {
   secret: StoredSecret = { metadata: { name: 'dht-cluster', resourceVersion: '1' } };
   /** PersistentVolumeClaims in the namespace. If null, listing them is forbidden. */
   claims: readonly object[] | null = [];
-  /** The status to return for every request, or 'silent' to never respond. */
-  fault: number | 'silent' | null = null;
+  /** The status to return for every request, or 'hang' to never respond. */
+  fault: number | 'hang' | null = null;
   /** Runs once, just before the next update of the Secret is validated. */
   beforeUpdate: (() => void) | null = null;
   readonly requests: string[] = [];
@@ -25,7 +25,7 @@ export class MockApi {
       const chunks: Buffer[] = [];
       req.on('data', (chunk: Buffer) => chunks.push(chunk));
       req.on('end', () => {
-        if (this.fault === 'silent') return;
+        if (this.fault === 'hang') return;
         const [status, body] = this.#respond(req.method ?? '', req.url ?? '', Buffer.concat(chunks).toString());
         res.writeHead(status, { 'content-type': 'application/json' });
         res.end(JSON.stringify(body));

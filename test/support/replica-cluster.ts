@@ -236,7 +236,7 @@ export class ReplicaCluster {
           caller,
           rules,
           sleeper,
-          staging,
+          uploadSessions: staging,
           downloads,
           operations: new StoreOperationMetrics(SIM_METER, this.clock),
           onMissingBody: (name) => {

@@ -13,7 +13,7 @@ const ATTEMPT_TIMEOUT_MS = 5_000;
 export interface LoadReport {
   readonly operations: number;
   readonly retries: number;
-  /** Operations that timed out after RETRY_MS or returned a wrong result. */
+  /** Operations that timed out after RETRY_TIMEOUT_MS or returned a wrong result. */
   readonly failures: readonly string[];
   /** The maximum operation latency, including retries. */
   readonly longestMs: number;

@@ -6,7 +6,7 @@ import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts'
 import { hash } from 'node:crypto';
 import { assertDefined } from '../../src/common/domain/assert.ts';
 import { getOperationPrefix, type OpId } from '../../src/common/domain/ids.ts';
-import { getWriteTag } from '../simulation/harness/workload.ts';
+import { getWriteId } from '../simulation/harness/workload.ts';
 import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
@@ -162,7 +162,7 @@ export class Scenario {
     const opId = hash('sha256', `operation ${this.#operationCount++}`).slice(0, 32) as OpId;
     const operationIndex = this.#history.invoke(coordinator.name, name, {
       kind: 'put',
-      tag: getOperationPrefix(opId),
+      writeId: getOperationPrefix(opId),
       condition: { kind: 'none' },
     });
     const bytes = Buffer.from(body);
@@ -210,8 +210,8 @@ export class Scenario {
     );
     if (result.kind === 'unavailable')
       throw new Error(`Cannot read "${name}" through ${coordinator.name}: ${result.detail}`);
-    const writeId = result.kind === 'found' ? getWriteTag(result.record) : null;
-    this.#history.recordResult(operationIndex, { kind: 'value', tag: writeId });
+    const writeId = result.kind === 'found' ? getWriteId(result.record) : null;
+    this.#history.recordResult(operationIndex, { kind: 'value', writeId });
     return result.kind === 'found' ? String(result.body) : null;
   }
 

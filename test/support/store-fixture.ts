@@ -139,7 +139,7 @@ export class StoreFixture {
   }
 
   complete({ id, key }: Upload, store: ObjectModel = this.peer): Promise<CompletionResult> {
-    const write = { condition: { kind: 'none' }, isMatchWanted: false, checksum: null } as const;
+    const write = { condition: { kind: 'none' }, isIfMatch: false, checksum: null } as const;
     return store.uploads.complete(authorizeOwner(BUCKET, key), id, [{ number: 1, etag: null, checksum: null }], write);
   }
 

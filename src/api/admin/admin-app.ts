@@ -1,7 +1,7 @@
 /**
  * The express app of the admin port: health checks, metrics, and node and cluster management. Every route except the
  * health checks declares the role that it requires. The public role names are "see" (viewer), "run" (operator) and
- * "own" (admin); "open" means that no role is required.
+ * "own" (admin).
  */
 import type { IncomingMessage, RequestListener } from 'node:http';
 import type { Router } from 'express';
@@ -52,7 +52,7 @@ export interface AdminDeps extends HealthDeps {
   readonly metrics: MetricsSource;
   readonly requestIds: RequestIds;
   readonly access: Authenticator;
-  readonly hosting: DeploymentPlatform;
+  readonly platform: DeploymentPlatform;
   readonly signInLinks: SignInLinks;
   /** Returns the administrator's access key ID, or null if none is configured on this node. */
   readonly adminKeyId: () => string | null;
@@ -80,7 +80,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   // Needs no credentials, so metrics must never expose user names or object keys.
   app
     .route('/metrics')
-    .all(requireRole('open', deps))
+    .all(requireRole('none', deps))
     .get(async (_req, res) => sendText(res, 200, metrics.contentType, await renderMetrics(), requestIds.next()))
     .all(rejectUnlessGet);
   const requireViewer = requireRole('see', deps);
@@ -97,14 +97,14 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
 }
 
 function addStatusRoutes(router: Router, deps: AdminDeps): void {
-  const { requestIds, access, hosting } = deps;
+  const { requestIds, access, platform } = deps;
   const jsonHandler = jsonMiddleware(requestIds, deps.node);
   const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
   const requireViewer = requireRole('see', deps);
   const streams = new EventStreams(deps.clock);
   const getRing = jsonHandler({}, (node) => node.ring());
   const getCapacity = jsonHandler({}, (node) => node.capacity());
-  const getPreview = jsonHandler({}, (node, request) => previewChange(hosting, node, request));
+  const getPreview = jsonHandler({}, (node, request) => previewChange(platform, node, request));
   const getPlacement = jsonHandler({}, (node, { req }) => explainPlacement(node, req));
 
   router.route('/v1/ring').all(requireViewer).get(getRing).all(rejectUnlessGet);
@@ -141,7 +141,7 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
 }
 
 function addManagementRoutes(router: Router, deps: AdminDeps): void {
-  const { requestIds, hosting } = deps;
+  const { requestIds, platform } = deps;
   const jsonHandler = jsonMiddleware(requestIds, deps.node);
   const rejectUnlessPost = methodNotAllowed('POST', requestIds);
   const requireOperator = requireRole('run', deps);
@@ -156,7 +156,7 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
   });
   const remove = jsonHandler(
     { schema: removeMemberBody, maxBytes: MAX_MEMBER_BYTES, tooLargeCode, status: 202 },
-    (node, request) => removeMember(hosting, node, request),
+    (node, request) => removeMember(platform, node, request),
   );
 
   router.route('/v1/node/join').all(requireOperator).post(join).all(rejectUnlessPost);

@@ -34,28 +34,28 @@ export interface NextNode {
 export type Removal = { readonly command: string } | { readonly refusal: string };
 
 export async function previewChange(
-  hosting: DeploymentPlatform,
+  platform: DeploymentPlatform,
   node: NodeService,
   { req }: JsonRequest<undefined>,
 ): Promise<PreviewJson> {
   const { add, remove = '' } = validateQuery(previewQuery, req);
   const members = node.ring().members.map(({ name }) => name);
   if (add !== undefined) {
-    const { name, ...instructions } = hosting.describeNextNode(add, members);
+    const { name, ...instructions } = platform.describeNextNode(add, members);
     return { ...(await node.previewChange({ kind: 'add', name })), ...instructions };
   }
   const preview = await node.previewChange({ kind: 'remove', name: remove });
-  return { ...preview, command: null, ...hosting.describeRemoval(remove, members) };
+  return { ...preview, command: null, ...platform.describeRemoval(remove, members) };
 }
 
 export async function removeMember(
-  hosting: DeploymentPlatform,
+  platform: DeploymentPlatform,
   node: NodeService,
   { req, body: { member } }: JsonRequest<z.infer<typeof removeMemberBody>>,
 ): Promise<RingJson> {
   getAudit(req)?.set({ member });
   const members = node.ring().members.map(({ name }) => name);
-  const removal = hosting.describeRemoval(member, members);
+  const removal = platform.describeRemoval(member, members);
   if (removal !== null) {
     const detail = 'refusal' in removal ? removal.refusal : `To remove this member, run: ${removal.command}`;
     throw new DhtError('DHT_ERR_CONFLICT', detail);

@@ -26,7 +26,7 @@ export interface SessionsDeps {
   readonly documents: Documents;
   /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
   readonly findKey: (id: string) => Promise<ResolvedAccessKey | null>;
-  /** Whether authentication is disabled ("open" mode). If so, an invalid cookie is not audited as a denied request. */
+  /** Whether authentication is disabled. If so, an invalid cookie is not audited as a denied request. */
   readonly isAuthDisabled: () => boolean;
   readonly throttle?: SignInThrottle | undefined;
 }

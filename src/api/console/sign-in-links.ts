@@ -19,18 +19,18 @@ export interface SignInLinksDeps {
 
 export class SignInLinks {
   readonly #deps: SignInLinksDeps;
-  readonly #links = new Map<string, { readonly accessKey: string; readonly createdAt: MonotonicMs }>();
+  readonly #links = new Map<string, { readonly accessKeyId: string; readonly createdAt: MonotonicMs }>();
 
   constructor(deps: SignInLinksDeps) {
     this.#deps = deps;
   }
 
   /** Returns the path of a new link that signs in with the given access key. */
-  create(accessKey: string): string {
+  create(accessKeyId: string): string {
     const [oldest] = this.#links.keys();
     if (oldest !== undefined && this.#links.size >= MAX_LINKS) this.#links.delete(oldest);
     const token = this.#deps.random.hex(TOKEN_BYTES);
-    this.#links.set(hash('sha256', token), { accessKey, createdAt: this.#deps.clock.monotonicNow() });
+    this.#links.set(hash('sha256', token), { accessKeyId, createdAt: this.#deps.clock.monotonicNow() });
     return `/#/sign-in/${token}`;
   }
 
@@ -40,6 +40,6 @@ export class SignInLinks {
     const link = this.#links.get(id);
     this.#links.delete(id);
     if (link === undefined || elapsedMs(link.createdAt, this.#deps.clock.monotonicNow()) > LINK_TTL_MS) return null;
-    return link.accessKey;
+    return link.accessKeyId;
   }
 }

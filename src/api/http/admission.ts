@@ -79,7 +79,7 @@ export class Admission {
     const metrics = new GatewayMetrics(deps.meter, () => this.#requestSlots.usedCount);
     const createSemaphore = (capacity: number): FairSemaphore =>
       new FairSemaphore(clock, capacity, capacity * MAX_USER_SHARE);
-    const listedEntries = createSemaphore(MAX_LISTED_ENTRIES);
+    const listingSemaphore = createSemaphore(MAX_LISTED_ENTRIES);
     const bulkWrites = {
       keys: createSemaphore(MAX_BULK_WRITES),
       parts: createSemaphore(MAX_BULK_WRITES),
@@ -89,7 +89,7 @@ export class Admission {
       log,
       metrics,
       responseMemory: new ResponseMemory(),
-      listingSemaphore: listedEntries,
+      listingSemaphore,
       bulkWrites,
     };
   }

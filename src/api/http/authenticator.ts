@@ -3,7 +3,7 @@
  * object authorization is in access/decision.ts.
  *
  * A request may present an access key (as an AWS signature or in plain form), a token from the gateway tokens file, or
- * the operator token derived from the cluster secret. A cluster without any keys has authentication disabled ("open"):
+ * the operator token derived from the cluster secret. A cluster without any keys has authentication disabled:
  * all requests are allowed except cross-site ones (cross-site.ts), and invalid credentials are ignored. The cross-site
  * check also applies to Basic credentials, which browsers attach automatically.
  */
@@ -41,9 +41,9 @@ import { isPossiblySigned, parseSignature, type Payload, type Signature } from '
 
 /**
  * The role that a route requires, by its public name: "see" (viewer) for status, "run" (operator) for membership
- * changes, and "own" (admin) for users and keys. "open" means that the route needs no role.
+ * changes, and "own" (admin) for users and keys. "none" means that the route needs no role.
  */
-export type RequiredRole = 'see' | 'run' | 'own' | 'open';
+export type RequiredRole = 'see' | 'run' | 'own' | 'none';
 
 export interface AuthenticatorOptions {
   readonly hosts: HostNames;
@@ -93,7 +93,7 @@ export type RoleDecision = AuthRejection | { readonly kind: 'allowed'; readonly 
 type LoadUser = () => Promise<User | null | undefined>;
 
 const OPERATOR = 'operator';
-const OPEN_ACCESS_USER = createAdminUser('anonymous');
+const AUTH_DISABLED_USER = createAdminUser('anonymous');
 
 export class Authenticator {
   readonly #log: Log;
@@ -153,7 +153,7 @@ export class Authenticator {
         reason: result.detail,
         remote: getRemoteClient(req).address,
       });
-    } else if (result.principal !== OPEN_ACCESS_USER && name !== null) {
+    } else if (result.principal !== AUTH_DISABLED_USER && name !== null) {
       this.#options.onUser?.(req, name);
       this.#log.debug('Request authenticated', { requestId, method: req.method, user: name });
     }
@@ -162,9 +162,9 @@ export class Authenticator {
 
   /** Authenticates the request and checks its role. Not for bucket or object routes. */
   async checkRole(req: IncomingMessage, role: RequiredRole, requestId: string): Promise<RoleDecision> {
-    const { isAuthDisabled: isOpen, isAdminExposed, hosts } = this.#options;
+    const { isAuthDisabled, isAdminExposed, hosts } = this.#options;
     // A URL presigned for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
-    if (role !== 'open' && isPossiblySigned(req) && this.#getHostBucket(req) !== '')
+    if (role !== 'none' && isPossiblySigned(req) && this.#getHostBucket(req) !== '')
       return createRejection(
         'DHT_ERR_UNAUTHORIZED',
         new S3Error('AccessDenied', 'The request is signed for a bucket.'),
@@ -174,12 +174,12 @@ export class Authenticator {
       ? this.authenticate(req, requestId)
       : this.#authenticateAndAudit(req, requestId));
     const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
-    if (result.kind === 'rejected' && (role !== 'open' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
+    if (result.kind === 'rejected' && (role !== 'none' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
     const isOperatorNeeded = role === 'run' && (isAdminExposed || this.#externalRequests.has(req));
-    const hasRequiredRole = principal !== OPEN_ACCESS_USER && hasRole(principal, role === 'open' ? 'see' : role);
+    const hasRequiredRole = principal !== AUTH_DISABLED_USER && hasRole(principal, role === 'none' ? 'see' : role);
     const allowDecision: RoleDecision = { kind: 'allowed', user: getPrincipalName(principal) };
-    if (hasRequiredRole || (isOpen() && !isOperatorNeeded)) return allowDecision;
-    if (role !== 'open') return rejectUnauthorized(principal !== ANONYMOUS && !isOpen(), isOperatorNeeded);
+    if (hasRequiredRole || (isAuthDisabled() && !isOperatorNeeded)) return allowDecision;
+    if (role !== 'none') return rejectUnauthorized(principal !== ANONYMOUS && !isAuthDisabled(), isOperatorNeeded);
     const detail = checkCrossSite(req, hosts);
     return detail === null ? allowDecision : rejectCrossSite(detail);
   }
@@ -208,7 +208,7 @@ export class Authenticator {
     if (!this.#options.isAuthDisabled())
       return credential === null ? createIdentity(ANONYMOUS) : rejectUnauthorized(true, false);
     const detail = checkCrossSite(req, this.#options.hosts);
-    return detail === null ? createIdentity(OPEN_ACCESS_USER) : rejectCrossSite(detail);
+    return detail === null ? createIdentity(AUTH_DISABLED_USER) : rejectCrossSite(detail);
   }
 
   #getHostBucket(req: IncomingMessage): string {
@@ -244,7 +244,7 @@ export class Authenticator {
       const detail = checkCrossSite(req, this.#options.hosts);
       if (detail !== null) return rejectCrossSite(detail);
       applySignature(req, signature, unverifiedPayload);
-      return { ...createIdentity(OPEN_ACCESS_USER), payload: unverifiedPayload };
+      return { ...createIdentity(AUTH_DISABLED_USER), payload: unverifiedPayload };
     }
     const payload = signature.verify(key.secret);
     await this.throttle?.check(req, {

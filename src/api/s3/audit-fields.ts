@@ -21,7 +21,11 @@ export function describeS3Request(
     fields.operation = findOperation(method, address, inputs).name;
     if (fields.operation === 'CopyObject' || fields.operation === 'UploadPartCopy') {
       const source = parseCopySource(String(inputs.headers['x-amz-copy-source']));
-      Object.assign(fields, { sourceBucket: source.name, sourceKey: source.key, sourceVersionId: source.versionId });
+      Object.assign(fields, {
+        sourceBucket: source.bucketName,
+        sourceKey: source.key,
+        sourceVersionId: source.versionId,
+      });
     }
   } catch (error) {
     if (!(error instanceof S3Error)) throw error;

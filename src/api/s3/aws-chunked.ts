@@ -32,10 +32,10 @@ export class AwsChunkedDecoder {
   #trailerLineCount = 0;
   #isAfterBareLineFeed = false;
 
-  /** @param chain - Null if the chunks are unsigned. */
-  constructor(chain: ChunkSigningContext | null) {
-    this.#signingContext = chain;
-    this.#previousSignature = chain?.signature ?? '';
+  /** @param signingContext - Null if the chunks are unsigned. */
+  constructor(signingContext: ChunkSigningContext | null) {
+    this.#signingContext = signingContext;
+    this.#previousSignature = signingContext?.signature ?? '';
   }
 
   get isComplete(): boolean {

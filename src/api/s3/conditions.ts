@@ -1,14 +1,13 @@
 /**
  * Conditional requests. Write preconditions are evaluated inside the object's Paxos round, so exactly one of two
- * concurrent conditional creates succeeds. A condition of kind 'judged' is a custom predicate on the current record.
- * ETags are accepted with or without quotes. Source: [RFC 9110] "Precedence of Preconditions"; [S3] "Conditional
- * requests".
+ * concurrent conditional creates succeeds. ETags are accepted with or without quotes.
+ * Source: [RFC 9110] "Precedence of Preconditions"; [S3] "Conditional requests".
  */
 import type { WriteCondition } from '../../common/domain/object-operation.ts';
 import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
 import { getEtag, getLastModifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
 import { S3Error } from '../../model/objects/s3-error.ts';
-import type { Precondition } from '../../model/objects/multipart-uploads.ts';
+import { createPrecondition, isIfMatchPrecondition, type Precondition } from '../../model/objects/multipart-uploads.ts';
 import { isDeleteMarker } from '../../model/objects/versions.ts';
 import { parseHttpDate } from '../http/http-date.ts';
 import { parseIsoDate } from './dates.ts';
@@ -41,38 +40,38 @@ export function parsePrecondition(request: S3Request): Precondition | null {
   if (ifMatch !== null && ifNoneMatch !== null)
     throw new S3Error('NotImplemented', 'A write cannot have both If-Match and If-None-Match.');
   const etags = ifMatch ?? ifNoneMatch;
-  return etags === null ? null : { etags, isMatchWanted: ifMatch !== null };
+  return etags === null ? null : createPrecondition(etags, ifMatch !== null);
 }
 
 /**
  * Builds the condition of a write. For If-Match, a missing object is reported as NoSuchKey, not PreconditionFailed.
  *
  * @param inherited - The precondition with which the multipart upload was created.
- * @returns `isMatchWanted` (a stored field name) is true for If-Match and false otherwise.
  * @throws S3Error InvalidRequest if the request's precondition differs from `inherited`; see also `parsePrecondition`.
  */
 export function parseWriteCondition(
   request: S3Request,
   inherited: Precondition | null = null,
-): { readonly condition: WriteCondition; readonly isMatchWanted: boolean } {
+): { readonly condition: WriteCondition; readonly isIfMatch: boolean } {
   const precondition = parsePrecondition(request) ?? inherited;
-  if (precondition === null) return { condition: NO_CONDITION, isMatchWanted: false };
-  const { etags, isMatchWanted } = precondition;
-  if (inherited !== null && (inherited.etags !== etags || inherited.isMatchWanted !== isMatchWanted))
+  if (precondition === null) return { condition: NO_CONDITION, isIfMatch: false };
+  const { etags } = precondition;
+  const isIfMatch = isIfMatchPrecondition(precondition);
+  if (inherited !== null && (inherited.etags !== etags || isIfMatchPrecondition(inherited) !== isIfMatch))
     throw new S3Error('InvalidRequest', 'The precondition differs from that of CreateMultipartUpload.');
-  return { condition: createEtagCondition(etags, isMatchWanted), isMatchWanted };
+  return { condition: createEtagCondition(etags, isIfMatch), isIfMatch };
 }
 
-export function createEtagCondition(header: string, mustMatch: boolean): WriteCondition {
+export function createEtagCondition(header: string, isIfMatch: boolean): WriteCondition {
   const etagList = parseEtags(header);
-  if (etagList.includes('*')) return { kind: mustMatch ? 'present' : 'absent' };
+  if (etagList.includes('*')) return { kind: isIfMatch ? 'present' : 'absent' };
   return {
-    kind: 'judged',
-    id: `${mustMatch ? 'if-match' : 'if-none-match'} ${etagList.join()}`,
+    kind: 'predicate',
+    id: `${isIfMatch ? 'if-match' : 'if-none-match'} ${etagList.join()}`,
     holds: (current: ObjectRecord | null) =>
       current?.kind === 'object' && !isDeleteMarker(current)
-        ? matchesEtag(etagList, current) === mustMatch
-        : !mustMatch,
+        ? matchesEtag(etagList, current) === isIfMatch
+        : !isIfMatch,
   };
 }
 
@@ -91,7 +90,7 @@ export function parseDeleteCondition(header: (name: string) => string | null): W
   const modifiedTime = date === null ? null : Math.floor(parseConditionDate('LastModifiedTime', date) / 1000);
   if (size !== null && !/^\d{1,15}$/.test(size)) throw invalidArgument('Size', size, 'The size must be an integer.');
   return {
-    kind: 'judged',
+    kind: 'predicate',
     id: `delete if ${[etag, date, size].join()}`,
     holds: (current) =>
       current?.kind === 'object' &&

@@ -27,19 +27,19 @@ export interface CopySource {
 }
 
 /**
- * Parses x-amz-copy-source, `[/]BUCKET/KEY[?versionId=ID]`. `name` is the bucket name.
+ * Parses x-amz-copy-source, `[/]BUCKET/KEY[?versionId=ID]`.
  *
  * @throws S3Error if it is malformed.
  */
-export function parseCopySource(header: string): { name: string; key: string; versionId: string | null } {
+export function parseCopySource(header: string): { bucketName: string; key: string; versionId: string | null } {
   const { path, versionId } = splitCopySource(header);
   const slash = path.indexOf('/');
-  const name = path.slice(0, Math.max(slash, 0));
-  if (slash < 0 || slash === path.length - 1 || !isBucketName(name))
+  const bucketName = path.slice(0, Math.max(slash, 0));
+  if (slash < 0 || slash === path.length - 1 || !isBucketName(bucketName))
     throw new S3Error('InvalidArgument', 'Copy Source must mention the source bucket and key: sourcebucket/sourcekey');
   if (versionId !== null && !isVersionId(versionId))
     throw new S3Error('InvalidArgument', 'Invalid version id specified');
-  return { name, key: parseKey(path.slice(slash + 1)), versionId };
+  return { bucketName, key: parseKey(path.slice(slash + 1)), versionId };
 }
 
 /**
@@ -67,9 +67,9 @@ export async function rejectCopyPayload(request: S3Request): Promise<void> {
  * @throws S3Error NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied or PreconditionFailed.
  */
 export async function openCopySource(request: S3Request): Promise<CopySource> {
-  const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
-  const bucket = await request.store.buckets.find(name);
-  if (bucket === null) throw noSuchBucket(name);
+  const { bucketName, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
+  const bucket = await request.store.buckets.find(bucketName);
+  if (bucket === null) throw noSuchBucket(bucketName);
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);
   const action = versionId === null ? 's3:GetObject' : 's3:GetObjectVersion';
   const authz = await request.authorize(action, bucket, key, versionId);

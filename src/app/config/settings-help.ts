@@ -7,9 +7,9 @@ function formatFlag({ flag, placeholder }: Setting): string {
 
 export function formatSettingsHelp(): string {
   const entries = SETTINGS.map((setting) => {
-    const { flag, environment, help, allowedValues: allowed, defaultText } = setting;
+    const { flag, environment, help, allowedValues, defaultText } = setting;
     const heading = flag === null ? environment : `${formatFlag(setting)}  (${environment})`;
-    return `  ${heading}\n      ${help}\n      Allowed: ${allowed}. Default: ${defaultText}.\n`;
+    return `  ${heading}\n      ${help}\n      Allowed: ${allowedValues}. Default: ${defaultText}.\n`;
   });
   return `Usage: dht node [SETTING...]
 
@@ -20,8 +20,14 @@ ${entries.join('')}`;
 
 export function formatSettingsDocument(): string {
   const rows = SETTINGS.map((setting) => {
-    const { flag, environment, defaultText, allowedValues: allowed, help } = setting;
-    const cells = [flag === null ? '' : `\`${formatFlag(setting)}\``, `\`${environment}\``, defaultText, allowed, help];
+    const { flag, environment, defaultText, allowedValues, help } = setting;
+    const cells = [
+      flag === null ? '' : `\`${formatFlag(setting)}\``,
+      `\`${environment}\``,
+      defaultText,
+      allowedValues,
+      help,
+    ];
     return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`;
   });
   return `# Node settings

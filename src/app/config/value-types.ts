@@ -34,18 +34,18 @@ export function oneOf<const T extends string>(placeholder: string, values: reado
   return { schema: z.enum(values), placeholder, allowedValues: `one of ${values.join(', ')}` };
 }
 
-export function matching(placeholder: string, pattern: RegExp, allowed: string): ValueType<string> {
-  return { schema: z.string().regex(pattern), placeholder, allowedValues: allowed };
+export function matching(placeholder: string, pattern: RegExp, allowedValues: string): ValueType<string> {
+  return { schema: z.string().regex(pattern), placeholder, allowedValues };
 }
 
-function list<T>({ schema, placeholder, allowedValues: allowed }: ValueType<T>): ValueType<readonly T[]> {
+function list<T>({ schema, placeholder, allowedValues }: ValueType<T>): ValueType<readonly T[]> {
   return {
     schema: z
       .string()
       .transform((text) => text.split(',').map((item) => item.trim()))
       .pipe(z.array(schema)),
     placeholder,
-    allowedValues: `${allowed} (repeat the flag or separate with commas)`,
+    allowedValues: `${allowedValues} (repeat the flag or separate with commas)`,
     isList: true,
   };
 }

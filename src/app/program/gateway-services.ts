@@ -57,7 +57,7 @@ export function createGatewayServices(
   const documents = new Documents(registers);
   const keyring = new Keyring({ documents, random: random.fork('vault'), wrappingKeys });
   const owns = (name: string): boolean => node()?.ownsKey(name) ?? false;
-  const isAlone = (): boolean => node()?.isSingleNode ?? false;
+  const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
   const store = new ObjectModel(
     {
       registers,
@@ -65,7 +65,7 @@ export function createGatewayServices(
       random: random.fork('objects'),
       log,
       owns,
-      isSingleNode: isAlone,
+      isSingleNode,
       keyWrapper: keyring,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },

@@ -23,7 +23,7 @@ export function createDeploymentPlatform(
 ): DeploymentPlatform {
   const { kubernetesStatefulSet, kubernetesNamespace } = settings;
   if (kubernetesStatefulSet !== null)
-    return createKubernetesHosting(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
+    return createKubernetesPlatform(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
   return {
     describeNextNode: (host, members) => planNextProcess(settings, { program, port: port(), host, members }),
     describeRemoval: () => null,
@@ -75,7 +75,7 @@ function planNextProcess(
   };
 }
 
-function createKubernetesHosting(statefulSet: string, namespace: string, port: number): DeploymentPlatform {
+function createKubernetesPlatform(statefulSet: string, namespace: string, port: number): DeploymentPlatform {
   const findHighestOrdinal = (members: readonly string[]): number =>
     Math.max(-1, ...members.map((name) => parseOrdinal(parseAddress(name)?.host ?? '', statefulSet) ?? -1));
   const formatScaleCommand = (count: number): string =>

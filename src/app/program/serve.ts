@@ -101,14 +101,14 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
     onSignal(signal);
   });
 
-  const kubernetesInstallation = await loadInstallation(settings, { clock, random, log, meter });
+  const installation = await loadInstallation(settings, { clock, random, log, meter });
   state.waitReason = 'waiting for the cluster secret';
-  secret = await loadClusterSecret(settings, { files, clock, random, log }, kubernetesInstallation);
-  if (!areTokensLoaded && kubernetesInstallation !== null)
-    await watchInstallationTokens(kubernetesInstallation, settings, { clock, files, log }, tokens);
+  secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
+  if (!areTokensLoaded && installation !== null)
+    await watchInstallationTokens(installation, settings, { clock, files, log }, tokens);
   state.waitReason = null;
   if (secret !== null) state.operatorToken = deriveAdminToken(secret);
-  const bootstrapExpect = (await kubernetesInstallation?.readBootstrapCount()) ?? settings.bootstrapExpect;
+  const bootstrapExpect = (await installation?.readBootstrapCount()) ?? settings.bootstrapExpect;
   warnIfInsecure(settings, log, {
     allowsAnonymous: isAuthDisabled(settings, tokens, services.authRequirement),
     hasTls: tls !== null,
@@ -116,7 +116,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
 
   const node = await startNode(
     { ...settings, bootstrapExpect },
-    { clock, random, log, meter, connections, installation: kubernetesInstallation, secret },
+    { clock, random, log, meter, connections, installation, secret },
     (detail) => {
       state.blockedReason = detail;
     },
@@ -126,18 +126,18 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   const { host, port, nodeId } = node.view();
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { clock, log });
-  if (kubernetesInstallation !== null) monitorInstallation(kubernetesInstallation, node, clock, log);
+  if (installation !== null) monitorInstallation(installation, node, clock, log);
   // Generate gateway tokens even though they are unused now. Otherwise, removing the other credentials later would
   // leave the gateway unauthenticated.
-  if (!settings.kubernetesTokens) void kubernetesInstallation?.ensureTokens(false);
+  if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
 
   startBackgroundWork(settings, node, { services, initialUsers, hasSecret: secret !== null }, { clock, log });
-  const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation: kubernetesInstallation });
+  const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
     shutdown.begin(signal);
   };
-  await exitWhenStopped(node, { installation: kubernetesInstallation, shutdown, servers, audit, log });
+  await exitWhenStopped(node, { installation, shutdown, servers, audit, log });
 }
 
 async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly InitialUser[]> {
@@ -202,10 +202,10 @@ interface ExitDeps {
 /** Waits for the node to stop, closes the servers and exits the process. */
 async function exitWhenStopped(
   node: DhtNode,
-  { installation: kubernetesInstallation, shutdown, servers, audit, log }: ExitDeps,
+  { installation, shutdown, servers, audit, log }: ExitDeps,
 ): Promise<void> {
   const termination = await node.whenTerminated;
-  kubernetesInstallation?.stop();
+  installation?.stop();
   // Skip the graceful stop after a disk failure, because the disk may never respond.
   if (termination.kind !== 'failed') await shutdown.stop();
   await servers.close();
@@ -226,7 +226,7 @@ interface StartDeps {
 
 function startNode(
   settings: NodeSettings,
-  { clock, random, log, meter, connections, installation: kubernetesInstallation, secret }: StartDeps,
+  { clock, random, log, meter, connections, installation, secret }: StartDeps,
   onStartupBlocked: (detail: string | null) => void,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
@@ -241,8 +241,7 @@ function startNode(
     meter,
     loopDelayMs: () => loopDelay.readAndReset().p99Ms,
     rules: ALL_RULES,
-    authorizeBootstrap:
-      kubernetesInstallation === null ? null : (id: NodeId) => kubernetesInstallation.claimBootstrap(id),
+    authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
   };
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
   const options = toNodeOptions(settings, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax);

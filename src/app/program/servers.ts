@@ -216,13 +216,13 @@ function createApps(
   const findAdminKeyId = (): string | null =>
     settings.rootAccessKey ??
     (state.tokens.current?.some(({ name }) => name === ADMIN_TOKEN_NAME) ? ADMIN_TOKEN_NAME : null);
-  const hosting = createDeploymentPlatform(
+  const platform = createDeploymentPlatform(
     settings,
     getProgramCommand(),
     () => state.node?.view().port ?? settings.port,
   );
   const admin = createAdminApp(
-    { ...health, ...common, metrics: meter, hosting, signInLinks, adminKeyId: findAdminKeyId },
+    { ...health, ...common, metrics: meter, platform, signInLinks, adminKeyId: findAdminKeyId },
     { version },
   );
   const { documents } = context.services.store;

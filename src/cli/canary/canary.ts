@@ -299,18 +299,18 @@ export class Canary {
 
   async #read(slot: Slot): Promise<void> {
     const { clock } = this.#deps;
-    const name = this.#getKey(slot);
+    const key = this.#getKey(slot);
     const response = await this.#measure(
       'get',
-      () => (this.#s3?.requests ?? this.#v1Requests).read(name),
+      () => (this.#s3?.requests ?? this.#v1Requests).read(key),
       ({ kind }) => (kind === 'body' || kind === 'absent' ? 'ok' : kind),
     );
     const now = clock.monotonicNow();
     slot.readAtMs = now;
     if (response.kind === 'unavailable' || response.kind === 'error') return;
-    const observedVersion = response.kind === 'absent' ? ABSENT : verifyPayload(response.body, this.#seed, name);
+    const observedVersion = response.kind === 'absent' ? ABSENT : verifyPayload(response.body, this.#seed, key);
     if (observedVersion === null) {
-      if (!slot.isCorrupt) this.#reportFinding('corrupt', 1, name);
+      if (!slot.isCorrupt) this.#reportFinding('corrupt', 1, key);
       slot.isCorrupt = true;
       return;
     }
@@ -326,23 +326,23 @@ export class Canary {
       case 'expected':
         break;
       case 'stale':
-        this.#reportFinding('stale', check.reads, name);
+        this.#reportFinding('stale', check.reads, key);
         break;
       case 'lost':
       case 'resurrected':
       case 'unexpected':
-        this.#reportFinding(check.kind, 1, name);
+        this.#reportFinding(check.kind, 1, key);
         // The audit must not count the same loss again.
         slot.history = NO_VERSIONS;
         break;
     }
     slot.history = addVersion(slot.history, response.versionId, observedVersion);
     slot.verifiedAt = clock.wallNow() / 1000;
-    if (expectation.pending.length >= MAX_PENDING_WRITES) await this.#rotateKey(slot, name);
+    if (expectation.pending.length >= MAX_PENDING_WRITES) await this.#rotateKey(slot, key);
   }
 
   async #write(slot: Slot): Promise<void> {
-    const name = this.#getKey(slot);
+    const key = this.#getKey(slot);
     const isDelete = slot.expectation.confirmed !== ABSENT && this.#deps.random.intBelow(100) < DELETE_PERCENT;
     const { expectation, write } = beginWrite(slot.expectation, isDelete ? 'delete' : 'put');
     const condition: CanaryPrecondition = slot.etag === null ? { kind: 'absent' } : { kind: 'etag', etag: slot.etag };
@@ -357,7 +357,7 @@ export class Canary {
     const response = isDelete
       ? await this.#measure(
           'delete',
-          () => (this.#s3?.requests ?? this.#v1Requests).remove(name, condition),
+          () => (this.#s3?.requests ?? this.#v1Requests).remove(key, condition),
           toWriteLabel,
         )
       : await this.#measure('put', () => this.#put(slot, write.result, condition), toWriteLabel);
@@ -382,15 +382,15 @@ export class Canary {
   }
 
   #put(slot: Slot, version: number, condition: CanaryPrecondition): Promise<CanaryWriteResult> {
-    const name = { seed: this.#seed, object: this.#getKey(slot), version };
+    const payloadId = { seed: this.#seed, object: this.#getKey(slot), version };
     const hasTwoParts = this.#s3 !== null && slot.index === 0 && version % TWO_PART_INTERVAL === 0;
     const body = generatePayload(
-      name,
-      choosePayloadSize(name, this.#options.sizeMax) + (hasTwoParts ? MIN_PART_BYTES : 0),
+      payloadId,
+      choosePayloadSize(payloadId, this.#options.sizeMax) + (hasTwoParts ? MIN_PART_BYTES : 0),
     );
     return this.#s3 === null
-      ? this.#v1Requests.put(name.object, body, formatContentDigest(body), condition)
-      : this.#s3.requests.put(name.object, body, condition, version % MULTIPART_INTERVAL === 0);
+      ? this.#v1Requests.put(payloadId.object, body, formatContentDigest(body), condition)
+      : this.#s3.requests.put(payloadId.object, body, condition, version % MULTIPART_INTERVAL === 0);
   }
 
   /**
@@ -428,8 +428,8 @@ export class Canary {
     return response;
   }
 
-  #reportFinding(finding: keyof Findings, count: number, name: string): void {
-    this.#deps.log(`FOUND ${finding}: ${name}`);
+  #reportFinding(finding: keyof Findings, count: number, key: string): void {
+    this.#deps.log(`FOUND ${finding}: ${key}`);
     this.#findings = { ...this.#findings, [finding]: this.#findings[finding] + count };
     this.#metrics.recordFinding(finding, count);
     void this.#save();

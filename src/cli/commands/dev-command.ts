@@ -109,12 +109,14 @@ function formatAbsentMembers(absent: readonly string[], dataDir: string): string
 }
 
 function formatBusyPorts(busyPorts: readonly BusyPort[]): string {
-  const descriptions = busyPorts.slice(0, MAX_REPORTED_PORTS).map(({ port, code, listeningProcess: holder }) => {
+  const descriptions = busyPorts.slice(0, MAX_REPORTED_PORTS).map(({ port, code, listeningProcess }) => {
     if (code === 'EACCES') return `${port} (requires root)`;
-    return holder === null ? `${port}` : `${port} (${holder.program}, PID ${holder.pid})`;
+    return listeningProcess === null ? `${port}` : `${port} (${listeningProcess.program}, PID ${listeningProcess.pid})`;
   });
   const overflow = busyPorts.length > MAX_REPORTED_PORTS ? ` and ${busyPorts.length - MAX_REPORTED_PORTS} more` : '';
-  const pids = new Set(busyPorts.flatMap(({ listeningProcess: holder }) => (holder === null ? [] : [holder.pid])));
+  const pids = new Set(
+    busyPorts.flatMap(({ listeningProcess }) => (listeningProcess === null ? [] : [listeningProcess.pid])),
+  );
   const killHint = pids.size === 0 ? '' : ` or "kill ${[...pids].join(' ')}"`;
   return (
     `ports are in use: ${descriptions.join(', ')}${overflow}. If a cluster is already running, stop it with ` +

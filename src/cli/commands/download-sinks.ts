@@ -17,7 +17,7 @@ export class FileSink implements DownloadSink {
 
   resume(): Promise<{ readonly etag: string; readonly file: OpenFile } | null> {
     return wrapSaveErrors(async () => {
-      const unquotedEtag = await this.#target.findPartialTag();
+      const unquotedEtag = await this.#target.findPartialEtag();
       if (unquotedEtag === null) return null;
       this.#partial = await this.#target.openPartial(unquotedEtag);
       this.#size = this.#partial.size;

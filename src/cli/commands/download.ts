@@ -55,9 +55,9 @@ export class Download {
   /** Whether the data includes a partial file from an earlier command. */
   #isResumed = false;
 
-  constructor(deps: DownloadDeps, name: string, sink: DownloadSink) {
+  constructor(deps: DownloadDeps, key: string, sink: DownloadSink) {
     this.#deps = deps;
-    this.#key = name;
+    this.#key = key;
     this.#sink = sink;
   }
 

@@ -16,38 +16,38 @@ export function registerGetCommand(program: Command, context: CommandContext): v
     .description('download an object into the current directory')
     .addOption(new Option('-o, --output <file>', 'write to this file instead; "-" is stdout').conflicts('recursive'))
     .option('-r, --recursive', 'treat the argument as a prefix and download all matching objects')
-    .action((name: string | undefined, { output, recursive }: { output?: string; recursive?: boolean }) => {
-      if (recursive) return downloadByPrefix(context, name ?? '');
-      if (name === undefined) throw createUsageError("missing required argument 'key'");
-      return downloadObject(context, name, output);
+    .action((key: string | undefined, { output, recursive }: { output?: string; recursive?: boolean }) => {
+      if (recursive) return downloadByPrefix(context, key ?? '');
+      if (key === undefined) throw createUsageError("missing required argument 'key'");
+      return downloadObject(context, key, output);
     });
 }
 
-async function downloadObject(context: CommandContext, name: string, output: string | undefined): Promise<void> {
+async function downloadObject(context: CommandContext, key: string, output: string | undefined): Promise<void> {
   const { files, terminal } = context.deps;
   if (output === undefined) {
-    if (name.endsWith('/')) throw createUsageError(`key "${name}" ends with a slash; specify a file with -o`);
-    const target = await resolveLocalPath(context, name);
-    return await downloadTo(context, name, new FileSink(target), target.path);
+    if (key.endsWith('/')) throw createUsageError(`key "${key}" ends with a slash; specify a file with -o`);
+    const target = await resolveLocalPath(context, key);
+    return await downloadTo(context, key, new FileSink(target), target.path);
   }
   const destination = output === '-' ? null : await files.resolveDestination(output).catch(throwSaveError);
   if (destination === null || destination.kind === 'standard-output')
-    return await downloadTo(context, name, new StreamSink((bytes) => terminal.writeChunk(bytes)), null);
+    return await downloadTo(context, key, new StreamSink((bytes) => terminal.writeChunk(bytes)), null);
   if (destination.kind === 'file')
-    return await downloadTo(context, name, new FileSink(destination.target), destination.target.path);
+    return await downloadTo(context, key, new FileSink(destination.target), destination.target.path);
   const stream = await destination.open().catch(throwSaveError);
   try {
-    await downloadTo(context, name, new StreamSink((bytes) => stream.append(bytes)), output);
+    await downloadTo(context, key, new StreamSink((bytes) => stream.append(bytes)), output);
   } finally {
     await stream.close().catch(throwSaveError);
   }
 }
 
 /** Maps a key to a file in the current directory. Keys are not normalized: "a//b" must not overwrite "a/b". */
-async function resolveLocalPath({ deps }: CommandContext, name: string): Promise<FileTarget> {
-  const segments = name.split('/');
+async function resolveLocalPath({ deps }: CommandContext, key: string): Promise<FileTarget> {
+  const segments = key.split('/');
   if (segments.some((segment) => ['', '.', '..'].includes(segment)))
-    throw new CommandFailure(EXIT.ERROR, `${name}: the key is not a valid relative path; specify a file with -o`);
+    throw new CommandFailure(EXIT.ERROR, `${key}: the key is not a valid relative path; specify a file with -o`);
   return await deps.files.resolveTarget(segments).catch(throwSaveError);
 }
 
@@ -56,7 +56,7 @@ async function resolveLocalPath({ deps }: CommandContext, name: string): Promise
  */
 async function downloadTo(
   context: CommandContext,
-  name: string,
+  key: string,
   sink: DownloadSink,
   file: string | null,
 ): Promise<void> {
@@ -68,13 +68,13 @@ async function downloadTo(
     totalBytes = bytes;
   };
   const onBytes = (bytes: number): void => {
-    if (file !== null) progress.advance(bytes, name);
+    if (file !== null) progress.advance(bytes, key);
   };
-  const download = new Download({ client: new NodeClient(context), clock: deps.clock, onTotal, onBytes }, name, sink);
+  const download = new Download({ client: new NodeClient(context), clock: deps.clock, onTotal, onBytes }, key, sink);
   const result = await download.run().finally(() => progress.stop());
   if (file !== null)
     new ResultWriter(progress, flags.json, false).write(
-      { name, file, ...result },
+      { name: key, file, ...result },
       `${file}  ${formatBytes(result.size)}`,
     );
 }
@@ -85,7 +85,7 @@ async function downloadByPrefix(context: CommandContext, prefix: string): Promis
   const progress = new TransferProgress(deps);
   const results = new ResultWriter(progress, flags.json, true);
   let objectCount = 0;
-  async function* listNames(): AsyncGenerator<string> {
+  async function* listKeys(): AsyncGenerator<string> {
     for await (const { objects } of client.list(prefix)) {
       for (const { size } of objects) progress.addToTotal(size);
       objectCount += objects.length;
@@ -93,11 +93,11 @@ async function downloadByPrefix(context: CommandContext, prefix: string): Promis
     }
   }
   try {
-    await runBatch(deps.terminal, { items: listNames(), getName: String }, async (name) => {
-      const target = await resolveLocalPath(context, name);
-      const onBytes = (bytes: number): void => progress.advance(bytes, name);
-      const result = await new Download({ client, clock: deps.clock, onBytes }, name, new FileSink(target)).run();
-      results.write({ name, file: target.path, ...result }, `${target.path}  ${formatBytes(result.size)}`);
+    await runBatch(deps.terminal, { items: listKeys(), getName: String }, async (key) => {
+      const target = await resolveLocalPath(context, key);
+      const onBytes = (bytes: number): void => progress.advance(bytes, key);
+      const result = await new Download({ client, clock: deps.clock, onBytes }, key, new FileSink(target)).run();
+      results.write({ name: key, file: target.path, ...result }, `${target.path}  ${formatBytes(result.size)}`);
     });
   } finally {
     progress.stop();

@@ -52,10 +52,10 @@ async function uploadAll(context: CommandContext, paths: readonly string[], flag
   const results = new ResultWriter(progress, context.flags.json, paths.length > 1 || flags.recursive === true);
   const failures: ItemFailure[] = [];
   let fileCount = 0;
-  const onSkip = ({ path, skipReason: skipped, isError: isMissing }: SkippedFile): void => {
-    const message = `skipped ${path}: ${skipped}`;
+  const onSkip = ({ path, skipReason, isError }: SkippedFile): void => {
+    const message = `skipped ${path}: ${skipReason}`;
     printNotice(deps.terminal, message);
-    if (isMissing) failures.push({ name: path, message, code: null });
+    if (isError) failures.push({ name: path, message, code: null });
   };
   try {
     // Computing the total takes an extra directory walk, so do it only for the progress bar.

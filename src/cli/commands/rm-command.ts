@@ -12,13 +12,13 @@ export function registerRmCommand(program: Command, context: CommandContext): vo
     .description('delete objects')
     .option('-r, --recursive', 'treat the argument as a prefix, which must end with a slash')
     .option('--all', 'with -r, allow any prefix; without a prefix, delete every object')
-    .action(async (names: string[], { recursive, all = false }: { recursive?: boolean; all?: boolean }) => {
-      if (recursive) return await removeByPrefix(context, parsePrefix(names, all));
+    .action(async (keys: string[], { recursive, all = false }: { recursive?: boolean; all?: boolean }) => {
+      if (recursive) return await removeByPrefix(context, parsePrefix(keys, all));
       if (all) throw createUsageError('--all requires -r');
-      if (names.length === 0) throw createUsageError("missing required argument 'keys'");
+      if (keys.length === 0) throw createUsageError("missing required argument 'keys'");
       const client = new NodeClient(context);
-      await runBatch(context.deps.terminal, { items: names, getName: String, concurrency: 1 }, async (name) => {
-        await removeObject(context, client, name);
+      await runBatch(context.deps.terminal, { items: keys, getName: String, concurrency: 1 }, async (key) => {
+        await removeObject(context, client, key);
       });
     });
 }
@@ -34,20 +34,20 @@ function parsePrefix([prefix = '', ...extra]: readonly string[], allowAny: boole
 async function removeByPrefix(context: CommandContext, prefix: string): Promise<void> {
   const client = new NodeClient(context);
   let removedCount = 0;
-  async function* listNames(): AsyncGenerator<string> {
+  async function* listKeys(): AsyncGenerator<string> {
     for await (const { objects } of client.list(prefix)) yield* objects.map(({ name }) => name);
   }
   try {
-    await runBatch(context.deps.terminal, { items: listNames(), getName: String }, async (name) => {
-      if (await removeObject(context, client, name)) removedCount += 1;
+    await runBatch(context.deps.terminal, { items: listKeys(), getName: String }, async (key) => {
+      if (await removeObject(context, client, key)) removedCount += 1;
     });
   } finally {
     printResult(context, { prefix, removedCount }, [`${removedCount} object${removedCount === 1 ? '' : 's'} removed`]);
   }
 }
 
-async function removeObject(context: CommandContext, client: NodeClient, name: string): Promise<boolean> {
-  const removed = await client.remove(name);
-  printResult(context, { name, removed }, [`${name}  ${removed ? 'removed' : 'not found'}`]);
+async function removeObject(context: CommandContext, client: NodeClient, key: string): Promise<boolean> {
+  const removed = await client.remove(key);
+  printResult(context, { name: key, removed }, [`${key}  ${removed ? 'removed' : 'not found'}`]);
   return removed;
 }

@@ -3,7 +3,7 @@
  *
  * A node can miss intermediate layouts. If one of them excluded the node from a token range, the other replicas may
  * have chosen values in the meantime. The node's earlier promises and values for that range must then not count toward
- * a quorum. To detect this case, each range has a `since` map, which gives the epoch in which each node most recently
+ * a quorum. To detect this case, each range has `replicaStartEpochs`, the epoch in which each node most recently
  * became a replica.
  *
  * The discard must reach the disk before or together with the new layout. Object bodies may remain as a cache. Source:
@@ -38,5 +38,5 @@ export function planAdoption(current: Layout | null, next: Layout, self: NodeId)
 export function isNewerLayout(incoming: Layout, current: Layout | null): boolean {
   if (current === null) return true;
   const lineage = compareLineage(incoming, current);
-  return lineage === 'follows' || lineage === 'recovered';
+  return lineage === 'descendant' || lineage === 'recovered';
 }

@@ -36,7 +36,6 @@ export interface AutoRemovalOptions {
   readonly minObservedDownMs: number;
 }
 
-/** `due`: remove now. `scheduled`: remove in `remainingMs`. `blocked`: a guard prevents removal. */
 export type RemovalDecision =
   | { readonly kind: 'due' }
   | { readonly kind: 'scheduled'; readonly remainingMs: number }

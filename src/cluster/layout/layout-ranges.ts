@@ -1,7 +1,7 @@
 /**
  * Computes the token ranges of the next layout (the versioned assignment of ranges to nodes). Each range has three
- * stored fields: `old` and `new` are its replica sets before and after the membership change, and `since` maps a node
- * to the epoch in which the node became a replica. A `since` entry is dropped once the node has persisted that epoch
+ * fields: `old` and `new` are its replica sets before and after the membership change, and `replicaStartEpochs` maps a node
+ * to the epoch in which the node became a replica. An entry is dropped once the node has persisted that epoch
  * (protocol rule L10).
  *
  * The ring is first split at every token and every current range boundary, so that each subrange lies within one
@@ -64,14 +64,14 @@ export function buildRanges(
     sortUnique(boundaries).map((end): LayoutRange => {
       const sets = getSets(end);
       const currentReplicas = new Set(findReplicaSets(current, end).all);
-      const since = new Map<NodeId, Epoch>();
+      const replicaStartEpochs = new Map<NodeId, Epoch>();
       for (const nodeId of new Set([...sets.old, ...sets.new])) {
         const startEpoch = currentReplicas.has(nodeId)
           ? (getReplicaStartEpochs(end).get(nodeId) ?? 0)
           : current.epoch + 1;
-        if (startEpoch > (persistedEpochs.get(nodeId) ?? 0)) since.set(nodeId, startEpoch);
+        if (startEpoch > (persistedEpochs.get(nodeId) ?? 0)) replicaStartEpochs.set(nodeId, startEpoch);
       }
-      return { end, ...sets, replicaStartEpochs: since };
+      return { end, ...sets, replicaStartEpochs };
     }),
   );
 }
@@ -100,12 +100,12 @@ export function computeRecoveryRanges(
       const sets = findReplicaSets(current, end);
       const { old, skipsDiscard } = getOldSet(sets);
       const next = getReplicas(end);
-      const since = new Map<NodeId, Epoch>();
+      const replicaStartEpochs = new Map<NodeId, Epoch>();
       for (const nodeId of new Set([...old, ...next])) {
         const startEpoch = sets.all.includes(nodeId) ? (getReplicaStartEpochs(end).get(nodeId) ?? 0) : epoch;
-        if (!skipsDiscard && startEpoch > 0) since.set(nodeId, startEpoch);
+        if (!skipsDiscard && startEpoch > 0) replicaStartEpochs.set(nodeId, startEpoch);
       }
-      return { end, old, new: next, replicaStartEpochs: since };
+      return { end, old, new: next, replicaStartEpochs };
     }),
   );
 }

@@ -17,10 +17,10 @@
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
 
 /**
- * `older`: an ancestor or the same layout. `follows`: a descendant by consensus. `recovered`: a descendant through a
- * forced recovery. `forked`: neither descends from the other. `foreign`: from another cluster.
+ * A layout counts as its own ancestor. `recovered`: a descendant through a forced recovery instead of consensus.
+ * `forked`: neither descends from the other. `foreign`: from another cluster.
  */
-export type LayoutLineage = 'older' | 'follows' | 'recovered' | 'forked' | 'foreign';
+export type LayoutLineage = 'ancestor' | 'descendant' | 'recovered' | 'forked' | 'foreign';
 
 /** Classifies `incoming` relative to `current`. */
 export function compareLineage(incoming: Layout, current: Layout): LayoutLineage {
@@ -31,8 +31,8 @@ export function compareLineage(incoming: Layout, current: Layout): LayoutLineage
   const incomingRecovery = incoming.recoveries[commonLength];
   if (incomingRecovery !== undefined) return incomingRecovery.fromEpoch >= current.epoch ? 'recovered' : 'forked';
   const currentRecovery = current.recoveries[commonLength];
-  if (currentRecovery !== undefined) return currentRecovery.fromEpoch >= incoming.epoch ? 'older' : 'forked';
-  return incoming.epoch > current.epoch ? 'follows' : 'older';
+  if (currentRecovery !== undefined) return currentRecovery.fromEpoch >= incoming.epoch ? 'ancestor' : 'forked';
+  return incoming.epoch > current.epoch ? 'descendant' : 'ancestor';
 }
 
 /** Whether this layout was created directly by a forced recovery. */

@@ -139,7 +139,7 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | nu
 function buildTransitionalLayout(
   layout: Layout,
   changes: Changes,
-  seen: LayoutPlanInput['reportedEpochs'],
+  reportedEpochs: LayoutPlanInput['reportedEpochs'],
 ): Layout | null {
   const joining: LayoutMember[] = [];
   let remaining = layout.members.filter(
@@ -164,7 +164,7 @@ function buildTransitionalLayout(
     epoch: layout.epoch + 1,
     phase: 'moving',
     members: [...after, ...departing].sort(compareByNodeId),
-    ranges: computeNextRanges(layout, { before: layout.members, after }, seen),
+    ranges: computeNextRanges(layout, { before: layout.members, after }, reportedEpochs),
   };
 }
 
@@ -233,7 +233,7 @@ function buildStableLayout(
   layout: Layout,
   owners: readonly LayoutMember[],
   voters: readonly NodeId[],
-  seen: LayoutPlanInput['reportedEpochs'],
+  reportedEpochs: LayoutPlanInput['reportedEpochs'],
 ): Layout {
   const members = owners.map((member) => withState(member, 'member'));
   return {
@@ -242,7 +242,7 @@ function buildStableLayout(
     phase: 'stable',
     members,
     voters,
-    ranges: computeNextRanges(layout, { before: members, after: members }, seen),
+    ranges: computeNextRanges(layout, { before: members, after: members }, reportedEpochs),
   };
 }
 

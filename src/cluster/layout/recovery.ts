@@ -56,7 +56,7 @@ export function assessRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): Re
   };
 }
 
-/** Whether the nodes that are in `live` but not in `except` form a quorum for at least one token range. */
+/** Whether the nodes that are in `live` but not in `excluded` form a quorum for at least one token range. */
 export function hasQuorumWithout(layout: Layout, live: ReadonlySet<NodeId>, excluded: ReadonlySet<NodeId>): boolean {
   const isAvailable = (nodeId: NodeId): boolean => live.has(nodeId) && !excluded.has(nodeId);
   return getAllReplicaSets(layout).some(

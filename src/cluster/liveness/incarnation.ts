@@ -1,7 +1,7 @@
 /**
- * Incarnation numbers order gossip about a node: boot * 2^20 + refutations.
+ * Incarnation numbers order gossip about a node: bootCount * 2^20 + refutations.
  *
- * The boot counter is persisted and increases on every start, so a new process supersedes all gossip about the previous
+ * The boot count is persisted and increases on every start, so a new process supersedes all gossip about the previous
  * one. The low 20 bits count refutations and need not be persisted. A safe integer holds 2^33 boots.
  * Source: [SWIM] "Suspicion Mechanism: Reducing the Frequency of False Positives".
  */
@@ -15,11 +15,11 @@ const REFUTATIONS_PER_BOOT = 2 ** 20;
 const RANDOM_OFFSET_LIMIT = 2 ** 16;
 
 /** Returns the first incarnation of a boot. `randomFraction` is in [0, 1). */
-export function createInitialIncarnation(boot: number, randomFraction: number): number {
-  return boot * REFUTATIONS_PER_BOOT + Math.floor(randomFraction * RANDOM_OFFSET_LIMIT);
+export function createInitialIncarnation(bootCount: number, randomFraction: number): number {
+  return bootCount * REFUTATIONS_PER_BOOT + Math.floor(randomFraction * RANDOM_OFFSET_LIMIT);
 }
 
-/** Extracts the boot counter from an incarnation. */
-export function getIncarnationBoot(incarnation: number): number {
+/** Extracts the boot count from an incarnation. */
+export function getIncarnationBootCount(incarnation: number): number {
   return Math.floor(incarnation / REFUTATIONS_PER_BOOT);
 }

@@ -7,7 +7,7 @@
  * score. Each period without a stall lowers the score by one.
  *
  * Missed acks do not raise the score, because a dead peer would then degrade a healthy node's score. Source:
- * [Lifeguard] "Local Health Multiplier"; [memberlist] `awareness.go`, which calls the score "awareness".
+ * [Lifeguard] "Local Health Multiplier"; [memberlist] `awareness.go`.
  */
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 
@@ -20,7 +20,7 @@ export interface LocalHealthOptions {
 
 export class LocalHealth {
   readonly #options: LocalHealthOptions;
-  #awareness = 0;
+  #localHealthScore = 0;
   #healthySince: MonotonicMs | null = null;
   #suppressedUntil: MonotonicMs | null = null;
 
@@ -35,14 +35,17 @@ export class LocalHealth {
    */
   recordLag(lagMs: number, now: MonotonicMs): boolean {
     if (lagMs > this.#options.periodMs / 2) {
-      this.#awareness = Math.min(MAX_HEALTH_SCORE, this.#awareness + Math.ceil(lagMs / this.#options.periodMs));
+      this.#localHealthScore = Math.min(
+        MAX_HEALTH_SCORE,
+        this.#localHealthScore + Math.ceil(lagMs / this.#options.periodMs),
+      );
       this.#healthySince = now;
       this.#suppressedUntil = plusMs(now, this.#options.periodMs);
       return true;
     }
     this.#healthySince ??= now;
     if (elapsedMs(this.#healthySince, now) >= this.#options.periodMs) {
-      this.#awareness = Math.max(0, this.#awareness - 1);
+      this.#localHealthScore = Math.max(0, this.#localHealthScore - 1);
       this.#healthySince = now;
     }
     return false;
@@ -50,16 +53,16 @@ export class LocalHealth {
 
   /** Records that a peer falsely suspected this node. That suggests that this node is responding slowly. */
   recordFalseSuspicion(): void {
-    this.#awareness = Math.min(MAX_HEALTH_SCORE, this.#awareness + 1);
+    this.#localHealthScore = Math.min(MAX_HEALTH_SCORE, this.#localHealthScore + 1);
   }
 
-  get awareness(): number {
-    return this.#awareness;
+  get localHealthScore(): number {
+    return this.#localHealthScore;
   }
 
   /** Timeout multiplier, from 1 to 8. */
   get timeoutFactor(): number {
-    return Math.min(MAX_HEALTH_SCORE, 1 + this.#awareness);
+    return Math.min(MAX_HEALTH_SCORE, 1 + this.#localHealthScore);
   }
 
   /** False for one period after a local stall. */

@@ -21,11 +21,11 @@ import { isSameAddress } from '../../common/domain/node-address.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { createInitialLayout, type JoiningNode } from '../layout/initial-layout.ts';
 import type { WhoAreYouReply } from '../../rpc/protocol/message.ts';
-import type { EffectTracker } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import type { MembershipOptions } from './membership-options.ts';
 
 export interface BootstrapDeps {
-  readonly exchange: EffectTracker;
+  readonly effectTracker: EffectTracker;
   readonly options: MembershipOptions;
 }
 
@@ -118,8 +118,8 @@ export class Bootstrap {
     const { nodeId } = reply.from;
     if (address !== this.#initialNames[0] || nodeId === this.#promisedNodeId) return;
     this.#promisedNodeId = nodeId;
-    this.#deps.exchange.write(
-      (tag) => ({ kind: 'save-bootstrap-node', tag, bootstrapNode: nodeId }),
+    this.#deps.effectTracker.write(
+      (effectId) => ({ kind: 'save-bootstrap-node', effectId, bootstrapNode: nodeId }),
       () => undefined,
     );
     // `founder` is the public log field name for the bootstrap node.
@@ -176,7 +176,7 @@ export class Bootstrap {
   }
 
   replyToDiscovery(id: number, layout: Layout | null, now: MonotonicMs): void {
-    const { exchange, options } = this.#deps;
+    const { effectTracker, options } = this.#deps;
     const { self, zone, weight, ring } = options;
     const reply: WhoAreYouReply = {
       kind: 'who-are-you-reply',
@@ -188,12 +188,12 @@ export class Bootstrap {
       weight,
       keyBits: ring.keyBits,
     };
-    exchange.afterWrites(() => {
-      exchange.emit({ kind: 'reply', id, reply });
+    effectTracker.afterWrites(() => {
+      effectTracker.emit({ kind: 'reply', id, reply });
     }, now);
   }
 
   #log(message: string, fields: Readonly<Record<string, string | number>>): void {
-    this.#deps.exchange.emit({ kind: 'log', level: 'info', message, fields });
+    this.#deps.effectTracker.emit({ kind: 'log', level: 'info', message, fields });
   }
 }

@@ -27,7 +27,7 @@ import type {
 import type { Overload } from '../ring/cluster-view.ts';
 import { computeNeighbors } from '../ring/neighbors.ts';
 import { ContactTracker } from './contact-tracker.ts';
-import type { ExchangeResult, EffectTracker } from './exchange.ts';
+import type { RequestResult, EffectTracker } from './effect-tracker.ts';
 import { Gossip } from './gossip.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
@@ -44,7 +44,7 @@ const MAX_SHUTDOWN_NOTICES = 16;
 export interface FailureDetectorDeps {
   readonly self: NodeRef;
   readonly bootCount: number;
-  readonly exchange: EffectTracker;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly random: Random;
@@ -64,7 +64,7 @@ export class FailureDetector {
   /**
    * How much slower than usual client requests are on this node: 0 at the baseline latency, 1 at twice the baseline.
    */
-  #latencyIncrease = 0;
+  #slowdown = 0;
   readonly #neighborSlowdown = new NeighborSlowdown();
   #disk: DiskHealth = { diskUsed: 0, space: 'ample', isDiskSlow: false };
   readonly #overload = new PeerOverload();
@@ -125,9 +125,9 @@ export class FailureDetector {
     return state === 'alive' && this.#pingDetector.getStatus(nodeId) !== 'up' ? 'suspect' : state;
   }
 
-  /** Lifeguard's local health score, from 0 (healthy) to 8. memberlist calls it "awareness". */
-  get awareness(): number {
-    return this.#health.awareness;
+  /** Lifeguard's local health score, from 0 (healthy) to 8. */
+  get localHealthScore(): number {
+    return this.#health.localHealthScore;
   }
 
   get gossipQueueLength(): number {
@@ -217,7 +217,7 @@ export class FailureDetector {
   }
 
   recordHealthSample({ loopDelayMs, slowdown, disk }: HealthSample, now: MonotonicMs): void {
-    this.#latencyIncrease = slowdown;
+    this.#slowdown = slowdown;
     this.#disk = disk;
     this.#overload.record(this.#deps.self.nodeId, disk, now);
     if (this.#health.recordLag(loopDelayMs, now)) this.#pingDetector.recordStall(now);
@@ -244,35 +244,40 @@ export class FailureDetector {
    * Sends one ping and processes the gossip in its reply. A failure is not counted as a missed ping unless `callback`
    * records it.
    */
-  ping(target: PeerTarget, callback: (result: ExchangeResult<'ping'>, now: MonotonicMs) => void): void {
+  ping(target: PeerTarget, callback: (result: RequestResult<'ping'>, now: MonotonicMs) => void): void {
     const timeoutMs = this.#deps.times.pingTimeoutMs * this.#health.timeoutFactor;
-    this.#deps.exchange.request<'ping'>(target, this.#buildPingRequest(target.nodeId), timeoutMs, (result, now) => {
-      if (result.kind === 'reply') {
-        this.#recordPeerPosition(result.reply.from.nodeId, result.reply.boot);
-        this.#recordPeerHealth(result.reply.from.nodeId, result.reply.health, now);
-        this.#recordContact(result.reply.from.nodeId, now);
-        this.#gossip.apply(result.reply.gossip, now);
-      }
-      callback(result, now);
-    });
+    this.#deps.effectTracker.request<'ping'>(
+      target,
+      this.#buildPingRequest(target.nodeId),
+      timeoutMs,
+      (result, now) => {
+        if (result.kind === 'reply') {
+          this.#recordPeerPosition(result.reply.from.nodeId, result.reply.bootPosition);
+          this.#recordPeerHealth(result.reply.from.nodeId, result.reply.health, now);
+          this.#recordContact(result.reply.from.nodeId, now);
+          this.#gossip.apply(result.reply.gossip, now);
+        }
+        callback(result, now);
+      },
+    );
   }
 
   servePing(id: number, request: PingRequest, now: MonotonicMs): void {
-    const { exchange, layoutState, self } = this.#deps;
-    this.#recordPeerPosition(request.from.nodeId, request.boot);
+    const { effectTracker, layoutState, self } = this.#deps;
+    this.#recordPeerPosition(request.from.nodeId, request.bootPosition);
     this.#recordPeerHealth(request.from.nodeId, request.health, now);
     this.#recordContact(request.from.nodeId, now);
     const corrections = this.#gossip.apply(request.gossip, now);
     this.#refreshUnreachable(now);
     const ringNeighbors =
       layoutState.layout === null ? null : computeNeighbors(layoutState.layout, self.nodeId, this.#unreachable);
-    exchange.emit({
+    effectTracker.emit({
       kind: 'reply',
       id,
       reply: {
         kind: 'ping-reply',
         from: self,
-        boot: this.#getBootPosition(),
+        bootPosition: this.#getBootPosition(),
         health: this.#getNodeHealth(),
         predecessor: ringNeighbors === null ? null : toNodeRef(ringNeighbors.predecessor),
         successors: ringNeighbors === null ? [] : ringNeighbors.successors.map(toNodeRef),
@@ -282,14 +287,14 @@ export class FailureDetector {
   }
 
   serveProbe(id: number, request: ProbeRequest): void {
-    const { exchange, times } = this.#deps;
-    exchange.request<'ping'>(
+    const { effectTracker, times } = this.#deps;
+    effectTracker.request<'ping'>(
       request.target,
       this.#buildPingRequest(request.target.nodeId),
       times.probeTimeoutMs,
       (result, now) => {
         if (result.kind === 'reply') this.#gossip.apply(result.reply.gossip, now);
-        exchange.emit({ kind: 'reply', id, reply: { kind: 'probe-reply', isReachable: result.kind === 'reply' } });
+        effectTracker.emit({ kind: 'reply', id, reply: { kind: 'probe-reply', isReachable: result.kind === 'reply' } });
       },
     );
   }
@@ -313,14 +318,14 @@ export class FailureDetector {
   }
 
   #probe(nodeId: NodeId, target: NodeRef, round: number, sentAt: MonotonicMs): void {
-    const { exchange, metrics, table, times } = this.#deps;
+    const { effectTracker, metrics, table, times } = this.#deps;
     const probers = this.#pickRandomPeers(times.fanOut, nodeId);
     let outstanding = probers.length;
     if (outstanding === 0) this.#pingDetector.recordProbeResult(nodeId, round, false);
     for (const prober of probers) {
       const ref = table.getNodeRef(prober);
       if (ref === null) continue;
-      exchange.request<'probe'>(
+      effectTracker.request<'probe'>(
         ref,
         { kind: 'probe', target },
         times.pingTimeoutMs * this.#health.timeoutFactor,
@@ -359,7 +364,7 @@ export class FailureDetector {
     return {
       kind: 'ping',
       from: this.#deps.self,
-      boot: this.#getBootPosition(),
+      bootPosition: this.#getBootPosition(),
       health: this.#getNodeHealth(),
       gossip: this.#gossip.selectEntries(to, []),
     };
@@ -403,16 +408,16 @@ export class FailureDetector {
     if (latencyMs !== null && state !== 'restarting' && state !== 'left') this.#deps.metrics.recordDetection(latencyMs);
   }
 
-  #recordPeerPosition(peer: NodeId, { boot, position }: BootPosition): void {
-    this.#deps.exchange.emit({ kind: 'record-peer-position', peer, boot, position });
+  #recordPeerPosition(peer: NodeId, { bootCount, position }: BootPosition): void {
+    this.#deps.effectTracker.emit({ kind: 'record-peer-position', peer, bootCount, position });
   }
 
   #getBootPosition(): BootPosition {
-    return { boot: this.#deps.bootCount, position: this.#logPosition };
+    return { bootCount: this.#deps.bootCount, position: this.#logPosition };
   }
 
   #getNodeHealth(): NodeHealth {
-    return { awareness: this.#health.awareness, slowdown: this.#latencyIncrease * SLOWDOWN_UNIT, ...this.#disk };
+    return { localHealthScore: this.#health.localHealthScore, slowdown: this.#slowdown * SLOWDOWN_UNIT, ...this.#disk };
   }
 }
 

@@ -17,7 +17,7 @@ import { compareLineage } from '../layout/lineage.ts';
 import { hasQuorumWithout } from '../layout/recovery.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { EffectTracker } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
@@ -28,7 +28,7 @@ const FORK_EXPIRY_POLLS = 4;
 
 export interface ForkDetectorDeps {
   readonly self: NodeRef;
-  readonly exchange: EffectTracker;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly times: MembershipTimes;
 }
@@ -103,10 +103,10 @@ export class ForkDetector {
 
   /**
    * Queries the members directly, because the failure detector pings only ring neighbors. A member is on this node's
-   * side of the fork if its layout is an ancestor ('older') or a descendant ('follows') of `current`.
+   * side of the fork if its layout is an ancestor or a descendant of `current`.
    */
   #checkMembers(others: readonly LayoutMember[], current: Layout): void {
-    const { exchange, times } = this.#deps;
+    const { effectTracker, times } = this.#deps;
     if (
       this.#lastCheckedAt !== null &&
       this.#now !== null &&
@@ -115,10 +115,10 @@ export class ForkDetector {
       return;
     this.#lastCheckedAt = this.#now;
     for (const member of others) {
-      exchange.request<'layout-fetch'>(member, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
+      effectTracker.request<'layout-fetch'>(member, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
         const failures = this.#checks.get(member.nodeId)?.failures ?? 0;
         const layout = result.kind === 'reply' ? result.reply.layout : null;
-        const isPresent = layout !== null && ['older', 'follows'].includes(compareLineage(layout, current));
+        const isPresent = layout !== null && ['ancestor', 'descendant'].includes(compareLineage(layout, current));
         this.#checks.set(member.nodeId, { isPresent, failures: isPresent ? 0 : failures + 1 });
       });
     }
@@ -132,7 +132,7 @@ export class ForkDetector {
       members: incoming.members.filter((member) => member.state !== 'lost').map((member) => member.name),
     };
     if (!isNew) return;
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level: 'warn',
       message: 'Cluster fork detected: another cluster was recovered from the same members and cannot be merged',
@@ -151,14 +151,14 @@ export class ForkDetector {
 
   tick(now: MonotonicMs): void {
     this.#now = now;
-    const { splitBrainPollMs: forkPollMs } = this.#deps.times;
+    const { splitBrainPollMs } = this.#deps.times;
     if (
       this.#fork !== null &&
       this.#forkSeenAt !== null &&
-      elapsedMs(this.#forkSeenAt, now) > FORK_EXPIRY_POLLS * forkPollMs
+      elapsedMs(this.#forkSeenAt, now) > FORK_EXPIRY_POLLS * splitBrainPollMs
     )
       this.#fork = null;
-    if (this.#lastPolledAt !== null && elapsedMs(this.#lastPolledAt, now) < forkPollMs) return;
+    if (this.#lastPolledAt !== null && elapsedMs(this.#lastPolledAt, now) < splitBrainPollMs) return;
     this.#lastPolledAt = now;
     const { layout } = this.#deps.layoutState;
     if (layout === null || layout.recoveries.length === 0) return;
@@ -169,16 +169,17 @@ export class ForkDetector {
   }
 
   #pollAddress(advertise: string, layout: Layout): void {
-    const { exchange, layoutState, times } = this.#deps;
-    exchange.request<'layout-fetch'>(
+    const { effectTracker, layoutState, times } = this.#deps;
+    effectTracker.request<'layout-fetch'>(
       { advertise, nodeId: null },
       { kind: 'layout-fetch' },
       times.requestTimeoutMs,
       (result) => {
         if (result.kind === 'none' || result.reply.layout === null || layoutState.layout !== layout) return;
         const incoming = result.reply.layout;
-        if (compareLineage(incoming, layout) !== 'older') return void layoutState.adoptIfNewer(incoming, result.from);
-        exchange.request<'layout-announce'>(
+        if (compareLineage(incoming, layout) !== 'ancestor')
+          return void layoutState.adoptIfNewer(incoming, result.from);
+        effectTracker.request<'layout-announce'>(
           { advertise, nodeId: result.from },
           { kind: 'layout-announce', layout },
           times.requestTimeoutMs,

@@ -16,7 +16,7 @@ import { createInitialIncarnation } from '../liveness/incarnation.ts';
 import type { RumorState } from '../liveness/suspicion.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { GossipEntry, NodeRef } from '../../rpc/protocol/message.ts';
-import type { EffectTracker } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import { GossipQueue } from './gossip-queue.ts';
 import type { MemberTable } from './member-table.ts';
 
@@ -29,7 +29,7 @@ const MAX_GOSSIP_ENTRIES = 16;
 export interface GossipDeps {
   readonly self: NodeRef;
   readonly bootCount: number;
-  readonly exchange: EffectTracker;
+  readonly effectTracker: EffectTracker;
   readonly table: MemberTable;
   readonly random: Random;
   readonly retransmitMultiplier: number;
@@ -134,9 +134,9 @@ export class Gossip {
     if (receiverId !== null && table.getState(receiverId) !== 'alive') selected.add(receiverId);
     for (const nodeId of corrections) selected.add(nodeId);
     for (const nodeId of this.#queue.take(MAX_GOSSIP_ENTRIES, table.otherMemberIds.length + 1)) selected.add(nodeId);
-    const { unhealthyIds: unhealthy } = table;
-    for (let i = 0; i < Math.min(MAX_GOSSIP_ENTRIES, unhealthy.length); i++) {
-      const nodeId = unhealthy[(this.#unhealthyOffset + i) % unhealthy.length];
+    const { unhealthyIds } = table;
+    for (let i = 0; i < Math.min(MAX_GOSSIP_ENTRIES, unhealthyIds.length); i++) {
+      const nodeId = unhealthyIds[(this.#unhealthyOffset + i) % unhealthyIds.length];
       if (nodeId !== undefined) selected.add(nodeId);
     }
     this.#unhealthyOffset += 1;
@@ -153,7 +153,7 @@ export class Gossip {
 
   #applyEntryAboutSelf(entry: GossipEntry): void {
     if (entry.incarnation > this.#incarnation) {
-      this.#deps.exchange.emit({
+      this.#deps.effectTracker.emit({
         kind: 'duplicate-identity',
         detail:
           `another process has this node's identity (incarnation ${entry.incarnation}, local incarnation ` +
@@ -169,7 +169,7 @@ export class Gossip {
 
   #log(level: 'info' | 'warn', message: string, nodeId: NodeId): void {
     const entry = this.#deps.table.toGossipEntry(nodeId);
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level,
       message,

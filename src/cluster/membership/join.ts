@@ -26,7 +26,7 @@ import type { NodeRef, WhoAreYouReply } from '../../rpc/protocol/message.ts';
 import { computeNodeKey } from '../../common/domain/hasher.ts';
 import { findMember } from '../ring/placement.ts';
 import type { Bootstrap } from './bootstrap.ts';
-import type { EffectTracker } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import type { FailureDetector } from './failure-detector.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
@@ -49,7 +49,7 @@ const MAX_KNOWN_MEMBERS = 8;
 
 export interface JoinDeps {
   readonly options: MembershipOptions;
-  readonly exchange: EffectTracker;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly bootstrap: Bootstrap;
   readonly failureDetector: FailureDetector;
@@ -59,8 +59,7 @@ export interface JoinDeps {
 
 interface JoinTask {
   readonly seeds: readonly string[];
-  /** If already a member: do nothing (`stay`), fail if the seeds' cluster differs (`compare`), or `abandon` ours. */
-  readonly whenMember: JoinCommand['whenMember'];
+  readonly ifAlreadyMember: JoinCommand['ifAlreadyMember'];
   /** Deadline for finding a cluster, or null to retry forever. */
   readonly deadline: MonotonicMs | null;
   readonly startedAt: MonotonicMs;
@@ -114,7 +113,7 @@ export class Join {
 
   /** Whether this node is a member and is not trying to join another cluster. */
   get isIdle(): boolean {
-    return this.#hasBeenActiveMember && (this.#task === null || this.#task.whenMember === 'stay');
+    return this.#hasBeenActiveMember && (this.#task === null || this.#task.ifAlreadyMember === 'keep-cluster');
   }
 
   get isInProgress(): boolean {
@@ -139,17 +138,17 @@ export class Join {
 
   begin(command: JoinCommand, now: MonotonicMs): void {
     const { layoutState } = this.#deps;
-    if (layoutState.isMember && command.whenMember === 'stay') {
-      this.#deps.exchange.emit({ kind: 'joined' });
+    if (layoutState.isMember && command.ifAlreadyMember === 'keep-cluster') {
+      this.#deps.effectTracker.emit({ kind: 'joined' });
       return;
     }
     this.#deps.bootstrap.begin(layoutState.layout === null ? command.initialNames : []);
     const seeds = [...new Set([...command.seeds, ...command.initialNames])];
-    const whenMember = layoutState.isMember ? command.whenMember : 'stay';
+    const ifAlreadyMember = layoutState.isMember ? command.ifAlreadyMember : 'keep-cluster';
     this.#start(
       {
         seeds,
-        whenMember,
+        ifAlreadyMember,
         deadline: command.timeoutMs === null ? null : plusMs(now, command.timeoutMs),
         startedAt: now,
       },
@@ -158,8 +157,8 @@ export class Join {
   }
 
   bootstrapSingleNode(now: MonotonicMs): void {
-    const { bootstrap, exchange, layoutState } = this.#deps;
-    if (layoutState.isMember) exchange.emit({ kind: 'joined' });
+    const { bootstrap, effectTracker, layoutState } = this.#deps;
+    if (layoutState.isMember) effectTracker.emit({ kind: 'joined' });
     else if (layoutState.layout !== null)
       this.#fail('DHT_ERR_CONFLICT', 'this node previously belonged to a cluster and can only rejoin it');
     else if (!bootstrap.isAuthorized)
@@ -167,7 +166,7 @@ export class Join {
     else if (bootstrap.promisedNodeId !== null)
       this.#fail('DHT_ERR_CONFLICT', 'this node has promised to follow another bootstrap node');
     else {
-      this.#start({ seeds: [], whenMember: 'stay', deadline: null, startedAt: now }, now);
+      this.#start({ seeds: [], ifAlreadyMember: 'keep-cluster', deadline: null, startedAt: now }, now);
       this.#adoptInitialLayout(bootstrap.createLayout([]), now);
     }
   }
@@ -185,11 +184,11 @@ export class Join {
   }
 
   onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
-    const { exchange, metrics, options } = this.#deps;
+    const { effectTracker, metrics, options } = this.#deps;
     this.#nextAttemptAt = now;
     this.#contact = null;
     if (layout === null) {
-      if (this.#task !== null) this.#task = { ...this.#task, whenMember: 'stay' };
+      if (this.#task !== null) this.#task = { ...this.#task, ifAlreadyMember: 'keep-cluster' };
       return;
     }
     const ownEntry = findMember(layout, options.self.nodeId);
@@ -199,7 +198,7 @@ export class Join {
       this.#task = null;
       this.#hasBeenActiveMember = true;
       metrics.recordJoinAttempt('ok');
-      exchange.emit({ kind: 'joined' });
+      effectTracker.emit({ kind: 'joined' });
     }
   }
 
@@ -214,7 +213,7 @@ export class Join {
       (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt))
     )
       return;
-    if (layoutState.isMember && task.whenMember === 'stay') return;
+    if (layoutState.isMember && task.ifAlreadyMember === 'keep-cluster') return;
     if (this.#contact === null && task.deadline !== null && isAtOrAfter(now, task.deadline)) {
       this.#fail('DHT_ERR_NO_SEED_ANSWERED', `no cluster found through ${task.seeds.join(', ')}`);
       return;
@@ -236,7 +235,7 @@ export class Join {
     )
       return;
     this.#hasWarned = true;
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level: 'warn',
       message: 'No cluster found yet',
@@ -247,12 +246,12 @@ export class Join {
   // ----------------------------------------------------------------------------------------------------- discovery
 
   #discover(task: JoinTask, addresses: readonly string[], now: MonotonicMs): void {
-    const { bootstrap, exchange, metrics, options } = this.#deps;
+    const { bootstrap, effectTracker, metrics, options } = this.#deps;
     const others = addresses.filter((address) => !bootstrap.isSelf(address));
     this.#outstandingQueries = others.length;
     bootstrap.beginRound();
     for (const advertise of others) {
-      exchange.request<'who-are-you'>(
+      effectTracker.request<'who-are-you'>(
         { advertise, nodeId: null },
         { kind: 'who-are-you', from: options.self },
         options.times.requestTimeoutMs,
@@ -279,16 +278,16 @@ export class Join {
     const initialLayout = bootstrap.tryCreateLayout();
     if (initialLayout === null) return;
     if (bootstrap.isAuthorized) this.#adoptInitialLayout(initialLayout, now);
-    else this.#deps.exchange.emit({ kind: 'authorize-bootstrap' });
+    else this.#deps.effectTracker.emit({ kind: 'authorize-bootstrap' });
   }
 
   #adoptInitialLayout(initialLayout: Layout, now: MonotonicMs): void {
-    const { exchange, layoutState, options } = this.#deps;
+    const { effectTracker, layoutState, options } = this.#deps;
     layoutState.adoptIfNewer(initialLayout, options.self.nodeId);
     layoutState.runAfterAdoption(() => {
       for (const { nodeId, advertise } of initialLayout.members) {
         if (nodeId === options.self.nodeId) continue;
-        exchange.request<'layout-announce'>(
+        effectTracker.request<'layout-announce'>(
           { nodeId, advertise },
           { kind: 'layout-announce', layout: initialLayout },
           options.times.requestTimeoutMs,
@@ -322,12 +321,12 @@ export class Join {
    * cluster and must rejoin it.
    */
   #resolveWithExistingLayout(layout: Layout, reply: WhoAreYouReply): boolean {
-    const { exchange, layoutState, metrics } = this.#deps;
+    const { effectTracker, layoutState, metrics } = this.#deps;
     if (reply.clusterId === layout.clusterId) {
       if (!layoutState.isMember) return false;
       this.#task = null;
       metrics.recordJoinAttempt('ok');
-      exchange.emit({ kind: 'joined' });
+      effectTracker.emit({ kind: 'joined' });
       return true;
     }
     this.#onForeignCluster(reply.from.name);
@@ -342,13 +341,19 @@ export class Join {
     const { layoutState } = this.#deps;
     const { layout } = layoutState;
     this.#hasSeenCluster = true;
-    if (layout === null || layoutState.isChanging || this.#task === null || this.#task.whenMember === 'stay') return;
+    if (
+      layout === null ||
+      layoutState.isChanging ||
+      this.#task === null ||
+      this.#task.ifAlreadyMember === 'keep-cluster'
+    )
+      return;
     const isSingleNodeCluster =
       layoutState.isMember &&
       layout.members.length === 1 &&
       layout.phase === 'stable' &&
       layoutState.slot.accepted === null;
-    if (this.#task.whenMember === 'compare' || !isSingleNodeCluster)
+    if (this.#task.ifAlreadyMember === 'require-same-cluster' || !isSingleNodeCluster)
       this.#fail('DHT_ERR_CONFLICT', `this node is already in a cluster, and ${address} is in another cluster`);
     else
       layoutState.abandon(layout, () => {
@@ -357,11 +362,11 @@ export class Join {
   }
 
   #findSuccessor(seed: PeerTarget, layoutSource: PeerTarget | null): void {
-    const { bootstrap, exchange, options } = this.#deps;
+    const { bootstrap, effectTracker, options } = this.#deps;
     const address = parseAddress(options.self.name);
     if (address === null) return;
     const position = computeNodeKey(address, options.ring.keyBits);
-    exchange.request<'find-successor'>(
+    effectTracker.request<'find-successor'>(
       seed,
       { kind: 'find-successor', position, hops: 0 },
       options.times.requestTimeoutMs,
@@ -384,10 +389,10 @@ export class Join {
   // ------------------------------------------------------------------------------------------------- join requests
 
   #sendJoin(contact: JoinContact): void {
-    const { exchange, metrics, options, failureDetector } = this.#deps;
+    const { effectTracker, metrics, options, failureDetector } = this.#deps;
     const { self, zone, weight, ring, times } = options;
     failureDetector.ping(contact.target, () => undefined);
-    exchange.request<'join'>(
+    effectTracker.request<'join'>(
       contact.target,
       { kind: 'join', node: self, zone, weight, keyBits: ring.keyBits },
       times.requestTimeoutMs,
@@ -414,8 +419,8 @@ export class Join {
   }
 
   #fetchLayout(layoutSource: PeerTarget): void {
-    const { exchange, layoutState, options } = this.#deps;
-    exchange.request<'layout-fetch'>(
+    const { effectTracker, layoutState, options } = this.#deps;
+    effectTracker.request<'layout-fetch'>(
       layoutSource,
       { kind: 'layout-fetch' },
       options.times.requestTimeoutMs,
@@ -442,13 +447,13 @@ export class Join {
   #onRemoved(layout: Layout, now: MonotonicMs): void {
     if (this.#isReplaced(layout)) this.#onReplaced(layout);
     else if (this.#task === null) {
-      this.#deps.exchange.emit({
+      this.#deps.effectTracker.emit({
         kind: 'log',
         level: 'warn',
         message: 'Node is not in the latest layout; rejoining',
         fields: { epoch: layout.epoch },
       });
-      this.#start({ seeds: [], whenMember: 'stay', deadline: null, startedAt: now }, now);
+      this.#start({ seeds: [], ifAlreadyMember: 'keep-cluster', deadline: null, startedAt: now }, now);
     }
   }
 
@@ -479,7 +484,7 @@ export class Join {
    */
   #probeKnownAddresses(now: MonotonicMs): void {
     const {
-      exchange,
+      effectTracker,
       layoutState: { layout },
       options: { self, times },
     } = this.#deps;
@@ -489,7 +494,7 @@ export class Join {
     if (isFirst) return;
     for (const { nodeId, advertise } of layout?.members.slice(0, MAX_KNOWN_MEMBERS) ?? []) {
       if (nodeId !== self.nodeId)
-        exchange.request<'who-are-you'>(
+        effectTracker.request<'who-are-you'>(
           { advertise, nodeId: null },
           { kind: 'who-are-you', from: self },
           times.requestTimeoutMs,
@@ -500,7 +505,7 @@ export class Join {
 
   #onReplaced(layout: Layout): void {
     const detail = describeReplacement(layout, this.#deps.options.self);
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level: 'warn',
       message: 'Node was replaced by another node with the same name',
@@ -518,7 +523,7 @@ export class Join {
   #fail(code: ErrorCode, detail: string): void {
     this.stop();
     this.#failure = detail;
-    this.#deps.exchange.emit({ kind: 'join-failed', code, detail });
+    this.#deps.effectTracker.emit({ kind: 'join-failed', code, detail });
   }
 }
 

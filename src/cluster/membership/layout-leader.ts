@@ -34,7 +34,7 @@ import type {
 } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
 import type { LayoutPaxosDriver } from './layout-paxos-driver.ts';
-import type { EffectTracker } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
@@ -53,7 +53,7 @@ const NO_NODES: ReadonlySet<NodeId> = new Set();
 
 export interface LayoutLeaderDeps {
   readonly self: NodeRef;
-  readonly exchange: EffectTracker;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly paxos: LayoutPaxosDriver;
@@ -157,12 +157,12 @@ export class LayoutLeader {
    * not restart them. Call this repeatedly until the members are gone.
    */
   removeOrphans(names: readonly string[], now: MonotonicMs): void {
-    const { exchange, layoutState, table } = this.#deps;
+    const { effectTracker, layoutState, table } = this.#deps;
     const { layout } = layoutState;
     if (layout === null) return;
     for (const { nodeId, name } of layout.members) {
       if (!names.includes(name) || !table.downMembers.has(nodeId)) continue;
-      exchange.emit({
+      effectTracker.emit({
         kind: 'log',
         level: 'warn',
         message: 'Removing orphaned member',
@@ -188,8 +188,9 @@ export class LayoutLeader {
   #forwardToVoters(layout: Layout, request: JoinRequest | LeaveRequest): void {
     for (const voter of this.#getOtherVoters(layout)) {
       if (request.kind === 'join')
-        this.#deps.exchange.request<'join'>(voter, request, this.#deps.times.requestTimeoutMs, () => undefined);
-      else this.#deps.exchange.request<'leave'>(voter, request, this.#deps.times.requestTimeoutMs, () => undefined);
+        this.#deps.effectTracker.request<'join'>(voter, request, this.#deps.times.requestTimeoutMs, () => undefined);
+      else
+        this.#deps.effectTracker.request<'leave'>(voter, request, this.#deps.times.requestTimeoutMs, () => undefined);
     }
   }
 
@@ -221,7 +222,7 @@ export class LayoutLeader {
   }
 
   #sendCatchUpReport(now: MonotonicMs): void {
-    const { exchange, layoutState, self, times } = this.#deps;
+    const { effectTracker, layoutState, self, times } = this.#deps;
     this.#nextReportAt = plusMs(now, times.progressReportIntervalMs);
     const ends = [...(this.#caughtUpRangeEnds.get(self.nodeId) ?? [])];
     if (layoutState.layout === null || layoutState.layout.phase === 'stable' || ends.length === 0) return;
@@ -233,7 +234,7 @@ export class LayoutLeader {
           epoch: layoutState.layout.epoch,
           rangeEnds: ends.slice(i, i + MAX_RANGES_PER_REPORT),
         };
-        exchange.request<'caught'>(voter, request, times.requestTimeoutMs, () => undefined);
+        effectTracker.request<'caught'>(voter, request, times.requestTimeoutMs, () => undefined);
       }
     }
   }

@@ -29,23 +29,23 @@ import {
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, LayoutAcceptRequest, LayoutPrepareRequest, PeerReply } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { ExchangeResult, EffectTracker } from './exchange.ts';
+import type { RequestResult, EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /** The number of distinct boots that a ballot can encode. */
-const BOOT_RANGE = 2 ** 24;
+const BOOT_COUNT_RANGE = 2 ** 24;
 
 export interface LayoutPaxosDriverDeps {
   readonly self: NodeId;
-  readonly boot: number;
-  readonly exchange: EffectTracker;
+  readonly bootCount: number;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly random: Random;
   readonly times: MembershipTimes;
   readonly rules: Rules;
   /** Whether voting is suspended because a forced recovery may be in progress (recovery-coordinator.ts). */
-  readonly isFenced: (now: MonotonicMs) => boolean;
+  readonly isVotingSuspended: (now: MonotonicMs) => boolean;
 }
 
 interface Round {
@@ -69,7 +69,7 @@ export class LayoutPaxosDriver {
   // --------------------------------------------------------------------------------------------------- acceptor
 
   serve(id: number, from: NodeId, request: LayoutPrepareRequest | LayoutAcceptRequest, now: MonotonicMs): void {
-    const { exchange, layoutState, rules } = this.#deps;
+    const { effectTracker, layoutState, rules } = this.#deps;
     const localLayout = layoutState.layout;
     if (localLayout !== null && localLayout.clusterId !== request.layout.clusterId)
       return this.#reject(id, 'DHT_ERR_CLUSTER_FOREIGN', 'vote request is for another cluster');
@@ -77,7 +77,8 @@ export class LayoutPaxosDriver {
       return this.#reject(id, 'DHT_ERR_PEER_PROTOCOL', 'proposed layout is not the successor of the current layout');
     }
     const isQueued = layoutState.runAfterAdoption((resumedAt) => {
-      if (this.#deps.isFenced(resumedAt)) return this.#reject(id, 'DHT_ERR_NOT_READY', 'a recovery is in progress');
+      if (this.#deps.isVotingSuspended(resumedAt))
+        return this.#reject(id, 'DHT_ERR_NOT_READY', 'a recovery is in progress');
       const paxosRequest: LayoutPaxosRequest =
         request.kind === 'layout-prepare'
           ? { kind: 'prepare', layout: request.layout, ballot: request.ballot }
@@ -94,18 +95,18 @@ export class LayoutPaxosDriver {
           return;
         case 'vote':
           layoutState.setAcceptorState(step.slot);
-          exchange.write(
-            (tag) => ({ kind: 'save-slot', tag, slot: step.slot }),
+          effectTracker.write(
+            (effectId) => ({ kind: 'save-acceptor-state', effectId, slot: step.slot }),
             () => {
-              exchange.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
+              effectTracker.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
             },
           );
           if (!rules.acceptedIsNotDecided && request.kind === 'layout-accept')
             layoutState.adoptIfNewer(request.value, from);
           return;
         case 'reply':
-          exchange.afterWrites(() => {
-            exchange.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
+          effectTracker.afterWrites(() => {
+            effectTracker.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
           }, resumedAt);
           return;
         default:
@@ -131,7 +132,7 @@ export class LayoutPaxosDriver {
     const { layout } = this.#deps.layoutState;
     if (layout === null || !this.canPropose(now)) return;
     this.#roundNumber += 1;
-    const counter = this.#roundNumber * BOOT_RANGE + (this.#deps.boot % BOOT_RANGE);
+    const counter = this.#roundNumber * BOOT_COUNT_RANGE + (this.#deps.bootCount % BOOT_COUNT_RANGE);
     const step = startProposal(layout, createLayoutBallot(layout, counter, this.#deps.self), proposal);
     const round: Round = { proposer: step.state, outstanding: 0 };
     this.#round = round;
@@ -163,7 +164,7 @@ export class LayoutPaxosDriver {
           this.#deps.layoutState.adoptIfNewer(effect.layout, null);
           break;
         case 'rejected':
-          this.#roundNumber = Math.max(this.#roundNumber, Math.floor(effect.promised.hlc / BOOT_RANGE));
+          this.#roundNumber = Math.max(this.#roundNumber, Math.floor(effect.promised.hlc / BOOT_COUNT_RANGE));
           this.#backOff(now);
           break;
         case 'idle':
@@ -176,11 +177,11 @@ export class LayoutPaxosDriver {
   }
 
   #sendToVoter(round: Round, voter: NodeId, request: LayoutPaxosRequest): void {
-    const { exchange, rules, times } = this.#deps;
+    const { effectTracker, rules, times } = this.#deps;
     const { phase, layout } = round.proposer;
     const advertise = findMember(layout, voter)?.advertise ?? '';
     const target = { advertise, nodeId: voter };
-    const onResult = (result: ExchangeResult<'layout-prepare' | 'layout-accept'>, now: MonotonicMs): void => {
+    const onResult = (result: RequestResult<'layout-prepare' | 'layout-accept'>, now: MonotonicMs): void => {
       if (this.#round !== round) return;
       if (result.kind === 'reply') {
         const reply = toPaxosReply(result.reply);
@@ -193,14 +194,14 @@ export class LayoutPaxosDriver {
       if (round.outstanding === 0) this.#backOff(now);
     };
     if (request.kind === 'prepare') {
-      exchange.request<'layout-prepare'>(
+      effectTracker.request<'layout-prepare'>(
         target,
         { kind: 'layout-prepare', layout: request.layout, ballot: request.ballot },
         times.requestTimeoutMs,
         onResult,
       );
     } else {
-      exchange.request<'layout-accept'>(
+      effectTracker.request<'layout-accept'>(
         target,
         { kind: 'layout-accept', layout: request.layout, ballot: request.ballot, value: request.value },
         times.requestTimeoutMs,
@@ -218,10 +219,10 @@ export class LayoutPaxosDriver {
   }
 
   #announce(current: Layout, decided: Layout): void {
-    const { exchange, layoutState, self, times } = this.#deps;
+    const { effectTracker, layoutState, self, times } = this.#deps;
     for (const member of listAllMembers(current, decided)) {
       if (member.nodeId === self) continue;
-      exchange.request<'layout-announce'>(
+      effectTracker.request<'layout-announce'>(
         member,
         { kind: 'layout-announce', layout: decided },
         times.requestTimeoutMs,
@@ -234,7 +235,7 @@ export class LayoutPaxosDriver {
   }
 
   #reject(id: number, code: FaultReply['code'], detail: string): void {
-    this.#deps.exchange.emit({ kind: 'reply', id, reply: { kind: 'fault', code, detail } });
+    this.#deps.effectTracker.emit({ kind: 'reply', id, reply: { kind: 'fault', code, detail } });
   }
 }
 

@@ -16,14 +16,14 @@ import { planAdoption, isNewerLayout } from '../layout/adoption.ts';
 import { EMPTY_SLOT, type LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
 import { compareLineage } from '../layout/lineage.ts';
 import { findMember } from '../ring/placement.ts';
-import type { EffectTracker } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 
 /** Maximum requests queued behind an adoption. */
 const MAX_QUEUED_WORK = 1000;
 
 export interface LayoutStateDeps {
   readonly self: NodeId;
-  readonly exchange: EffectTracker;
+  readonly effectTracker: EffectTracker;
   /**
    * Whether a node without a layout may adopt this one (protocol#bootstrap). `from` is null if the sender is unknown.
    */
@@ -95,16 +95,16 @@ export class LayoutState {
   }
 
   #shouldAdopt(incoming: Layout, current: Layout | null): boolean {
-    const lineage = current === null ? 'follows' : compareLineage(incoming, current);
+    const lineage = current === null ? 'descendant' : compareLineage(incoming, current);
     switch (lineage) {
-      case 'follows':
+      case 'descendant':
         return true;
       case 'recovered':
         return current !== null && this.#deps.canAdoptRecovered(incoming, current);
       case 'forked':
         this.#deps.onForked(incoming);
         return false;
-      case 'older':
+      case 'ancestor':
       case 'foreign':
         return false;
       default:
@@ -120,8 +120,8 @@ export class LayoutState {
   /** Abandons a single-node cluster. Calls `onRejected` if the store is not empty. */
   abandon(layout: Layout, onRejected: (now: MonotonicMs) => void): void {
     this.#layoutBeingAdopted = 'no-layout';
-    this.#deps.exchange.write(
-      (tag) => ({ kind: 'abandon', tag, clusterId: layout.clusterId }),
+    this.#deps.effectTracker.write(
+      (effectId) => ({ kind: 'abandon', effectId, clusterId: layout.clusterId }),
       (now) => {
         this.#completeChange(null, now);
       },
@@ -147,8 +147,8 @@ export class LayoutState {
   #adopt(layout: Layout): void {
     this.#layoutBeingAdopted = layout;
     const { rangesToDiscard: discards } = planAdoption(this.#layout, layout, this.#deps.self);
-    this.#deps.exchange.write(
-      (tag) => ({ kind: 'adopt', tag, layout, discards }),
+    this.#deps.effectTracker.write(
+      (effectId) => ({ kind: 'adopt', effectId, layout, discards }),
       (now) => {
         this.#completeChange(layout, now);
       },

@@ -20,7 +20,7 @@ import type { NodeRef } from '../../rpc/protocol/message.ts';
 import { computeNodeKey } from '../../common/domain/hasher.ts';
 import { findMember } from '../ring/placement.ts';
 import { computeNeighbors, findSuccessor } from '../ring/neighbors.ts';
-import type { EffectTracker } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import { type FailureDetector, toNodeRef } from './failure-detector.ts';
 import { findMemberWithSameName } from './join.ts';
 import type { LayoutState } from './layout-state.ts';
@@ -35,7 +35,7 @@ const LAST_MEMBER_WAIT_MS = 5_000;
 
 export interface LeaveDeps {
   readonly self: NodeRef;
-  readonly exchange: EffectTracker;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly failureDetector: FailureDetector;
@@ -81,7 +81,7 @@ export class LeaveProcedure {
     // A layout change in progress may add a joining node, in which case this node is not the last member.
     if (layout === null || (layout.members.length === 1 && layoutState.isMember && !layoutState.isChanging)) {
       this.#stage = 'left';
-      this.#deps.exchange.emit({ kind: 'left' });
+      this.#deps.effectTracker.emit({ kind: 'left' });
       return;
     }
     this.#stage = 'requested';
@@ -119,7 +119,7 @@ export class LeaveProcedure {
       this.#becameLastMemberAt ??= now;
       if (elapsedMs(this.#becameLastMemberAt, now) < LAST_MEMBER_WAIT_MS) return;
       this.#stage = 'left';
-      this.#deps.exchange.emit({ kind: 'left' });
+      this.#deps.effectTracker.emit({ kind: 'left' });
     } else if (ownEntry.state !== 'leaving') this.#sendLeave(layout);
   }
 
@@ -138,18 +138,18 @@ export class LeaveProcedure {
   }
 
   #sendLeave(layout: Layout): void {
-    const { exchange, self, times, failureDetector } = this.#deps;
+    const { effectTracker, self, times, failureDetector } = this.#deps;
     const voter = layout.voters.find((nodeId) => !failureDetector.unreachable.has(nodeId)) ?? layout.voters[0];
     const target = voter === undefined ? undefined : findMember(layout, voter);
     if (target === undefined) return;
-    exchange.request<'leave'>(target, { kind: 'leave', nodeId: self.nodeId }, times.requestTimeoutMs, (result) => {
+    effectTracker.request<'leave'>(target, { kind: 'leave', nodeId: self.nodeId }, times.requestTimeoutMs, (result) => {
       if (result.kind === 'reply' && result.reply.state === 'gone') this.#fetchLayout(target);
     });
   }
 
   #fetchLayout(target: LayoutMember): void {
-    const { exchange, layoutState, times } = this.#deps;
-    exchange.request<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
+    const { effectTracker, layoutState, times } = this.#deps;
+    effectTracker.request<'layout-fetch'>(target, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
       if (result.kind === 'reply' && result.reply.layout !== null)
         layoutState.adoptIfNewer(result.reply.layout, result.from);
     });
@@ -175,11 +175,11 @@ export class LeaveProcedure {
   }
 
   #announceToVoters(layout: Layout): void {
-    const { exchange, layoutState, times } = this.#deps;
+    const { effectTracker, layoutState, times } = this.#deps;
     for (const voter of layout.voters) {
       const target = findMember(layout, voter);
       if (target === undefined || this.#hasVoterPersisted(layout, voter)) continue;
-      exchange.request<'layout-announce'>(
+      effectTracker.request<'layout-announce'>(
         target,
         { kind: 'layout-announce', layout },
         times.requestTimeoutMs,
@@ -192,7 +192,7 @@ export class LeaveProcedure {
   }
 
   #finish(layout: Layout): void {
-    const { exchange, self, times, failureDetector } = this.#deps;
+    const { effectTracker, self, times, failureDetector } = this.#deps;
     this.#stage = 'left';
     const address = parseAddress(self.name);
     const successor =
@@ -204,7 +204,7 @@ export class LeaveProcedure {
         ? null
         : (computeNeighbors(layout, successor.nodeId, failureDetector.unreachable)?.predecessor ?? null);
     if (successor !== null && predecessor !== null) {
-      exchange.request<'notify'>(
+      effectTracker.request<'notify'>(
         predecessor,
         { kind: 'notify', leavingNode: self, successor: toNodeRef(successor) },
         times.requestTimeoutMs,
@@ -212,6 +212,6 @@ export class LeaveProcedure {
       );
     }
     failureDetector.announceShutdown('left');
-    exchange.emit({ kind: 'left' });
+    effectTracker.emit({ kind: 'left' });
   }
 }

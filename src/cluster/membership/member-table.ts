@@ -11,7 +11,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { DownMember } from '../layout/automatic-removal.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
-import { getIncarnationBoot } from '../liveness/incarnation.ts';
+import { getIncarnationBootCount } from '../liveness/incarnation.ts';
 import {
   addSuspicion,
   getRequiredAccusers,
@@ -174,7 +174,7 @@ export class MemberTable {
 
   /** Returns how many times the member is known to have started, or 0. */
   getBootCount(nodeId: NodeId): number {
-    return getIncarnationBoot(this.#entries.get(nodeId)?.rumor.incarnation ?? 0);
+    return getIncarnationBootCount(this.#entries.get(nodeId)?.rumor.incarnation ?? 0);
   }
 
   getNodeRef(nodeId: NodeId): NodeRef | null {
@@ -214,7 +214,7 @@ export class MemberTable {
     else if (
       (from.state === 'suspect' || from.state === 'down') &&
       to.state !== 'left' &&
-      getIncarnationBoot(to.incarnation) === getIncarnationBoot(from.incarnation)
+      getIncarnationBootCount(to.incarnation) === getIncarnationBootCount(from.incarnation)
     )
       this.#metrics.recordRefutation();
   }

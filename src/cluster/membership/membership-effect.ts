@@ -1,6 +1,6 @@
 /**
  * Side effects requested by the membership state machine. Its driver executes them in order and reports each result as
- * an event whose `tag` (a correlation ID) matches that of the effect.
+ * an event with the same `effectId`.
  */
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
@@ -16,7 +16,7 @@ export type MembershipEffect =
   /** Sends an RPC, possibly to this node. Completed by one `reply` or `no-reply` event. */
   | {
       readonly kind: 'send';
-      readonly tag: number;
+      readonly effectId: number;
       readonly target: PeerTarget;
       readonly request: MembershipRequest;
       readonly timeoutMs: number;
@@ -25,18 +25,28 @@ export type MembershipEffect =
   /**
    * The next three effects are disk writes, each completed by a `persisted` event. `adopt` saves a layout (the
    * assignment of token ranges to nodes) and discards the given ranges, along with the previous layout's Paxos acceptor
-   * state and streaming progress. `save-slot` saves the Paxos acceptor state for the next layout.
+   * state and streaming progress.
    */
-  | { readonly kind: 'adopt'; readonly tag: number; readonly layout: Layout; readonly discards: readonly TokenRange[] }
-  | { readonly kind: 'save-slot'; readonly tag: number; readonly slot: LayoutSlot }
-  | { readonly kind: 'save-bootstrap-node'; readonly tag: number; readonly bootstrapNode: NodeId }
+  | {
+      readonly kind: 'adopt';
+      readonly effectId: number;
+      readonly layout: Layout;
+      readonly discards: readonly TokenRange[];
+    }
+  | { readonly kind: 'save-acceptor-state'; readonly effectId: number; readonly slot: LayoutSlot }
+  | { readonly kind: 'save-bootstrap-node'; readonly effectId: number; readonly bootstrapNode: NodeId }
   /**
    * Abandons this node's single-node cluster so that it can join another. If the store is not empty, the driver
    * responds with `abandon-rejected` instead.
    */
-  | { readonly kind: 'abandon'; readonly tag: number; readonly clusterId: ClusterId }
+  | { readonly kind: 'abandon'; readonly effectId: number; readonly clusterId: ClusterId }
   /** Records a peer's boot count and write-ahead log position, to detect a later rollback of its disk (R16). */
-  | { readonly kind: 'record-peer-position'; readonly peer: NodeId; readonly boot: number; readonly position: number }
+  | {
+      readonly kind: 'record-peer-position';
+      readonly peer: NodeId;
+      readonly bootCount: number;
+      readonly position: number;
+    }
   /** Requests authorization to bootstrap. Completed by `bootstrap-authorized` or `bootstrap-denied`. */
   | { readonly kind: 'authorize-bootstrap' }
   /** Result of the join or bootstrap command. */

@@ -64,15 +64,15 @@ export type MembershipEvent =
       readonly request: MembershipRequest;
     }
   /**
-   * Result of the `send` effect whose correlation ID is `tag`. Exactly one `reply` or `no-reply` event arrives within
+   * Result of the `send` effect with this ID. Exactly one `reply` or `no-reply` event arrives within
    * the timeout.
    */
-  | { readonly kind: 'reply'; readonly tag: number; readonly from: NodeId; readonly reply: PeerReply }
-  | { readonly kind: 'no-reply'; readonly tag: number; readonly failure: CallFailureKind; readonly detail: string }
-  /** The write whose correlation ID is `tag` is durable. A failed write terminates the process instead. */
-  | { readonly kind: 'persisted'; readonly tag: number }
+  | { readonly kind: 'reply'; readonly effectId: number; readonly from: NodeId; readonly reply: PeerReply }
+  | { readonly kind: 'no-reply'; readonly effectId: number; readonly failure: CallFailureKind; readonly detail: string }
+  /** The write with this ID is durable. A failed write terminates the process instead. */
+  | { readonly kind: 'persisted'; readonly effectId: number }
   /** This node cannot discard its single-node cluster to join another cluster, because it stores data. */
-  | { readonly kind: 'abandon-rejected'; readonly tag: number }
+  | { readonly kind: 'abandon-rejected'; readonly effectId: number }
   /**
    * The cluster ID and layout epoch that a peer reported in a frame or handshake, or null and 0 if it has no layout.
    */
@@ -85,21 +85,18 @@ export type MembershipEvent =
   /** A layout that arrived with another message, such as a reply from a replica that is in a newer epoch. */
   | { readonly kind: 'layout-seen'; readonly layout: Layout }
   /** This node has finished streaming the token ranges with these end tokens in this epoch, and the data is durable. */
-  | { readonly kind: 'caught'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
+  | { readonly kind: 'caught-up'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
   | ({ readonly kind: 'health' } & HealthSample)
   /**
    * Joins through any of the seeds (`host:port`). If no seed is in a cluster and this node is in `initialNames`, this
    * node takes part in bootstrap (protocol#bootstrap). `timeoutMs` limits discovery; null retries forever.
-   *
-   * `whenMember` selects the behavior if this node is already in a cluster. `stay` remains in that cluster, as after a
-   * restart. `compare` fails if the seeds are in another cluster. `abandon` switches to the seeds' cluster if the
-   * current cluster is a single node that has never stored data.
+   * A member can switch to the seeds' cluster only if its own is a single node that has never stored data.
    */
   | {
       readonly kind: 'join';
       readonly seeds: readonly string[];
       readonly initialNames: readonly string[];
-      readonly whenMember: 'stay' | 'compare' | 'abandon';
+      readonly ifAlreadyMember: 'keep-cluster' | 'require-same-cluster' | 'switch-cluster';
       readonly timeoutMs: number | null;
     }
   /** Bootstrap is authorized: the installation has no record of another cluster. */

@@ -4,7 +4,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { ExchangeResult } from './exchange.ts';
+import type { RequestResult } from './effect-tracker.ts';
 
 /** `direct`: a ping from this node. `indirect`: a probe through another node. */
 export type ProbeKind = 'direct' | 'indirect';
@@ -39,7 +39,7 @@ export interface PeerSuspicion {
 }
 
 /** @param isReachable - Whether the probed member responded. */
-export function toProbeResult(result: ExchangeResult<'ping' | 'probe'>, isReachable: boolean): ProbeResult {
+export function toProbeResult(result: RequestResult<'ping' | 'probe'>, isReachable: boolean): ProbeResult {
   if (isReachable) return 'ack';
   return result.kind === 'reply' || result.failure === 'no-reply' ? 'timeout' : 'error';
 }

@@ -2,13 +2,13 @@
  * Cluster membership for one node, as a pure state machine: each step takes an event and the time, and returns effects.
  *
  * ```
- *                    Bootstrap   Join   Leave             membership requests
+ *                    Bootstrap   Join   LeaveProcedure    membership requests
  *                         \       |       /
  *   FailureDetector --> LayoutLeader -> LayoutPaxosDriver planning and voting
  *   (MemberTable)               \   /
  *                            LayoutState                  newest persisted layout
  *                                 |
- *                             Exchange                    requests, replies, writes
+ *                           EffectTracker                 requests, replies, writes
  * ```
  * Liveness only affects which nodes are contacted and what is proposed. Ownership comes solely from decided layouts.
  * The machine does no I/O and uses only the injected time and randomness, so whole clusters can be simulated
@@ -28,7 +28,7 @@ import { isMovingRange, findMember } from '../ring/placement.ts';
 import { findSuccessor } from '../ring/neighbors.ts';
 import { Bootstrap } from './bootstrap.ts';
 import { LayoutPaxosDriver, type LayoutPaxosDriverDeps } from './layout-paxos-driver.ts';
-import { EffectTracker } from './exchange.ts';
+import { EffectTracker } from './effect-tracker.ts';
 import { FailureDetector, type MemberLiveness } from './failure-detector.ts';
 import { ForkDetector, type ClusterFork } from './fork-detector.ts';
 import { Join, findMemberWithSameName, describeReplacement } from './join.ts';
@@ -71,7 +71,7 @@ interface NewerEpochPeer {
 
 export class Membership {
   readonly #options: MembershipOptions;
-  readonly #exchange = new EffectTracker();
+  readonly #effectTracker = new EffectTracker();
   readonly #memberTable: MemberTable;
   readonly #layoutState: LayoutState;
   readonly #failureDetector: FailureDetector;
@@ -92,14 +92,14 @@ export class Membership {
 
   constructor(deps: MembershipDeps, options: MembershipOptions) {
     this.#options = options;
-    const { self, bootCount: boot, times } = options;
+    const { self, bootCount, times } = options;
     const { random, durable, now, metrics = NOOP_MEMBERSHIP_METRICS } = deps;
-    const exchange = this.#exchange;
+    const effectTracker = this.#effectTracker;
     this.#memberTable = new MemberTable(self, times, metrics);
     this.#layoutState = new LayoutState(
       {
         self: self.nodeId,
-        exchange,
+        effectTracker,
         canAdoptFirst: (layout, from) => this.#join.canAdoptFirst(layout, from),
         canAdoptRecovered: (incoming, current) => this.#forkDetector.canAdopt(incoming, current),
         onForked: (incoming) => {
@@ -116,22 +116,22 @@ export class Membership {
     const layoutState = this.#layoutState;
     const table = this.#memberTable;
     const { rules } = options;
-    const commonDeps = { self, exchange, layoutState, table, times, rules };
+    const commonDeps = { self, effectTracker, layoutState, table, times, rules };
     // The labels passed to random.fork() only seed the generators. Renaming a label would change every simulated run.
     const failureDetector = new FailureDetector({
       ...commonDeps,
-      bootCount: boot,
+      bootCount,
       metrics,
       random: random.fork('failure-watch'),
     });
     this.#failureDetector = failureDetector;
     const isUp = (nodeId: NodeId): boolean => failureDetector.isUp(nodeId);
-    const isFenced: LayoutPaxosDriverDeps['isFenced'] = (at) => this.#recovery.isVotingSuspended(at);
+    const isVotingSuspended: LayoutPaxosDriverDeps['isVotingSuspended'] = (at) => this.#recovery.isVotingSuspended(at);
     this.#paxos = new LayoutPaxosDriver({
       ...commonDeps,
       self: self.nodeId,
-      boot,
-      isFenced,
+      bootCount,
+      isVotingSuspended,
       random: random.fork('chain'),
     });
     this.#recovery = new RecoveryCoordinator({ ...commonDeps, isUp, random: random.fork('recover') });
@@ -146,10 +146,10 @@ export class Membership {
       },
       durable.caughtUpRanges,
     );
-    this.#bootstrap = new Bootstrap({ exchange, options }, durable.promisedBootstrapNode);
+    this.#bootstrap = new Bootstrap({ effectTracker, options }, durable.promisedBootstrapNode);
     this.#join = new Join({
       options,
-      exchange,
+      effectTracker,
       layoutState,
       bootstrap: this.#bootstrap,
       failureDetector,
@@ -171,7 +171,7 @@ export class Membership {
     this.#dispatch(event, now);
     this.#failureDetector.flush(now);
     this.#refreshView();
-    return this.#exchange.takeEffects();
+    return this.#effectTracker.takeEffects();
   }
 
   /** Returns the delay until the next tick. */
@@ -260,8 +260,8 @@ export class Membership {
   }
 
   /** Lifeguard's local health multiplier, from 0 (healthy) to 8. */
-  get awareness(): number {
-    return this.#failureDetector.awareness;
+  get localHealthScore(): number {
+    return this.#failureDetector.localHealthScore;
   }
 
   get gossipQueueLength(): number {
@@ -286,19 +286,18 @@ export class Membership {
       case 'request':
         return this.#serve(event, now);
       case 'reply':
-        return this.#exchange.onReply(event.tag, event.from, event.reply, now);
+        return this.#effectTracker.onReply(event.effectId, event.from, event.reply, now);
       case 'no-reply':
-        return this.#exchange.onFailure(event.tag, event.failure, event.detail, now);
+        return this.#effectTracker.onFailure(event.effectId, event.failure, event.detail, now);
       case 'persisted':
-        return this.#exchange.onPersisted(event.tag, now);
+        return this.#effectTracker.onPersisted(event.effectId, now);
       case 'abandon-rejected':
-        return this.#exchange.onWriteRejected(event.tag, now);
+        return this.#effectTracker.onWriteRejected(event.effectId, now);
       case 'peer-seen':
         return this.#onPeerSeen(event, now);
       case 'layout-seen':
         return void this.#layoutState.adoptIfNewer(event.layout, null);
-      // 'caught' reports that a node has caught up on its new token ranges.
-      case 'caught':
+      case 'caught-up':
         return this.#leader.onLocalCaughtUp(event.epoch, event.rangeEnds, now);
       case 'health':
         return this.#failureDetector.recordHealthSample(event, now);
@@ -430,7 +429,7 @@ export class Membership {
   #fetchLayoutFrom(target: NodeRef, onNoReply: () => void = () => undefined): void {
     if (this.#isFetching || this.#layoutState.layout === null) return;
     this.#isFetching = true;
-    this.#exchange.request<'layout-fetch'>(
+    this.#effectTracker.request<'layout-fetch'>(
       target,
       { kind: 'layout-fetch' },
       this.#options.times.requestTimeoutMs,
@@ -449,7 +448,7 @@ export class Membership {
       this.#newerEpochPeers.clear();
     } else {
       this.#memberTable.applyLayout(layout, now);
-      this.#exchange.emit({
+      this.#effectTracker.emit({
         kind: 'log',
         level: 'info',
         message: 'Layout persisted',
@@ -483,7 +482,7 @@ export class Membership {
   }
 
   #reply(id: number, reply: PeerReply): void {
-    this.#exchange.emit({ kind: 'reply', id, reply });
+    this.#effectTracker.emit({ kind: 'reply', id, reply });
   }
 }
 

@@ -27,7 +27,7 @@ import { assessRecovery, describeRecoveryCost, buildRecoveryLayout } from '../la
 import type { Random } from '../../common/ports/random.ts';
 import type { NodeRef, PeerReply, RecoverAdoptRequest, RecoverPrepareRequest } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { EffectTracker } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
@@ -42,7 +42,7 @@ const EPOCH_JUMP_RANGE = 2 ** 25;
 
 export interface RecoveryCoordinatorDeps {
   readonly self: NodeRef;
-  readonly exchange: EffectTracker;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly random: Random;
@@ -135,14 +135,14 @@ export class RecoveryCoordinator {
   }
 
   #prepare(attempt: Attempt, member: LayoutMember, hasVoterQuorum: boolean): void {
-    const { exchange, layoutState, times } = this.#deps;
+    const { effectTracker, layoutState, times } = this.#deps;
     const request: RecoverPrepareRequest = {
       kind: 'recover-prepare',
       layout: attempt.layout,
       ballot: attempt.ballot,
       lost: [...attempt.lostIds],
     };
-    exchange.request<'recover-prepare'>(member, request, times.recoveryTimeoutMs, (result, now) => {
+    effectTracker.request<'recover-prepare'>(member, request, times.recoveryTimeoutMs, (result, now) => {
       if (this.#attempt !== attempt) return;
       if (result.kind === 'none') return this.#reject(`${member.name} is up but did not agree: ${result.detail}`);
       if (result.reply.kind === 'layout-reply') {
@@ -157,7 +157,7 @@ export class RecoveryCoordinator {
   }
 
   #onPrepared(attempt: Attempt, now: MonotonicMs): void {
-    const { exchange, layoutState, random, self, times } = this.#deps;
+    const { effectTracker, layoutState, random, self, times } = this.#deps;
     if (attempt.hasPendingVote) return this.#reject('a layout change is being decided; retry in a few seconds');
     if (layoutState.layout !== attempt.layout || layoutState.isChanging || !this.#isPromised(attempt.ballot, now))
       return this.#reject('the layout changed during the recovery; check dht status');
@@ -174,7 +174,7 @@ export class RecoveryCoordinator {
     if (attempt.pendingReplies === 0) return this.#onDecided(attempt, recoveryLayout, now);
     for (const member of attempt.otherSurvivors) {
       const request: RecoverAdoptRequest = { kind: 'recover-adopt', layout: recoveryLayout, ballot: attempt.ballot };
-      exchange.request<'recover-adopt'>(member, request, times.recoveryTimeoutMs, (result, at) => {
+      effectTracker.request<'recover-adopt'>(member, request, times.recoveryTimeoutMs, (result, at) => {
         if (this.#attempt !== attempt) return;
         if (result.kind === 'none')
           return this.#reject(
@@ -189,7 +189,7 @@ export class RecoveryCoordinator {
   }
 
   #onDecided(attempt: Attempt, recoveryLayout: Layout, now: MonotonicMs): void {
-    const { exchange, layoutState } = this.#deps;
+    const { effectTracker, layoutState } = this.#deps;
     if (layoutState.layout === attempt.layout && !layoutState.isChanging && !this.#isPromised(attempt.ballot, now))
       return this.#reject('this node has promised a ballot to a newer recovery');
     layoutState.adoptIfNewer(recoveryLayout, this.#deps.self.nodeId);
@@ -198,29 +198,29 @@ export class RecoveryCoordinator {
       if (layoutState.layout === null || layoutState.layout.epoch < recoveryLayout.epoch)
         return this.#reject('another layout was adopted first; check dht status');
       this.#log('Cluster recovered without the lost members', attempt);
-      exchange.emit({ kind: 'recovered', layout: recoveryLayout });
+      effectTracker.emit({ kind: 'recovered', layout: recoveryLayout });
     }, now);
     if (!isQueued) this.#reject('too many requests are waiting for a layout change');
   }
 
   #reject(detail: string): void {
     this.#attempt = null;
-    this.#deps.exchange.emit({ kind: 'recovery-rejected', detail });
+    this.#deps.effectTracker.emit({ kind: 'recovery-rejected', detail });
   }
 
   // ------------------------------------------------------------------------------------------------------ survivor
 
   servePrepare(id: number, from: NodeId, request: RecoverPrepareRequest, now: MonotonicMs): void {
-    const { exchange, layoutState } = this.#deps;
+    const { effectTracker, layoutState } = this.#deps;
     layoutState.adoptIfNewer(request.layout, from);
     const isQueued = layoutState.runAfterAdoption((at) => {
       const reply = this.#tryPromise(request, at);
-      exchange.afterWrites(() => {
-        exchange.emit({ kind: 'reply', id, reply });
+      effectTracker.afterWrites(() => {
+        effectTracker.emit({ kind: 'reply', id, reply });
       }, at);
     }, now);
     if (!isQueued)
-      exchange.emit({
+      effectTracker.emit({
         kind: 'reply',
         id,
         reply: {
@@ -257,9 +257,9 @@ export class RecoveryCoordinator {
 
   /** Handles recover-adopt. Replies once the layout is durable. */
   serveAdopt(id: number, from: NodeId, request: RecoverAdoptRequest, now: MonotonicMs): void {
-    const { exchange, layoutState } = this.#deps;
+    const { effectTracker, layoutState } = this.#deps;
     const reject = (detail: string): void => {
-      exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'rejected', detail } });
+      effectTracker.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'rejected', detail } });
     };
     const { layout } = layoutState;
     const isAlreadyAdopted = layout !== null && isSameLayout(layout, request.layout);
@@ -272,7 +272,7 @@ export class RecoveryCoordinator {
     layoutState.adoptIfNewer(request.layout, from);
     const isQueued = layoutState.runAfterAdoption(() => {
       if ((layoutState.layout?.epoch ?? 0) >= request.layout.epoch)
-        exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'adopted', detail: '' } });
+        effectTracker.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'adopted', detail: '' } });
       else reject('the layout was not adopted');
     }, now);
     if (!isQueued) reject('too many requests are waiting for a layout change');
@@ -284,7 +284,7 @@ export class RecoveryCoordinator {
 
   #log(message: string, { layout, lostIds, otherSurvivors: others, ballot }: Attempt): void {
     const getName = (nodeId: NodeId): string => findMember(layout, nodeId)?.name ?? nodeId;
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level: 'warn',
       message,

@@ -115,6 +115,7 @@ export const nodeSchema = address.extend({
   protocolMin: int,
   protocolMax: int,
   clusterId: string.nullable(),
+  /** The node's boot count. */
   incarnation: int,
   /** `starting`: the node has no cluster, or peers have not yet confirmed that a restart lost no writes (R16). */
   state: z.enum(['starting', 'joining', 'serving', 'leaving', 'left', 'damaged', 'stopped']),

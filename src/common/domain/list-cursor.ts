@@ -20,8 +20,8 @@ const KINDS = ['name', 'prefix'] as const;
 /** Rejects cursors that contain invalid UTF-8. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-export function encodeCursor(point: ListPosition): string {
-  return Buffer.concat([Buffer.from([VERSION, KINDS.indexOf(point.kind)]), Buffer.from(point.text)]).toString(
+export function encodeCursor(position: ListPosition): string {
+  return Buffer.concat([Buffer.from([VERSION, KINDS.indexOf(position.kind)]), Buffer.from(position.text)]).toString(
     'base64url',
   );
 }
@@ -44,14 +44,14 @@ export function parseCursor(cursor: string): ListPosition | null {
   }
 }
 
-/** Returns the lower bound for resuming a listing after `point`. */
-export function getResumeBound(point: ListPosition): ListLowerBound {
-  if (point.kind === 'name') return { name: point.text, isInclusive: false };
-  const next = getPrefixUpperBound(point.text);
+/** Returns the lower bound for resuming a listing after `position`. */
+export function getResumeBound(position: ListPosition): ListLowerBound {
+  if (position.kind === 'name') return { name: position.text, isInclusive: false };
+  const next = getPrefixUpperBound(position.text);
   if (next === null) return null;
   // A prefix of the maximum name length matches only itself.
   return Buffer.byteLength(next) > MAX_NAME_BYTES
-    ? { name: point.text, isInclusive: false }
+    ? { name: position.text, isInclusive: false }
     : { name: next, isInclusive: true };
 }
 

@@ -20,9 +20,9 @@ export type WriteCondition =
   | { readonly kind: 'unused' }
   /**
    * A custom pure predicate on the current record, which is null if there is none. Conditions with the same `id` must
-   * be equivalent. `judged` is the stored name for this kind of condition.
+   * be equivalent.
    */
-  | { readonly kind: 'judged'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
+  | { readonly kind: 'predicate'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
 
 /** Ordered name-value pairs. */
 export type Meta = readonly (readonly [string, string])[];
@@ -52,7 +52,7 @@ export interface WriteIdentity {
    */
   readonly fingerprint?: string;
   /** The operation ID that nodes running release 0.1 assign to the same write. */
-  readonly opIdInVersion1?: OpId;
+  readonly legacyOpId?: OpId;
   /** Unix time in milliseconds of the client's first attempt, if known. */
   readonly firstSentMs?: number | null;
 }

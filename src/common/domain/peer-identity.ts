@@ -12,5 +12,5 @@ export interface PeerIdentity {
   readonly nodeId: NodeId;
   readonly name: string;
   readonly advertise: string;
-  readonly incarnation: number;
+  readonly bootCount: number;
 }

@@ -22,7 +22,7 @@ export interface FoundFile {
   readonly size: number;
 }
 
-/** An entry that a directory scan skipped. `skipped` is the reason. */
+/** An entry that a directory scan skipped. */
 export interface SkippedFile {
   readonly path: string;
   readonly skipReason: string;
@@ -33,10 +33,10 @@ export interface SkippedFile {
 /** The target of a download. */
 export interface FileTarget {
   readonly path: string;
-  /** Returns the tag (the object's unquoted ETag) of a partial file from an earlier download, if any. */
-  findPartialTag(): Promise<string | null>;
-  /** Opens or creates the partial file with this tag, and removes partial files with other tags. */
-  openPartial(tag: string): Promise<PartialFile>;
+  /** Returns the unquoted ETag of a partial file from an earlier download, if any. */
+  findPartialEtag(): Promise<string | null>;
+  /** Opens or creates the partial file with this ETag, and removes partial files with other ETags. */
+  openPartial(etag: string): Promise<PartialFile>;
 }
 
 /** A temporary file in the target's directory, used until the download completes. */

@@ -201,11 +201,11 @@ export class RemoteBodyReader implements BodyReader {
   }
 
   #rankReplicas(): readonly PeerTarget[] {
-    const holders = this.#task.getReplicas();
-    if (this.#failedReplicas.size === 0) return holders;
+    const replicas = this.#task.getReplicas();
+    if (this.#failedReplicas.size === 0) return replicas;
     return [
-      ...holders.filter((replica) => !this.#failedReplicas.has(replica.nodeId)),
-      ...holders.filter((replica) => this.#failedReplicas.has(replica.nodeId)),
+      ...replicas.filter((replica) => !this.#failedReplicas.has(replica.nodeId)),
+      ...replicas.filter((replica) => this.#failedReplicas.has(replica.nodeId)),
     ];
   }
 }

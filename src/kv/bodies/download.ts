@@ -44,11 +44,8 @@ export interface BodyDownloadTask {
   readonly isBackground: boolean;
 }
 
-/**
- * `held` (the peer protocol's term): the body is durably stored on this node. `failed`: no replica supplied the body,
- * the disk is full, or another writer has the file open; the caller should retry later.
- */
-export type BodyDownloadResult = 'held' | 'failed';
+/** A download fails if no replica supplies the body, the disk is full or another writer has it open. Retry later. */
+export type BodyDownloadResult = 'stored' | 'failed';
 
 interface Download {
   holders: readonly NodeId[];
@@ -82,7 +79,7 @@ export class BodyDownloads {
   /** Downloads the body, or joins a download in progress. Never rejects. */
   download(task: BodyDownloadTask): Promise<BodyDownloadResult> {
     const { bodyId } = task.body;
-    if (this.#deps.store.hasBody(task.key, bodyId)) return Promise.resolve('held');
+    if (this.#deps.store.hasBody(task.key, bodyId)) return Promise.resolve('stored');
     const existing = this.#downloads.get(bodyId);
     if (existing !== undefined) {
       existing.holders = [...new Set([...task.holders, ...existing.holders])];
@@ -146,7 +143,7 @@ export class BodyDownloads {
       return 'failed';
     }
     const result = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
-    return result === 'held' ? 'held' : 'failed';
+    return result === 'stored' ? 'stored' : 'failed';
   }
 
   /** Returns false if a chunk cannot be fetched or written. */

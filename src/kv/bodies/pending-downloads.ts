@@ -20,7 +20,7 @@ import type { UploadSessions } from './upload-sessions.ts';
 
 export interface PendingDownloadsDeps {
   readonly store: RegisterStore;
-  readonly staging: UploadSessions;
+  readonly uploadSessions: UploadSessions;
   readonly downloads: BodyDownloads;
   readonly sleeper: Sleeper;
   /** Re-evaluates the ACCEPT. The reply is discarded. */
@@ -62,7 +62,7 @@ export class PendingDownloads {
     remainingMs: number,
   ): Promise<number | null> {
     const { bodyId } = body;
-    const { staging, downloads, sleeper } = this.#deps;
+    const { uploadSessions, downloads, sleeper } = this.#deps;
     let task = this.#tasks.get(bodyId);
     if (task === undefined) {
       if (this.#tasks.size >= this.#options.tasksMax) return null;
@@ -73,16 +73,19 @@ export class PendingDownloads {
       task.request = request;
     }
     const result = await sleeper.withTimeout(task.completion, Math.min(this.#options.waitMs, remainingMs / 2));
-    return result === null ? (staging.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
+    return result === null ? (uploadSessions.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
   }
 
   async #download(key: ObjectKey, name: string, body: RecordBody, sourceNodes: readonly NodeId[]): Promise<boolean> {
-    const { store, staging, downloads } = this.#deps;
-    for (let upload = staging.waitForClose(body.bodyId); upload !== null; upload = staging.waitForClose(body.bodyId))
+    const { store, uploadSessions, downloads } = this.#deps;
+    for (
+      let upload = uploadSessions.waitForClose(body.bodyId);
+      upload !== null;
+      upload = uploadSessions.waitForClose(body.bodyId)
+    )
       await upload;
     if (store.hasBody(key, body.bodyId)) return true;
-    // 'held' means that the body is now stored locally.
-    return (await downloads.download({ key, name, body, holders: sourceNodes, isBackground: false })) === 'held';
+    return (await downloads.download({ key, name, body, holders: sourceNodes, isBackground: false })) === 'stored';
   }
 
   async #finish(bodyId: BodyId, task: Task): Promise<void> {

@@ -42,10 +42,7 @@ export interface UploadFanOutOptions extends UploadSenderOptions {
 }
 
 export type FanOutResult =
-  /**
-   * `holders` lists the replicas that store the verified body (sender state 'held'). It grows as slower replicas
-   * finish.
-   */
+  /** `holders` lists the replicas that store the verified body. It grows as slower replicas finish. */
   | { readonly kind: 'staged'; readonly body: RecordBody; readonly holders: readonly NodeId[] }
   /** Nothing was proposed, and the upload was aborted on all replicas. */
   | ({ readonly kind: 'rejected' } & WriteRejection);

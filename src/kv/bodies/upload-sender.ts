@@ -187,8 +187,7 @@ export class UploadSender {
       if (this.#state !== 'sending') return;
       if (this.#dropIfOutOfSpace(outcome)) return;
       const reply = outcome.kind === 'reply' && outcome.reply.kind === 'stage-end-reply' ? outcome.reply : null;
-      // "held" is the protocol's name for a durably stored body.
-      if (reply?.state === 'held') {
+      if (reply?.state === 'stored') {
         this.#state = 'stored';
         this.#ackedBytes = size;
         this.#unackedChunks = [];

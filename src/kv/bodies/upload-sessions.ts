@@ -52,11 +52,8 @@ const IDLE_CHECK_INTERVAL_MS = 500;
 
 interface Session {
   readonly key: ObjectKey;
-  /**
-   * The open writer, or the reason that there is none: the body is already stored (`held`), another writer has it open
-   * (`busy`), or the store rejected it (the error).
-   */
-  writer: BodyWriter | DhtError | 'held' | 'busy';
+  /** The open writer, or why there is none: the body is already stored, has another writer, or was rejected. */
+  writer: BodyWriter | DhtError | 'stored' | 'busy';
   length: number;
   /** Tail of the promise chain that orders the session's steps. */
   tail: Promise<void>;
@@ -85,7 +82,7 @@ export class UploadSessions {
     const rejection: StageReply | FaultReply = { kind: 'stage-reply', state: 'rejected', length: 0 };
     return this.#enqueue(name, bodyId, rejection, 'overlap', async (session) => {
       const { writer } = session;
-      if (writer === 'held') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
+      if (writer === 'stored') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
       if (writer instanceof DhtError) return toFaultReply(writer);
       if (writer === 'busy' || body.length > chunkBytes || session.length % chunkBytes !== 0) return rejection;
       if (offset !== session.length) return { kind: 'stage-reply', state: 'out-of-order', length: session.length };
@@ -103,17 +100,14 @@ export class UploadSessions {
     });
   }
 
-  /**
-   * Verifies the body. Replies `held` (stored) only after the file, its directories and the log record are durable
-   * (R1).
-   */
+  /** Verifies the body. Replies `stored` only after the file, its directories and the log record are durable (R1). */
   stageEnd({ name, bodyId, size, sha256 }: StageEndRequest): Promise<StageEndReply | FaultReply> {
     const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'rejected' };
     return this.#enqueue(name, bodyId, rejection, 'exclusive', async (session) => {
       const { writer } = session;
-      if (writer === 'held') {
+      if (writer === 'stored') {
         await this.#deps.store.whenDurable(session.key);
-        return { kind: 'stage-end-reply', state: 'held' };
+        return { kind: 'stage-end-reply', state: 'stored' };
       }
       if (writer instanceof DhtError) return toFaultReply(writer);
       if (writer === 'busy' || session.length !== size) return rejection;
@@ -191,7 +185,7 @@ export class UploadSessions {
   #createSession(key: ObjectKey, bodyId: BodyId): Session | null {
     if (this.#sessions.size >= this.#options.sessionsMax) return null;
     const { store, sleeper } = this.#deps;
-    const { promise: ended, resolve: resolveEnded } = Promise.withResolvers<void>();
+    const { promise: whenClosed, resolve: resolveClosed } = Promise.withResolvers<void>();
     const session: Session = {
       key,
       writer: 'busy',
@@ -201,8 +195,8 @@ export class UploadSessions {
       lastActiveAt: sleeper.clock.monotonicNow(),
       hasWaitingDownload: false,
       isClosed: false,
-      whenClosed: ended,
-      resolveClosed: resolveEnded,
+      whenClosed,
+      resolveClosed,
     };
     this.#sessions.set(bodyId, session);
     session.tail = this.#openWriter(store, bodyId, session);
@@ -213,7 +207,7 @@ export class UploadSessions {
   }
 
   async #openWriter(store: RegisterStore, bodyId: BodyId, session: Session): Promise<void> {
-    if (store.hasBody(session.key, bodyId)) session.writer = 'held';
+    if (store.hasBody(session.key, bodyId)) session.writer = 'stored';
     else
       session.writer =
         store.checkCapacity(session.key, 'client') ??
@@ -243,11 +237,15 @@ export class UploadSessions {
 
   #closeIdleSessions(): void {
     const { clock } = this.#deps.sleeper;
-    const { progressTimeoutMs, contendedIdleTimeoutMs: awaitedIdleMs } = this.#options;
+    const { progressTimeoutMs, contendedIdleTimeoutMs } = this.#options;
     const now = clock.monotonicNow();
     for (const [bodyId, session] of this.#sessions) {
       const idleMs = session.pendingCount > 0 ? 0 : elapsedMs(session.lastActiveAt, now);
-      const limitMs = !isOpen(session.writer) ? 0 : session.hasWaitingDownload ? awaitedIdleMs : progressTimeoutMs;
+      const limitMs = !isOpen(session.writer)
+        ? 0
+        : session.hasWaitingDownload
+          ? contendedIdleTimeoutMs
+          : progressTimeoutMs;
       if (session.pendingCount === 0 && idleMs >= limitMs) this.#close(bodyId, session, 'keep');
     }
     this.#idleTimer =

@@ -26,8 +26,8 @@ export interface AcceptorState {
 
 export type PrepareDecision = 'promise' | 'reject';
 
-/** `repeat`: a duplicate of an already accepted request. `fetch-body`: fetch the body, then decide again. */
-export type AcceptDecision = 'accept' | 'repeat' | 'reject' | 'fetch-body';
+/** `fetch-body`: fetch the body, then decide again. */
+export type AcceptDecision = 'accept' | 'duplicate' | 'reject' | 'fetch-body';
 
 export function decidePrepare(state: AcceptorState, ballot: Ballot, rules: Rules): PrepareDecision {
   const order = compareBallots(ballot, state.promised);
@@ -44,7 +44,7 @@ export function decideAccept(
   if (isZeroBallot(state.accepted)) {
     if (rules.watermarkStopsAccept && compareBallots(ballot, state.watermark) <= 0) return 'reject';
   } else if (isBodyStored && equalBallots(ballot, state.accepted)) {
-    return 'repeat';
+    return 'duplicate';
   }
   return isBodyStored ? 'accept' : 'fetch-body';
 }

@@ -25,7 +25,7 @@ export interface PutIntent {
   readonly kind: 'put';
   readonly opId: OpId;
   /** The operation ID under which a node running release 0.1 may have applied the same write. */
-  readonly opIdInVersion1?: OpId | undefined;
+  readonly legacyOpId?: OpId | undefined;
   readonly condition: WriteCondition;
   readonly body: RecordBody;
   readonly contentType: string;
@@ -36,7 +36,7 @@ export interface PutIntent {
 export interface DeleteIntent {
   readonly kind: 'delete';
   readonly opId: OpId;
-  readonly opIdInVersion1?: OpId | undefined;
+  readonly legacyOpId?: OpId | undefined;
   readonly condition: WriteCondition;
   readonly onReplace?: OnReplace | undefined;
 }
@@ -48,14 +48,16 @@ export interface IdentityIntent {
 
 export type WriteIntent = PutIntent | DeleteIntent | IdentityIntent;
 
-type OpIds = 'opId' | 'opIdInVersion1' | 'onReplace';
+type OpIds = 'opId' | 'legacyOpId' | 'onReplace';
 
 type PutWrite = Omit<PutIntent, OpIds | 'body'> & { readonly body: Pick<RecordBody, 'sha256'> };
 
 /** Returns a hex digest of a write's content and precondition. */
 export function computeWriteFingerprint(write: PutWrite | Omit<DeleteIntent, OpIds>): string {
   const stored = write.kind === 'put' ? [write.body.sha256, write.contentType, write.meta] : [];
-  return hash('sha256', JSON.stringify([write.kind, write.condition, ...stored]), 'hex');
+  // Fingerprints must stay equal across releases, so a predicate is hashed under its former name.
+  const condition = write.condition.kind === 'predicate' ? { ...write.condition, kind: 'judged' } : write.condition;
+  return hash('sha256', JSON.stringify([write.kind, condition, ...stored]), 'hex');
 }
 
 export function isConditionMet(condition: WriteCondition, current: ObjectRecord | null): boolean {
@@ -71,7 +73,7 @@ export function isConditionMet(condition: WriteCondition, current: ObjectRecord 
       return liveObject !== null && condition.versions.some((version) => equalBallots(version, liveObject.version));
     case 'unused': // The key has no record, not even a tombstone.
       return current === null;
-    case 'judged': // The stored name for a custom predicate.
+    case 'predicate':
       return condition.holds(current);
     default:
       return assertNever(condition);

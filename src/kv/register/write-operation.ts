@@ -218,7 +218,7 @@ export class WriteOperation {
   #decideChange(intent: PutIntent | DeleteIntent, current: ObjectRecord | null): WriteStep {
     const ops = findLongestHistory(current?.ops ?? [], this.#histories ?? []);
     if (this.#rules.idempotentRetry) {
-      const existingOp = ops.find((op) => op.opId === intent.opId || op.opId === intent.opIdInVersion1);
+      const existingOp = ops.find((op) => op.opId === intent.opId || op.opId === intent.legacyOpId);
       if (existingOp !== undefined) {
         // An earlier request with the same operation ID may have made this proposal. Treat it as made by this
         // operation.
@@ -278,7 +278,7 @@ export class WriteOperation {
    */
   #checkForEarlierAttempt(
     intent: PutIntent | DeleteIntent,
-    { hlc, isFromClient: isCertain }: FirstAttemptTime,
+    { hlc, isFromClient }: FirstAttemptTime,
     current: ObjectRecord | null,
     ops: readonly OpResult[],
   ): WriteStep | null {
@@ -288,7 +288,7 @@ export class WriteOperation {
     const isNoOp = intent.kind === 'delete' && intent.condition.kind === 'none' && current?.kind !== 'object';
     if (isNoOp || !this.#rules.retryChecksHistoryCoverage) return null;
     const state = checkEarlierAttempt(ops, current?.historyWatermark ?? this.#watermark, hlc, this.#rules);
-    if (this.#histories === null && (state === 'evicted' || (!isCertain && isHistoryFull(ops)))) {
+    if (this.#histories === null && (state === 'evicted' || (!isFromClient && isHistoryFull(ops)))) {
       this.#phase = 'fetching-history';
       return { kind: 'fetch-history' };
     }

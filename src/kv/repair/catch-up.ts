@@ -88,7 +88,7 @@ export class CatchUp {
         download: (task) => {
           const download = deps.downloads.download(task);
           void download.then((result) => {
-            if (result === 'held') this.#bytesCopied += task.body.size;
+            if (result === 'stored') this.#bytesCopied += task.body.size;
           });
           return download;
         },

@@ -12,9 +12,9 @@ import { compareBallots } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { WallMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { MissedRequest } from '../../rpc/protocol/message.ts';
+import type { HintsRequest } from '../../rpc/protocol/message.ts';
 
-export type HintCause = MissedRequest['cause'];
+export type HintCause = HintsRequest['cause'];
 export type HintDropReason = 'expired' | 'full' | 'left';
 export const HINT_DROP_REASONS: readonly HintDropReason[] = ['expired', 'full', 'left'];
 

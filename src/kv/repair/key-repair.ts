@@ -23,7 +23,7 @@ import {
 } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { MissedReply, MissedRequest } from '../../rpc/protocol/message.ts';
+import type { HintsReply, HintsRequest } from '../../rpc/protocol/message.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
@@ -100,7 +100,7 @@ export class KeyRepair {
   }
 
   /** Queues the keys of a hinted handoff until the queue is full. Replies with the number of hints consumed. */
-  handleHints({ cause, entries }: MissedRequest): MissedReply {
+  handleHints({ cause, entries }: HintsRequest): HintsReply {
     let consumedCount = 0;
     for (const { key, accepted } of entries) {
       if (this.#isStale(key, accepted) && !this.#add(key, cause, 0)) break;
@@ -245,14 +245,13 @@ export class KeyRepair {
     const loaded = await store.load(key, summary);
     if (loaded?.record.kind !== 'object') return 'failed';
     const replicaIds = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all;
-    // The result 'held' means that the body is now stored locally.
     return (await downloads.download({
       key,
       name: loaded.name,
       body: loaded.record.body,
       holders: replicaIds,
       isBackground: true,
-    })) === 'held'
+    })) === 'stored'
       ? 'done'
       : 'failed';
   }

@@ -365,7 +365,6 @@ export class RangeSync {
       if (decision.kind === 'write-back') return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'failed';
       if (decision.kind !== 'copy') return 'done';
       if (largeBody === null || !rules.repairRespectsPromise || store.hasBody(key, largeBody.bodyId)) break;
-      // The result 'held' means that the body is now stored locally.
       if (
         (await this.#deps.downloads.download({
           key,
@@ -373,7 +372,7 @@ export class RangeSync {
           body: largeBody,
           holders: this.#listHolders(source),
           isBackground: true,
-        })) !== 'held'
+        })) !== 'stored'
       )
         return 'failed';
       // The epoch and the key's Paxos state may have changed during the download.

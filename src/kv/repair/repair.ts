@@ -79,7 +79,7 @@ export interface RepairOptions {
   /** Delay before failed ranges and missing acknowledgments are retried. */
   readonly repairRetryMs: number;
   /** Maximum write-backs per cleanup pass, for records that no majority of the current replicas holds. */
-  readonly reproposalsPerPassMax: number;
+  readonly maxWriteBacksPerPass: number;
   readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
   readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
@@ -148,7 +148,7 @@ export class Repair {
         writeBackKey: (name, epoch) => deps.coordinator.writeBackInEpoch(name, epoch),
         onDone: deps.onCleanupDone,
       },
-      { ...pageOptions, retryMs, reproposalsPerPassMax: options.reproposalsPerPassMax },
+      { ...pageOptions, retryMs, maxWriteBacksPerPass: options.maxWriteBacksPerPass },
     );
     this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
     this.#tombstoneGc = new TombstoneGc(syncDeps, { ...options.tombstoneGc, callTimeoutMs });

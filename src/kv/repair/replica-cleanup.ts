@@ -40,7 +40,7 @@ export interface ReplicaCleanupOptions {
   readonly pageEntriesMax: number;
   readonly callTimeoutMs: number;
   /** Maximum minority records resolved per pass. Higher values finish sooner but run more concurrent write-backs. */
-  readonly reproposalsPerPassMax: number;
+  readonly maxWriteBacksPerPass: number;
   /** Delay before unacknowledged registers are retried. */
   readonly retryMs: number;
 }
@@ -106,7 +106,7 @@ export class ReplicaCleanup {
   async #runPass(passId: number, layout: Layout): Promise<void> {
     const self = this.#deps.views.current()?.self;
     let keysLeft = 0;
-    this.#writeBacksLeft = this.#options.reproposalsPerPassMax;
+    this.#writeBacksLeft = this.#options.maxWriteBacksPerPass;
     let bytesLeft = 0;
     let released = 0;
     for (const range of getAllReplicaSets(layout)) {
@@ -228,7 +228,7 @@ export class ReplicaCleanup {
           for (const [i, state] of outcome.reply.states.entries()) {
             const key = acceptedEntries[i]?.key;
             if (key === undefined || state === 'missing') continue;
-            const counts = state === 'held' ? ackCounts : purgedCounts;
+            const counts = state === 'stored' ? ackCounts : purgedCounts;
             counts.set(key, (counts.get(key) ?? 0) + 1);
           }
         }),

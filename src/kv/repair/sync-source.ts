@@ -13,8 +13,8 @@ import { MAX_RECORDS_HEAD_BYTES, measureTransferredRecord } from '../../rpc/prot
 import type {
   PageReply,
   PageRequest,
-  ReceiptsReply,
-  ReceiptsRequest,
+  AcknowledgmentsReply,
+  AcknowledgmentsRequest,
   RecordsReply,
   RecordsRequest,
   StaleEpochReply,
@@ -126,19 +126,19 @@ export class SyncSource {
   }
 
   /**
-   * Reports for each key whether this node durably stores the given record or a newer one with its body (`held`), or
+   * Reports for each key whether this node durably stores the given record or a newer one with its body (`stored`), or
    * has purged its tombstone. `receipts` is the protocol's name for these acknowledgments.
    */
-  async serveAcknowledgments(request: ReceiptsRequest): Promise<ReceiptsReply | StaleEpochReply> {
+  async serveAcknowledgments(request: AcknowledgmentsRequest): Promise<AcknowledgmentsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
-    const states = request.entries.map(({ key, accepted }): ReceiptsReply['states'][number] => {
+    const states = request.entries.map(({ key, accepted }): AcknowledgmentsReply['states'][number] => {
       const indexEntry = store.getSummary(key);
       if (indexEntry !== null && indexEntry.kind !== 'none') {
         const hasBody = indexEntry.bodyId === null || store.hasBody(key, indexEntry.bodyId);
-        return hasBody && compareBallots(indexEntry.accepted, accepted) >= 0 ? 'held' : 'missing';
+        return hasBody && compareBallots(indexEntry.accepted, accepted) >= 0 ? 'stored' : 'missing';
       }
       return compareBallots(store.watermark(key), accepted) >= 0 ? 'purged' : 'missing';
     });

@@ -55,7 +55,7 @@ export interface TombstoneGcOptions {
 export class TombstoneGc {
   readonly #deps: TombstoneGcDeps;
   readonly #options: TombstoneGcOptions;
-  #reconciliationsLeft = 0;
+  #writeBacksLeft = 0;
 
   constructor(deps: TombstoneGcDeps, options: TombstoneGcOptions) {
     this.#deps = deps;
@@ -83,7 +83,7 @@ export class TombstoneGc {
     const view = this.#deps.views.current();
     if (view?.layout.phase !== 'stable') return;
     const { layout, self } = view;
-    this.#reconciliationsLeft = this.#options.maxWriteBacksPerPass;
+    this.#writeBacksLeft = this.#options.maxWriteBacksPerPass;
     for (const sets of getAllReplicaSets(layout)) {
       const replicaIndex = sets.old.indexOf(self);
       // A purge requires every replica to be reachable. In a stable layout, `sets.old` is the current replica set.
@@ -166,17 +166,17 @@ export class TombstoneGc {
     }
     for (const [i, entry] of dueEntries.entries()) {
       if (tallies[i]?.decision !== 'reconcile') continue;
-      if (this.#reconciliationsLeft === 0 || this.#deps.sleeper.isStopped) return;
-      this.#reconciliationsLeft--;
+      if (this.#writeBacksLeft === 0 || this.#deps.sleeper.isStopped) return;
+      this.#writeBacksLeft--;
       await this.#reconcile(entry);
     }
   }
 
   async #reconcile({ key, accepted }: TombstoneEntry): Promise<void> {
     const { store, writeBack } = this.#deps;
-    const head = store.getSummary(key);
+    const summary = store.getSummary(key);
     // Leave an unreadable record to corruption repair.
-    const loaded = head === null ? null : await store.load(key, head).catch(() => null);
+    const loaded = summary === null ? null : await store.load(key, summary).catch(() => null);
     if (loaded !== null) await writeBack(loaded.name, accepted);
   }
 }

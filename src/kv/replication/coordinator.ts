@@ -256,7 +256,7 @@ export class Coordinator {
         this.#getRequester(request),
         (outcome) => {
           const op = getAppliedOp(outcome);
-          if (op === null || outcome.kind !== 'settled')
+          if (op === null || outcome.kind !== 'completed')
             resolve(this.#recordFailure(this.#toWriteFailure(name, outcome)));
           else
             resolve({
@@ -284,7 +284,7 @@ export class Coordinator {
         this.#getRequester(request),
         (outcome) => {
           if (getAppliedOp(outcome) !== null) resolve({ kind: 'deleted', wasPresent: true });
-          else if (outcome.kind === 'settled' && outcome.result.kind === 'unchanged')
+          else if (outcome.kind === 'completed' && outcome.result.kind === 'unchanged')
             resolve({ kind: 'deleted', wasPresent: false });
           else resolve(this.#recordFailure(this.#toWriteFailure(name, outcome)));
         },
@@ -341,7 +341,7 @@ export class Coordinator {
   writeBack(name: string, minBallot: Ballot): Promise<boolean> {
     return new Promise((resolve) => {
       this.#runWriteBack(name, minBallot, this.#newDeadline(), (outcome) => {
-        resolve(outcome.kind === 'settled' && outcome.result.kind === 'unchanged');
+        resolve(outcome.kind === 'completed' && outcome.result.kind === 'unchanged');
       });
     });
   }
@@ -354,7 +354,7 @@ export class Coordinator {
     return new Promise((resolve) => {
       this.#runWriteBack(name, ZERO_BALLOT, this.#newDeadline(), (outcome) => {
         if (
-          outcome.kind !== 'settled' ||
+          outcome.kind !== 'completed' ||
           outcome.result.kind !== 'unchanged' ||
           outcome.round.view.layout.epoch !== epoch
         )
@@ -388,26 +388,22 @@ export class Coordinator {
   }
 
   #assignOpIds(
-    { opId, opIdInVersion1, fingerprint }: ClientWrite,
+    { opId, legacyOpId, fingerprint }: ClientWrite,
     write: Parameters<typeof computeWriteFingerprint>[0],
-  ): Pick<DeleteIntent, 'opId' | 'opIdInVersion1'> {
-    if (opId === null) return { opId: this.#context.random.hex(16) as OpId, opIdInVersion1: undefined };
-    return { opId: withFingerprint(opId, fingerprint ?? computeWriteFingerprint(write)), opIdInVersion1 };
+  ): Pick<DeleteIntent, 'opId' | 'legacyOpId'> {
+    if (opId === null) return { opId: this.#context.random.hex(16) as OpId, legacyOpId: undefined };
+    return { opId: withFingerprint(opId, fingerprint ?? computeWriteFingerprint(write)), legacyOpId };
   }
 
-  #getRequester({
-    opId,
-    firstSentMs = null,
-    isClientWaiting: isClientWaiting = CLIENT_ALWAYS_WAITING,
-  }: ClientWrite): WriteRequester {
+  #getRequester({ opId, firstSentMs = null, isClientWaiting = CLIENT_ALWAYS_WAITING }: ClientWrite): WriteRequester {
     const { clock, ballots } = this.#context;
-    if (opId === null) return { isClientWaiting: isClientWaiting, firstSent: null };
-    const isCertain = firstSentMs !== null;
+    if (opId === null) return { isClientWaiting, firstSent: null };
+    const isFromClient = firstSentMs !== null;
     return {
-      isClientWaiting: isClientWaiting,
+      isClientWaiting,
       firstSent: {
-        isFromClient: isCertain,
-        hlc: isCertain ? firstSentMs * HLC_STEPS_PER_MS : ballots.next(clock.wallNow(), 0),
+        isFromClient,
+        hlc: isFromClient ? firstSentMs * HLC_STEPS_PER_MS : ballots.next(clock.wallNow(), 0),
       },
     };
   }
@@ -486,7 +482,7 @@ export class Coordinator {
             : 'the write was proposed, but a quorum did not acknowledge it before the deadline',
         );
       }
-      if (outcome.reason === 'abandoned')
+      if (outcome.reason === 'client-disconnected')
         return {
           kind: 'not-applied',
           code: 'DHT_ERR_NO_QUORUM',
@@ -552,7 +548,7 @@ function toOverloadFailure(detail: string): WriteFailure {
 }
 
 function getAppliedOp(outcome: QuorumWriteResult): OpResult | null {
-  return outcome.kind === 'settled' && outcome.result.kind === 'applied' ? outcome.result.op : null;
+  return outcome.kind === 'completed' && outcome.result.kind === 'applied' ? outcome.result.op : null;
 }
 
 function buildReceipt(name: string, body: RecordBody, op: OpResult, round: FinalRound): WriteReceipt {

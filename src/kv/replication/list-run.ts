@@ -55,9 +55,9 @@ export async function listNames(
     return toFailure('DHT_ERR_REQUEST_INVALID', `the prefix must be valid UTF-8 of at most ${MAX_NAME_BYTES} bytes`);
   if (delimiter !== null && (delimiter === '' || !isValidKeyPart(delimiter)))
     return toFailure('DHT_ERR_REQUEST_INVALID', `the delimiter must be valid UTF-8 of 1 to ${MAX_NAME_BYTES} bytes`);
-  const startPoint = cursor === null ? null : parseCursor(cursor);
-  if (cursor !== null && startPoint === null) return toFailure('DHT_ERR_REQUEST_INVALID', 'the cursor is invalid');
-  return await new PageLister(context, read, request, startPoint, deadline).run();
+  const startPosition = cursor === null ? null : parseCursor(cursor);
+  if (cursor !== null && startPosition === null) return toFailure('DHT_ERR_REQUEST_INVALID', 'the cursor is invalid');
+  return await new PageLister(context, read, request, startPosition, deadline).run();
 }
 
 class PageLister {

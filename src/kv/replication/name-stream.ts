@@ -71,7 +71,7 @@ export class NameStream {
     };
   }
 
-  /** Buffers the reply to `request`. Returns false if the reply is invalid, in which case the node must be dropped. */
+  /** Buffers a reply. Returns false if the reply is invalid, in which case the node must be dropped. */
   fill({ entries, isLast }: ListReply): boolean {
     let previous = this.#from;
     for (const { name } of entries) {

@@ -320,8 +320,8 @@ export class QuorumRead {
   #resolveByWriteBack(round: Round): void {
     this.#endRound(round);
     this.#writeBack((outcome) => {
-      this.#context.repair.onReadRepair(outcome.kind === 'settled');
-      if (outcome.kind === 'settled' && outcome.result.kind === 'unchanged')
+      this.#context.repair.onReadRepair(outcome.kind === 'completed');
+      if (outcome.kind === 'completed' && outcome.result.kind === 'unchanged')
         this.#deliver(round, outcome.result.current, outcome.result.holders);
       else this.#retry(round);
     });

@@ -56,7 +56,7 @@ export interface WriteRequester {
 }
 
 export type QuorumWriteResult =
-  | { readonly kind: 'settled'; readonly result: WriteResult; readonly round: FinalRound }
+  | { readonly kind: 'completed'; readonly result: WriteResult; readonly round: FinalRound }
   /**
    * The write timed out, the node has not joined a cluster, the body was lost, or the client disconnected before the
    * proposal. If `isProposed` is true, the write may still take effect.
@@ -64,7 +64,7 @@ export type QuorumWriteResult =
   | {
       readonly kind: 'aborted';
       readonly isProposed: boolean;
-      readonly reason: 'no-quorum' | 'no-layout' | 'body-lost' | 'abandoned';
+      readonly reason: 'no-quorum' | 'no-layout' | 'body-lost' | 'client-disconnected';
     }
   /** Too many replicas are out of space. Nothing was proposed. */
   | { readonly kind: 'rejected'; readonly rejection: WriteRejection };
@@ -144,7 +144,7 @@ export class QuorumWrite {
       return;
     }
     const isFirstProposal = !this.#operation.hasProposed;
-    if (this.#abortIfAbandoned(isFirstProposal)) return;
+    if (this.#abortIfClientDisconnected(isFirstProposal)) return;
     const { layout } = view;
     const position = getNamePosition(this.#name, layout.keyBits);
     const sets = findReplicaSets(layout, position);
@@ -217,16 +217,16 @@ export class QuorumWrite {
       if (round.isChosen) this.#recordWriteMetric(round);
       if (reply?.kind === 'accept-reply' && reply.state === 'body-missing') this.#onBodyMissing(round, id);
       const willStoreValue =
-        reply?.kind === 'accept-reply' && (reply.state === 'accepted' || reply.state === 'body-pulling');
+        reply?.kind === 'accept-reply' && (reply.state === 'accepted' || reply.state === 'body-downloading');
       // A replica in a different epoch may still be retried in this round, so it gets no hint yet.
       if (!willStoreValue && (reply?.kind !== 'stale-epoch' || round !== this.#round)) this.#hintMissedWrite(round, id);
       if (round !== this.#round) return;
       if (reply?.kind === 'accept-reply') {
-        if (reply.state === 'body-pulling')
+        if (reply.state === 'body-downloading')
           this.#onDownloading(
             round,
             id,
-            reply.pulledBytes,
+            reply.downloadedBytes,
             () => {
               this.#accept(round, id, request);
             },
@@ -255,7 +255,7 @@ export class QuorumWrite {
       case 'wait':
         return;
       case 'accept': {
-        if (this.#abortIfAbandoned(round.isFirstProposal)) return;
+        if (this.#abortIfClientDisconnected(round.isFirstProposal)) return;
         const { epoch } = round.view.layout;
         const request: AcceptRequest = {
           kind: 'accept',
@@ -319,7 +319,7 @@ export class QuorumWrite {
         this.#recordWriteMetric(round);
         for (const id of round.missed ?? []) this.#hintMissedWrite(round, id);
         this.#finish({
-          kind: 'settled',
+          kind: 'completed',
           result: step.result,
           round: { view, sets, position, chosenBy: this.#operation.chosenBy },
         });
@@ -386,11 +386,11 @@ export class QuorumWrite {
   }
 
   /** Polls a replica that is downloading the body. The replica delays each reply, so this is not a busy loop. */
-  #onDownloading(round: Round, id: NodeId, pulledBytes: number, resend: () => void, onFailure: () => void): void {
+  #onDownloading(round: Round, id: NodeId, downloadedBytes: number, resend: () => void, onFailure: () => void): void {
     const { clock, timers, options } = this.#context;
     const now = clock.monotonicNow();
     this.#downloadProgress ??= new DownloadProgress(options.bodies.progressTimeoutMs);
-    const state = this.#downloadProgress.onDownloading(id, pulledBytes, now);
+    const state = this.#downloadProgress.onDownloading(id, downloadedBytes, now);
     this.#abortIfBodyLost(round);
     if (round !== this.#round) return;
     if (state === 'stalled') {
@@ -419,9 +419,9 @@ export class QuorumWrite {
    * Aborts if the client disconnected before any ACCEPT was sent. The client may have issued a newer write through
    * another node, and this write must not overwrite it.
    */
-  #abortIfAbandoned(isFirstProposal: boolean): boolean {
+  #abortIfClientDisconnected(isFirstProposal: boolean): boolean {
     if (!isFirstProposal || this.#requester.isClientWaiting()) return false;
-    this.#finish({ kind: 'aborted', isProposed: false, reason: 'abandoned' });
+    this.#finish({ kind: 'aborted', isProposed: false, reason: 'client-disconnected' });
     return true;
   }
 

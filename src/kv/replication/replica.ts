@@ -4,7 +4,7 @@
  * Each Paxos handler first awaits `views.layoutBarrier()`, which is pending while a new cluster layout is being
  * persisted. The handler then checks the epoch, decides and applies the change in one synchronous step, and replies
  * once the reported state is durable. After any other await, such as fetching a missing body, the handler starts over
- * from the epoch check. While a large body is downloading, the replica replies `body-pulling`.
+ * from the epoch check. While a large body is downloading, the replica replies `body-downloading`.
  *
  * As the volume fills up, the replica first rejects bodies from clients and then also bodies from other replicas.
  * Requests without a body are never rejected for lack of space. Source: protocol#overload, R1, R3, R5, R6, R14;
@@ -61,7 +61,7 @@ export interface ReplicaDeps {
   readonly caller: PeerCaller;
   readonly rules: Rules;
   readonly sleeper: Sleeper;
-  readonly staging: UploadSessions;
+  readonly uploadSessions: UploadSessions;
   readonly downloads: BodyDownloads;
   readonly operations: StoreOperationMetrics;
   /** Called when a record could not be accepted because its body could not be downloaded. */
@@ -90,7 +90,7 @@ interface LocalRegister {
   readonly kind: 'admitted';
   readonly layout: Layout;
   readonly key: ObjectKey;
-  readonly head: RegisterSummary | null;
+  readonly summary: RegisterSummary | null;
   readonly state: AcceptorState;
 }
 
@@ -126,7 +126,7 @@ export class Replica {
     // can still fetch the body on ACCEPT.
     const rejection = stagedBody === null ? null : store.checkCapacity(register.key, 'client');
     if (rejection !== null) return toFaultReply(rejection);
-    const { key, head: summary, state } = register;
+    const { key, summary, state } = register;
     const isPromised = decidePrepare(state, request.ballot, rules) === 'promise';
     // Stage the body even if the PREPARE is rejected, because the retry will need it (R5).
     const logWrite = isPromised
@@ -163,8 +163,8 @@ export class Replica {
         case 'reject':
           await this.#waitDurable(store.whenDurable(key));
           return buildAcceptReply(request.epoch, 'rejected', getBallotToExceed(state));
-        case 'repeat':
-          // This is a duplicate ACCEPT. If the body had to be fetched again, rewrite the record to reference the new
+        case 'duplicate':
+          // If the body had to be fetched again, rewrite the record to reference the new
           // copy, which would otherwise be garbage-collected.
           await this.#waitDurable(
             wasFetched ? store.accept(key, request.name, request.ballot, request.record) : store.whenDurable(key),
@@ -182,9 +182,9 @@ export class Replica {
               request.holders,
               findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all,
             );
-            const pulledBytes = await this.#pendingDownloads.waitForBody(key, request, body, holders, remainingMs);
-            if (pulledBytes !== null)
-              return { ...buildAcceptReply(request.epoch, 'body-pulling', state.promised), pulledBytes };
+            const downloadedBytes = await this.#pendingDownloads.waitForBody(key, request, body, holders, remainingMs);
+            if (downloadedBytes !== null)
+              return { ...buildAcceptReply(request.epoch, 'body-downloading', state.promised), downloadedBytes };
             wasFetched = true;
             break;
           }
@@ -209,7 +209,7 @@ export class Replica {
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
-    const { key, head: summary, state } = register;
+    const { key, summary, state } = register;
     const startedAt = operations.begin();
     const wantsBody =
       request.wantBody &&
@@ -357,7 +357,7 @@ export class Replica {
       accepted: summary?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(key),
     };
-    return { kind: 'admitted', layout, key, head: summary, state };
+    return { kind: 'admitted', layout, key, summary, state };
   }
 
   /** Loads the accepted record and waits for the given log write to become durable. */
@@ -429,7 +429,7 @@ export class Replica {
 }
 
 function buildAcceptReply(epoch: Epoch, state: AcceptReply['state'], promised: Ballot): AcceptReply {
-  return { kind: 'accept-reply', epoch, state, pulledBytes: 0, promised };
+  return { kind: 'accept-reply', epoch, state, downloadedBytes: 0, promised };
 }
 
 function buildFault(code: ErrorCode, detail: string): FaultReply {

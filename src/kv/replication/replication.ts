@@ -73,18 +73,7 @@ export class Replication {
   readonly #listSource: ListSource;
 
   constructor(deps: ReplicationDeps, options: ReplicationOptions) {
-    const {
-      clock,
-      random,
-      meter,
-      rules,
-      caller,
-      store,
-      views,
-      operations,
-      transfers,
-      getRepairListener: repair,
-    } = deps;
+    const { clock, random, meter, rules, caller, store, views, operations, transfers, getRepairListener } = deps;
     const { bodies, transferTimeoutMs } = options;
     const retries = meter.counter({
       name: 'dht_gateway_replica_retries_total',
@@ -109,11 +98,11 @@ export class Replication {
         caller,
         rules,
         sleeper: transfers.sleeper,
-        staging: this.#uploadSessions,
+        uploadSessions: this.#uploadSessions,
         downloads: transfers.downloads,
         operations,
         onMissingBody: (name) => {
-          repair().onMissingBody(name);
+          getRepairListener().onMissingBody(name);
         },
       },
       {
@@ -133,10 +122,10 @@ export class Replication {
         rules,
         repair: {
           onMissedWrite: (...args) => {
-            repair().onMissedWrite(...args);
+            getRepairListener().onMissedWrite(...args);
           },
           onReadRepair: (isOk) => {
-            repair().onReadRepair(isOk);
+            getRepairListener().onReadRepair(isOk);
           },
         },
         onRetry: (op) => {

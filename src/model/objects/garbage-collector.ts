@@ -158,11 +158,11 @@ export class PartGarbageCollector {
 
   async #isReferenced(id: string, { bucket, key }: Manifest): Promise<boolean> {
     const { registers } = this.#deps;
-    const names = (record: LiveRecord): boolean => getAttribute(record, 'parts') === id;
+    const referencesParts = (record: LiveRecord): boolean => getAttribute(record, 'parts') === id;
     const found = await registers.get({ name: `${bucket}/${key}`, consistency: 'linearizable', wantBody: false });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
-    if (found.kind === 'found' && names(found.record)) return true;
-    return (await findNoncurrent(registers, bucket, key, names)) !== null;
+    if (found.kind === 'found' && referencesParts(found.record)) return true;
+    return (await findNoncurrent(registers, bucket, key, referencesParts)) !== null;
   }
 
   /** Aborts an upload whose bucket was deleted or re-created. */

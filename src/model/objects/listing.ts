@@ -16,9 +16,9 @@ export interface ListedKey {
   readonly record: LiveRecord;
 }
 
-/** The last entry of a page: a key, or a common prefix (`group`). */
+/** The last entry of a page: a key or a common prefix. */
 export type ListPosition =
-  { readonly kind: 'key'; readonly text: string } | { readonly kind: 'group'; readonly text: string };
+  { readonly kind: 'key'; readonly text: string } | { readonly kind: 'common-prefix'; readonly text: string };
 
 export interface KeysPage {
   readonly objects: readonly ListedKey[];
@@ -100,7 +100,7 @@ export function resolveMarker(
   const at = delimiter === null || !marker.startsWith(prefix) ? -1 : marker.indexOf(delimiter, prefix.length);
   return at < 0
     ? { kind: 'key', text: marker }
-    : { kind: 'group', text: marker.slice(0, at + (delimiter?.length ?? 0)) };
+    : { kind: 'common-prefix', text: marker.slice(0, at + (delimiter?.length ?? 0)) };
 }
 
 function getItemKey(item: ListedKey | string): string {
@@ -108,7 +108,7 @@ function getItemKey(item: ListedKey | string): string {
 }
 
 function toPosition(item: ListedKey | string): ListPosition {
-  return typeof item === 'string' ? { kind: 'group', text: item } : { kind: 'key', text: item.key };
+  return typeof item === 'string' ? { kind: 'common-prefix', text: item } : { kind: 'key', text: item.key };
 }
 
 /** Returns the start position that follows an entry, or undefined if no name can follow it. */
@@ -163,7 +163,7 @@ export async function listVersions(
   if (after !== null) {
     const position = resolveMarker(after.key, { prefix, delimiter });
     const next =
-      position.kind === 'group'
+      position.kind === 'common-prefix'
         ? getPrefixUpperBound(position.text)
         : resumed === null
           ? `${after.key}\x01`

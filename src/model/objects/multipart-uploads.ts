@@ -81,6 +81,14 @@ export interface Precondition {
   readonly isMatchWanted: boolean;
 }
 
+export function createPrecondition(etags: string, isIfMatch: boolean): Precondition {
+  return { etags, isMatchWanted: isIfMatch };
+}
+
+export function isIfMatchPrecondition(precondition: Precondition): boolean {
+  return precondition.isMatchWanted;
+}
+
 export interface StoredPart extends Part {
   /** The algorithm of `checksum`. */
   readonly algorithm: ChecksumAlgorithm | null;
@@ -108,7 +116,7 @@ export interface ExpectedObject {
 }
 
 export interface CompleteWrite extends Pick<WriteObject, 'condition' | 'isClientWaiting'>, ExpectedObject {
-  readonly isMatchWanted: boolean;
+  readonly isIfMatch: boolean;
 }
 
 export interface CompletionResult {
@@ -231,7 +239,7 @@ export class Uploads {
       opId: hash('sha256', `complete ${id}`, 'hex').slice(0, ID_HEX_LENGTH) as OpId,
       firstSentMs: Math.min(manifest.decidedMs, clock.wallNow()),
     });
-    if (outcome.kind !== 'stored') throw toS3WriteError(outcome, write.isMatchWanted);
+    if (outcome.kind !== 'stored') throw toS3WriteError(outcome, write.isIfMatch);
     // Delete the upload last, so that a retry can finish the cleanup.
     await this.#deleteUnlistedParts(id, manifest);
     await this.#deleteUpload(upload);
@@ -289,7 +297,7 @@ export class Uploads {
 
   async #checkCondition(
     authz: Authorization,
-    { condition, isMatchWanted: isIfMatch }: Omit<CompleteWrite, 'checksum'>,
+    { condition, isIfMatch }: Omit<CompleteWrite, 'checksum'>,
   ): Promise<void> {
     const found = await this.#deps.objects.find(authz, null);
     if (found.kind === 'unavailable') throw toS3Error(found.code, found.detail);

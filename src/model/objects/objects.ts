@@ -150,7 +150,7 @@ const PROMOTING: Attributes = { returning: 'yes' };
 const DELETING: Attributes = { ending: 'yes' };
 const EMPTY_BODY = Buffer.alloc(0);
 /** Never holds, but lets the register recognize a retry of a write that was already applied. */
-const NEVER: WriteCondition = { kind: 'judged', id: 'never', holds: () => false };
+const NEVER: WriteCondition = { kind: 'predicate', id: 'never', holds: () => false };
 const ACCESS_CHANGED = {
   code: 'DHT_ERR_OVERLOADED',
   detail: "the object's permissions changed during the request",
@@ -616,7 +616,7 @@ export class Objects {
       const isAuthorized = mayReplace(authz, live);
       const isMet =
         isAuthorized &&
-        isConditionMet(request.condition, request.condition.kind === 'judged' ? (existing?.record ?? null) : live);
+        isConditionMet(request.condition, request.condition.kind === 'predicate' ? (existing?.record ?? null) : live);
       const failure: WriteFailure = isAuthorized
         ? { kind: 'precondition-failed', current: live?.version ?? null }
         : notApplied(ACCESS_CHANGED.code, ACCESS_CHANGED.detail);
@@ -904,7 +904,7 @@ export function ifUnchanged(record: LiveRecord, requested: WriteCondition): Writ
   // Unlike a "version" condition, a predicate condition also receives delete markers.
   const unchanged: WriteCondition = { kind: 'version', versions: [record.version] };
   return {
-    kind: 'judged',
+    kind: 'predicate',
     id: `unchanged ${record.version.hlc}`,
     holds: (current) => isConditionMet(unchanged, current),
   };
@@ -1000,7 +1000,7 @@ function isNull(record: LiveRecord): boolean {
  */
 function ifNoncurrentIsStale({ version }: LiveRecord): WriteCondition {
   return {
-    kind: 'judged',
+    kind: 'predicate',
     id: `filed before ${version.hlc}`,
     holds: (noncurrent) =>
       noncurrent === null ||

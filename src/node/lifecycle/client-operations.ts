@@ -14,11 +14,11 @@ type NotReady<K extends string> = Promise<{ kind: K; code: ErrorCode; detail: st
  * clients slow down.
  */
 export function createClientOperations(node: NodeContext, status: StatusReporter): ObjectService {
-  const { getComponents: parts } = node;
+  const { getComponents } = node;
   const { clock } = node.deps;
 
   function rejectIfNotReady(): NotReady<'not-applied'> | null {
-    const view = parts().member.driver.current();
+    const view = getComponents().member.driver.current();
     if (node.getTermination() === null && view !== null) return null;
     return Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: status.state().detail });
   }
@@ -31,26 +31,26 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
   async function recordLatency<T>(kind: ClientOperation, operation: Promise<T>): Promise<T> {
     const startedAt = clock.monotonicNow();
     const outcome = await operation;
-    parts().transfers.rate.recordClientLatency(kind, elapsedMs(startedAt, clock.monotonicNow()));
+    getComponents().transfers.rate.recordClientLatency(kind, elapsedMs(startedAt, clock.monotonicNow()));
     return outcome;
   }
 
   function get(request: GetRequest): Promise<GetOutcome> {
-    const outcome = parts().coordinator.get(request);
+    const outcome = getComponents().coordinator.get(request);
     // Reserved keys are also read by background tasks, so these reads do not indicate client load.
     return isReservedName(request.name) ? outcome : recordLatency('read', outcome);
   }
 
   return {
-    put: (request) => rejectIfNotReady() ?? recordLatency('write', parts().coordinator.put(request)),
-    putStream: (request) => rejectIfNotReady() ?? parts().coordinator.putStream(request),
+    put: (request) => rejectIfNotReady() ?? recordLatency('write', getComponents().coordinator.put(request)),
+    putStream: (request) => rejectIfNotReady() ?? getComponents().coordinator.putStream(request),
     updateMetadata: (request) =>
-      rejectIfNotReady() ?? recordLatency('write', parts().coordinator.updateMetadata(request)),
+      rejectIfNotReady() ?? recordLatency('write', getComponents().coordinator.updateMetadata(request)),
     get: (request) => rejectReadIfNotReady() ?? get(request),
-    delete: (request) => rejectIfNotReady() ?? recordLatency('write', parts().coordinator.delete(request)),
+    delete: (request) => rejectIfNotReady() ?? recordLatency('write', getComponents().coordinator.delete(request)),
     list: async (request) => {
       const rejection = await rejectIfNotReady();
-      return rejection === null ? parts().coordinator.list(request) : { ...rejection, kind: 'failed' };
+      return rejection === null ? getComponents().coordinator.list(request) : { ...rejection, kind: 'failed' };
     },
   };
 }

@@ -42,10 +42,10 @@ export interface CorruptNode {
 
 export type CorruptLogDecision =
   /**
-   * `renew`: take a new ID and join through the addresses in `rejoin`. `blocked`: the cluster may depend on this node's
+   * `replace-identity`: join under a new ID through `rejoinSeeds`. `blocked`: the cluster may depend on this node's
    * data.
    */
-  | { readonly kind: 'renew'; readonly rejoin: readonly string[] }
+  | { readonly kind: 'replace-identity'; readonly rejoinSeeds: readonly string[] }
   | { readonly kind: 'blocked'; readonly detail: string };
 
 const NO_MEMBER_REACHABLE = 'no cluster member is reachable';
@@ -62,7 +62,7 @@ export async function decideCorruptLogStartup(
   const startedAt = clock.monotonicNow();
   const addresses = new Set(node.addresses);
   for (;;) {
-    const { layout, live: liveNodeIds, isForked } = await fetchLayouts(deps, options, addresses);
+    const { layout, liveNodeIds, isForked } = await fetchLayouts(deps, options, addresses);
     const blocker = isForked
       ? CLUSTER_FORKED
       : layout === null
@@ -70,8 +70,8 @@ export async function decideCorruptLogStartup(
         : describeQuorumLoss(layout, node.nodeId, liveNodeIds);
     if (layout !== null && blocker === null) {
       return {
-        kind: 'renew',
-        rejoin: layout.members.filter((member) => member.nodeId !== node.nodeId).map((member) => member.advertise),
+        kind: 'replace-identity',
+        rejoinSeeds: layout.members.filter((member) => member.nodeId !== node.nodeId).map((member) => member.advertise),
       };
     }
     for (const member of layout?.members ?? []) if (member.nodeId !== node.nodeId) addresses.add(member.advertise);
@@ -104,7 +104,7 @@ async function fetchLayouts(
   deps: CorruptLogStartupDeps,
   options: CorruptLogStartupOptions,
   addresses: ReadonlySet<string>,
-): Promise<{ readonly layout: Layout | null; readonly live: ReadonlySet<NodeId>; readonly isForked: boolean }> {
+): Promise<{ readonly layout: Layout | null; readonly liveNodeIds: ReadonlySet<NodeId>; readonly isForked: boolean }> {
   const liveNodeIds = new Set<NodeId>();
   const layouts: Layout[] = [];
   await Promise.all(
@@ -123,9 +123,9 @@ async function fetchLayouts(
   let newest: Layout | null = null;
   let isForked = false;
   for (const layout of layouts) {
-    const lineage = newest === null ? 'follows' : compareLineage(layout, newest);
+    const lineage = newest === null ? 'descendant' : compareLineage(layout, newest);
     if (lineage === 'forked' || lineage === 'foreign') isForked = true;
-    else if (lineage !== 'older') newest = layout;
+    else if (lineage !== 'ancestor') newest = layout;
   }
-  return { layout: newest, live: liveNodeIds, isForked };
+  return { layout: newest, liveNodeIds, isForked };
 }

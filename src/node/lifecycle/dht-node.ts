@@ -86,7 +86,7 @@ export class DhtNode implements NodeService {
     });
     this.objects = createClientOperations(context, this.#status);
     const { meter, clock } = deps;
-    const readIfStarted = <T>(read: (parts: NodeComponents) => T): (() => T | null) => {
+    const readIfStarted = <T>(read: (components: NodeComponents) => T): (() => T | null) => {
       return () => (this.#componentsOrNull === null ? null : read(this.#componentsOrNull));
     };
     registerRepairGauges(

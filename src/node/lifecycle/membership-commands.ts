@@ -39,15 +39,15 @@ export class MembershipCommands {
    * @param layout - The layout recovered from disk, or null if the store is empty.
    */
   joinAtStartup(layout: Layout | null): void {
-    const { store } = this.#parts;
-    const { driver } = this.#parts.member;
+    const { store } = this.#components;
+    const { driver } = this.#components.member;
     const { join, bootstrapExpect, isAutoJoinDisabled } = this.#node.options;
     if (layout === null && store.rejoinSeeds.length > 0) {
       driver.dispatch({
         kind: 'join',
         seeds: [...store.rejoinSeeds, ...join],
         initialNames: [],
-        whenMember: 'stay',
+        ifAlreadyMember: 'keep-cluster',
         timeoutMs: null,
       });
     } else if (join.length > 0) {
@@ -55,7 +55,7 @@ export class MembershipCommands {
         kind: 'join',
         seeds: join,
         initialNames: join.slice(0, bootstrapExpect),
-        whenMember: 'stay',
+        ifAlreadyMember: 'keep-cluster',
         timeoutMs: null,
       });
     } else if (layout === null && !isAutoJoinDisabled) {
@@ -64,8 +64,8 @@ export class MembershipCommands {
   }
 
   async join(seeds: readonly string[]): Promise<JoinOutcome> {
-    const { driver } = this.#parts.member;
-    const { store } = this.#parts;
+    const { driver } = this.#components.member;
+    const { store } = this.#components;
     const layout = driver.current()?.layout ?? null;
     if (this.#node.getTermination() !== null || this.#isLeaving)
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is leaving or stopped' };
@@ -94,15 +94,15 @@ export class MembershipCommands {
           kind: 'join',
           seeds,
           initialNames: [],
-          whenMember: isEmptySingleNodeCluster ? 'abandon' : 'compare',
+          ifAlreadyMember: isEmptySingleNodeCluster ? 'switch-cluster' : 'require-same-cluster',
           timeoutMs,
         });
     });
   }
 
   async leave(): Promise<LeaveOutcome> {
-    const { driver } = this.#parts.member;
-    const { store } = this.#parts;
+    const { driver } = this.#components.member;
+    const { store } = this.#components;
     if (this.#isLeaving) return { kind: 'leaving' };
     const layout = driver.current()?.layout ?? null;
     const member = layout === null ? undefined : findMember(layout, store.nodeId);
@@ -125,8 +125,8 @@ export class MembershipCommands {
     if (rejection !== null) return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: rejection };
     const member = this.#status.requireClusterView().layout.members.find((candidate) => candidate.name === name);
     if (member === undefined) return { kind: 'leaving' };
-    if (member.nodeId === this.#parts.store.nodeId) return await this.leave();
-    if (!this.#parts.removals.begin(member.nodeId, this.#node.deps.clock.monotonicNow()))
+    if (member.nodeId === this.#components.store.nodeId) return await this.leave();
+    if (!this.#components.removals.begin(member.nodeId, this.#node.deps.clock.monotonicNow()))
       return {
         kind: 'failed',
         code: 'DHT_ERR_CONFLICT',
@@ -137,8 +137,8 @@ export class MembershipCommands {
   }
 
   recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {
-    const { driver } = this.#parts.member;
-    const { store } = this.#parts;
+    const { driver } = this.#components.member;
+    const { store } = this.#components;
     if (this.#node.getTermination() !== null || this.#recoverWaiter !== null)
       return Promise.resolve({
         kind: 'failed',
@@ -159,7 +159,11 @@ export class MembershipCommands {
   }
 
   finishLeaveIfDone(): void {
-    if (!this.#isLeaving || this.#parts.member.membership.state.kind !== 'left' || !this.#parts.repair.cleanup.isDone)
+    if (
+      !this.#isLeaving ||
+      this.#components.member.membership.state.kind !== 'left' ||
+      !this.#components.repair.cleanup.isDone
+    )
       return;
     this.#onLeft();
   }
@@ -176,7 +180,7 @@ export class MembershipCommands {
     settle?.(outcome);
   }
 
-  get #parts(): NodeComponents {
+  get #components(): NodeComponents {
     return this.#node.getComponents();
   }
 }

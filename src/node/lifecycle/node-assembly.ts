@@ -100,7 +100,7 @@ export async function assembleNode(
     scrub,
     caller,
     coordinator: replication.coordinator,
-    eventLog: new EventLog(store.incarnation),
+    eventLog: new EventLog(store.bootCount),
     removals: new PendingRemovals(core.member.driver),
     history,
     close: async () => {

@@ -59,8 +59,7 @@ export function buildCore(
   );
   const { coordinator } = replication;
   const onCaughtUp: RepairDeps['onCaughtUp'] = (epoch, rangeEnds) => {
-    // A 'caught' event reports the token ranges that this node has finished streaming during a rebalance.
-    member.driver.dispatch({ kind: 'caught', epoch, rangeEnds });
+    member.driver.dispatch({ kind: 'caught-up', epoch, rangeEnds });
   };
   const repair: Repair = new Repair(
     { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp },

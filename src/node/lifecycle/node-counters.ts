@@ -11,7 +11,7 @@ export interface NodeCounters {
   readonly onScrubbed: (result: 'ok' | 'corrupt' | 'error') => void;
   /** Counts the membership changes in a new cluster layout (the versioned membership and token assignment). */
   readonly onLayout: (layout: Layout) => void;
-  readonly timeAtRisk: UnderReplicationTimer;
+  readonly underReplicationTimer: UnderReplicationTimer;
 }
 
 export function registerNodeCounters(meter: Meter): NodeCounters {
@@ -31,7 +31,7 @@ export function registerNodeCounters(meter: Meter): NodeCounters {
       scrubResults.add(1, { result });
       if (result === 'corrupt') corruptions.add(1, { stage: 'scrub' });
     },
-    timeAtRisk: new UnderReplicationTimer(meter),
+    underReplicationTimer: new UnderReplicationTimer(meter),
     onLayout: registerLayoutCounters(meter),
   };
 }

@@ -46,7 +46,7 @@ export class NodeMonitor {
   /** Takes a cluster snapshot and publishes the changes since the previous one as events. */
   publishChanges(): void {
     if (this.#status.state().state === 'serving') this.#layoutMetrics.recordReady();
-    const layout = this.#parts.member.driver.current()?.layout ?? null;
+    const layout = this.#components.member.driver.current()?.layout ?? null;
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     const { underReplicatedObjects, comparisonsLeft } = this.#status.getRepairView();
     const snapshot: ClusterSnapshot = {
@@ -55,14 +55,14 @@ export class NodeMonitor {
       unrepaired: underReplicatedObjects + comparisonsLeft,
     };
     const isUp = (nodeId: NodeId): boolean => isLive(snapshot.liveness.get(nodeId) ?? 'unknown');
-    this.#counters.timeAtRisk.sample(
-      { self: this.#parts.store.nodeId, layout, isUp, underReplicatedObjects },
+    this.#counters.underReplicationTimer.sample(
+      { self: this.#components.store.nodeId, layout, isUp, underReplicatedObjects },
       this.#lastTickAt,
     );
     const previous = this.#snapshot;
     this.#snapshot = snapshot;
     for (const change of diffSnapshots(previous, snapshot))
-      this.#parts.eventLog.add(change, this.#node.deps.clock.wallNow());
+      this.#components.eventLog.add(change, this.#node.deps.clock.wallNow());
   }
 
   #scheduleTick(): void {
@@ -76,16 +76,19 @@ export class NodeMonitor {
     const now = clock.monotonicNow();
     const wasProcessPaused = elapsedMs(this.#lastTickAt, now) > TICK_INTERVAL_MS + this.#node.options.tuning.stallMs;
     this.#lastTickAt = now;
-    const slowdown = this.#parts.transfers.rate.adjust(this.#parts.member.membership.getNeighborSlowdown(now));
-    this.#parts.removals.resend(now);
-    this.#parts.history.sampleIfDue();
-    const view = this.#parts.member.driver.current();
+    const slowdown = this.#components.transfers.rate.adjust(
+      this.#components.member.membership.getNeighborSlowdown(now),
+    );
+    this.#components.removals.resend(now);
+    this.#components.history.sampleIfDue();
+    const view = this.#components.member.driver.current();
     const isPartitioned = view !== null && view.unreachable.size >= view.layout.members.length / 2;
     // After a process pause or a healed partition, this node may have missed writes.
-    if (wasProcessPaused || (this.#wasPartitioned && !isPartitioned)) this.#parts.repair.antiEntropy.startAfterOutage();
+    if (wasProcessPaused || (this.#wasPartitioned && !isPartitioned))
+      this.#components.repair.antiEntropy.startAfterOutage();
     this.#wasPartitioned = isPartitioned;
     this.publishChanges();
-    this.#parts.member.driver.dispatch({
+    this.#components.member.driver.dispatch({
       kind: 'health',
       loopDelayMs: loopDelayMs(),
       slowdown,
@@ -95,15 +98,15 @@ export class NodeMonitor {
   }
 
   #getDiskHealth(): DiskHealth {
-    const { totalBytes, freeBytes, level } = this.#parts.store.spaceView();
+    const { totalBytes, freeBytes, level } = this.#components.store.spaceView();
     return {
       diskUsed: totalBytes === 0 ? 0 : 1 - freeBytes / totalBytes,
       space: level,
-      isDiskSlow: this.#parts.diskMonitor.isSlow,
+      isDiskSlow: this.#components.diskMonitor.isSlow,
     };
   }
 
-  get #parts(): NodeComponents {
+  get #components(): NodeComponents {
     return this.#node.getComponents();
   }
 }

@@ -28,16 +28,16 @@ export function createNodePeers(
   names: Pick<PeerIdentity, 'name' | 'advertise'>,
   { meters, store, handler, member }: NodePeersDeps,
 ): NodePeers {
-  const identity: PeerIdentity = { ...names, nodeId: store.nodeId, incarnation: store.incarnation };
+  const identity: PeerIdentity = { ...names, nodeId: store.nodeId, bootCount: store.bootCount };
   const local: LocalNode = {
     versions,
     identity: () => identity,
     clusterId: () => store.layout()?.clusterId ?? null,
-    bootPosition: () => ({ boot: store.incarnation, position: member()?.position() ?? store.recoveredPosition }),
+    bootPosition: () => ({ bootCount: store.bootCount, position: member()?.position() ?? store.recoveredPosition }),
     epoch: () => member()?.driver.current()?.layout.epoch ?? 0,
     isMember: (nodeId) => store.layout()?.members.some((member) => member.nodeId === nodeId) === true,
-    onPeerSeen: (peer, epoch, boot) => {
-      member()?.onPeerSeen(peer, epoch, boot);
+    onPeerSeen: (peer, epoch, bootPosition) => {
+      member()?.onPeerSeen(peer, epoch, bootPosition);
     },
   };
   return {

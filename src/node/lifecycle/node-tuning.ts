@@ -60,7 +60,7 @@ export interface NodeTuning extends BackgroundRateOptions {
    * After a rebalance, a previous replica uses Paxos to re-propose the records that the new replicas lack. This option
    * limits how many records it re-proposes per cleanup pass, to prevent a burst of Paxos rounds.
    */
-  readonly reproposalsPerPassMax: number;
+  readonly maxWriteBacksPerPass: number;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
   readonly tombstoneGc: Omit<TombstoneGcOptions, 'callTimeoutMs'>;
   /** Token ranges streamed concurrently. Higher values rebalance faster at the expense of client latency. */
@@ -172,7 +172,7 @@ export const NODE_TUNING: NodeTuning = {
   pageEntriesMax: 512,
   recordKeysMax: 256,
   listing: { entriesMax: 4_096, scanLimit: 8_192 },
-  reproposalsPerPassMax: 64,
+  maxWriteBacksPerPass: 64,
   // The minimum rate re-replicates 10 GiB per hour. The maximum is effectively unlimited.
   pacing: {
     rateMin: 3 * 2 ** 20,

@@ -80,7 +80,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   log.error('Other replicas hold all acknowledged data; rejoining as a new member and keeping the old log', {
     directory,
   });
-  await renewIdentity({ disk, random: random.fork('renewal') }, directory, decision.rejoin);
+  await renewIdentity({ disk, random: random.fork('renewal') }, directory, decision.rejoinSeeds);
   return requireOpened(await open(context), directory);
 }
 
@@ -151,7 +151,7 @@ function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
         'DHT_ERR_DATA_DIR_FOREIGN',
         `${directory} belongs to ${outcome.name} with ${outcome.keyBits} key bits`,
       );
-    case 'newer':
+    case 'unsupported-version':
       throw new DhtError('DHT_ERR_DATA_DIR_NEWER', `${directory} has format version ${outcome.version}`);
     case 'in-use':
       throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is locked by a running process`);
@@ -171,12 +171,12 @@ async function queryCluster(
   const name = formatAddress(address);
   const advertise = options.advertise ?? name;
   // The fork labels only name independent random streams.
-  const identity: PeerIdentity = { nodeId: random.fork('question').hex(16) as NodeId, name, advertise, incarnation: 1 };
+  const identity: PeerIdentity = { nodeId: random.fork('question').hex(16) as NodeId, name, advertise, bootCount: 1 };
   const local: LocalNode = {
     versions: options.versions,
     identity: () => identity,
     clusterId: () => null,
-    bootPosition: () => ({ boot: 1, position: 0 }),
+    bootPosition: () => ({ bootCount: 1, position: 0 }),
     epoch: () => 0,
     isMember: () => false,
     onPeerSeen: () => undefined,

@@ -51,16 +51,16 @@ export class StatusReporter {
   }
 
   getNodeView(ports: Pick<NodeView, 'httpPort' | 'adminPort'>): NodeView {
-    const { store } = this.#parts;
+    const { store } = this.#components;
     const { keyBits } = this.#node.options.ring;
-    const view = this.#parts.member.driver.current();
+    const view = this.#components.member.driver.current();
     const neighbors = view === null ? null : computeNeighbors(view.layout, view.self, view.unreachable);
     const { state, detail } = this.state();
     // A node outside any cluster is its own successor and predecessor.
-    const self: AddressView = { ...this.#parts.address, key: computeNodeKey(this.#parts.address, keyBits) };
+    const self: AddressView = { ...this.#components.address, key: computeNodeKey(this.#components.address, keyBits) };
     return {
-      host: this.#parts.address.host,
-      port: this.#parts.address.port,
+      host: this.#components.address.host,
+      port: this.#components.address.port,
       httpPort: ports.httpPort,
       adminPort: ports.adminPort,
       M: keyBits,
@@ -70,7 +70,7 @@ export class StatusReporter {
       protocolMin: this.#node.options.versions.min,
       protocolMax: this.#node.options.versions.max,
       clusterId: view?.layout.clusterId ?? null,
-      incarnation: store.incarnation,
+      incarnation: store.bootCount,
       state,
       stateDetail: detail,
       epoch: view?.layout.epoch ?? 0,
@@ -86,24 +86,24 @@ export class StatusReporter {
   }
 
   async listFiles(cursor: string | null, limit: number): Promise<FilesPage> {
-    const view = this.#parts.member.driver.current();
+    const view = this.#components.member.driver.current();
     if (view === null) return { files: [], backUpFiles: [], cursor: null };
-    return listFilesPage(this.#parts.store, view, cursor, Math.min(Math.max(limit, 1), MAX_FILES_PAGE_SIZE));
+    return listFilesPage(this.#components.store, view, cursor, Math.min(Math.max(limit, 1), MAX_FILES_PAGE_SIZE));
   }
 
   getRingView(): RingView {
-    const layout = this.#parts.member.driver.current()?.layout ?? null;
-    const catchUp = this.#parts.repair.catchUp.progress();
-    const cleanup = this.#parts.repair.cleanup.progress();
+    const layout = this.#components.member.driver.current()?.layout ?? null;
+    const catchUp = this.#components.repair.catchUp.progress();
+    const cleanup = this.#components.repair.cleanup.progress();
     const { detail } = this.getStorageView();
     return buildRingReport({
       layout,
       keyBits: this.#node.options.ring.keyBits,
-      self: this.#parts.store.nodeId,
+      self: this.#components.store.nodeId,
       liveness: (nodeId) => this.liveness(nodeId),
-      down: this.#parts.member.membership.downMembers,
-      fork: this.#parts.member.membership.fork,
-      overload: this.#parts.member.driver.current()?.overload ?? NO_OVERLOAD,
+      down: this.#components.member.membership.downMembers,
+      fork: this.#components.member.membership.fork,
+      overload: this.#components.member.driver.current()?.overload ?? NO_OVERLOAD,
       storageProblem: detail === 'ok' ? null : detail,
       // `moves` is the API's field name for rebalance progress, and `arcs` for token ranges.
       moves: {
@@ -123,7 +123,7 @@ export class StatusReporter {
       transfers,
       member: { driver },
       repair: { hints, keys, antiEntropy },
-    } = this.#parts;
+    } = this.#components;
     return buildRepairReport({
       layout: driver.current()?.layout ?? null,
       self: store.nodeId,
@@ -144,7 +144,7 @@ export class StatusReporter {
 
   async explain(name: string): Promise<ExplainView> {
     const view = this.requireClusterView();
-    const { caller } = this.#parts;
+    const { caller } = this.#components;
     const position = hasher(name, view.layout.keyBits);
     return explain(
       { caller, view, liveness: (nodeId) => this.liveness(nodeId), hash: hash('sha256', name, 'hex'), position },
@@ -155,13 +155,13 @@ export class StatusReporter {
 
   async capacity(): Promise<CapacityView> {
     const view = this.requireClusterView();
-    return buildCapacityView(view, await fetchCapacity(this.#parts.caller, view));
+    return buildCapacityView(view, await fetchCapacity(this.#components.caller, view));
   }
 
   async preview(request: ChangeRequest): Promise<ChangePreview> {
     const view = this.requireClusterView();
     const change = planChange(request, view.layout);
-    const capacity = await fetchCapacity(this.#parts.caller, view);
+    const capacity = await fetchCapacity(this.#components.caller, view);
     return previewChange(change, {
       layout: view.layout,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
@@ -170,13 +170,13 @@ export class StatusReporter {
   }
 
   requireClusterView(): ClusterView {
-    const view = this.#parts.member.driver.current();
+    const view = this.#components.member.driver.current();
     if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'this node has not joined a cluster yet');
     return view;
   }
 
   ownsKey(name: string): boolean {
-    const view = this.#parts.member.driver.current();
+    const view = this.#components.member.driver.current();
     return view !== null && findOwner(view, hasher(name, view.layout.keyBits)) === view.self;
   }
 
@@ -199,7 +199,7 @@ export class StatusReporter {
   }
 
   state(): { state: NodeState; detail: string } {
-    const { driver, confirmation, membership } = this.#parts.member;
+    const { driver, confirmation, membership } = this.#components.member;
     const termination = this.#node.getTermination();
     if (termination !== null) {
       if (termination.kind === 'left') return { state: 'left', detail: 'left the cluster after handing off all data' };
@@ -210,7 +210,7 @@ export class StatusReporter {
     const member = view === null ? undefined : findMember(view.layout, view.self);
     // If another node initiated the removal, only the membership state shows that this node is leaving.
     if (this.#isLeaving() || membership.state.kind === 'leaving') {
-      const remaining = this.#parts.repair.cleanup.progress();
+      const remaining = this.#components.repair.cleanup.progress();
       return {
         state: 'leaving',
         detail:
@@ -231,7 +231,7 @@ export class StatusReporter {
   }
 
   getStorageView(): StorageView {
-    const { store, diskMonitor, scrub, repair } = this.#parts;
+    const { store, diskMonitor, scrub, repair } = this.#components;
     return buildStorageView(store.spaceView(), store.indexMemory(), diskMonitor.isSlow, {
       ...scrub.view(),
       // `unhealed` is the API's field name for corrupt objects not yet repaired.
@@ -240,13 +240,15 @@ export class StatusReporter {
   }
 
   liveness(nodeId: NodeId): Liveness {
-    return nodeId === this.#parts.store.nodeId ? 'alive' : this.#parts.member.membership.memberLiveness(nodeId);
+    return nodeId === this.#components.store.nodeId
+      ? 'alive'
+      : this.#components.member.membership.memberLiveness(nodeId);
   }
 
   #getTransferProgress(): NodeView['progress'] {
-    const cleanup = this.#parts.repair.cleanup.progress();
+    const cleanup = this.#components.repair.cleanup.progress();
     if (cleanup !== null) return cleanup;
-    const catchUp = this.#parts.repair.catchUp.progress();
+    const catchUp = this.#components.repair.catchUp.progress();
     return catchUp === null ? null : { keysLeft: 0, bytesLeft: catchUp.bytesLeft };
   }
 
@@ -254,7 +256,7 @@ export class StatusReporter {
     return this.#node.options.isAutoJoinDisabled && this.#node.options.join.length === 0;
   }
 
-  get #parts(): NodeComponents {
+  get #components(): NodeComponents {
     return this.#node.getComponents();
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Bounded buffer of recent cluster events, with subscriptions. An event ID combines the node's incarnation (its boot
- * count) with a sequence number. A client can resume from its last ID. If the node has restarted since, the client
+ * Bounded buffer of recent cluster events, with subscriptions. An event ID combines the node's boot count
+ * with a sequence number. A client can resume from its last ID. If the node has restarted since, the client
  * receives all buffered events.
  *
  * Listeners are called synchronously and must not throw. The caller must limit the number of listeners.
@@ -12,18 +12,18 @@ import type { ClusterChange } from './ring-events.ts';
 const MAX_EVENTS = 256;
 
 export class EventLog implements RingEventSource {
-  readonly #incarnation: number;
+  readonly #bootCount: number;
   readonly #events: RingEvent[] = [];
   readonly #listeners = new Set<(event: RingEvent) => void>();
   #count = 0;
 
-  constructor(incarnation: number) {
-    this.#incarnation = incarnation;
+  constructor(bootCount: number) {
+    this.#bootCount = bootCount;
   }
 
   add(change: ClusterChange, atMs: number): void {
     this.#count += 1;
-    const event: RingEvent = { id: `${this.#incarnation}-${this.#count}`, at: new Date(atMs).toISOString(), ...change };
+    const event: RingEvent = { id: `${this.#bootCount}-${this.#count}`, at: new Date(atMs).toISOString(), ...change };
     this.#events.push(event);
     if (this.#events.length > MAX_EVENTS) this.#events.shift();
     for (const listener of [...this.#listeners]) listener(event);

@@ -101,7 +101,7 @@ export type RingEventKind = (typeof RING_EVENT_KINDS)[number];
 
 /** A cluster event, as observed by this node. */
 export interface RingEvent {
-  /** Opaque cursor for `RingEventSource.after`. */
+  /** Opaque cursor for `RingEventSource.listEventsAfter`. */
   readonly id: string;
   /** RFC 3339 timestamp. */
   readonly at: string;

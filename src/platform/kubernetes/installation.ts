@@ -128,11 +128,11 @@ export class Installation {
     members: () => OrphanCheckInput['members'],
     onOrphans: (names: readonly string[]) => void,
   ): Promise<void> {
-    const { statefulSet, orphanRemovalDelayMs: reapAfterMs } = this.#options;
+    const { statefulSet, orphanRemovalDelayMs } = this.#options;
     const latestRead = await this.#readDesiredNodes();
     const orphans = findOrphanMembers({
       statefulSet,
-      orphanRemovalDelayMs: reapAfterMs,
+      orphanRemovalDelayMs,
       latestRead,
       previousRead: this.#previousRead,
       uidAtStart: this.#uidAtStart,

@@ -23,7 +23,7 @@ export interface OrphanCheckInput {
 
 /** Returns the names of the members that may be removed now. */
 export function findOrphanMembers(input: OrphanCheckInput): readonly string[] {
-  const { latestRead, previousRead, uidAtStart, statefulSet, orphanRemovalDelayMs: reapAfterMs, members } = input;
+  const { latestRead, previousRead, uidAtStart, statefulSet, orphanRemovalDelayMs, members } = input;
   const ordinalLimits = [latestRead, previousRead].map((desired) => {
     if (desired?.kind !== 'known' || desired.isDeleting || desired.replicas === 0) return null;
     if (uidAtStart !== null && desired.uid !== uidAtStart) return null;
@@ -35,7 +35,7 @@ export function findOrphanMembers(input: OrphanCheckInput): readonly string[] {
       return (
         ordinal !== null &&
         downMs !== null &&
-        downMs >= reapAfterMs &&
+        downMs >= orphanRemovalDelayMs &&
         ordinalLimits.every((limit) => limit !== null && ordinal >= limit)
       );
     })

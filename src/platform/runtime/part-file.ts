@@ -1,13 +1,13 @@
 /**
- * Resumable downloads. Data is written to a partial file, `.NAME.TAG.dht-part`, in the target directory and renamed
+ * Resumable downloads. Data is written to a partial file, `.NAME.ETAG.dht-part`, in the target directory and renamed
  * into place when complete. An existing target keeps its owner and permissions. If a rename cannot preserve those, or
  * the target has other hard links, the target is overwritten in place instead.
  *
- * TAG identifies the object version. Storing it in the file name prevents a resumed download from mixing versions,
+ * ETAG identifies the object version. Storing it in the file name prevents a resumed download from mixing versions,
  * without a separate metadata file. Concurrent downloads of one version write the same bytes at the same offsets. If
- * the tag is not valid in a file name, a random tag is used and the download cannot be resumed.
+ * the ETag is not valid in a file name, a random string is used and the download cannot be resumed.
  *
- * Partial ("part") files are recognized only by their names. To avoid confusion with real files, objects are never
+ * Partial files are recognized only by their names. To avoid confusion with real files, objects are never
  * saved under such a name, and directory uploads skip such files.
  */
 import { hash, randomBytes } from 'node:crypto';
@@ -18,10 +18,10 @@ import type { FileTarget, OpenFile, PartialFile } from '../../common/ports/local
 import { openForReading, FILE_CHUNK_BYTES, readFileChunk } from './open-file.ts';
 import { SavedFiles } from './saved-files.ts';
 
-const TAG_PATTERN = /^[0-9A-Za-z-]{1,80}$/;
-const UNTAGGED_PREFIX = 'untagged~';
-const PART_SUFFIX = '.dht-part';
-/** Longer base names are truncated and hashed to keep the part file name, with its tag, within 255 bytes. */
+const ETAG_PATTERN = /^[0-9A-Za-z-]{1,80}$/;
+const NO_ETAG_PREFIX = 'untagged~';
+const PARTIAL_SUFFIX = '.dht-part';
+/** Longer base names are truncated and hashed to keep the partial file name, with its ETag, within 255 bytes. */
 const MAX_BASE_LENGTH = 40;
 const HASH_DIGITS = 8;
 const PERMISSION_MASK = 0o777;
@@ -33,14 +33,14 @@ const PERMISSION_MASK = 0o777;
 export type ResolveTargetPath = (mode: 'lookup' | 'create') => Promise<string | null>;
 
 export function isPartialDownloadName(name: string): boolean {
-  return name.startsWith('.') && name.endsWith(PART_SUFFIX);
+  return name.startsWith('.') && name.endsWith(PARTIAL_SUFFIX);
 }
 
 export class NodeFileTarget implements FileTarget {
   readonly path: string;
   readonly #resolvePath: ResolveTargetPath;
   readonly #savedFiles: SavedFiles;
-  /** Common prefix of this target's part file names. */
+  /** Common prefix of this target's partial file names. */
   readonly #prefix: string;
 
   /**
@@ -62,22 +62,22 @@ export class NodeFileTarget implements FileTarget {
     this.#prefix = `.${shortBase}.`;
   }
 
-  async findPartialTag(): Promise<string | null> {
+  async findPartialEtag(): Promise<string | null> {
     const file = await this.#resolveTarget('lookup');
-    return file === null ? null : ((await this.#listTags(path.dirname(file)))[0] ?? null);
+    return file === null ? null : ((await this.#listEtags(path.dirname(file)))[0] ?? null);
   }
 
-  async openPartial(tag: string): Promise<PartialFile> {
+  async openPartial(etag: string): Promise<PartialFile> {
     const file = (await this.#resolveTarget('create')) ?? this.path;
     const directory = path.dirname(file);
     return await this.#savedFiles.runExclusive(async () => {
-      for (const other of await this.#listTags(directory)) {
-        if (other !== tag) await fs.rm(path.join(directory, this.#formatPartName(other)), { force: true });
+      for (const other of await this.#listEtags(directory)) {
+        if (other !== etag) await fs.rm(path.join(directory, this.#formatPartialName(other)), { force: true });
       }
-      let part = path.join(directory, this.#formatPartName(tag));
-      if (!TAG_PATTERN.test(tag) || (await this.#savedFiles.findDisplayPath(part)) !== null)
-        part = path.join(directory, this.#formatPartName(UNTAGGED_PREFIX + randomBytes(6).toString('hex')));
-      return await NodePartFile.open(part, { file, displayPath: this.path, savedFiles: this.#savedFiles });
+      let partialPath = path.join(directory, this.#formatPartialName(etag));
+      if (!ETAG_PATTERN.test(etag) || (await this.#savedFiles.findDisplayPath(partialPath)) !== null)
+        partialPath = path.join(directory, this.#formatPartialName(NO_ETAG_PREFIX + randomBytes(6).toString('hex')));
+      return await NodePartialFile.open(partialPath, { file, displayPath: this.path, savedFiles: this.#savedFiles });
     });
   }
 
@@ -89,24 +89,24 @@ export class NodeFileTarget implements FileTarget {
     return file;
   }
 
-  #formatPartName(tag: string): string {
-    return this.#prefix + tag + PART_SUFFIX;
+  #formatPartialName(etag: string): string {
+    return this.#prefix + etag + PARTIAL_SUFFIX;
   }
 
-  /** Lists the tags of existing part files, excluding those that this command is writing for other objects. */
-  async #listTags(directory: string): Promise<readonly string[]> {
-    const tags: string[] = [];
+  /** Lists the ETags of existing partial files, excluding those that this command is writing for other objects. */
+  async #listEtags(directory: string): Promise<readonly string[]> {
+    const etags: string[] = [];
     for (const name of await fs.readdir(directory)) {
-      if (!name.startsWith(this.#prefix) || !name.endsWith(PART_SUFFIX)) continue;
-      const tag = name.slice(this.#prefix.length, -PART_SUFFIX.length);
-      if (TAG_PATTERN.test(tag) && (await this.#savedFiles.findDisplayPath(path.join(directory, name))) === null)
-        tags.push(tag);
+      if (!name.startsWith(this.#prefix) || !name.endsWith(PARTIAL_SUFFIX)) continue;
+      const etag = name.slice(this.#prefix.length, -PARTIAL_SUFFIX.length);
+      if (ETAG_PATTERN.test(etag) && (await this.#savedFiles.findDisplayPath(path.join(directory, name))) === null)
+        etags.push(etag);
     }
-    return tags;
+    return etags;
   }
 }
 
-/** The final destination of a part file. */
+/** The final destination of a partial file. */
 interface Target {
   readonly file: string;
   /** The path as shown to the user. */
@@ -114,17 +114,22 @@ interface Target {
   readonly savedFiles: SavedFiles;
 }
 
-class NodePartFile implements PartialFile {
+class NodePartialFile implements PartialFile {
   readonly size: number;
-  readonly #partPath: string;
+  readonly #partialPath: string;
   readonly #targetPath: string;
   readonly #displayPath: string;
   readonly #savedFiles: SavedFiles;
   readonly #handle: fs.FileHandle;
   #offset: number;
 
-  private constructor(part: string, { file, displayPath, savedFiles }: Target, handle: fs.FileHandle, size: number) {
-    this.#partPath = part;
+  private constructor(
+    partialPath: string,
+    { file, displayPath, savedFiles }: Target,
+    handle: fs.FileHandle,
+    size: number,
+  ) {
+    this.#partialPath = partialPath;
     this.#targetPath = file;
     this.#displayPath = displayPath;
     this.#savedFiles = savedFiles;
@@ -133,24 +138,24 @@ class NodePartFile implements PartialFile {
     this.#offset = size;
   }
 
-  static async open(part: string, target: Target): Promise<NodePartFile> {
+  static async open(partialPath: string, target: Target): Promise<NodePartialFile> {
     // Reject anything but a regular file, because opening a symlink would write to its target.
-    const partStats = await fs.lstat(part).catch(() => null);
-    if (partStats?.isFile() === false) throw new Error(`${part} exists and is not a regular file`);
+    const partialStats = await fs.lstat(partialPath).catch(() => null);
+    if (partialStats?.isFile() === false) throw new Error(`${partialPath} exists and is not a regular file`);
     const targetStats = await statIfExists(target.file);
     if (targetStats !== null) await fs.access(target.file, fs.constants.W_OK);
     // The new content must not be more widely readable than the file it replaces.
     const handle = await fs.open(
-      part,
-      partStats === null ? 'wx+' : 'r+',
+      partialPath,
+      partialStats === null ? 'wx+' : 'r+',
       (targetStats?.mode ?? 0o666) & PERMISSION_MASK,
     );
-    await target.savedFiles.add(part, target.displayPath);
-    return new NodePartFile(part, target, handle, (await handle.stat()).size);
+    await target.savedFiles.add(partialPath, target.displayPath);
+    return new NodePartialFile(partialPath, target, handle, (await handle.stat()).size);
   }
 
   openExisting(): Promise<OpenFile> {
-    return openForReading(this.#partPath, this.size);
+    return openForReading(this.#partialPath, this.size);
   }
 
   async append(bytes: Uint8Array): Promise<void> {
@@ -182,14 +187,14 @@ class NodePartFile implements PartialFile {
   }
 
   /**
-   * Copies the target's owner and mode to the part file. Returns false if that fails or the target has other hard
+   * Copies the target's owner and mode to the partial file. Returns false if that fails or the target has other hard
    * links.
    */
   async #copyAttributes({ nlink, uid, gid, mode }: Stats): Promise<boolean> {
     if (nlink > 1) return false;
     try {
-      const partStats = await this.#handle.stat();
-      if (partStats.uid !== uid || partStats.gid !== gid) await this.#handle.chown(uid, gid);
+      const partialStats = await this.#handle.stat();
+      if (partialStats.uid !== uid || partialStats.gid !== gid) await this.#handle.chown(uid, gid);
       await this.#handle.chmod(mode & PERMISSION_MASK);
       return true;
     } catch {
@@ -200,7 +205,7 @@ class NodePartFile implements PartialFile {
   /** Returns false if the target is a mount point, as with a file bind-mounted into a container. */
   async #renameIntoPlace(): Promise<boolean> {
     try {
-      await fs.rename(this.#partPath, this.#targetPath);
+      await fs.rename(this.#partialPath, this.#targetPath);
       return true;
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'EBUSY') return false;
@@ -213,13 +218,15 @@ class NodePartFile implements PartialFile {
     try {
       for (let offset = 0; offset < this.#offset;) {
         const chunk = await readFileChunk(this.#handle, offset, Math.min(FILE_CHUNK_BYTES, this.#offset - offset));
-        if (chunk.length === 0) throw new Error(`${this.#partPath} was truncated`);
+        if (chunk.length === 0) throw new Error(`${this.#partialPath} was truncated`);
         await writeChunk(target, offset, chunk);
         offset += chunk.length;
       }
       await target.truncate(this.#offset);
     } catch (error) {
-      throw new Error(`${(error as Error).message}; the complete download is in ${this.#partPath}`, { cause: error });
+      throw new Error(`${(error as Error).message}; the complete download is in ${this.#partialPath}`, {
+        cause: error,
+      });
     } finally {
       await target.close();
     }
@@ -228,13 +235,13 @@ class NodePartFile implements PartialFile {
   async abandon(mode: 'keep' | 'drop'): Promise<void> {
     await this.#handle.close();
     if (mode === 'drop') await this.#delete();
-    else await this.#savedFiles.remove(this.#partPath);
+    else await this.#savedFiles.remove(this.#partialPath);
   }
 
-  /** Unregisters the part file before deleting it, because a new file may reuse its inode. */
+  /** Unregisters the partial file before deleting it, because a new file may reuse its inode. */
   async #delete(): Promise<void> {
-    await this.#savedFiles.remove(this.#partPath);
-    await fs.rm(this.#partPath, { force: true });
+    await this.#savedFiles.remove(this.#partialPath);
+    await fs.rm(this.#partialPath, { force: true });
   }
 }
 

@@ -70,6 +70,6 @@ export function findLeastLoaded(pool: ConnectionPool): ClientConnection | null {
 
 function countCalls(pool: ConnectionPool): number {
   let calls = pool.waiting.size;
-  for (const { inFlightCount: load } of pool.connections) calls += load;
+  for (const { inFlightCount } of pool.connections) calls += inFlightCount;
   return calls;
 }

@@ -13,7 +13,7 @@ export interface LocalNode {
   /** Null until the node joins a cluster. After a change, each connection sends a new HELLO before its next frame. */
   clusterId(): ClusterId | null;
   /**
-   * The node's boot counter and the fsynced offset of its write-ahead log. Peers use them to detect a rolled-back
+   * The node's boot count and the fsynced offset of its write-ahead log. Peers use them to detect a rolled-back
    * data directory (R16).
    */
   bootPosition(): BootPosition;
@@ -23,7 +23,7 @@ export interface LocalNode {
   isMember(nodeId: NodeId): boolean;
   /**
    * Called on each accepted HELLO and whenever the epoch in a peer's frames changes, even if the peer is not the node
-   * that the caller expected at that address. `position` is the boot counter and log offset in the peer's HELLO.
+   * that the caller expected at that address. `position` is the boot count and log offset in the peer's HELLO.
    */
   onPeerSeen(peer: PeerIdentity, epoch: Epoch, position: BootPosition): void;
 }

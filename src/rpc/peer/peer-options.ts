@@ -31,7 +31,7 @@ export interface PeerOptions {
   readonly unresponsiveMs: number;
   /** A connection with queued data must flush `MIN_PROGRESS_BYTES` within this time. */
   readonly stallMs: number;
-  /** Idle timeout of outbound connections. Inbound connections use `LISTENER_IDLE_FACTOR` times this value. */
+  /** Idle timeout of outbound connections. Inbound connections use `SERVER_IDLE_FACTOR` times this value. */
   readonly idleMs: number;
   /** Maximum inbound connections. See peer-server.ts for the eviction order. */
   readonly acceptedConnectionsMax: number;
@@ -48,4 +48,4 @@ export interface PeerOptions {
 /** A connection that flushes less than this within `stallMs` is stalled (protocol#connections). */
 export const MIN_PROGRESS_BYTES = 64 * 1024;
 /** Makes the server's idle timeout longer than the client's, so that the client normally closes first. */
-export const LISTENER_IDLE_FACTOR = 5;
+export const SERVER_IDLE_FACTOR = 5;

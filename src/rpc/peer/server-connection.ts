@@ -27,7 +27,7 @@ import { FrameStream, type CloseReason } from './frame-stream.ts';
 import type { LocalNode } from './local-node.ts';
 import type { PeerIdentity, RequestHandler } from './peer-caller.ts';
 import type { PeerMeters } from './peer-meters.ts';
-import { LISTENER_IDLE_FACTOR, type PeerOptions } from './peer-options.ts';
+import { SERVER_IDLE_FACTOR, type PeerOptions } from './peer-options.ts';
 
 export interface ServerConnectionDeps {
   readonly clock: Clock;
@@ -103,7 +103,7 @@ export class ServerConnection {
       this.close({ kind: 'timeout', code: null, detail: 'the peer stopped reading' });
     } else if (
       this.#requestsInFlight === 0 &&
-      elapsedMs(this.#frames.lastReceivedAt, now) >= idleMs * LISTENER_IDLE_FACTOR
+      elapsedMs(this.#frames.lastReceivedAt, now) >= idleMs * SERVER_IDLE_FACTOR
     ) {
       this.close({ kind: 'ended', code: null, detail: 'idle' });
     }

@@ -37,7 +37,7 @@ export interface Hello {
   readonly clusterId: ClusterId | null;
   readonly identity: PeerIdentity;
   /**
-   * The node's incarnation number and the fsynced offset of its log. Peers use them to detect a rolled-back disk (R16).
+   * The node's boot count and the fsynced offset of its log. Peers use them to detect a rolled-back disk (R16).
    */
   readonly position: BootPosition;
   readonly epoch: Epoch;
@@ -62,7 +62,7 @@ export function encodeHello(hello: Hello): Buffer {
   writer.hex(hello.identity.nodeId, 16);
   writer.text(hello.identity.name);
   writer.text(hello.identity.advertise);
-  writer.u64(hello.identity.incarnation);
+  writer.u64(hello.identity.bootCount);
   field.bootPosition.write(writer, hello.position);
   channel.write(writer, hello.channel);
   return finishFrame(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, timeoutMs: 0 });
@@ -110,7 +110,7 @@ function readHello(reader: BinaryReader, epoch: Epoch): Hello {
     nodeId: field.nodeId.read(reader),
     name: field.address.read(reader),
     advertise: field.address.read(reader),
-    incarnation: reader.u64(),
+    bootCount: reader.u64(),
   };
   return {
     versionMin,

@@ -17,7 +17,7 @@ interface LayoutAccept {
 const DEFAULTS = { minVersion: 3, headBytesMax: 1024 } as const;
 const prepareState = field.oneOf(['promised', 'rejected']);
 
-/** The ballot is stored in the frame header and the layout in the frame body. */
+/** The ballot is stored in the frame head and the layout in the frame body. */
 const acceptedLayout: field.BodyCodec<{ readonly ballot: Ballot; readonly value: Layout } | null> = {
   isBody: true,
   write: (head, accepted) => {

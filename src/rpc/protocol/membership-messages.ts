@@ -31,7 +31,7 @@ export type GossipState = GossipEntry['state'];
 
 const health = field.struct({
   /** The local health score from the Lifeguard extension of SWIM, from 0 (healthy) to 8. */
-  awareness: field.checked(field.u8, 'health score', (value) => value <= 8),
+  localHealthScore: field.checked(field.u8, 'health score', (value) => value <= 8),
   /**
    * Increase in client latency over its baseline: 0 means none, and `SLOWDOWN_UNIT` means that latency has doubled.
    * Older builds send their event-loop delay in milliseconds, which has a comparable scale.
@@ -61,14 +61,14 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     minVersion: 3,
     channel: 'control',
     replies: ['ping-reply'],
-    fields: { from: field.nodeRef, boot: field.bootPosition, health, gossip },
+    fields: { from: field.nodeRef, bootPosition: field.bootPosition, health, gossip },
   },
   'ping-reply': {
     type: 0x11,
     minVersion: 3,
     fields: {
       from: field.nodeRef,
-      boot: field.bootPosition,
+      bootPosition: field.bootPosition,
       health,
       /** The responder's predecessor, as in Chord's stabilization. Null if it has no layout. */
       predecessor: field.optional(field.nodeRef),
@@ -165,11 +165,11 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     minVersion: 3,
     channel: 'control',
     replies: ['position-check-reply'],
-    fields: { nodeId: field.nodeId, boot: field.bootPosition },
+    fields: { nodeId: field.nodeId, bootPosition: field.bootPosition },
   },
   'position-check-reply': {
     type: 0x21,
     minVersion: 3,
-    fields: { isConfirmed: field.bool, remembered: field.bootPosition },
+    fields: { isConfirmed: field.bool, lastReportedPosition: field.bootPosition },
   },
 });

@@ -27,7 +27,7 @@ export interface MessageEntry<In, Out = In> {
    * after the reply is sent, unless the reply is an error (`fault`). A reply's body is freed after use.
    */
   readonly freesBody?: true;
-  /** Writes the message's fields to the frame header (`head`) and returns its bulk data as the frame body. */
+  /** Writes the message's fields to the frame head and returns its bulk data as the frame body. */
   readonly write: (head: BinaryWriter, message: In) => Uint8Array;
   /**
    * Decodes the message, which may retain `body`.

@@ -1,7 +1,7 @@
 /**
  * Codecs for message fields. Each one defines a field's type, encoding and limits.
  *
- * A frame has a header with the message's fields in a fixed order, and a body with bulk data. Newer builds may append
+ * A frame has a `head` with the message's fields in a fixed order, and a body with bulk data. Newer builds may append
  * fields, which older readers ignore. Any other change requires a new protocol version.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -18,7 +18,7 @@ import { readRecord, writeRecord } from '../../common/encoding/record-encoding.t
 
 export * from '../../common/encoding/field-codecs.ts';
 
-/** Codec for the field that is stored in the frame body. `write` returns the body and may also write to the header. */
+/** Codec for the field that is stored in the frame body. `write` returns the body and may also write to the head. */
 export interface BodyCodec<In, Out = In> {
   readonly isBody: true;
   readonly write: (head: BinaryWriter, value: In) => Uint8Array;
@@ -66,8 +66,8 @@ export const nodeRef = struct({ nodeId, name: address, advertise: address });
 /** Identifies a node. `advertise` is the `host:port` that peers connect to. */
 export type NodeRef = ValueOf<typeof nodeRef>;
 
-export const bootPosition = struct({ boot: u64, position: u64 });
-/** A node's boot counter and the offset up to which its log is fsynced. Peers use them to detect a rollback (R16). */
+export const bootPosition = struct({ bootCount: u64, position: u64 });
+/** A node's boot count and the offset up to which its log is fsynced. Peers use them to detect a rollback (R16). */
 export type BootPosition = ValueOf<typeof bootPosition>;
 
 /** Hand-written because it is on the hot path of every put and get. */
@@ -82,7 +82,7 @@ export const accepted: Codec<{ readonly ballot: Ballot; readonly record: ObjectR
 /** The frame body itself, which is not copied. */
 export const rawBody: BodyCodec<Buffer> = { isBody: true, write: (_, body) => body, read: (_, body) => body };
 
-/** Like `rawBody`, with a header flag that distinguishes an absent body from an empty body. */
+/** Like `rawBody`, with a flag in the head that distinguishes an absent body from an empty body. */
 export const optionalBody: BodyCodec<Buffer | null> = {
   isBody: true,
   write: (head, body) => {
@@ -97,7 +97,7 @@ export const optionalBody: BodyCodec<Buffer | null> = {
 };
 
 /**
- * A list in the frame body, which has a larger size limit than the header.
+ * A list in the frame body, which has a larger size limit than the head.
  *
  * @param typicalItemBytes - Determines the initial buffer size.
  */

@@ -55,12 +55,11 @@ export interface AcceptReply {
   readonly kind: 'accept-reply';
   readonly epoch: Epoch;
   /**
-   * `body-missing`: not accepted, because none of the `holders` supplied the body. `body-pulling`: not accepted yet,
-   * because the replica is still downloading a large body. In that case the proposer should retry, and `pulledBytes`
-   * reports the progress.
+   * `body-missing`: not accepted, because none of the `holders` supplied the body. `body-downloading`: not accepted
+   * yet; the proposer should retry, and `downloadedBytes` reports the progress.
    */
-  readonly state: 'accepted' | 'rejected' | 'body-missing' | 'body-pulling';
-  readonly pulledBytes: number;
+  readonly state: 'accepted' | 'rejected' | 'body-missing' | 'body-downloading';
+  readonly downloadedBytes: number;
   readonly promised: Ballot;
 }
 
@@ -81,11 +80,11 @@ export interface ReadReply {
   readonly body: Buffer | null;
 }
 
-/** Maximum keys per `ballots` request, chosen so that the reply fits in the header section of a frame. */
+/** Maximum keys per `ballots` request, chosen so that the reply fits in `MAX_FRAME_HEAD_BYTES`. */
 export const MAX_BALLOT_KEYS = 1024;
 
 const prepareState = field.oneOf(['promised', 'rejected']);
-const acceptState = field.oneOf(['accepted', 'rejected', 'body-missing', 'body-pulling']);
+const acceptState = field.oneOf(['accepted', 'rejected', 'body-missing', 'body-downloading']);
 
 export const REGISTER_MESSAGES = defineMessages({
   prepare: {
@@ -172,14 +171,20 @@ export const REGISTER_MESSAGES = defineMessages({
       writer.u64(message.epoch);
       acceptState.write(writer, message.state);
       writer.ballot(message.promised);
-      if (message.state === 'body-pulling') writer.u64(message.pulledBytes);
+      if (message.state === 'body-downloading') writer.u64(message.downloadedBytes);
       return field.NO_BODY;
     },
     read: (reader): AcceptReply => {
       const epoch = reader.u64();
       const state = acceptState.read(reader);
       const promised = reader.ballot();
-      return { kind: 'accept-reply', epoch, state, pulledBytes: state === 'body-pulling' ? reader.u64() : 0, promised };
+      return {
+        kind: 'accept-reply',
+        epoch,
+        state,
+        downloadedBytes: state === 'body-downloading' ? reader.u64() : 0,
+        promised,
+      };
     },
   },
   read: {

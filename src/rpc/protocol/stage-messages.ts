@@ -28,7 +28,7 @@ export const STAGE_MESSAGES = defineMessages({
       length: field.u64,
     },
   },
-  /** Completes an upload with the total size and digest. The reply `held` means that the body is durable. */
+  /** Completes an upload with the total size and digest. Success is reported only once the body is durable. */
   'stage-end': {
     type: 0x62,
     minVersion: 3,
@@ -36,7 +36,7 @@ export const STAGE_MESSAGES = defineMessages({
     replies: ['stage-end-reply'],
     fields: { name: field.name, bodyId: field.bodyId, size: field.u64, sha256: field.sha256 },
   },
-  'stage-end-reply': { type: 0x63, minVersion: 3, fields: { state: field.oneOf(['held', 'mismatch', 'rejected']) } },
+  'stage-end-reply': { type: 0x63, minVersion: 3, fields: { state: field.oneOf(['stored', 'mismatch', 'rejected']) } },
   /** Discards the staging file after a client disconnect or a digest mismatch. */
   'stage-abort': {
     type: 0x64,

@@ -141,10 +141,10 @@ export const TRANSFER_MESSAGES = defineMessages({
     fields: {
       epoch: field.u64,
       /**
-       * One state per entry, in order. `held`: the receiver stores the record or a newer one. `purged`: the key was
+       * One state per entry, in order. `stored`: the receiver stores the record or a newer one. `purged`: the key was
        * deleted after the record was written, and its tombstone has been garbage collected.
        */
-      states: field.list(field.oneOf(['missing', 'held', 'purged']), MAX_RECEIPTS, 1),
+      states: field.list(field.oneOf(['missing', 'stored', 'purged']), MAX_RECEIPTS, 1),
     },
   },
   /** Requests a replica's stored state for an object key, for diagnostics. */

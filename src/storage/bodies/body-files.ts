@@ -117,18 +117,18 @@ export class BodyFiles {
           disk: this.#deps.disk,
           onFailure: this.#deps.onFailure,
           ensureSpace: (bytes) => this.#ensureSpace(bytes),
-          onFull: this.#deps.onOutOfSpace,
+          onOutOfSpace: this.#deps.onOutOfSpace,
           onCommit: async (size, sha256) => {
             this.#orphans.delete(bodyId);
             this.#pendingOrphans.delete(bodyId);
             this.#handles.invalidate(bodyId);
             await onCommit(size, sha256);
           },
-          onReleased: (partialFileAction) => {
+          onReleased: (hasLeftoverFile) => {
             this.#writers.delete(bodyId);
             if (isReferenced()) {
-              if (partialFileAction === 'keep') this.removeStaged([bodyId]);
-            } else if (partialFileAction === 'keep' || wasOrphan) {
+              if (hasLeftoverFile) this.removeStaged([bodyId]);
+            } else if (hasLeftoverFile || wasOrphan) {
               this.addOrphan(bodyId);
             }
           },

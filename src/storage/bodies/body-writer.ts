@@ -40,11 +40,11 @@ export interface BodyFileWriterDeps {
   /** Rejects if the volume has no space for `bytes` more. */
   readonly ensureSpace: (bytes: number) => Promise<void>;
   /** Called when the volume is out of space. */
-  readonly onFull: (detail: string) => void;
+  readonly onOutOfSpace: (detail: string) => void;
   /** Called once the file is at its final path. Resolves when the log record is durable. */
   readonly onCommit: (size: number, sha256: string) => Promise<void>;
-  /** Called once, when the writer finishes or aborts. `leftover` is `keep` if an uncommitted file remains on disk. */
-  readonly onReleased: (leftover: 'keep' | 'nothing') => void;
+  /** Called once, when the writer finishes or aborts. A leftover file is one that was not committed. */
+  readonly onReleased: (hasLeftoverFile: boolean) => void;
 }
 
 export interface BodyFileWriterOptions {
@@ -79,7 +79,7 @@ export class BodyFileWriter implements BodyWriter {
   #nextBatch: WriteBatch | null = null;
   #lastSync: Promise<void> = Promise.resolve();
   #failure: DhtError | null = null;
-  #finishPromise: Promise<'held' | 'mismatch'> | null = null;
+  #finishPromise: Promise<'stored' | 'mismatch'> | null = null;
   #isClosed = false;
   /** True once the rename has been attempted. */
   #mayBeRenamed = false;
@@ -138,14 +138,14 @@ export class BodyFileWriter implements BodyWriter {
     return { chunks, done };
   }
 
-  /** Verifies and commits the body. `held` is the protocol's status for a body that is durably stored. */
-  async finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'> {
+  /** Verifies the body and commits it durably. */
+  async finish(expected: { readonly size: number; readonly sha256: string }): Promise<'stored' | 'mismatch'> {
     this.#assertOpen();
     this.#finishPromise = this.#finish(expected);
     return this.#finishPromise;
   }
 
-  async #finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'> {
+  async #finish(expected: { readonly size: number; readonly sha256: string }): Promise<'stored' | 'mismatch'> {
     try {
       await this.#lastWrite;
       await this.#lastSync;
@@ -157,13 +157,13 @@ export class BodyFileWriter implements BodyWriter {
       }
       await this.#commitFile(sha256);
       await this.#deps.onCommit(this.#length, sha256);
-      this.#markReleased('nothing');
-      return 'held';
+      this.#markReleased(false);
+      return 'stored';
     } catch (error) {
       const failure = this.#recordFailure(error);
       // The file may already be at its final path without a log record. Garbage collection then deletes it as an
       // orphan.
-      await this.#closeAndCleanUp('drop', this.#mayBeRenamed ? 'keep' : 'nothing');
+      await this.#closeAndCleanUp('drop', this.#mayBeRenamed);
       throw failure;
     }
   }
@@ -286,21 +286,21 @@ export class BodyFileWriter implements BodyWriter {
     }
   }
 
-  async #closeAndCleanUp(mode: 'keep' | 'drop', leftoverAfterDrop: 'keep' | 'nothing' = 'nothing'): Promise<void> {
+  async #closeAndCleanUp(mode: 'keep' | 'drop', mayBeRenamed = false): Promise<void> {
     if (this.#isReleased) return;
     const { disk } = this.#deps;
     const { directory, bodyId } = this.#options;
     await this.#close().catch(() => undefined);
-    let leftover: 'keep' | 'nothing' = mode === 'keep' ? 'keep' : leftoverAfterDrop;
+    let hasLeftoverFile = mode === 'keep' || mayBeRenamed;
     if (mode === 'drop') {
       try {
         await removeIfExists(disk, getStagedPath(directory, bodyId));
         await removeIfExists(disk, getChecksumsPath(directory, bodyId));
       } catch {
-        leftover = 'keep';
+        hasLeftoverFile = true;
       }
     }
-    this.#markReleased(leftover);
+    this.#markReleased(hasLeftoverFile);
   }
 
   async #close(): Promise<void> {
@@ -309,10 +309,10 @@ export class BodyFileWriter implements BodyWriter {
     await this.#file.close();
   }
 
-  #markReleased(leftover: 'keep' | 'nothing'): void {
+  #markReleased(hasLeftoverFile: boolean): void {
     if (this.#isReleased) return;
     this.#isReleased = true;
-    this.#deps.onReleased(leftover);
+    this.#deps.onReleased(hasLeftoverFile);
   }
 
   /** Rethrows an earlier failure, which may have come from another chunk. */
@@ -328,7 +328,7 @@ export class BodyFileWriter implements BodyWriter {
   #recordFailure(error: unknown): DhtError {
     if (this.#failure === null) {
       this.#failure = toBodyWriteError(error);
-      if (isOutOfSpace(this.#failure)) this.#deps.onFull(this.#failure.message);
+      if (isOutOfSpace(this.#failure)) this.#deps.onOutOfSpace(this.#failure.message);
     }
     return this.#failure;
   }

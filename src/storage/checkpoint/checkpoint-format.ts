@@ -78,7 +78,7 @@ export interface CheckpointHeader {
 
 export type CheckpointHeaderOutcome =
   | { readonly kind: 'header'; readonly header: CheckpointHeader }
-  | { readonly kind: 'newer'; readonly version: number }
+  | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'invalid' };
 
 export function encodeCheckpointHeader(header: CheckpointHeader, salt: Buffer): Buffer {
@@ -105,7 +105,7 @@ export function parseCheckpointHeader(bytes: Buffer, salt: Buffer): CheckpointHe
   if (!isIntact) return { kind: 'invalid' };
   const reader = new BinaryReader(bytes, CRC_DATA_OFFSET, CHECKPOINT_HEADER_BYTES);
   const version = reader.u32();
-  if (version > CHECKPOINT_FORMAT_VERSION) return { kind: 'newer', version };
+  if (version > CHECKPOINT_FORMAT_VERSION) return { kind: 'unsupported-version', version };
   return {
     kind: 'header',
     header: { keyBits: reader.u32(), position: reader.u64(), sequence: reader.u64(), nodeId: reader.hex(16) },

@@ -37,7 +37,7 @@ export interface SegmentExtent {
 }
 
 export interface LoadedCheckpoint extends LogBoundary {
-  readonly kind: 'read';
+  readonly kind: 'valid';
   readonly bytes: number;
   /** Sorted by position; never empty. */
   readonly segments: readonly SegmentExtent[];
@@ -45,7 +45,7 @@ export interface LoadedCheckpoint extends LogBoundary {
 
 export type CheckpointOutcome =
   | LoadedCheckpoint
-  | { readonly kind: 'newer'; readonly version: number }
+  | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly offset: number; readonly detail: string };
 
 export interface CheckpointReaderOptions {
@@ -60,10 +60,9 @@ export interface CheckpointReaderDeps {
 }
 
 /**
- * Loads a checkpoint. The outcome is `read` on success, `newer` for an unsupported format version, or `corrupt`, which
- * includes unreadable sectors. Other disk errors propagate.
+ * Loads a checkpoint. Unreadable sectors count as corruption. Other disk errors propagate.
  *
- * @param state - Must be empty, and must be discarded unless the outcome is `read`.
+ * @param state - Must be empty, and must be discarded unless the outcome is `valid`.
  */
 export async function readCheckpoint(
   { disk, delay }: CheckpointReaderDeps,
@@ -112,7 +111,7 @@ async function readBlocks(
 ): Promise<CheckpointOutcome> {
   const { keyBits, salt } = options;
   const parsed = parseCheckpointHeader(await source.read(0, CHECKPOINT_HEADER_BYTES), salt);
-  if (parsed.kind === 'newer') return parsed;
+  if (parsed.kind === 'unsupported-version') return parsed;
   if (parsed.kind === 'invalid') return { kind: 'corrupt', offset: 0, detail: 'invalid header' };
   const { position, sequence } = parsed.header;
   if (parsed.header.keyBits !== keyBits)
@@ -133,7 +132,7 @@ async function readBlocks(
         const keyCount = reader.u64();
         if (!isComplete || (target !== null && keyCount !== target.state.index.registers))
           return toCorruption('blocks are missing');
-        return { kind: 'read', position, sequence, bytes: source.size, segments };
+        return { kind: 'valid', position, sequence, bytes: source.size, segments };
       }
       while (reader.remaining > 0) {
         if (header.kind === 'segments')

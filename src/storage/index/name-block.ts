@@ -149,7 +149,7 @@ export class NameBlockBuilder {
 export interface NamePosition {
   readonly offset: number;
   readonly isPresent: boolean;
-  /** Lengths of the prefixes shared with the previous name and with the name at offset `at`. */
+  /** Lengths of the prefixes shared with the previous name and with the name at `offset`. */
   readonly shared: number;
   readonly sharedWithNext: number;
 }

@@ -58,7 +58,7 @@ export interface BatchHeader {
 
 export type SegmentHeaderOutcome =
   | { readonly kind: 'header'; readonly header: SegmentHeader }
-  | { readonly kind: 'newer'; readonly version: number }
+  | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'invalid' };
 
 function computeSaltedCrc(salt: Buffer, bytes: Buffer): number {
@@ -85,7 +85,7 @@ export function parseSegmentHeader(bytes: Buffer, salt: Buffer): SegmentHeaderOu
   const crc = computeSaltedCrc(salt, bytes.subarray(SEGMENT_CRC_DATA_OFFSET, SEGMENT_HEADER_BYTES));
   if (bytes.readUInt32BE(SEGMENT_CRC_DATA_OFFSET - 4) !== crc) return { kind: 'invalid' };
   const version = bytes.readUInt32BE(12);
-  if (version > LOG_FORMAT_VERSION) return { kind: 'newer', version };
+  if (version > LOG_FORMAT_VERSION) return { kind: 'unsupported-version', version };
   return {
     kind: 'header',
     header: {

@@ -51,7 +51,7 @@ export interface LogMaintenanceDeps {
   readonly log: WriteAheadLog;
   readonly state: StoreState;
   /** Rejects if another process has taken over the data directory. */
-  readonly verifyDirectoryOwnership: () => Promise<void>;
+  readonly verifyOwnership: () => Promise<void>;
   readonly onFailure: (error: unknown) => void;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
@@ -177,7 +177,7 @@ export class LogMaintenance {
     for (const position of positions.sort((a, b) => a - b)) {
       const file = `${directory}/${formatCheckpointName(position)}`;
       const read = await verifyCheckpoint({ disk, delay }, file, this.#options);
-      if (read?.kind === 'read') intactCheckpoint = read;
+      if (read?.kind === 'valid') intactCheckpoint = read;
       if (read?.kind !== 'corrupt') continue;
       isIntact = false;
       const { offset, detail } = read;
@@ -227,11 +227,11 @@ export class LogMaintenance {
 
   /** Returns false if the log has failed. */
   async #checkpoint(): Promise<boolean> {
-    const { disk, log, state, clock, verifyDirectoryOwnership: confirmOwner } = this.#deps;
-    await confirmOwner();
-    // Checkpoints are named by log position, so advance an idle log with a no-op record (a `release` of no keys).
+    const { disk, log, state, clock, verifyOwnership } = this.#deps;
+    await verifyOwnership();
+    // Checkpoints are named by log position, so advance an idle log with a no-op record (an empty `drop-registers`).
     if (log.durablePosition === (this.#newestCheckpoint?.position ?? 0))
-      log.append({ kind: 'release', keys: [] }, null, 'none');
+      log.append({ kind: 'drop-registers', keys: [] }, null, 'none');
     const start = clock.monotonicNow();
     const result = await writeCheckpoint(
       { disk, log, state, throttle: (bytes) => this.#throttle(bytes) },

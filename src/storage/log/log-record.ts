@@ -45,17 +45,17 @@ export type LogRecord =
   /** Raises the minimum Paxos promise of every key in the range. */
   | { readonly kind: 'watermark'; readonly range: TokenRange; readonly watermark: Ballot }
   /** Drops keys that this node no longer replicates. */
-  | { readonly kind: 'release'; readonly keys: readonly ObjectKey[] }
+  | { readonly kind: 'drop-registers'; readonly keys: readonly ObjectKey[] }
   /** Installs a new layout (cluster map) and drops the data in the given token ranges. */
   | { readonly kind: 'adopt-layout'; readonly layout: Layout; readonly discards: readonly TokenRange[] }
   /** The Paxos acceptor state for choosing the next layout. */
-  | { readonly kind: 'slot'; readonly slot: LayoutSlot }
+  | { readonly kind: 'layout-paxos-state'; readonly slot: LayoutSlot }
   /** The token ranges, identified by end token, that have been fully streamed to this node. */
   | { readonly kind: 'caught-up'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
   /** A promise to join the cluster that this bootstrap node creates. */
   | { readonly kind: 'promised-bootstrap'; readonly bootstrapNode: NodeId }
   /** The boot count and log offset that a peer last reported, kept to detect a disk rollback. */
-  | { readonly kind: 'peer-position'; readonly peer: NodeId; readonly boot: number; readonly position: number }
+  | { readonly kind: 'peer-position'; readonly peer: NodeId; readonly bootCount: number; readonly position: number }
   /** This node dissolved its empty single-node cluster in order to join another. */
   | { readonly kind: 'abandon-layout'; readonly clusterId: ClusterId }
   /** Promises up to this ballot may have been acknowledged before being logged (see promise-ceiling.ts). */
@@ -122,12 +122,15 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   accept: [2, accept],
   stage: [3, struct({ key, bodyId })],
   watermark: [4, struct({ range, watermark: ballot })],
-  release: [5, struct({ keys: list(key, MAX_LIST_LENGTH, 20) })],
+  'drop-registers': [5, struct({ keys: list(key, MAX_LIST_LENGTH, 20) })],
   'adopt-layout': [6, struct({ layout, discards: list(range, MAX_LIST_LENGTH, 16) })],
-  slot: [7, struct({ slot: struct({ promised: ballot, accepted: optional(struct({ ballot, value: layout })) }) })],
+  'layout-paxos-state': [
+    7,
+    struct({ slot: struct({ promised: ballot, accepted: optional(struct({ ballot, value: layout })) }) }),
+  ],
   'caught-up': [8, struct({ epoch: u64, rangeEnds: list(position, MAX_LIST_LENGTH, 8) })],
   'promised-bootstrap': [9, struct({ bootstrapNode: nodeId })],
-  'peer-position': [10, struct({ peer: nodeId, boot: u64, position: u64 })],
+  'peer-position': [10, struct({ peer: nodeId, bootCount: u64, position: u64 })],
   'abandon-layout': [11, struct({ clusterId: hex<ClusterId>(16) })],
   'body-file': [12, struct({ key, bodyId, size: u64, sha256: hex(32) })],
   'move-record': [13, struct({ key, name, ballot, from: u64, record: objectRecord })],

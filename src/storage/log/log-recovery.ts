@@ -88,7 +88,8 @@ export interface BatchBytes {
   readonly bytes: Buffer;
 }
 
-export type LogRecoveryOutcome = RecoveredLog | { readonly kind: 'newer'; readonly version: number } | LogCorruption;
+export type LogRecoveryOutcome =
+  RecoveredLog | { readonly kind: 'unsupported-version'; readonly version: number } | LogCorruption;
 
 export interface LogCorruption {
   readonly kind: 'corrupt';
@@ -222,9 +223,12 @@ class LogRecovery {
       truncateTo = tail === 'torn' ? offset : null;
       end = { position, sequence, fileBytes: truncateTo ?? source.size };
       lastBatch =
-        read.lastAt === null
+        read.lastBatchOffset === null
           ? null
-          : { offset: read.lastAt, bytes: Buffer.from(await source.read(read.lastAt, offset - read.lastAt)) };
+          : {
+              offset: read.lastBatchOffset,
+              bytes: Buffer.from(await source.read(read.lastBatchOffset, offset - read.lastBatchOffset)),
+            };
     }
     return buildResult();
   }
@@ -240,7 +244,7 @@ class LogRecovery {
     // Read only the header. Most segments are not replayed, and a bad sector in one must not fail startup.
     const bytes = await readWithRetry(() => file.read(0, SEGMENT_HEADER_BYTES), retryDelay);
     const parsed = parseSegmentHeader(bytes ?? Buffer.alloc(0), salt);
-    if (parsed.kind === 'newer') return parsed;
+    if (parsed.kind === 'unsupported-version') return parsed;
     if (parsed.kind === 'invalid') return { kind: 'opened', source, header: null };
     const { header } = parsed;
     const isMisplaced = extent !== null && header.position !== extent.position;
@@ -275,7 +279,7 @@ interface ReplayTask {
 }
 
 type ReplayResult =
-  | { readonly kind: 'read'; readonly lastAt: number | null; readonly end: BatchCursor }
+  | { readonly kind: 'replayed'; readonly lastBatchOffset: number | null; readonly end: BatchCursor }
   | { readonly kind: 'undecodable'; readonly offset: number; readonly detail: string };
 
 /** Applies batches in order, stopping at the first invalid one. */
@@ -289,10 +293,10 @@ async function replayBatches(
   let lastBatchOffset: number | null = null;
   for (;;) {
     const header = await readBatchHeader(source, task, at);
-    if (header === null) return { kind: 'read', lastAt: lastBatchOffset, end: at };
+    if (header === null) return { kind: 'replayed', lastBatchOffset, end: at };
     const payload = await source.read(at.offset + BATCH_HEADER_BYTES, header.payloadBytes);
     const records = splitRecords(payload, header);
-    if (records === null) return { kind: 'read', lastAt: lastBatchOffset, end: at };
+    if (records === null) return { kind: 'replayed', lastBatchOffset, end: at };
     const batchBytes = BATCH_HEADER_BYTES + header.payloadBytes;
     const next: BatchCursor = {
       offset: at.offset + batchBytes,
@@ -302,7 +306,7 @@ async function replayBatches(
     // Each batch is durable before the next is written, so only the last can be torn.
     const isCorrupt = records.some(({ isBodyCorrupt }) => isBodyCorrupt);
     const isTorn = isCorrupt && task.isLast && (await readBatchHeader(source, task, next)) === null;
-    if (isTorn) return { kind: 'read', lastAt: lastBatchOffset, end: at };
+    if (isTorn) return { kind: 'replayed', lastBatchOffset, end: at };
     for (const slice of records) {
       let record: LogRecord;
       try {

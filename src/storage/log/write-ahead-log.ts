@@ -40,7 +40,7 @@ export interface LogDeps {
   /** Retries a write until the volume has space for it. */
   readonly retryUntilSpace: (write: () => Promise<void>) => Promise<void>;
   /** Rejects if another process has taken over the data directory. */
-  readonly confirmOwner: () => Promise<void>;
+  readonly verifyOwnership: () => Promise<void>;
   /** Called once, when a write or fsync fails. */
   readonly onFailure: (error: unknown) => void;
 }
@@ -332,7 +332,7 @@ export class WriteAheadLog {
 
   /** Creates a segment. Its header and directory entry are durable before its first batch is written. */
   async #createSegment(number: number, { position, sequence }: LogBoundary): Promise<Segment> {
-    await this.#deps.confirmOwner();
+    await this.#deps.verifyOwnership();
     const { directory, nodeId, keyBits, salt } = this.#options;
     const path = `${directory}/${formatSegmentName(number)}`;
     const file = await this.#deps.disk.open(path, 'create');

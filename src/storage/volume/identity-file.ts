@@ -1,6 +1,6 @@
 /**
  * The identity file, `node.json`: one line of JSON followed by its CRC. It binds the data directory to a node name and
- * a key space size (`keyBits`), and stores the node ID, the boot number and the log checksum salt.
+ * a key space size (`keyBits`), and stores the node ID, the boot count and the log checksum salt.
  *
  * The file is replaced atomically: write a temporary file, fsync, rename, fsync the directory. The temporary file is
  * preallocated after each write, so that startup needs no free space.
@@ -21,7 +21,7 @@ export const IDENTITY_FORMAT_VERSION = 2;
 export const INITIAL_LOG_NAME = 'log';
 const FILE_NAME = 'node.json';
 const TEMP_FILE_NAME = 'node.json.tmp';
-/** One file system block. The identity file exceeds this only if its `rejoin` address list is very long. */
+/** One file system block. The identity file exceeds this only if its `rejoinSeeds` address list is very long. */
 const TEMP_FILE_BYTES = 4096;
 /** Read limit, far above any valid file size. */
 const MAX_FILE_BYTES = 64 * 1024;
@@ -31,8 +31,7 @@ export interface Identity {
   readonly name: string;
   readonly keyBits: number;
   readonly nodeId: NodeId;
-  /** Number of startups so far. */
-  readonly boot: number;
+  readonly bootCount: number;
   /** 8 bytes, hex encoded. */
   readonly logSalt: string;
   /** Name of the log subdirectory: `log`, or `log-<nodeId>` after the node has taken a new ID. */
@@ -40,13 +39,13 @@ export interface Identity {
   /** Whether the log has ever held durable data. If so, a log with no segments is corrupt. */
   readonly hasLog: boolean;
   /** Addresses of the members to contact after the node has taken a new ID. Otherwise empty. */
-  readonly rejoin: readonly string[];
+  readonly rejoinSeeds: readonly string[];
 }
 
 export type IdentityOutcome =
   | { readonly kind: 'identity'; readonly identity: Identity }
   | { readonly kind: 'missing' }
-  | { readonly kind: 'newer'; readonly version: number }
+  | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
 
 export async function hasIdentityFile(disk: Disk, directory: string): Promise<boolean> {
@@ -91,16 +90,16 @@ async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void>
 }
 
 export function formatIdentity(identity: Identity): string {
-  const { name, keyBits, nodeId, boot, logSalt, logName, hasLog, rejoin } = identity;
+  const { name, keyBits, nodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds } = identity;
   const line = JSON.stringify({
     format: IDENTITY_FORMAT_VERSION,
     name,
     keyBits,
     nodeId,
-    boot,
+    boot: bootCount,
     logSalt,
     ...(hasLog && { hasLog }),
-    ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin }),
+    ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin: rejoinSeeds }),
   });
   return `${line}\ncrc32 ${computeChecksum(line)}\n`;
 }
@@ -124,34 +123,35 @@ function parseIdentity(text: string): IdentityOutcome {
     name,
     keyBits,
     nodeId,
-    boot,
+    boot: bootCount,
     logSalt,
     logName = INITIAL_LOG_NAME,
     hasLog = false,
-    rejoin = [],
+    rejoin: rejoinSeeds = [],
   } = value as Record<string, unknown>;
   // Check the version first, because a newer format may use a different checksum.
-  if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION) return { kind: 'newer', version: format };
+  if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION)
+    return { kind: 'unsupported-version', version: format };
   if (crcLine !== `crc32 ${computeChecksum(line)}`) return toCorruption('checksum mismatch');
   if (
     typeof name !== 'string' ||
     typeof keyBits !== 'number' ||
     typeof nodeId !== 'string' ||
     !isValidId(nodeId) ||
-    typeof boot !== 'number' ||
-    !Number.isSafeInteger(boot) ||
+    typeof bootCount !== 'number' ||
+    !Number.isSafeInteger(bootCount) ||
     typeof logSalt !== 'string' ||
     !/^[0-9a-f]{16}$/.test(logSalt) ||
     typeof logName !== 'string' ||
     !/^log(-[0-9a-f]{32})?$/.test(logName) ||
     typeof hasLog !== 'boolean' ||
-    !Array.isArray(rejoin) ||
-    !rejoin.every((address) => typeof address === 'string')
+    !Array.isArray(rejoinSeeds) ||
+    !rejoinSeeds.every((address) => typeof address === 'string')
   ) {
     return toCorruption('missing or invalid field');
   }
   return {
     kind: 'identity',
-    identity: { name, keyBits, nodeId: nodeId as NodeId, boot, logSalt, logName, hasLog, rejoin },
+    identity: { name, keyBits, nodeId: nodeId as NodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds },
   };
 }

@@ -17,12 +17,12 @@ import { SALT_BYTES } from '../log/log-format.ts';
 /**
  * Assigns a new node ID, if the directory has a valid identity file. Disk errors propagate.
  *
- * @param memberAddresses - The `host:port` of each cluster member. Stored as `rejoin`.
+ * @param rejoinSeeds - The `host:port` of each cluster member.
  */
 export async function renewIdentity(
   deps: { readonly disk: Disk; readonly random: Random },
   directory: string,
-  memberAddresses: readonly string[],
+  rejoinSeeds: readonly string[],
 ): Promise<void> {
   const { disk, random } = deps;
   const existing = await readIdentity(disk, directory);
@@ -33,10 +33,10 @@ export async function renewIdentity(
     name,
     keyBits,
     nodeId,
-    boot: 0,
+    bootCount: 0,
     logSalt: random.hex(SALT_BYTES),
     logName: `log-${nodeId}`,
     hasLog: false,
-    rejoin: memberAddresses,
+    rejoinSeeds,
   });
 }

@@ -1,6 +1,6 @@
 /**
  * Detects another process taking over the data directory. The directory lock works only within one machine, so it does
- * not protect a network volume. Every startup increments the boot counter in `node.json`, and this process exits if
+ * not protect a network volume. Every startup increments the boot count in `node.json`, and this process exits if
  * that counter changes. The check runs every few seconds and before creating a log segment or checkpoint. Writes made
  * before detection may be lost; the cluster then recovers as it does after any loss of log data.
  */
@@ -42,8 +42,8 @@ export class OwnershipMonitor {
     // A read error is not evidence of a takeover.
     const stored = await readIdentity(this.#deps.disk, this.#directory).catch(() => null);
     if (stored?.kind !== 'identity') return;
-    const { nodeId, boot } = stored.identity;
-    if (nodeId !== this.#identity.nodeId || boot !== this.#identity.boot)
+    const { nodeId, bootCount } = stored.identity;
+    if (nodeId !== this.#identity.nodeId || bootCount !== this.#identity.bootCount)
       throw new DhtError(
         'DHT_ERR_DATA_DIR_IN_USE',
         'another process, possibly on another machine, has opened the data directory',

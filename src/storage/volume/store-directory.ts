@@ -1,6 +1,6 @@
 /**
  * Opens a data directory: locks it, reads the identity, replays the log, truncates a torn tail, and increments the boot
- * number. Existing files are not modified until recovery has succeeded, and the boot number is durable before the store
+ * count. Existing files are not modified until recovery has succeeded, and the boot count is durable before the store
  * is used.
  *
  *   node.json        identity (see identity-file.ts)
@@ -58,7 +58,7 @@ export interface StoreDirectory {
 export type OpenFailure =
   /** The directory belongs to another node, whose `name` or `keyBits` differs from this node's. */
   | { readonly kind: 'foreign'; readonly name: string; readonly keyBits: number }
-  | { readonly kind: 'newer'; readonly version: number }
+  | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'in-use' }
   | {
       readonly kind: 'corrupt';
@@ -67,7 +67,7 @@ export type OpenFailure =
       readonly detail: string;
       readonly nodeId: NodeId | null;
       /** Member addresses through which the node can rejoin, from the identity file. */
-      readonly rejoin: readonly string[];
+      readonly rejoinSeeds: readonly string[];
     };
 
 export type DirectoryOutcome = { readonly kind: 'opened'; readonly opened: StoreDirectory } | OpenFailure;
@@ -102,8 +102,8 @@ async function openLocked(
   const { disk, random } = deps;
   const { directory, name, keyBits } = options;
   const identityResult = await readIdentity(disk, directory);
-  if (identityResult.kind === 'newer') return identityResult;
-  if (identityResult.kind === 'corrupt') return { ...identityResult, offset: 0, nodeId: null, rejoin: [] };
+  if (identityResult.kind === 'unsupported-version') return identityResult;
+  if (identityResult.kind === 'corrupt') return { ...identityResult, offset: 0, nodeId: null, rejoinSeeds: [] };
   if (
     identityResult.kind === 'identity' &&
     (identityResult.identity.name !== name || identityResult.identity.keyBits !== keyBits)
@@ -117,7 +117,7 @@ async function openLocked(
       offset: 0,
       detail: 'the identity file is missing, but a log exists',
       nodeId: null,
-      rejoin: [],
+      rejoinSeeds: [],
     };
   }
   const previousIdentity: Identity =
@@ -127,11 +127,11 @@ async function openLocked(
           name,
           keyBits,
           nodeId: (options.reuseIdAfterWipe ? hash('md5', name) : random.hex(16)) as NodeId,
-          boot: 0,
+          bootCount: 0,
           logSalt: random.hex(SALT_BYTES),
           logName: INITIAL_LOG_NAME,
           hasLog: false,
-          rejoin: [],
+          rejoinSeeds: [],
         };
   const logDirectory = `${directory}/${previousIdentity.logName}`;
   await disk.makeDirectory(logDirectory);
@@ -141,7 +141,7 @@ async function openLocked(
     salt: Buffer.from(previousIdentity.logSalt, 'hex'),
   });
   if (recovered.kind === 'corrupt')
-    return { ...recovered, nodeId: previousIdentity.nodeId, rejoin: previousIdentity.rejoin };
+    return { ...recovered, nodeId: previousIdentity.nodeId, rejoinSeeds: previousIdentity.rejoinSeeds };
   if (recovered.kind !== 'recovered') return recovered;
   if (previousIdentity.hasLog && recovered.segments.last() === null)
     return {
@@ -150,17 +150,17 @@ async function openLocked(
       offset: 0,
       detail: 'the log is missing',
       nodeId: previousIdentity.nodeId,
-      rejoin: previousIdentity.rejoin,
+      rejoinSeeds: previousIdentity.rejoinSeeds,
     };
   // On a network volume, a process on another machine may have started concurrently. Boot numbers must be unique.
   const current = await readIdentity(disk, directory);
-  if (current.kind === 'identity' && current.identity.boot !== previousIdentity.boot) {
+  if (current.kind === 'identity' && current.identity.bootCount !== previousIdentity.bootCount) {
     await recovered.segments.close();
     return { kind: 'in-use' };
   }
   // An empty segment does not count as a log, because its file may exist only in the page cache and vanish in a crash.
   const hasLog = previousIdentity.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
-  const identity: Identity = { ...previousIdentity, boot: previousIdentity.boot + 1, hasLog };
+  const identity: Identity = { ...previousIdentity, bootCount: previousIdentity.bootCount + 1, hasLog };
   try {
     await writeReclaimingBallast(deps, directory, async () => {
       await repairTail(deps, logDirectory, recovered);

@@ -30,12 +30,12 @@ export async function scrapeMetric(url: string, name: string, labels = ''): Prom
   return sum;
 }
 
-export interface WatchResult {
+export interface MonitorResult {
   /** Unavailable token ranges at each scrape, summed over the pods. */
   readonly unavailableRangeCounts: readonly number[];
   /** Each cluster layout observed while no rebalance was running, oldest first. */
   readonly stableLayouts: readonly RingView[];
-  /** Bytes streamed since the watch started, including by pods that have since terminated. */
+  /** Bytes streamed since the monitor started, including by pods that have since terminated. */
   readonly streamedBytes: number;
 }
 
@@ -56,25 +56,25 @@ export class ClusterMonitor {
   }
 
   static async start(client: KubeClient, release: string): Promise<ClusterMonitor> {
-    const watch = new ClusterMonitor(client, release);
-    await watch.#scrape();
-    for (const [uid, bytes] of watch.#streamedBytesByPod) watch.#initialStreamedBytesByPod.set(uid, bytes);
-    return watch;
+    const monitor = new ClusterMonitor(client, release);
+    await monitor.#scrape();
+    for (const [uid, bytes] of monitor.#streamedBytesByPod) monitor.#initialStreamedBytesByPod.set(uid, bytes);
+    return monitor;
   }
 
-  async stop(): Promise<WatchResult> {
+  async stop(): Promise<MonitorResult> {
     this.#isRunning = false;
     await Promise.all(this.#loops);
     await this.#scrape();
     await this.#pollLayout();
-    const movedBytes = [...this.#streamedBytesByPod].reduce(
+    const streamedBytes = [...this.#streamedBytesByPod].reduce(
       (sum, [uid, bytes]) => sum + bytes - (this.#initialStreamedBytesByPod.get(uid) ?? 0),
       0,
     );
     return {
       unavailableRangeCounts: this.#unavailableRangeCounts,
       stableLayouts: this.#stableLayouts,
-      streamedBytes: movedBytes,
+      streamedBytes,
     };
   }
 

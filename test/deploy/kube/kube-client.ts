@@ -161,7 +161,7 @@ export async function install(
     '--namespace',
     client.namespace,
     ...buildImageArguments(),
-    ...valueOverrides.flatMap((statefulSet) => ['--set', statefulSet]),
+    ...valueOverrides.flatMap((override) => ['--set', override]),
     '--wait',
     '--timeout',
     '5m',

@@ -116,11 +116,11 @@ describe('Helm chart on Kubernetes', () => {
   async function runUnderLoad(
     label: string,
     action: () => Promise<void>,
-  ): Promise<{ unavailable: readonly number[]; movedBytes: number; requiredBytes: number }> {
+  ): Promise<{ unavailable: readonly number[]; streamedBytes: number; requiredBytes: number }> {
     const load = new BackgroundLoad(url, `load/${label.replaceAll(' ', '-')}`);
-    const watch = await ClusterMonitor.start(client, RELEASE);
+    const monitor = await ClusterMonitor.start(client, RELEASE);
     await action();
-    const result = await watch.stop();
+    const result = await monitor.stop();
     const report = await load.stop();
     console.log(
       `${label}: ${report.operations} operations, ${report.retries} retries, longest ` +
@@ -135,7 +135,7 @@ describe('Helm chart on Kubernetes', () => {
         (sum, after, i) => sum + computeWorstCaseMovedBytes(result.stableLayouts[i] as RingView, after, sizes),
         0,
       );
-    return { unavailable: result.unavailableRangeCounts, movedBytes: result.streamedBytes, requiredBytes };
+    return { unavailable: result.unavailableRangeCounts, streamedBytes: result.streamedBytes, requiredBytes };
   }
 
   test('is ready within two minutes with the defaults', async () => {
@@ -172,7 +172,7 @@ describe('Helm chart on Kubernetes', () => {
           ({ metadata }) => metadata?.name,
         ),
       );
-      const { unavailable, movedBytes, requiredBytes } = await runUnderLoad(`${method} to ${replicas}`, async () => {
+      const { unavailable, streamedBytes, requiredBytes } = await runUnderLoad(`${method} to ${replicas}`, async () => {
         await scale(replicas);
         await pollUntil(
           async () => (await client.listPods(RELEASE)).length === replicas,
@@ -184,10 +184,10 @@ describe('Helm chart on Kubernetes', () => {
       });
       expect(unavailable.filter((ranges) => ranges > 0)).toEqual([]);
       console.log(
-        `${method} to ${replicas}: streamed ${movedBytes}, required ${requiredBytes}, ratio ` +
-          `${requiredBytes === 0 ? 'none' : (movedBytes / requiredBytes).toFixed(3)}`,
+        `${method} to ${replicas}: streamed ${streamedBytes}, required ${requiredBytes}, ratio ` +
+          `${requiredBytes === 0 ? 'none' : (streamedBytes / requiredBytes).toFixed(3)}`,
       );
-      if (requiredBytes > 0) expect(movedBytes / requiredBytes).toBeLessThanOrEqual(MAX_STREAMED_RATIO);
+      if (requiredBytes > 0) expect(streamedBytes / requiredBytes).toBeLessThanOrEqual(MAX_STREAMED_RATIO);
       expect(await findLostKeys(url)).toEqual([]);
       const after = new Set(
         (await client.core.listNamespacedPersistentVolumeClaim({ namespace: client.namespace })).items.map(

@@ -115,7 +115,7 @@ export class BuggyCluster implements ChaosCluster {
   }
 
   #explain(key: string): ExplainView {
-    const record = this.#gateway.registers.registers.get(key)?.record;
+    const record = this.#gateway.registers.entries.get(key)?.record;
     const body = record?.kind === 'object' ? record.body : null;
     const preferenceList = Array.from({ length: NODE_COUNT }, (_, ordinal) => {
       const isMissing = body === null || (this.#bug === 'missing-replica' && ordinal === 2);
@@ -156,7 +156,7 @@ export class BuggyCluster implements ChaosCluster {
 
   #injectBug(): void {
     const service = this.#gateway.registers;
-    const stored = service.registers;
+    const stored = service.entries;
     const [put, get, remove] = [service.put.bind(service), service.get.bind(service), service.delete.bind(service)];
     const previousEntries: typeof stored = new Map();
     const isWorkloadKey = (name: string): boolean => /^(\w+\/)?(k|set)\//.test(name);

@@ -32,17 +32,13 @@ export type Capability =
   | 'certificate'
   | 'secret';
 
-/** A Kubernetes API fault: an HTTP status to return, `silent` to never respond, or null for no fault. */
-export type ApiFault = 'silent' | 400 | 403 | 404 | 410 | 500 | null;
+/** A Kubernetes API fault: an HTTP status to return, `hang` to never respond, or null for no fault. */
+export type ApiFault = 'hang' | 400 | 403 | 404 | 410 | 500 | null;
 
 export type LinkFault =
   { readonly kind: 'blocked' } | { readonly kind: 'reset' } | { readonly kind: 'slow'; readonly delayMs: number };
 
-/**
- * The kind of on-disk corruption: `bodies` flips a bit in each body file, `missing-body` deletes the body files,
- * `log-tail` truncates the log, and `log` flips a bit in the middle of the log.
- */
-export type CorruptionKind = 'bodies' | 'missing-body' | 'log-tail' | 'log';
+export type CorruptionKind = 'body-bit-flip' | 'missing-body' | 'truncated-log' | 'log-bit-flip';
 
 /** In step `certificate-only`, the certificate has been replaced but the private key has not. */
 export type CertificateStep = 'certificate-only' | 'renewed';

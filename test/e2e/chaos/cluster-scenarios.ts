@@ -285,9 +285,9 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
 
 /** Scenarios from the local-process suite that also run unchanged on Kubernetes. */
 const SHARED_SCENARIOS: readonly ClusterScenario[] = SCENARIOS.filter(
-  ({ number, requiredCapabilities: needs }) =>
+  ({ number, requiredCapabilities }) =>
     !CLUSTER_SCENARIOS.some((kubernetesScenario) => kubernetesScenario.number === number) &&
-    needs.every((capability) => CLUSTER_CAPABILITIES.has(capability)),
+    requiredCapabilities.every((capability) => CLUSTER_CAPABILITIES.has(capability)),
 ).map((scenario) => ({ ...scenario, hooks: [] }));
 
 /**

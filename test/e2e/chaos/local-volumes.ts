@@ -54,7 +54,7 @@ export async function freeVolume(directory: string): Promise<void> {
 /** Corrupts the files of a stopped node. Returns the number of files affected. */
 export async function corruptNodeFiles(directory: string, kind: CorruptionKind): Promise<number> {
   switch (kind) {
-    case 'bodies': {
+    case 'body-bit-flip': {
       const files = await listFiles(path.join(directory, 'bodies'));
       for (const file of files) await flipBit(file, Math.floor((await stat(file)).size / 2));
       return files.length;
@@ -64,13 +64,13 @@ export async function corruptNodeFiles(directory: string, kind: CorruptionKind):
       for (const file of files) await unlink(file);
       return files.length;
     }
-    case 'log-tail': {
+    case 'truncated-log': {
       const segment = await findNewestSegment(directory);
       const end = await measureUsedBytes(segment);
       await truncate(segment, Math.max(0, end - TAIL_BYTES));
       return 1;
     }
-    case 'log': {
+    case 'log-bit-flip': {
       const segment = await findNewestSegment(directory);
       await flipBit(segment, Math.floor((await measureUsedBytes(segment)) / 2));
       return 1;

@@ -213,7 +213,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     allowedExitCodes: [1],
     steps: async (cluster, context) => {
       for (let i = 0; i < 4; i++) await putFixture(cluster, `fixture/${i}`);
-      for (const kind of ['bodies', 'missing-body', 'log-tail', 'log'] as const) {
+      for (const kind of ['body-bit-flip', 'missing-body', 'truncated-log', 'log-bit-flip'] as const) {
         const fileCount = await cluster.corruptFiles(2, kind);
         context.logAction(`node 2 is killed; corruption "${kind}" applied to ${fileCount} files`);
         if (fileCount === 0) context.fail(`${kind}: no files to corrupt`);

@@ -164,7 +164,7 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     isShort: true,
     steps: async (cluster, context) => {
       const before = await listMemberIds(cluster);
-      for (const [i, fault] of (['silent', 403, 404, 500] as const).entries()) {
+      for (const [i, fault] of (['hang', 403, 404, 500] as const).entries()) {
         const ordinal = i % 3;
         await cluster.setApiFault(fault);
         context.logAction(`API fault ${String(fault)}; SIGTERM of node ${ordinal}`);

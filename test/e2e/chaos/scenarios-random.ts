@@ -16,11 +16,11 @@ export const API_OUTAGE: Scenario = {
   requiredCapabilities: ['api-faults'],
   steps: async (cluster, context) => {
     await context.measureAvailability('API outage', async () => {
-      for (const fault of ['silent', 410, 500] as const) {
+      for (const fault of ['hang', 410, 500] as const) {
         context.logAction(`API fault ${String(fault)}`);
         await cluster.setApiFault(fault);
         await context.sleep(API_OUTAGE_MS / 3);
-        if (fault === 'silent') await cluster.kill([1]);
+        if (fault === 'hang') await cluster.kill([1]);
       }
       await cluster.waitUntilReady([0, 1, 2], HEALTHY_TIMEOUT_MS);
       await cluster.setApiFault(null);
@@ -44,8 +44,9 @@ export function createLocalRandomScenario(minutes: number): Scenario {
     allowedExitCodes: [1],
     steps: async (cluster, context) => {
       const supported = candidates.filter(
-        ({ requiredCapabilities: needs }) =>
-          needs.every((capability) => cluster.capabilities.has(capability)) && !needs.includes('full-disk'),
+        ({ requiredCapabilities }) =>
+          requiredCapabilities.every((capability) => cluster.capabilities.has(capability)) &&
+          !requiredCapabilities.includes('full-disk'),
       );
       const deadline = performance.now() + minutes * 60_000;
       const counts = new Map<string, number>();

@@ -106,11 +106,10 @@ async function checkReplicas(source: Source, index: number): Promise<void> {
     const isComplete =
       preferenceList.length === 3 &&
       preferenceList.every(
-        // `holds` is the admin API's field name for the record that a replica stores.
-        ({ holds }) =>
-          holds?.durable === true &&
-          holds.version === expected?.version &&
-          (holds.sha256 === expected.sha256 || (holds.sha256 === null && source.size > MAX_INSPECTED_BYTES)),
+        ({ holds: record }) =>
+          record?.durable === true &&
+          record.version === expected?.version &&
+          (record.sha256 === expected.sha256 || (record.sha256 === null && source.size > MAX_INSPECTED_BYTES)),
       );
     if (isComplete || performance.now() > deadline) {
       check(isComplete, `three replicas store ${source.name}: ${JSON.stringify(preferenceList)}`);

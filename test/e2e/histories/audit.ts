@@ -150,9 +150,8 @@ export async function auditReplicas(
       if (upToDateReplicas.length === 0) changedKeys.push(key);
       if (isTimedOut && 2 * upToDateReplicas.length <= preferenceList.length) {
         lost.push(
-          // `holds` is the admin API's field name for the record that a replica stores.
           `"${key}" should be ${value ?? 'absent'}, but its replicas store: ` +
-            `${preferenceList.map(({ node, holds }) => `${node} ${JSON.stringify(holds)}`).join('; ')}`,
+            `${preferenceList.map(({ node, holds: record }) => `${node} ${JSON.stringify(record)}`).join('; ')}`,
         );
       }
     });
@@ -173,16 +172,16 @@ function findUpToDateReplicas(
   { api }: Target,
 ): readonly unknown[] {
   const digest = body === null ? null : hash('sha256', body, 'hex');
-  const digestMatches = replicas.filter(({ holds }) =>
-    digest === null ? holds !== null && holds.kind !== 'object' : holds?.sha256 === digest && holds.durable,
+  const digestMatches = replicas.filter(({ holds: record }) =>
+    digest === null ? record !== null && record.kind !== 'object' : record?.sha256 === digest && record.durable,
   );
   if (api === 'v1' || digestMatches.length > 0) return digestMatches;
   // Digests cannot identify a delete marker or a multipart object, whose records have empty bodies, so compare the
   // record versions instead.
   const emptyBodyReplicas = replicas.filter(
-    ({ holds }) => holds?.kind === 'object' && holds.size === 0 && holds.durable,
+    ({ holds: record }) => record?.kind === 'object' && record.size === 0 && record.durable,
   );
-  const groups = [...Map.groupBy(emptyBodyReplicas, ({ holds }) => holds?.version).values()];
+  const groups = [...Map.groupBy(emptyBodyReplicas, ({ holds: record }) => record?.version).values()];
   return groups.toSorted((a, b) => b.length - a.length)[0] ?? [];
 }
 

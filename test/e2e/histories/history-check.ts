@@ -33,13 +33,13 @@ const REGISTER_MODEL: SequentialModel<ObjectModelState, HistoryOp, HistoryResult
     if (result === null) return OBJECT_MODEL.step(state, modelOp, null);
     switch (result.kind) {
       case 'value':
-        return OBJECT_MODEL.step(state, modelOp, { kind: 'value', tag: result.value });
+        return OBJECT_MODEL.step(state, modelOp, { kind: 'value', writeId: result.value });
       case 'stored':
         return OBJECT_MODEL.step(state, modelOp, { kind: 'stored', isCreated: result.isCreated === true });
       case 'versions':
         return null;
       case 'deleted':
-        return OBJECT_MODEL.step(state, modelOp, { kind: 'deleted', wasPresent: state.tag !== null });
+        return OBJECT_MODEL.step(state, modelOp, { kind: 'deleted', wasPresent: state.writeId !== null });
       case 'precondition-failed':
         return OBJECT_MODEL.step(state, modelOp, result);
     }
@@ -51,7 +51,7 @@ function toModelOp(op: HistoryOp): ModelOp {
     case 'get':
       return { kind: 'get' };
     case 'put':
-      return { kind: 'put', tag: op.value, condition: op.condition };
+      return { kind: 'put', writeId: op.value, condition: op.condition };
     case 'delete':
       return { kind: 'delete', condition: op.condition };
     case 'get-version':

@@ -93,13 +93,10 @@ describe('checkHistory', () => {
     ['a value that was never written', new HistoryBuilder().put('a', true).get('z')],
     ['a put that claims to have replaced a nonexistent object', new HistoryBuilder().put('a', false)],
     [
-      'final verification reads that disagree',
+      'audit reads that disagree',
       new HistoryBuilder().put('a', true).unknownPut('b').get('a', AUDITOR).get('b', AUDITOR),
     ],
-    [
-      'a final verification read of an overwritten value',
-      new HistoryBuilder().put('a', true).put('b', false).get('a', AUDITOR),
-    ],
+    ['an audit read of an overwritten value', new HistoryBuilder().put('a', true).put('b', false).get('a', AUDITOR)],
   ])('detects %s', (_, history) => {
     expect(findViolations(history)).toMatch(/"k" is/);
   });

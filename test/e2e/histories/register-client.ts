@@ -99,7 +99,7 @@ export function pickTimeoutMs(random: SimRandom, { idleTimeoutMs = IDLE_TIMEOUT_
 
 export function buildConditionHeaders(
   condition: ModelCondition,
-  known: ObservedObject | undefined,
+  observed: ObservedObject | undefined,
 ): Record<string, string> {
   switch (condition.kind) {
     case 'none':
@@ -109,7 +109,7 @@ export function buildConditionHeaders(
     case 'present':
       return { 'if-match': '*' };
     case 'tag':
-      return { 'if-match': known?.etag ?? '""' };
+      return { 'if-match': observed?.etag ?? '""' };
   }
 }
 
@@ -131,9 +131,9 @@ export class KnownVersions {
     return this.#observed.get(key);
   }
 
-  observe(key: string, known: ObservedObject | null): void {
-    if (known === null) this.#observed.delete(key);
-    else this.#observed.set(key, known);
+  observe(key: string, observed: ObservedObject | null): void {
+    if (observed === null) this.#observed.delete(key);
+    else this.#observed.set(key, observed);
   }
 }
 
@@ -141,16 +141,16 @@ export class RegisterClient implements WorkloadClient {
   readonly #name: string;
   readonly #deps: ClientDeps;
   readonly #random: SimRandom;
-  readonly #observed: KnownVersions;
+  readonly #knownVersions: KnownVersions;
   readonly #target: V1Target;
   #putCount = 0;
 
-  constructor(name: string, deps: ClientDeps, target: V1Target, random: SimRandom, known: KnownVersions) {
+  constructor(name: string, deps: ClientDeps, target: V1Target, random: SimRandom, knownVersions: KnownVersions) {
     this.#target = target;
     this.#name = name;
     this.#deps = deps;
     this.#random = random;
-    this.#observed = known;
+    this.#knownVersions = knownVersions;
   }
 
   async runRandomOperation(key: string): Promise<void> {
@@ -174,7 +174,7 @@ export class RegisterClient implements WorkloadClient {
         );
       history.ok(op, { kind: 'value', value, ...(value !== null && { bytes: body.length }) });
       this.#deps.onOutcome('ok', key);
-      this.#observed.observe(key, value === null || etag === null ? null : { value, etag });
+      this.#knownVersions.observe(key, value === null || etag === null ? null : { value, etag });
       return true;
     }
     history.fail(op, describeAttempt(attempt));
@@ -190,7 +190,7 @@ export class RegisterClient implements WorkloadClient {
     if (response === null) return;
     this.#deps.history.ok(op, { kind: 'stored', isCreated: response.status === 201 });
     this.#deps.onOutcome('ok', key);
-    if (response.etag !== null) this.#observed.observe(key, { value, etag: response.etag });
+    if (response.etag !== null) this.#knownVersions.observe(key, { value, etag: response.etag });
   }
 
   async remove(key: string, condition: ModelCondition): Promise<void> {
@@ -213,7 +213,7 @@ export class RegisterClient implements WorkloadClient {
     const { history, endpoints, onOutcome } = this.#deps;
     const usesRetries = chance(this.#random, 0.5);
     const headers = {
-      ...buildConditionHeaders(condition, this.#observed.get(key)),
+      ...buildConditionHeaders(condition, this.#knownVersions.get(key)),
       ...(usesRetries && { 'idempotency-key': createIdempotencyKey(Date.now() as WallMs, this.#random) }),
     };
     let isUnknown = false;
@@ -247,8 +247,8 @@ export class RegisterClient implements WorkloadClient {
   /** Picks a random precondition. The mix makes conditional writes both succeed and fail regularly. */
   #pickCondition(key: string, mayBeAbsent: boolean): ModelCondition {
     const roll = this.#random.float();
-    const known = this.#observed.get(key);
-    if (roll < 0.35 && known !== undefined) return { kind: 'tag', tag: known.value };
+    const observed = this.#knownVersions.get(key);
+    if (roll < 0.35 && observed !== undefined) return { kind: 'tag', tag: observed.value };
     if (roll < 0.5 && mayBeAbsent) return { kind: 'absent' };
     if (roll < 0.55) return { kind: 'present' };
     return { kind: 'none' };

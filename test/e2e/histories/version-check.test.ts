@@ -39,8 +39,8 @@ const list = (...ids: string[]): Step => [
   },
 ];
 const withUnknownOutcome = ([call]: Step): Step => [call, null];
-/** Attributes the step to the final verification pass, which runs after all clients have stopped. */
-const asFinalRead = ([call, result]: Step): Step => [call, result, AUDITOR];
+/** Attributes the step to the final audit, which runs after all clients have stopped. */
+const asAuditRead = ([call, result]: Step): Step => [call, result, AUDITOR];
 
 /**
  * Builds a history in which the groups run sequentially and the steps within a group run concurrently, and returns its
@@ -79,15 +79,15 @@ describe('the version checker accepts', () => {
     ['If-None-Match over a delete marker', [put('a'), addDeleteMarker('M'), put('b', { kind: 'absent' })]],
     [
       'a put with an unknown outcome that is never applied',
-      [put('a'), withUnknownOutcome(put('b')), get('A'), asFinalRead(list('A'))],
+      [put('a'), withUnknownOutcome(put('b')), get('A'), asAuditRead(list('A'))],
     ],
     [
       'a put with an unknown outcome that is applied late',
-      [withUnknownOutcome(put('a')), put('b'), get('B'), get('A'), asFinalRead(list('A', 'B'))],
+      [withUnknownOutcome(put('a')), put('b'), get('B'), get('A'), asAuditRead(list('A', 'B'))],
     ],
     [
       'a delete with an unknown outcome that is applied',
-      [put('a'), withUnknownOutcome(addDeleteMarker('M')), get('M'), asFinalRead(list('M', 'A'))],
+      [put('a'), withUnknownOutcome(addDeleteMarker('M')), get('M'), asAuditRead(list('M', 'A'))],
     ],
     [
       'a version delete with an unknown outcome that is applied late',
@@ -95,7 +95,7 @@ describe('the version checker accepts', () => {
     ],
     [
       'a version delete with an unknown outcome that is never applied',
-      [put('a'), withUnknownOutcome(deleteVersion('A')), asFinalRead(list('A'))],
+      [put('a'), withUnknownOutcome(deleteVersion('A')), asAuditRead(list('A'))],
     ],
   ])('%s', (_name, steps) => {
     expect(checkSequence(steps)).toBe('');
@@ -171,7 +171,7 @@ describe('the version checker reports', () => {
     const unknownOutcomeSteps = Array.from({ length: 60 }, (_, i) =>
       withUnknownOutcome(i % 2 === 0 ? put(`u${i}`) : addDeleteMarker('M')),
     );
-    expect(checkSequence([put('a'), ...unknownOutcomeSteps, get(null), asFinalRead(list('A'))])).toMatch(
+    expect(checkSequence([put('a'), ...unknownOutcomeSteps, get(null), asAuditRead(list('A'))])).toMatch(
       notLinearizable,
     );
   });

@@ -42,12 +42,12 @@ export class VersionedClient implements WorkloadClient {
   readonly #knownVersions: KnownVersions;
   #putCount = 0;
 
-  constructor(name: string, deps: ClientDeps, target: S3Target, random: SimRandom, known: KnownVersions) {
+  constructor(name: string, deps: ClientDeps, target: S3Target, random: SimRandom, knownVersions: KnownVersions) {
     this.#name = name;
     this.#deps = deps;
     this.#target = target;
     this.#random = random;
-    this.#knownVersions = known;
+    this.#knownVersions = knownVersions;
   }
 
   async runRandomOperation(key: string): Promise<void> {
@@ -175,8 +175,8 @@ export class VersionedClient implements WorkloadClient {
 
   #pickCondition(key: string, isPut: boolean): ModelCondition {
     const randomValue = this.#random.float();
-    const known = this.#knownVersions.get(key);
-    if (randomValue < 0.3 && known !== undefined) return { kind: 'tag', tag: known.value };
+    const observed = this.#knownVersions.get(key);
+    if (randomValue < 0.3 && observed !== undefined) return { kind: 'tag', tag: observed.value };
     return randomValue < 0.4 && isPut ? { kind: 'absent' } : { kind: 'none' };
   }
 

@@ -80,51 +80,50 @@ interface Model {
 
 const EMPTY_MODEL: Model = { registers: new Map(), staged: new Map(), watermark: 0, epoch: 0 };
 
-/**
- * One workload step. `k` is a key number. `n` is the step number, which also serves as the ballot and the body ID. A
- * `remove` step deletes a key's state without leaving a tombstone.
- */
+/** The step number also serves as the ballot and the body ID. `remove` deletes a key without leaving a tombstone. */
 type Change =
-  | { readonly kind: 'promise' | 'stage' | 'stage-large' | 'delete'; readonly k: number; readonly n: number }
+  | { readonly kind: 'promise' | 'stage' | 'stage-large' | 'delete'; readonly keyNumber: number; readonly step: number }
   /** Accepts a record that references a staged body. */
-  | { readonly kind: 'accept'; readonly k: number; readonly n: number; readonly body: number }
-  | { readonly kind: 'remove'; readonly k: number; readonly accepted: number }
-  | { readonly kind: 'watermark' | 'layout'; readonly n: number };
+  | { readonly kind: 'accept'; readonly keyNumber: number; readonly step: number; readonly body: number }
+  | { readonly kind: 'remove'; readonly keyNumber: number; readonly accepted: number }
+  | { readonly kind: 'watermark' | 'layout'; readonly step: number };
 
-const makeKey = (k: number): ObjectKey => buildKeyAt(k * 2 ** 45 + 1000, k);
-const isLarge = (n: number): boolean => n % 4 === 3;
+const makeKey = (keyNumber: number): ObjectKey => buildKeyAt(keyNumber * 2 ** 45 + 1000, keyNumber);
+const isLarge = (bodyNumber: number): boolean => bodyNumber % 4 === 3;
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 const FULL_RING = tokenRange(0, 0);
 /** The token range that the store drops on a cluster layout change. It covers the last two keys. */
 const DISCARDED_RANGE = tokenRange(6 * 2 ** 45, 2 ** 48 - 1);
-const isDiscarded = (k: number): boolean => k >= 6;
+const isDiscarded = (keyNumber: number): boolean => keyNumber >= 6;
 
-function makeBody(n: number): Buffer {
-  const bytes = Buffer.alloc(isLarge(n) ? 301 + ((n * 97) % 900) : (n * 37) % 300);
-  for (let i = 0; i < bytes.length; i++) bytes[i] = i + n;
+function makeBody(bodyNumber: number): Buffer {
+  const bytes = Buffer.alloc(isLarge(bodyNumber) ? 301 + ((bodyNumber * 97) % 900) : (bodyNumber * 37) % 300);
+  for (let i = 0; i < bytes.length; i++) bytes[i] = i + bodyNumber;
   return bytes;
 }
 
 const makeLayout = (epoch: number): Layout => makeSingleNodeLayout(epoch, null);
 
-function generateChange(model: Model, random: Random, n: number): Change {
-  const k = random.intBelow(KEY_COUNT);
+function generateChange(model: Model, random: Random, step: number): Change {
+  const keyNumber = random.intBelow(KEY_COUNT);
   const staged = [...model.staged].filter(([, keyNumber]) => keyNumber < KEY_COUNT);
   const [body, owner] = staged[random.intBelow(Math.max(1, staged.length))] ?? [0, 0];
-  const register = model.registers.get(k);
+  const register = model.registers.get(keyNumber);
   switch (random.intBelow(12)) {
     case 0:
-      return { kind: 'promise', k, n };
+      return { kind: 'promise', keyNumber, step };
     case 1:
-      return { kind: 'delete', k, n };
+      return { kind: 'delete', keyNumber, step };
     case 2:
-      return register === undefined ? { kind: 'watermark', n } : { kind: 'remove', k, accepted: register.accepted };
+      return register === undefined
+        ? { kind: 'watermark', step }
+        : { kind: 'remove', keyNumber, accepted: register.accepted };
     case 3:
-      return random.intBelow(3) === 0 ? { kind: 'layout', n } : { kind: 'watermark', n };
+      return random.intBelow(3) === 0 ? { kind: 'layout', step } : { kind: 'watermark', step };
     default:
       return body === 0 || random.intBelow(3) === 0
-        ? { kind: isLarge(n) ? 'stage-large' : 'stage', k, n }
-        : { kind: 'accept', k: owner, n, body };
+        ? { kind: isLarge(step) ? 'stage-large' : 'stage', keyNumber, step }
+        : { kind: 'accept', keyNumber: owner, step, body };
   }
 }
 
@@ -133,55 +132,60 @@ function applyToModel(model: Model, change: Change): Model {
   const staged = new Map(model.staged);
   switch (change.kind) {
     case 'promise': {
-      const { accepted = 0, isTombstone = false } = registers.get(change.k) ?? {};
-      return { ...model, registers: registers.set(change.k, { promised: change.n, accepted, isTombstone }) };
+      const { accepted = 0, isTombstone = false } = registers.get(change.keyNumber) ?? {};
+      return { ...model, registers: registers.set(change.keyNumber, { promised: change.step, accepted, isTombstone }) };
     }
     case 'delete':
       return {
         ...model,
-        registers: registers.set(change.k, { promised: change.n, accepted: change.n, isTombstone: true }),
+        registers: registers.set(change.keyNumber, { promised: change.step, accepted: change.step, isTombstone: true }),
       };
     case 'stage':
     case 'stage-large':
-      return { ...model, staged: staged.set(change.n, change.k) };
+      return { ...model, staged: staged.set(change.step, change.keyNumber) };
     case 'accept':
       staged.delete(change.body);
       return {
         ...model,
         staged,
-        registers: registers.set(change.k, {
-          promised: change.n,
-          accepted: change.n * 1000 + change.body,
+        registers: registers.set(change.keyNumber, {
+          promised: change.step,
+          accepted: change.step * 1000 + change.body,
           isTombstone: false,
         }),
       };
     case 'remove':
-      registers.delete(change.k);
+      registers.delete(change.keyNumber);
       return { ...model, registers };
     case 'watermark':
-      return { ...model, watermark: change.n };
+      return { ...model, watermark: change.step };
     case 'layout':
-      for (const [k, { accepted, isTombstone }] of model.registers) {
-        if (!isDiscarded(k)) continue;
-        registers.delete(k);
+      for (const [keyNumber, { accepted, isTombstone }] of model.registers) {
+        if (!isDiscarded(keyNumber)) continue;
+        registers.delete(keyNumber);
         // The store keeps the dropped key's body as a cache. The model records it under an otherwise unused key number.
-        if (accepted !== 0 && !isTombstone) staged.set(accepted % 1000, KEY_COUNT + k);
+        if (accepted !== 0 && !isTombstone) staged.set(accepted % 1000, KEY_COUNT + keyNumber);
       }
-      return { ...model, registers, staged, epoch: change.n };
+      return { ...model, registers, staged, epoch: change.step };
   }
 }
 
 async function applyToStore(store: LocalStore, change: Change): Promise<void> {
   switch (change.kind) {
     case 'promise':
-      return store.promise(makeKey(change.k), `key ${change.k}`, ballot(change.n), null);
+      return store.promise(makeKey(change.keyNumber), `key ${change.keyNumber}`, ballot(change.step), null);
     case 'delete':
-      return store.accept(makeKey(change.k), `key ${change.k}`, ballot(change.n), tombstone(ballot(change.n)));
+      return store.accept(
+        makeKey(change.keyNumber),
+        `key ${change.keyNumber}`,
+        ballot(change.step),
+        tombstone(ballot(change.step)),
+      );
     case 'stage':
-      return store.stage(makeKey(change.k), bodyId(change.n), makeBody(change.n));
+      return store.stage(makeKey(change.keyNumber), bodyId(change.step), makeBody(change.step));
     case 'stage-large': {
-      const bytes = makeBody(change.n);
-      const writer = await store.openBody(makeKey(change.k), bodyId(change.n), 'sha256');
+      const bytes = makeBody(change.step);
+      const writer = await store.openBody(makeKey(change.keyNumber), bodyId(change.step), 'sha256');
       if (typeof writer === 'string') throw new Error(writer);
       try {
         for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES)
@@ -195,8 +199,8 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
     }
     case 'accept': {
       const bytes = makeBody(change.body);
-      const record = buildLiveRecord(ballot(change.n), bodyId(change.body), bytes.length);
-      return store.accept(makeKey(change.k), `key ${change.k}`, ballot(change.n), {
+      const record = buildLiveRecord(ballot(change.step), bodyId(change.body), bytes.length);
+      return store.accept(makeKey(change.keyNumber), `key ${change.keyNumber}`, ballot(change.step), {
         ...record,
         body: { ...record.body, where: isLarge(change.body) ? 'file' : 'inline', sha256: sha256(bytes) },
       });
@@ -204,13 +208,13 @@ async function applyToStore(store: LocalStore, change: Change): Promise<void> {
     case 'remove': {
       const accepted = change.accepted < 1000 ? change.accepted : Math.floor(change.accepted / 1000);
       return store.dropRegisters([
-        { key: makeKey(change.k), accepted: accepted === 0 ? ZERO_BALLOT : ballot(accepted) },
+        { key: makeKey(change.keyNumber), accepted: accepted === 0 ? ZERO_BALLOT : ballot(accepted) },
       ]);
     }
     case 'watermark':
-      return store.raiseWatermark(FULL_RING, ballot(change.n));
+      return store.raiseWatermark(FULL_RING, ballot(change.step));
     case 'layout':
-      return store.adoptLayout(makeLayout(change.n), [DISCARDED_RANGE]);
+      return store.adoptLayout(makeLayout(change.step), [DISCARDED_RANGE]);
   }
 }
 
@@ -225,27 +229,29 @@ async function findDifference(store: LocalStore, model: Model): Promise<string |
   const actual = store.scan(FULL_RING, null, 1000).entries.map(({ key }) => key);
   const expected = [...model.registers.keys()].map(makeKey).sort();
   if (actual.toSorted().join() !== expected.join()) return `registers ${actual.join()}, expected ${expected.join()}`;
-  for (const [k, register] of model.registers) {
-    const entry = store.getSummary(makeKey(k));
+  for (const [keyNumber, register] of model.registers) {
+    const entry = store.getSummary(makeKey(keyNumber));
     const body = register.accepted >= 1000 && !register.isTombstone ? register.accepted % 1000 : null;
     const accepted = body === null ? register.accepted : Math.floor(register.accepted / 1000);
     if (entry?.promised.hlc !== register.promised || entry.accepted.hlc !== accepted) {
-      return `key ${k}: ${entry?.promised.hlc}, ${entry?.accepted.hlc}, expected ${register.promised}, ${accepted}`;
+      return `key ${keyNumber}: ${entry?.promised.hlc}, ${entry?.accepted.hlc}, expected ${register.promised}, ${accepted}`;
     }
     if (accepted === 0) continue;
-    const loaded = await store.load(makeKey(k), entry);
-    if (loaded?.name !== `key ${k}` || loaded.record.version.hlc !== accepted) return `record of key ${k}`;
-    if (body !== null && !(await hasBody(store, k, body))) return `body ${body} of key ${k}`;
+    const loaded = await store.load(makeKey(keyNumber), entry);
+    if (loaded?.name !== `key ${keyNumber}` || loaded.record.version.hlc !== accepted)
+      return `record of key ${keyNumber}`;
+    if (body !== null && !(await hasBody(store, keyNumber, body))) return `body ${body} of key ${keyNumber}`;
   }
-  for (const [n, k] of model.staged) if (!(await hasBody(store, k, n))) return `staged body ${n}`;
+  for (const [step, keyNumber] of model.staged)
+    if (!(await hasBody(store, keyNumber, step))) return `staged body ${step}`;
   const names = store.scanNames('', null, 1000).entries.length;
   const acceptedCount = [...model.registers.values()].filter(({ accepted }) => accepted !== 0).length;
   return names === acceptedCount ? null : `${names} names, expected ${acceptedCount}`;
 }
 
-async function hasBody(store: LocalStore, k: number, n: number): Promise<boolean> {
-  const expected = makeBody(n);
-  return (await store.readBody(makeKey(k), bodyId(n), 0, 1e6))?.bytes.equals(expected) === true;
+async function hasBody(store: LocalStore, keyNumber: number, bodyNumber: number): Promise<boolean> {
+  const expected = makeBody(bodyNumber);
+  return (await store.readBody(makeKey(keyNumber), bodyId(bodyNumber), 0, 1e6))?.bytes.equals(expected) === true;
 }
 
 /** One process lifetime, from startup to a crash or clean shutdown. Results that arrive after the crash are ignored. */
@@ -364,8 +370,8 @@ export class CrashRun {
   async #runWorkload(store: LocalStore, lifetime: Lifetime, steps = this.#options.steps): Promise<string | null> {
     const random = createTestRandom(`${this.#seed} workload ${this.#operationCount}`);
     const first = this.#model === EMPTY_MODEL ? 1 : 500;
-    for (let n = first; n < first + steps; n++) {
-      const change = generateChange(this.#model, random, n);
+    for (let step = first; step < first + steps; step++) {
+      const change = generateChange(this.#model, random, step);
       this.#previousModel = this.#model;
       this.#model = applyToModel(this.#model, change);
       this.#isChangeComplete = false;
@@ -380,7 +386,7 @@ export class CrashRun {
       }
       if (lifetime.hasEnded) return null;
       this.#isChangeComplete = true;
-      if (n % 7 === 0) await tick();
+      if (step % 7 === 0) await tick();
       if (lifetime.hasEnded) return null;
     }
     await tick();

@@ -47,8 +47,8 @@ function buildHello(channel: Channel): Buffer {
     versionMax: 3,
     features: 0,
     clusterId,
-    identity: { nodeId: '9'.repeat(32) as NodeId, name: 'evil:1', advertise: '127.0.0.1:1', incarnation: 1 },
-    position: { boot: 1, position: 1 },
+    identity: { nodeId: '9'.repeat(32) as NodeId, name: 'evil:1', advertise: '127.0.0.1:1', bootCount: 1 },
+    position: { bootCount: 1, position: 1 },
     epoch,
     channel,
   });

@@ -56,11 +56,11 @@ beforeAll(async () => {
     return output;
   };
   versionId = await createFixture(s3);
-  const { registers } = gateway.registers;
-  const stored = [...registers];
+  const { entries } = gateway.registers;
+  const stored = [...entries];
   restoreFixture = async () => {
-    registers.clear();
-    for (const [name, value] of stored) registers.set(name, value);
+    entries.clear();
+    for (const [name, value] of stored) entries.set(name, value);
     for (const name of ['bucket', 'empty', 'new']) await gateway.store.buckets.findUncached(name);
   };
 });
@@ -78,12 +78,12 @@ async function tryOperation(operation: string, input: Shape): Promise<Shape> {
   }
 }
 
-type Scenario = ReturnType<typeof getScenarios>[number];
+type ScenarioFactory = ReturnType<typeof getScenarios>[number];
 
 /** Runs a scenario on the fixture. Returns everything observable, without IDs and times that differ between runs. */
 async function runScenario(
   operation: string,
-  prepare: Scenario,
+  prepare: ScenarioFactory,
   change = (input: Shape): Shape => input,
 ): Promise<string> {
   await restoreFixture();
@@ -110,7 +110,7 @@ test('the parsed model includes every implemented operation and its nested membe
 test.each(IMPLEMENTED_OPERATIONS.map((operation) => [operation.name, operation] as const))(
   '%s honors or rejects every input member',
   async (operation, { inputs }) => {
-    const baselines: { prepare: Scenario; paths: readonly string[]; observed: string }[] = [];
+    const baselines: { prepare: ScenarioFactory; paths: readonly string[]; observed: string }[] = [];
     for (const prepare of getScenarios(operation)) {
       const observed = await runScenario(operation, prepare);
       // A failing or nondeterministic baseline would make every member appear to be honored.

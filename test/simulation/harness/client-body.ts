@@ -16,8 +16,8 @@ export function generateBody(operationId: string, size: number): Buffer {
   return body;
 }
 
-/** How an upload ends. The server may store only a `whole` (complete and valid) upload. */
-export type UploadKind = 'whole' | 'aborted' | 'rejected' | 'truncated';
+/** How an upload ends. The server may store only a complete upload. */
+export type UploadKind = 'complete' | 'aborted' | 'rejected' | 'truncated';
 
 export interface UploadDeps {
   readonly clock: SimClock;

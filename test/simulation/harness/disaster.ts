@@ -27,7 +27,7 @@ import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import type { SimNode } from './sim-node.ts';
 import { pick } from './sim-random.ts';
 import type { Simulation } from './simulation.ts';
-import { getWriteTag, type Workload } from './workload.ts';
+import { getWriteId, type Workload } from './workload.ts';
 
 export interface DisasterDeps {
   readonly sim: Simulation;
@@ -48,11 +48,11 @@ const QUIESCE_TIMEOUT_MS = 120_000;
 const START_TIMEOUT_MS = 30_000;
 
 /**
- * The newest value of a key on the surviving nodes. `tag` is the unique ID of the write that produced it. `isCertain`
+ * The newest value of a key on the surviving nodes. `isCertain`
  * is false if disk faults may have destroyed the value's data.
  */
 interface SurvivingValue {
-  readonly tag: string | null;
+  readonly writeId: string | null;
   readonly isCertain: boolean;
 }
 
@@ -129,12 +129,12 @@ export class DisasterRun {
     const gateway = node.gateway();
     if (gateway === null) return;
     const opId = random.hex(16) as OpId;
-    const tag = getOperationPrefix(opId);
-    const body = generateBody(tag, 100);
-    history.recordDigest(tag, hash('sha256', body));
-    this.#lastWriteIds.set(name, tag);
+    const writeId = getOperationPrefix(opId);
+    const body = generateBody(writeId, 100);
+    history.recordDigest(writeId, hash('sha256', body));
+    this.#lastWriteIds.set(name, writeId);
     const condition = { kind: 'none' } as const;
-    const entryId = history.invoke('last client', name, { kind: 'put', tag, condition });
+    const entryId = history.invoke('last client', name, { kind: 'put', writeId, condition });
     const outcome = await gateway.objects.put({
       name,
       contentType: 'text/plain',
@@ -182,18 +182,18 @@ export class DisasterRun {
     const candidates = sourceNodes.flatMap((node) => {
       const store = node.program()?.store;
       const summary = store?.getSummary(key) ?? null;
-      return store === undefined || summary === null || summary.kind === 'none' ? [] : [{ node, store, head: summary }];
+      return store === undefined || summary === null || summary.kind === 'none' ? [] : [{ node, store, summary }];
     });
     const newest = candidates.reduce<(typeof candidates)[number] | null>(
-      (a, b) => (a === null || compareBallots(b.head.accepted, a.head.accepted) > 0 ? b : a),
+      (a, b) => (a === null || compareBallots(b.summary.accepted, a.summary.accepted) > 0 ? b : a),
       null,
     );
-    if (newest === null) return { tag: null, isCertain: true };
-    const { node, store, head } = newest;
-    const record = (await store.load(key, head))?.record;
+    if (newest === null) return { writeId: null, isCertain: true };
+    const { node, store, summary } = newest;
+    const record = (await store.load(key, summary))?.record;
     return {
-      tag: record?.kind === 'object' ? getWriteTag(record) : null,
-      isCertain: head.bodyId === null || !node.mayHaveLostBody(head.bodyId),
+      writeId: record?.kind === 'object' ? getWriteId(record) : null,
+      isCertain: summary.bodyId === null || !node.mayHaveLostBody(summary.bodyId),
     };
   }
 
@@ -204,19 +204,19 @@ export class DisasterRun {
     survivorIds: ReadonlySet<NodeId>,
   ): Promise<void> {
     const { sim, history, workload, random } = this.#deps;
-    for (const [name, { tag: survivingWriteId, isCertain }] of survivingValues) {
+    for (const [name, { writeId: survivingWriteId, isCertain }] of survivingValues) {
       if (!isCertain) continue;
-      const tag = await workload.get('checker', name, random, 'whole');
+      const writeId = await workload.get('checker', name, random, 'whole');
       const formatWriteId = (value: string | null): string => (value === null ? 'nothing' : value.slice(0, 8));
-      if (tag === undefined) sim.fail(`"${name}" can't be read ${phase} after a recovery`);
-      else if (tag !== survivingWriteId && tag !== this.#lastWriteIds.get(name))
+      if (writeId === undefined) sim.fail(`"${name}" can't be read ${phase} after a recovery`);
+      else if (writeId !== survivingWriteId && writeId !== this.#lastWriteIds.get(name))
         sim.fail(
-          `"${name}" holds ${formatWriteId(tag)} ${phase} after a recovery, ` +
+          `"${name}" holds ${formatWriteId(writeId)} ${phase} after a recovery, ` +
             `a survivor held ${formatWriteId(survivingWriteId)}`,
         );
       const { old: replicaSet } = findReplicaSets(layoutBeforeLoss, hasher(name, layoutBeforeLoss.keyBits));
-      if (tag === undefined || !isMajority(replicaSet, survivorIds)) continue;
-      const violation = checkDurability(name, history.entries(), tag);
+      if (writeId === undefined || !isMajority(replicaSet, survivorIds)) continue;
+      const violation = checkDurability(name, history.entries(), writeId);
       if (violation !== null) sim.fail(`${violation}, though a majority of its replicas survived`);
     }
   }

@@ -30,7 +30,7 @@ export const PERMANENT_FAULTS: readonly PermanentFault[] = [
   'disk-full',
 ];
 
-/** The permanent faults of liveness mode. They are applied to consecutive nodes, starting at `firstNodeIndex`. */
+/** The permanent faults of liveness mode. They are applied to consecutive nodes, starting at index `first`. */
 export interface LivenessPlan {
   readonly first: number;
   readonly states: readonly PermanentFault[];

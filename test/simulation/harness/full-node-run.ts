@@ -322,14 +322,14 @@ export class FullNodeRun {
 
   /** Checks that all tombstones are purged. Skipped after clock faults, which can create future-dated tombstones. */
   async #checkTombstoneGc(): Promise<void> {
-    const { tombstoneGcTimeoutMs: tombstonesMsMax } = this.#options;
-    if (tombstonesMsMax === null || this.#hadClockFault()) return;
+    const { tombstoneGcTimeoutMs } = this.#options;
+    if (tombstoneGcTimeoutMs === null || this.#hadClockFault()) return;
     const findTombstones = (): readonly string[] =>
       this.#cluster.nodes().flatMap((node) => {
         const tombstones = node.program()?.store.totals().tombstones ?? 0;
         return tombstones === 0 ? [] : [`${node.name} has ${tombstones}`];
       });
-    if (!(await this.#sim.waitUntil(() => findTombstones().length === 0, tombstonesMsMax, 50)))
+    if (!(await this.#sim.waitUntil(() => findTombstones().length === 0, tombstoneGcTimeoutMs, 50)))
       this.#sim.fail(`tombstones are never purged: ${findTombstones().join(', ')}`);
   }
 
@@ -361,10 +361,10 @@ export class FullNodeRun {
     await this.#checkTombstoneGc();
     const presentKeys: string[] = [];
     for (const name of this.#objectKeys) {
-      const valueId = await this.#workload.get('checker', name, this.#random, 'whole');
-      if (valueId === undefined) this.#sim.fail(`"${name}" can't be read in steady state`);
-      else this.#expectDurable(name, valueId);
-      if (typeof valueId === 'string') presentKeys.push(name);
+      const writeId = await this.#workload.get('checker', name, this.#random, 'whole');
+      if (writeId === undefined) this.#sim.fail(`"${name}" can't be read in steady state`);
+      else this.#expectDurable(name, writeId);
+      if (typeof writeId === 'string') presentKeys.push(name);
       const violation = await checkMajorityVersion(name, this.#cluster.programs());
       if (violation !== null) this.#sim.fail(violation);
     }
@@ -429,16 +429,16 @@ export class FullNodeRun {
     const victim = pick(this.#random, nodes);
     victim.crash();
     for (const name of this.#objectKeys) {
-      const valueId = await this.#workload.get('checker', name, this.#random, 'whole');
-      if (valueId === undefined) this.#sim.fail(`"${name}" can't be read without ${victim.name}`);
-      else this.#expectDurable(name, valueId);
+      const writeId = await this.#workload.get('checker', name, this.#random, 'whole');
+      if (writeId === undefined) this.#sim.fail(`"${name}" can't be read without ${victim.name}`);
+      else this.#expectDurable(name, writeId);
     }
     victim.start();
     await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced');
   }
 
-  #expectDurable(name: string, valueId: string | null): void {
-    const violation = checkDurability(name, this.#history.entries(), valueId);
+  #expectDurable(name: string, writeId: string | null): void {
+    const violation = checkDurability(name, this.#history.entries(), writeId);
     if (violation !== null) this.#sim.fail(violation);
   }
 

@@ -1,6 +1,6 @@
 /**
  * The history of client operations, which is the input to the consistency checkers. An entry is one logical operation,
- * including all of its retries. Each put has a unique value ID, even if its body is empty.
+ * including all of its retries. Each put has a unique write ID, even if its body is empty.
  */
 import type { HistoryEntry } from './checkers/linearizability.ts';
 import type { ModelOp, ModelResult } from './checkers/object-model.ts';
@@ -11,7 +11,7 @@ export class History {
   readonly #entries: (ObjectEntry | null)[] = [];
   /** Logical clock. Orders invocations and responses even within one instant of virtual time. */
   #logicalTime = 0;
-  readonly #digestByValueId = new Map<string, string>();
+  readonly #digestByWriteId = new Map<string, string>();
 
   /** Returns the operations that may have had an effect or observed a value, in invocation order. */
   entries(): readonly ObjectEntry[] {
@@ -40,13 +40,13 @@ export class History {
     this.#entries[entryId] = null;
   }
 
-  /** Records the body digest of the put with this value ID. */
-  recordDigest(valueId: string, sha256: string): void {
-    this.#digestByValueId.set(valueId, sha256);
+  /** Records the body digest of the put with this write ID. */
+  recordDigest(writeId: string, sha256: string): void {
+    this.#digestByWriteId.set(writeId, sha256);
   }
 
-  /** Returns the SHA-256 of the put's body, or undefined if no put has this value ID. */
-  getDigest(valueId: string): string | undefined {
-    return this.#digestByValueId.get(valueId);
+  /** Returns the SHA-256 of the put's body, or undefined if no put has this write ID. */
+  getDigest(writeId: string): string | undefined {
+    return this.#digestByWriteId.get(writeId);
   }
 }

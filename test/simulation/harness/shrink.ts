@@ -51,7 +51,7 @@ export class Shrinker {
     return this.#runs;
   }
 
-  /** Returns the smallest case found with the same failure, or null if `start` does not fail. */
+  /** Returns the smallest case found with the same failure, or null if `initialCase` does not fail. */
   async shrink(initialCase: RunCase): Promise<RunCase | null> {
     const violation = await this.#deps.findViolation(initialCase);
     if (violation === null) return null;

@@ -1,7 +1,7 @@
 /**
  * Simulated clients. Each client sends sequential operations to random nodes. If the outcome is "not applied" or
  * "unknown", the client retries on another node with the same operation ID, as with an Idempotency-Key. Each put has a
- * `tag`, a unique ID by which the checkers identify the value that it wrote.
+ * unique write ID, by which the checkers identify the value that it wrote.
  *
  * The history records only what a client can conclude. A rejected retry does not resolve an unknown outcome, because
  * the first attempt may still be in flight. If a retry succeeds, the operation is recorded as applied once.
@@ -109,22 +109,22 @@ const NO_GATEWAY = { kind: 'no-gateway' } as const;
 
 interface KnownVersion {
   readonly version: Ballot;
-  readonly tag: string;
+  readonly writeId: string;
 }
 
 /** The idempotency key of a write. */
 type IdempotencyKey = { readonly opId: OpId; readonly firstSentMs: number } | { readonly opId: null };
 
 const NO_IDEMPOTENCY_KEY: IdempotencyKey = { opId: null };
-/** User metadata key that holds the write's tag. */
-const TAG_METADATA_KEY = 'op';
+/** User metadata key that holds the write ID. */
+const WRITE_ID_METADATA_KEY = 'op';
 
-/** A write in progress. `entryId` is its history entry and `label` is its counter name. */
+/** A write in progress. */
 interface Write {
   readonly clientName: string;
   readonly entryId: number;
   readonly name: string;
-  readonly label: string;
+  readonly counterName: string;
   readonly random: Random;
   readonly maxAttempts: number;
   readonly initialKey: IdempotencyKey;
@@ -176,7 +176,7 @@ export class Workload {
    * Linearizable read with retries. In `partial` mode, the client may read only part of a large body, and the read may
    * abort if the object is replaced or a node dies.
    *
-   * @returns The value's tag, null if absent, or undefined if every attempt failed.
+   * @returns The value's write ID, null if absent, or undefined if every attempt failed.
    */
   async get(
     clientName: string,
@@ -195,12 +195,12 @@ export class Workload {
               objects.get({ name, consistency: 'linearizable', wantBody: true }),
             );
       if (outcome.kind === 'found' || outcome.kind === 'absent') {
-        const tag = outcome.kind === 'absent' ? null : this.#checkFound(name, outcome.record, outcome.body);
-        if (!hasReturned) this.#recordResult(clientName, entryId, name, 'get', { kind: 'value', tag });
+        const writeId = outcome.kind === 'absent' ? null : this.#checkFound(name, outcome.record, outcome.body);
+        if (!hasReturned) this.#recordResult(clientName, entryId, name, 'get', { kind: 'value', writeId });
         hasReturned = true;
-        if (outcome.kind === 'absent' || outcome.body !== null || gateway === null) return tag;
+        if (outcome.kind === 'absent' || outcome.body !== null || gateway === null) return writeId;
         if ((await this.#readBody(clientName, gateway, name, outcome, random, readMode)) || readMode === 'partial')
-          return tag;
+          return writeId;
       }
       await this.#backOff(random);
     }
@@ -219,11 +219,11 @@ export class Workload {
   ): Promise<boolean> {
     const { record, open } = found;
     const { size } = record.body;
-    const tag = getWriteTag(record);
+    const writeId = getWriteId(record);
     const isRange = readMode === 'partial' && chance(random, 0.5);
     const offset = isRange ? random.intBelow(size) : 0;
     const range: ByteRange = { offset, length: isRange ? 1 + random.intBelow(size - offset) : size };
-    const label = isRange ? 'read range' : 'read whole';
+    const counterName = isRange ? 'read range' : 'read whole';
     const maxDelayMs = readMode === 'partial' && chance(random, 0.4) ? 1500 : 0;
     const reader = open(range);
     const chunks: Buffer[] = [];
@@ -234,8 +234,8 @@ export class Workload {
         this.#recordOutcome(
           clientName,
           name,
-          label,
-          `aborted after ${bytes} of ${range.length} bytes of ${tag.slice(0, 8)}`,
+          counterName,
+          `aborted after ${bytes} of ${range.length} bytes of ${writeId.slice(0, 8)}`,
           'disconnected',
         );
         return false;
@@ -247,35 +247,35 @@ export class Workload {
         gateway.deliver(() => {
           reader.cancel();
         });
-        this.#recordOutcome(clientName, name, label, 'canceled', 'canceled');
+        this.#recordOutcome(clientName, name, counterName, 'canceled', 'canceled');
         return true;
       }
       await this.#deps.clock.sleep(random.float() * maxDelayMs);
     }
-    const expected = generateBody(tag, size).subarray(range.offset, range.offset + range.length);
+    const expected = generateBody(writeId, size).subarray(range.offset, range.offset + range.length);
     if (!Buffer.concat(chunks).equals(expected)) {
       this.#deps.fail(
         `reading ${range.length} bytes at ${range.offset} of "${name}" returned different bytes than ` +
-          `${tag.slice(0, 8)} wrote (body ${formatBodyId(record.body.bodyId)})`,
+          `${writeId.slice(0, 8)} wrote (body ${formatBodyId(record.body.bodyId)})`,
       );
     }
-    this.#recordOutcome(clientName, name, label, `${range.length} bytes of ${tag.slice(0, 8)}`, 'complete');
+    this.#recordOutcome(clientName, name, counterName, `${range.length} bytes of ${writeId.slice(0, 8)}`, 'complete');
     return true;
   }
 
   /** Performs a small unconditional put. Returns false if there was no definite outcome. */
   async putSmall(clientName: string, name: string, random: Random): Promise<boolean> {
-    const { tag, initialKey } = this.#createOperation(random);
-    const body = generateBody(tag, 100);
-    this.#deps.history.recordDigest(tag, hash('sha256', body));
-    const entryId = this.#invoke(clientName, name, { kind: 'put', tag, condition: { kind: 'none' } });
+    const { writeId, initialKey } = this.#createOperation(random);
+    const body = generateBody(writeId, 100);
+    this.#deps.history.recordDigest(writeId, hash('sha256', body));
+    const entryId = this.#invoke(clientName, name, { kind: 'put', writeId, condition: { kind: 'none' } });
     return await this.#write<PutOutcome>(
-      { clientName, entryId, name, label: 'put', random, maxAttempts: this.#options.attemptsMax, initialKey },
+      { clientName, entryId, name, counterName: 'put', random, maxAttempts: this.#options.attemptsMax, initialKey },
       (idempotencyKey, objects) =>
         objects.put({
           name,
           contentType: 'text/plain',
-          meta: [[TAG_METADATA_KEY, tag]],
+          meta: [[WRITE_ID_METADATA_KEY, writeId]],
           condition: { kind: 'none' },
           ...idempotencyKey,
           body: Buffer.from(body),
@@ -284,22 +284,22 @@ export class Workload {
   }
 
   async put(clientName: string, name: string, random: Random): Promise<void> {
-    const { tag, initialKey } = this.#createOperation(random);
-    const body = generateBody(tag, drawSize(random, this.#options.bodies));
+    const { writeId, initialKey } = this.#createOperation(random);
+    const body = generateBody(writeId, drawSize(random, this.#options.bodies));
     const isLarge = body.length > this.#options.bodies.inlineBytesMax;
     if (body.length > 0 && chance(random, 0.1))
-      return await this.#performFailingUpload(clientName, name, random, tag, body);
-    this.#deps.history.recordDigest(tag, hash('sha256', body));
+      return await this.#performFailingUpload(clientName, name, random, writeId, body);
+    this.#deps.history.recordDigest(writeId, hash('sha256', body));
     const { condition, model } = this.#drawCondition(name, random);
-    const entryId = this.#invoke(clientName, name, { kind: 'put', tag, condition: model });
+    const entryId = this.#invoke(clientName, name, { kind: 'put', writeId, condition: model });
     const isStreamed = isLarge || chance(random, 0.3);
-    const fields = { name, contentType: 'text/plain', meta: [[TAG_METADATA_KEY, tag]] as const, condition };
+    const fields = { name, contentType: 'text/plain', meta: [[WRITE_ID_METADATA_KEY, writeId]] as const, condition };
     await this.#write<PutOutcome>(
       {
         clientName,
         entryId,
         name,
-        label: isLarge ? 'put large' : 'put',
+        counterName: isLarge ? 'put large' : 'put',
         random,
         maxAttempts: this.#drawMaxAttempts(random),
         initialKey,
@@ -309,7 +309,7 @@ export class Workload {
           ? objects.putStream({
               ...fields,
               ...idempotencyKey,
-              source: this.#createUpload(gateway, random, body, 'whole'),
+              source: this.#createUpload(gateway, random, body, 'complete'),
               expectedSize: chance(random, 0.5) ? body.length : null,
               verify: () => null,
             })
@@ -317,18 +317,20 @@ export class Workload {
     );
   }
 
-  /** Performs an upload that must not be stored. Its tag is not in the history, so any read of it fails the run. */
+  /**
+   * Performs an upload that must not be stored. Its write ID is not in the history, so any read of it fails the run.
+   */
   async #performFailingUpload(
     clientName: string,
     name: string,
     random: Random,
-    tag: string,
+    writeId: string,
     body: Buffer,
   ): Promise<void> {
     const gateway = this.#pickGateway(random);
     if (gateway === null) return;
     const kind = pick<UploadKind>(random, ['aborted', 'rejected', 'truncated']);
-    this.#deps.note(clientName, `put ${name} ${tag.slice(0, 8)}, ${kind}`);
+    this.#deps.note(clientName, `put ${name} ${writeId.slice(0, 8)}, ${kind}`);
     const outcome = await this.#call<PutOutcome>(gateway, (objects) =>
       objects.putStream({
         name,
@@ -425,7 +427,7 @@ export class Workload {
         clientName,
         entryId,
         name,
-        label: 'delete',
+        counterName: 'delete',
         random,
         maxAttempts: this.#drawMaxAttempts(random),
         initialKey,
@@ -434,10 +436,10 @@ export class Workload {
     );
   }
 
-  /** Creates the idempotency key for a write and the tag that identifies its value. */
-  #createOperation(random: Random): { readonly tag: string; readonly initialKey: IdempotencyKey } {
+  /** Creates the idempotency key for a write and the write ID that identifies its value. */
+  #createOperation(random: Random): { readonly writeId: string; readonly initialKey: IdempotencyKey } {
     const opId = random.hex(16) as OpId;
-    return { tag: getOperationPrefix(opId), initialKey: { opId, firstSentMs: this.#deps.clock.wallNow() } };
+    return { writeId: getOperationPrefix(opId), initialKey: { opId, firstSentMs: this.#deps.clock.wallNow() } };
   }
 
   #drawMaxAttempts(random: Random): number {
@@ -452,7 +454,7 @@ export class Workload {
    * after an unknown outcome.
    */
   async #write<T extends PutOutcome | DeleteOutcome>(
-    { clientName, entryId, name, label, random, maxAttempts, initialKey }: Write,
+    { clientName, entryId, name, counterName, random, maxAttempts, initialKey }: Write,
     operation: (idempotencyKey: IdempotencyKey, objects: ObjectService, gateway: Gateway) => Promise<T>,
   ): Promise<boolean> {
     let isUncertain = false;
@@ -469,17 +471,20 @@ export class Workload {
       switch (outcome.kind) {
         case 'stored':
           this.#deps.onStored(name, outcome.receipt.version);
-          this.#recordResult(clientName, entryId, name, label, { kind: 'stored', isCreated: outcome.isCreated });
+          this.#recordResult(clientName, entryId, name, counterName, { kind: 'stored', isCreated: outcome.isCreated });
           return true;
         case 'deleted':
           // If an earlier attempt had an unknown outcome, that attempt may have deleted the object.
-          if (isUncertain && !outcome.wasPresent) this.#recordUnknown(clientName, name, label);
+          if (isUncertain && !outcome.wasPresent) this.#recordUnknown(clientName, name, counterName);
           else
-            this.#recordResult(clientName, entryId, name, label, { kind: 'deleted', wasPresent: outcome.wasPresent });
+            this.#recordResult(clientName, entryId, name, counterName, {
+              kind: 'deleted',
+              wasPresent: outcome.wasPresent,
+            });
           return true;
         case 'precondition-failed':
-          if (isUncertain) this.#recordUnknown(clientName, name, label);
-          else this.#recordResult(clientName, entryId, name, label, { kind: 'precondition-failed' });
+          if (isUncertain) this.#recordUnknown(clientName, name, counterName);
+          else this.#recordResult(clientName, entryId, name, counterName, { kind: 'precondition-failed' });
           return true;
         case 'unknown':
           if (outcome.code !== 'DHT_ERR_EARLIER_TRY_UNKNOWN') isUncertain = true;
@@ -499,8 +504,8 @@ export class Workload {
       }
       await this.#backOff(random, maxBackoffMs);
     }
-    if (isUncertain) this.#recordUnknown(clientName, name, label);
-    else this.#recordFailure(clientName, entryId, name, label);
+    if (isUncertain) this.#recordUnknown(clientName, name, counterName);
+    else this.#recordFailure(clientName, entryId, name, counterName);
     return false;
   }
 
@@ -536,56 +541,57 @@ export class Workload {
     if (lastRead !== undefined && chance(random, 0.7)) {
       return {
         condition: { kind: 'version', versions: [lastRead.version] },
-        model: { kind: 'tag', tag: lastRead.tag },
+        model: { kind: 'tag', tag: lastRead.writeId },
       };
     }
     const kind = chance(random, 0.5) ? 'absent' : 'present';
     return { condition: { kind }, model: { kind } };
   }
 
-  /** Verifies a read against what was written and returns the value's tag. */
+  /** Verifies a read against what was written and returns the value's write ID. */
   #checkFound(name: string, record: LiveRecord, body: Buffer | null): string {
-    const tag = getWriteTag(record);
-    this.#lastRead.set(name, { version: record.version, tag });
-    const expected = this.#deps.history.getDigest(tag);
-    if (expected === undefined) this.#deps.fail(`"${name}" holds a value that was never written: ${tag}`);
+    const writeId = getWriteId(record);
+    this.#lastRead.set(name, { version: record.version, writeId });
+    const expected = this.#deps.history.getDigest(writeId);
+    if (expected === undefined) this.#deps.fail(`"${name}" holds a value that was never written: ${writeId}`);
     const isBodyValid =
       body === null
         ? record.body.size > this.#options.bodies.inlineBytesMax
         : hash('sha256', body) === record.body.sha256;
     if (!isBodyValid || record.body.sha256 !== expected) {
       this.#deps.fail(
-        `"${name}" returned different bytes than ${tag.slice(0, 8)} wrote (body ${formatBodyId(record.body.bodyId)})`,
+        `"${name}" returned different bytes than ${writeId.slice(0, 8)} wrote (body ${formatBodyId(record.body.bodyId)})`,
       );
     }
-    return tag;
+    return writeId;
   }
 
   #invoke(clientName: string, name: string, op: ModelOp): number {
-    const tag = op.kind === 'put' ? ` ${op.tag.slice(0, 8)}` : '';
+    const writeId = op.kind === 'put' ? ` ${op.writeId.slice(0, 8)}` : '';
     const condition = op.kind === 'get' || op.condition.kind === 'none' ? '' : ` if ${op.condition.kind}`;
-    this.#deps.note(clientName, `${op.kind} ${name}${tag}${condition}`);
+    this.#deps.note(clientName, `${op.kind} ${name}${writeId}${condition}`);
     return this.#deps.history.invoke(clientName, name, op);
   }
 
-  #recordResult(clientName: string, entryId: number, name: string, label: string, result: ModelResult): void {
+  #recordResult(clientName: string, entryId: number, name: string, counterName: string, result: ModelResult): void {
     this.#deps.history.recordResult(entryId, result);
-    const detail = result.kind === 'value' ? ` ${result.tag === null ? 'nothing' : result.tag.slice(0, 8)}` : '';
-    this.#recordOutcome(clientName, name, label, `${result.kind}${detail}`, result.kind);
+    const detail =
+      result.kind === 'value' ? ` ${result.writeId === null ? 'nothing' : result.writeId.slice(0, 8)}` : '';
+    this.#recordOutcome(clientName, name, counterName, `${result.kind}${detail}`, result.kind);
   }
 
-  #recordUnknown(clientName: string, name: string, label: string): void {
-    this.#recordOutcome(clientName, name, label, 'unknown', 'unknown');
+  #recordUnknown(clientName: string, name: string, counterName: string): void {
+    this.#recordOutcome(clientName, name, counterName, 'unknown', 'unknown');
   }
 
-  #recordFailure(clientName: string, entryId: number, name: string, label: string): void {
+  #recordFailure(clientName: string, entryId: number, name: string, counterName: string): void {
     this.#deps.history.drop(entryId);
-    this.#recordOutcome(clientName, name, label, 'failed', 'failed');
+    this.#recordOutcome(clientName, name, counterName, 'failed', 'failed');
   }
 
-  #recordOutcome(clientName: string, name: string, label: string, text: string, kind: string): void {
-    this.#deps.note(clientName, `${label} ${name} -> ${text}`);
-    this.#count(`${label} ${kind}`);
+  #recordOutcome(clientName: string, name: string, counterName: string, text: string, kind: string): void {
+    this.#deps.note(clientName, `${counterName} ${name} -> ${text}`);
+    this.#count(`${counterName} ${kind}`);
   }
 
   #count(counter: string): void {
@@ -597,11 +603,11 @@ export class Workload {
   }
 }
 
-/** Returns the tag of the write that created the record. */
-export function getWriteTag({ meta, ops }: LiveRecord): string {
+/** Returns the write ID of the write that created the record. */
+export function getWriteId({ meta, ops }: LiveRecord): string {
   const latest = ops.at(-1);
-  const tagField = meta.find(([field]) => field === TAG_METADATA_KEY);
-  if (tagField !== undefined) return tagField[1];
+  const writeIdField = meta.find(([field]) => field === WRITE_ID_METADATA_KEY);
+  if (writeIdField !== undefined) return writeIdField[1];
   return latest === undefined ? 'no operation' : getOperationPrefix(latest.opId);
 }
 

@@ -43,7 +43,7 @@ const TEST_SOURCES = new Map(
 
 test('the table lists exactly the existing rule flags', () => {
   // The four extra flags are defined by the tests instead of in `Rules`.
-  const flags = [...Object.keys(ALL_RULES), 'adoptBeforeSlot', 'voteDurable', 'since', 'isEpochInBallot'];
+  const flags = [...Object.keys(ALL_RULES), 'adoptBeforeSlot', 'voteDurable', 'startEpochVariant', 'isEpochInBallot'];
   expect([...new Set(ROWS.map((row) => row.flag))].sort()).toEqual([...new Set(flags)].sort());
 });
 

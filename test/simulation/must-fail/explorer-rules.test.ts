@@ -201,17 +201,17 @@ describe('the layout Paxos model checker finds a violation with a rule disabled:
   );
 });
 
-describe('the model checker finds a violation if `since`, the epoch at which a node gained a range, is wrong:', () => {
+describe('the model checker finds a violation if the epoch at which a node gained a range is wrong:', () => {
   test.each([
     { startEpochVariant: 'ignored' },
-    { startEpochVariant: 'stable' },
+    { startEpochVariant: 'rebalance-end' },
     { startEpochVariant: 'per-range' },
   ] as const)(
     '%p',
     (overrides) => {
       const faultyRun = search(new LayoutSkipSpace({ ...LAYOUT_SKIP_SCOPE, ...overrides }), MAX_STATES);
       console.log(
-        `since ${overrides.startEpochVariant}: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`,
+        `start epoch ${overrides.startEpochVariant}: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`,
       );
       expect(faultyRun.violation?.message).toMatch(/discards valid data|keeps stale data/);
     },

@@ -57,7 +57,7 @@ describe('the register simulation finds a violation with a rule disabled:', () =
  * are a, b and c, ballots are b0 to b4, and values are w (initial), v and x.
  *
  * Replica a accepts v at b1 and replica b accepts v at b3, so two replicas hold v although it is not chosen. Meanwhile,
- * replica c accepts x, a conditional write over w, at b2. The read decision `settled` means "return the value without a
+ * replica c accepts x, a conditional write over w, at b2. The read decision `agreed` means "return the value without a
  * write-back"; `split` means that the replicas disagree.
  */
 function readAtTwoBallots(rules: Rules): {
@@ -86,17 +86,17 @@ function readAtTwoBallots(rules: Rules): {
   expect(c.prepare(b4).accepted?.record).toBe(x);
   expect([a.accept(b4, x), c.accept(b4, x)]).toEqual(['accepted', 'accepted']);
   const history = [
-    historyEntry(0, 1, { kind: 'put', tag: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
-    historyEntry(2, null, { kind: 'put', tag: 'v', condition: { kind: 'none' } }, null),
+    historyEntry(0, 1, { kind: 'put', writeId: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
+    historyEntry(2, null, { kind: 'put', writeId: 'v', condition: { kind: 'none' } }, null),
     historyEntry(
       3,
       20,
-      { kind: 'put', tag: 'x', condition: { kind: 'tag', tag: 'w' } },
+      { kind: 'put', writeId: 'x', condition: { kind: 'tag', tag: 'w' } },
       { kind: 'stored', isCreated: false },
     ),
-    historyEntry(30, 31, { kind: 'get' }, { kind: 'value', tag: 'x' }),
+    historyEntry(30, 31, { kind: 'get' }, { kind: 'value', writeId: 'x' }),
   ];
-  if (decision === 'agreed') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
+  if (decision === 'agreed') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', writeId: 'v' }));
   return { decision, history };
 }
 
@@ -145,11 +145,11 @@ function readAfterRebalance(rules: Rules): {
   a.prepare(b3);
   expect(c.prepare(b3).accepted?.record).toBe(w);
   const history = [
-    historyEntry(0, 1, { kind: 'put', tag: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
-    historyEntry(2, null, { kind: 'put', tag: 'v', condition: { kind: 'none' } }, null),
-    historyEntry(30, 31, { kind: 'get' }, { kind: 'value', tag: 'w' }),
+    historyEntry(0, 1, { kind: 'put', writeId: 'w', condition: { kind: 'none' } }, { kind: 'stored', isCreated: true }),
+    historyEntry(2, null, { kind: 'put', writeId: 'v', condition: { kind: 'none' } }, null),
+    historyEntry(30, 31, { kind: 'get' }, { kind: 'value', writeId: 'w' }),
   ];
-  if (decision === 'agreed') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', tag: 'v' }));
+  if (decision === 'agreed') history.push(historyEntry(10, 11, { kind: 'get' }, { kind: 'value', writeId: 'v' }));
   return { decision: kind === 'copy' ? decision : kind, history };
 }
 
@@ -203,7 +203,7 @@ async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp,
   return isChosen.map((isStored, i) => ({
     client: `${i}`,
     key: 'n',
-    op: { kind: 'put', tag: `${i}`, condition: { kind: 'absent' } },
+    op: { kind: 'put', writeId: `${i}`, condition: { kind: 'absent' } },
     invokeAt: 0,
     returnAt: isStored ? 1 : null,
     result: isStored ? { kind: 'stored', isCreated: true } : null,

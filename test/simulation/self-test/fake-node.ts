@@ -110,9 +110,9 @@ export class FakeCluster {
     const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: deriveId('watermark') };
     const store = {
       scan: () => ({ entries: [], isLast: true }),
-      head: () => null,
+      getSummary: () => null,
       watermark: () => watermark,
-      flushed: () => Promise.resolve(),
+      waitForFlush: () => Promise.resolve(),
     } as unknown as RegisterStore;
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     const repair = { underReplicatedObjects: 0, comparisonsLeft: 0, hintsQueued: 0, summary: '' } as RepairView;

@@ -48,7 +48,7 @@ async function findFirstViolation(bug: InjectedBug, seedsMax: number): Promise<s
   return `none in ${seedsMax} seeds`;
 }
 
-describe('WholeNodeRun with fake nodes', () => {
+describe('FullNodeRun with fake nodes', () => {
   test('reports no violations for a correct store and injects every fault kind', async () => {
     let totals = NO_TOTALS;
     for (let seed = 1; seed <= 80; seed++) {

@@ -14,12 +14,12 @@ const put = (from: number, to: number | null, value: string, isCreated = false, 
   createEntry(
     from,
     to,
-    { kind: 'put', tag: value, condition: { kind: 'none' } },
+    { kind: 'put', writeId: value, condition: { kind: 'none' } },
     to === null ? null : { kind: 'stored', isCreated },
     key,
   );
 const get = (from: number, to: number, value: string | null, key = 'k'): Entry =>
-  createEntry(from, to, { kind: 'get' }, { kind: 'value', tag: value }, key);
+  createEntry(from, to, { kind: 'get' }, { kind: 'value', writeId: value }, key);
 const check = (...history: readonly Entry[]): string => checkLinearizability(history, OBJECT_MODEL, 10_000).kind;
 
 describe('the linearizability checker', () => {
@@ -48,7 +48,7 @@ describe('the linearizability checker', () => {
   });
   test('checks conditional writes against the current value', () => {
     const cas = (value: string, expectedValue: string, result: ModelResult): Entry =>
-      createEntry(4, 5, { kind: 'put', tag: value, condition: { kind: 'tag', tag: expectedValue } }, result);
+      createEntry(4, 5, { kind: 'put', writeId: value, condition: { kind: 'tag', tag: expectedValue } }, result);
     expect(check(put(0, 1, 'a', true), cas('b', 'a', { kind: 'stored', isCreated: false }))).toBe('linearizable');
     expect(check(put(0, 1, 'a', true), cas('b', 'z', { kind: 'stored', isCreated: false }))).toBe('violation');
     expect(check(put(0, 1, 'a', true), cas('b', 'a', { kind: 'precondition-failed' }))).toBe('violation');

@@ -16,7 +16,7 @@ const buildListing = (names: readonly string[], overrides: Partial<Listing> = {}
 const put = (invokeAt: number, returnAt: number | null): ObjectEntry => ({
   client: 'c',
   key: 'a',
-  op: { kind: 'put', tag: 't', condition: { kind: 'none' } },
+  op: { kind: 'put', writeId: 't', condition: { kind: 'none' } },
   invokeAt,
   returnAt,
   result: returnAt === null ? null : { kind: 'stored', isCreated: true },

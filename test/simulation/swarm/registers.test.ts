@@ -8,12 +8,12 @@ const SEEDS = 250;
 test("each key's history is linearizable, and every key is readable after the faults stop", async () => {
   const { failures, totals } = await runSeeds(runRegisters, SEEDS);
   expect(failures).toEqual([]);
-  // Guard against a vacuous run. `moves` counts rebalances, `wipes` disk wipes, and `purges` purged tombstones.
+  // Guard against a vacuous run.
   for (const [name, minPerSeed] of [
     ['operations', 100],
     ['crashes', 2],
     ['wipes', 0.2],
-    ['moves', 2],
+    ['rebalances', 2],
     ['purges', 5],
     ['bodyFetches', 5],
   ] as const)

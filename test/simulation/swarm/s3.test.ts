@@ -12,7 +12,6 @@ test("each key's history is linearizable, and garbage collection leaves no orpha
   const { failures, totals } = await runSeeds(runS3Simulation, SEEDS);
   expect(failures).toEqual([]);
   // Verify that the runs exercised each of these events. Operation counters are named "s3 OPERATION OUTCOME".
-  // The "label" operation sets an object tag.
   for (const name of [
     'crashes',
     's3 put stored',
@@ -20,7 +19,7 @@ test("each key's history is linearizable, and garbage collection leaves no orpha
     's3 complete response',
     's3 abort response',
     's3 delete version deleted',
-    's3 label response',
+    's3 put-tagging response',
     's3 create-bucket response',
     's3 delete-bucket response',
     's3 delete-bucket BucketNotEmpty',

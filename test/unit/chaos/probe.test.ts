@@ -52,7 +52,7 @@ describe('availability', () => {
   test('computes latency from successful requests only', () => {
     expect(
       computeAvailability([sample(0, null, 3), sample(1, '503', 5_000), sample(2, null, 5), sample(3, null, 4)]),
-    ).toMatchObject({ medianMs: 4, p99: 5 });
+    ).toMatchObject({ medianMs: 4, p99Ms: 5 });
     expect(quantile([], 0.5)).toBe(0);
   });
 });

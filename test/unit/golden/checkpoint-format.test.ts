@@ -173,6 +173,6 @@ describe('checkpoint format', () => {
     header.writeUInt32BE(crc32(header.subarray(12), crc32(salt)), 8);
     await file.write(0, [header]);
     await file.close();
-    expect(await openStore(mountedDisk, OPTIONS)).toEqual({ kind: 'newer', version: VERSION + 1 });
+    expect(await openStore(mountedDisk, OPTIONS)).toEqual({ kind: 'unsupported-version', version: VERSION + 1 });
   });
 });

@@ -100,7 +100,7 @@ describe('storage format version 1', () => {
       await file.close();
     }
     const store = await openStoreOrThrow(disk, { recordCacheBytes: 0, bodyCacheBytes: 0 });
-    expect(store.incarnation).toBe(2);
+    expect(store.bootCount).toBe(2);
     expect(store.promisedBootstrapNode()).toBe(node(1));
     expect(store.layout()).toEqual(makeLayout(1));
     expect(store.getLayoutSlot()).toEqual({
@@ -108,7 +108,7 @@ describe('storage format version 1', () => {
       accepted: { ballot: ballot(3), value: makeLayout(2) },
     });
     expect(store.caughtUpRanges()).toEqual(new Set([100, 200]));
-    expect(store.getPeerPosition(node(2))).toEqual({ boot: 4, position: 12_345 });
+    expect(store.getPeerPosition(node(2))).toEqual({ bootCount: 4, position: 12_345 });
     expect(store.watermark(buildKeyAt(2 ** 32))).toEqual(ballot(9));
     expect(store.watermark(buildKeyAt(5))).toEqual(ballot(13));
     expect(store.getSummary(buildKeyAt(5))).toBe(null);

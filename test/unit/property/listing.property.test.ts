@@ -31,8 +31,7 @@ function draw<T>(generator: ValueGenerator, arbitrary: fc.Arbitrary<T>): T {
 
 /**
  * Generates a cluster layout that is rebalancing from `previousLayout`, or from random replica sets if that is null.
- * `old` and `new` are a token range's replicas before and after the rebalance. `since` (each replica's first epoch) is
- * not needed here.
+ * `old` and `new` are a token range's replicas before and after the rebalance.
  */
 function drawLayout(
   generator: ValueGenerator,

@@ -88,7 +88,7 @@ type ChangeKind =
   | 'accept object'
   | 'accept large'
   | 'accept tombstone'
-  | 'release'
+  | 'drop key'
   | 'raise watermark';
 interface ChangeSpec {
   readonly kind: ChangeKind;
@@ -105,7 +105,7 @@ const changeSpec = fc.record<ChangeSpec>({
     'accept object',
     'accept large',
     'accept tombstone',
-    'release',
+    'drop key',
     'raise watermark',
   ),
   keyIndex: fc.nat(KEY_COUNT - 1),
@@ -172,7 +172,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
           if (typeof writer === 'string') throw new Error(writer);
           for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES)
             await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));
-          expect(await writer.finish({ size: bytes.length, sha256 })).toBe('held');
+          expect(await writer.finish({ size: bytes.length, sha256 })).toBe('stored');
           await store.accept(key, name, b, record);
         },
         apply: (state) => {
@@ -186,7 +186,7 @@ function createChange({ kind, keyIndex, size }: ChangeSpec, model: Model): Chang
         begin: (store) => store.accept(key, name, b, tombstone(b)),
         apply: (state) => accept(state, tombstone(b)),
       };
-    case 'release': {
+    case 'drop key': {
       const accepted = getRegister(model, keyIndex).accepted;
       return {
         begin: (store) => store.dropRegisters([{ key, accepted }]),
@@ -249,13 +249,13 @@ class ChangeCommand implements StoreCommand {
   check = (): boolean => true;
 
   /** Runs the mutations concurrently on distinct keys, which exercises group commit. */
-  async run(model: Model, real: SystemUnderTest): Promise<void> {
+  async run(model: Model, system: SystemUnderTest): Promise<void> {
     const changes = [...new Map(this.#specs.map((spec) => [spec.keyIndex, spec])).values()].map((spec) =>
       createChange(spec, model),
     );
-    await Promise.all(changes.map(({ begin }) => begin(real.store)));
+    await Promise.all(changes.map(({ begin }) => begin(system.store)));
     for (const { apply } of changes) apply(model);
-    await assertMatchesModel(model, real);
+    await assertMatchesModel(model, system);
   }
 
   toString = (): string => this.#specs.map(({ kind, keyIndex, size }) => `${kind} ${keyIndex} (${size})`).join(' + ');
@@ -264,10 +264,10 @@ class ChangeCommand implements StoreCommand {
 class RestartCommand implements StoreCommand {
   check = (): boolean => true;
 
-  async run(model: Model, real: SystemUnderTest): Promise<void> {
-    await real.store.close();
-    real.store = await openStoreOrThrow(real.disk.boot(), OPTIONS);
-    await assertMatchesModel(model, real);
+  async run(model: Model, system: SystemUnderTest): Promise<void> {
+    await system.store.close();
+    system.store = await openStoreOrThrow(system.disk.boot(), OPTIONS);
+    await assertMatchesModel(model, system);
   }
 
   toString = (): string => 'restart';
@@ -276,10 +276,10 @@ class RestartCommand implements StoreCommand {
 class CrashCommand implements StoreCommand {
   check = (): boolean => true;
 
-  async run(model: Model, real: SystemUnderTest): Promise<void> {
-    real.disk.crash();
-    real.store = await openStoreOrThrow(real.disk.boot(), OPTIONS);
-    await assertMatchesModel(model, real);
+  async run(model: Model, system: SystemUnderTest): Promise<void> {
+    system.disk.crash();
+    system.store = await openStoreOrThrow(system.disk.boot(), OPTIONS);
+    await assertMatchesModel(model, system);
   }
 
   toString = (): string => 'crash';
@@ -297,26 +297,26 @@ class CrashDuringChangeCommand implements StoreCommand {
 
   check = (): boolean => true;
 
-  async run(model: Model, real: SystemUnderTest): Promise<void> {
+  async run(model: Model, system: SystemUnderTest): Promise<void> {
     const { keyIndex } = this.#spec;
     const change = createChange(this.#spec, model);
-    change.begin(real.store).catch(() => undefined);
+    change.begin(system.store).catch(() => undefined);
     for (let i = 0; i < this.#ticks; i++) await nextTick();
-    real.disk.crash();
-    real.store = await openStoreOrThrow(real.disk.boot(), OPTIONS);
-    const indexEntry = real.store.getSummary(toKey(keyIndex));
+    system.disk.crash();
+    system.store = await openStoreOrThrow(system.disk.boot(), OPTIONS);
+    const indexEntry = system.store.getSummary(toKey(keyIndex));
     const sequence = model.count;
     if (
       compareBallots(indexEntry?.promised ?? ZERO_BALLOT, ballot(sequence)) === 0 ||
-      compareBallots(real.store.watermark(toKey(0)), ballot(sequence)) === 0
+      compareBallots(system.store.watermark(toKey(0)), ballot(sequence)) === 0
     )
       change.apply(model);
-    else if (real.store.hasBody(toKey(keyIndex), bodyId(sequence))) {
+    else if (system.store.hasBody(toKey(keyIndex), bodyId(sequence))) {
       // The body is staged, but no record references it yet.
-      const read = await real.store.readBody(toKey(keyIndex), bodyId(sequence), 0, 10_000);
+      const read = await system.store.readBody(toKey(keyIndex), bodyId(sequence), 0, 10_000);
       getBodies(model, keyIndex).set(bodyId(sequence), read?.bytes ?? Buffer.alloc(0));
     }
-    await assertMatchesModel(model, real);
+    await assertMatchesModel(model, system);
   }
 
   toString = (): string =>
@@ -331,7 +331,7 @@ test('the store matches the model under any sequence of mutations, restarts and 
       fc.constant(new RestartCommand()),
       fc.constant(new CrashCommand()),
       fc
-        .record({ spec: changeSpec.filter(({ kind }) => kind !== 'release'), ticks: fc.nat(6) })
+        .record({ spec: changeSpec.filter(({ kind }) => kind !== 'drop key'), ticks: fc.nat(6) })
         .map(({ spec, ticks }) => new CrashDuringChangeCommand(spec, ticks)),
     ],
     { maxCommands: 40 },
@@ -339,9 +339,9 @@ test('the store matches the model under any sequence of mutations, restarts and 
   await fc.assert(
     fc.asyncProperty(commands, fc.nat(1000), async (list, seed) => {
       const disk = createTestDisk(`model ${seed}`);
-      const real: SystemUnderTest = { disk, store: await openStoreOrThrow(disk.boot(), OPTIONS) };
+      const system: SystemUnderTest = { disk, store: await openStoreOrThrow(disk.boot(), OPTIONS) };
       const model: Model = { registers: new Map(), bodies: new Map(), watermark: ZERO_BALLOT, count: 0 };
-      await fc.asyncModelRun(() => ({ model, real }), list);
+      await fc.asyncModelRun(() => ({ model, real: system }), list);
     }),
     { numRuns: 150 },
   );

@@ -65,7 +65,7 @@ async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void
       return stage(store, key, n);
     }
   }
-  if ((await writer.finish({ size: bytes.length, sha256: sha256(bytes) })) !== 'held') throw new Error('mismatch');
+  if ((await writer.finish({ size: bytes.length, sha256: sha256(bytes) })) !== 'stored') throw new Error('mismatch');
 }
 
 async function runStep(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {

@@ -65,11 +65,11 @@ async function appendFrom(writer: BodyWriter, bytes: Buffer, end = bytes.length)
     await writer.append(bytes.subarray(at, Math.min(at + CHUNK_BYTES, end)));
 }
 
-/** Writes a body file that no record references yet. `finish` returns 'held' when the body is durably stored. */
+/** Writes a body file that no record references yet. */
 async function stageFile(store: LocalStore, n: number, bytes: Buffer, targetKey: ObjectKey = key): Promise<void> {
   const writer = await openWriter(store, n, targetKey);
   await appendFrom(writer, bytes);
-  expect(await writer.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
+  expect(await writer.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
 }
 
 async function putFile(store: LocalStore, n: number, bytes: Buffer, targetKey: ObjectKey = key): Promise<void> {
@@ -165,7 +165,7 @@ describe('a large body', () => {
       await appendFrom(writer, bytes);
       expect(store.hasBody(key, bodyId(1))).toBe(false);
       expect(await store.readBody(key, bodyId(1), 0, size)).toBeNull();
-      expect(await writer.finish({ size, sha256: sha256(bytes) })).toBe('held');
+      expect(await writer.finish({ size, sha256: sha256(bytes) })).toBe('stored');
       for (const isAccepted of [false, true]) {
         if (isAccepted) await store.accept(key, 'n', ballot(1), buildLargeRecord(1, bytes));
         for (const isRestarted of [false, true]) {
@@ -211,7 +211,7 @@ describe('a large body', () => {
     for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
       appends.push(writer.append(bytes.subarray(at, at + CHUNK_BYTES)));
     await Promise.all(appends);
-    expect(await writer.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
+    expect(await writer.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes.equals(bytes)).toBe(true);
   });
 });
@@ -264,7 +264,7 @@ describe('a body writer', () => {
     const last = await openWriter(store, 1);
     expect(last.length).toBe(8 * CHUNK_BYTES);
     await appendFrom(last, bytes);
-    expect(await last.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
+    expect(await last.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
     expect((await store.readBody(key, bodyId(1), 0, 1e6))?.bytes.equals(bytes)).toBe(true);
     expect(listFiles(disk, 'staging')).toEqual([]);
   });
@@ -279,7 +279,7 @@ describe('a body writer', () => {
     const reopened = await openWriter(store, 1);
     expect(reopened.length).toBe(5 * CHUNK_BYTES);
     await appendFrom(reopened, bytes);
-    expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
+    expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
   });
 
   test('resumes from the last background fsync after a process kill', async () => {
@@ -292,7 +292,7 @@ describe('a body writer', () => {
     expect(reopened.length).toBeGreaterThanOrEqual(192 * CHUNK_BYTES);
     expect(reopened.length).toBeLessThan(200 * CHUNK_BYTES);
     await appendFrom(reopened, bytes);
-    expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
+    expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
   });
 
   test('writes each checksum only once', async () => {
@@ -344,7 +344,7 @@ describe('a body writer', () => {
       const reopened = await openWriter(store, 1);
       expect(reopened.length).toBe(length);
       await appendFrom(reopened, bytes);
-      expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('held');
+      expect(await reopened.finish({ size: bytes.length, sha256: sha256(bytes) })).toBe('stored');
     },
   );
 
@@ -514,7 +514,7 @@ describe('a body file', () => {
     await waitForBackgroundWork();
     log.resume();
     await done;
-    expect(await staged).toBe('held');
+    expect(await staged).toBe('stored');
     await waitForBackgroundWork();
     disk.setCapacity(disk.usedBytes() + 1024 * 1024);
     await expect(store.openBody(key, bodyId(2), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
@@ -699,14 +699,14 @@ describe('orphaned and missing body files', () => {
     const diskIo = disk.boot();
     await diskIo.remove(getBodyPath(bodyId(1)));
     await diskIo.remove(getBodyPath(bodyId(2)));
-    for (let boot = 0; boot < 2; boot++) {
+    for (let restart = 0; restart < 2; restart++) {
       const result = await openStoreAndRecordCorruptions(disk);
       store = result.store;
       expect(result.corruptions).toEqual([`the file of body ${bodyId(1)} is missing`]);
       expect(store.getSummary(key)).toMatchObject({ kind: 'object', bodyId: bodyId(1), accepted: ballot(1) });
       expect([1, 2].map((n) => store.hasBody(key, bodyId(n)))).toEqual([false, false]);
       expect(await store.readBody(key, bodyId(1), 0, 10)).toBeNull();
-      if (boot === 0) await store.close();
+      if (restart === 0) await store.close();
     }
     await stageFile(store, 1, bytes);
     expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);

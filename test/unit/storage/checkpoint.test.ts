@@ -123,9 +123,9 @@ describe('checkpoints', () => {
       const disk = createTestDisk(`same ${seed}`);
       const random = createTestRandom(`same ${seed}`);
       const staged: StagedBody[] = [];
-      for (let boot = 0; boot < 4; boot++) {
+      for (let restart = 0; restart < 4; restart++) {
         const store = await openStoreOrThrow(disk.boot(), FREQUENT_CHECKPOINTS);
-        staged.push(...(await applyRandomChanges(store, random, 1 + boot * 1000, 250)));
+        staged.push(...(await applyRandomChanges(store, random, 1 + restart * 1000, 250)));
         const dump = await dumpStore(store, staged);
         await store.close();
         const reopened = await openStoreOrThrow(disk.boot(), NO_CHECKPOINTS);

@@ -46,10 +46,10 @@ interface RegisterModel {
 class Model {
   readonly registers = new Map<ObjectKey, RegisterModel>();
   readonly staged = new Map<ObjectKey, Set<BodyId>>();
-  peerBoot = 0;
+  peerBootCount = 0;
   watermark = ZERO_BALLOT;
   position = 0;
-  boots = 0;
+  bootCount = 0;
 
   register(key: ObjectKey): RegisterModel {
     const register = this.registers.get(key) ?? { promised: ZERO_BALLOT, accepted: ZERO_BALLOT, bodyId: null };
@@ -79,7 +79,7 @@ async function step(store: LocalStore, model: Model, n: number, random: Random):
       case 2:
         store.recordPeerPosition(node(2), id, id);
         await store.accept(key, 'n', version, tombstone(version));
-        model.peerBoot = Math.max(model.peerBoot, id);
+        model.peerBootCount = Math.max(model.peerBootCount, id);
         if (compareBallots(version, register.accepted) > 0)
           Object.assign(register, { accepted: version, bodyId: null });
         break;
@@ -100,8 +100,8 @@ async function step(store: LocalStore, model: Model, n: number, random: Random):
 /** Checks that the store contains everything in the model. It may also contain later, unacknowledged changes. */
 async function checkAgainstModel(store: LocalStore, model: Model): Promise<void> {
   expect(store.recoveredPosition).toBeGreaterThanOrEqual(model.position);
-  expect(store.incarnation).toBeGreaterThan(model.boots);
-  model.boots = store.incarnation;
+  expect(store.bootCount).toBeGreaterThan(model.bootCount);
+  model.bootCount = store.bootCount;
   for (const [key, expected] of model.registers) {
     const summary = store.getSummary(key);
     expect(compareBallots(summary?.promised ?? ZERO_BALLOT, expected.promised)).toBeGreaterThanOrEqual(0);
@@ -115,7 +115,7 @@ async function checkAgainstModel(store: LocalStore, model: Model): Promise<void>
     }
   }
   expect(compareBallots(store.watermark(makeKey(0)), model.watermark)).toBeGreaterThanOrEqual(0);
-  expect(store.getPeerPosition(node(2))?.boot ?? 0).toBeGreaterThanOrEqual(model.peerBoot);
+  expect(store.getPeerPosition(node(2))?.bootCount ?? 0).toBeGreaterThanOrEqual(model.peerBootCount);
 }
 
 /**
@@ -289,9 +289,9 @@ describe('corruption', () => {
     async (_, isCorrupt) => {
       const { disk, ends } = await writeThreeBatches();
       if (isCorrupt) disk.flipBit(LOG, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, 3);
-      const port = disk.boot();
-      await (await port.open(`${DIRECTORY}/log/000002.seg`, 'create')).close();
-      await port.syncDirectory(`${DIRECTORY}/log`);
+      const mountedDisk = disk.boot();
+      await (await mountedDisk.open(`${DIRECTORY}/log/000002.seg`, 'create')).close();
+      await mountedDisk.syncDirectory(`${DIRECTORY}/log`);
       // A segment is created only after the previous one is durable, so this cannot be a torn write.
       expect((await openStore(disk.boot())).kind).toBe(isCorrupt ? 'corrupt' : 'opened');
     },
@@ -339,8 +339,8 @@ describe('corruption', () => {
 
   test('an unknown record type is reported as corruption instead of being skipped', async () => {
     const { disk } = await writeThreeBatches();
-    const port = disk.boot();
-    const file = await port.open(LOG, 'update');
+    const mountedDisk = disk.boot();
+    const file = await mountedDisk.open(LOG, 'update');
     const offset = SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES;
     const metaBytes = (await file.read(offset + 6, 4)).readUInt32BE(0);
     const record = await file.read(offset, 10 + metaBytes);

@@ -70,7 +70,7 @@ function buildState(
   const model = new Map<ObjectKey, AcceptedValue>();
   for (const { key, value } of changes) {
     if (value === null) {
-      state.apply({ kind: 'release', keys: [key] }, LOCATION, 0, NOW);
+      state.apply({ kind: 'drop-registers', keys: [key] }, LOCATION, 0, NOW);
       model.delete(key);
     } else {
       const record = value.isObject ? buildLiveRecord(value.accepted, bodyId(1), 5) : tombstone(value.accepted);

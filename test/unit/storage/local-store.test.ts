@@ -339,7 +339,7 @@ describe('token ranges', () => {
 });
 
 describe('node state', () => {
-  test('survives a restart, which increments the boot number', async () => {
+  test('survives a restart, which increments the boot count', async () => {
     const storeBeforeRestart = await openStoreOrThrow(disk.boot());
     await storeBeforeRestart.savePromisedBootstrapNode(node(4));
     await storeBeforeRestart.adoptLayout(makeSingleNodeLayout(1), []);
@@ -358,10 +358,10 @@ describe('node state', () => {
       promised: ballot(5),
       accepted: { ballot: ballot(5), value: makeSingleNodeLayout(2) },
     });
-    expect(store.getPeerPosition(node(2))).toEqual({ boot: 3, position: 1000 });
+    expect(store.getPeerPosition(node(2))).toEqual({ bootCount: 3, position: 1000 });
     expect(store.caughtUpRanges()).toEqual(new Set([5]));
     expect(store.nodeId).toBe(storeBeforeRestart.nodeId);
-    expect([storeBeforeRestart.incarnation, store.incarnation]).toEqual([1, 2]);
+    expect([storeBeforeRestart.bootCount, store.bootCount]).toEqual([1, 2]);
     expect(store.recoveredPosition).toBe(storeBeforeRestart.durablePosition());
   });
 
@@ -494,7 +494,7 @@ describe('opening a store', () => {
     await file.write(0, [Buffer.from('{"format":3}\n')]);
     await file.truncate(13);
     await file.close();
-    expect(await openStore(diskHandle)).toEqual({ kind: 'newer', version: 3 });
+    expect(await openStore(diskHandle)).toEqual({ kind: 'unsupported-version', version: 3 });
   });
 });
 

@@ -6,7 +6,7 @@ import { LogSegments } from '../../../src/storage/log/log-segments.ts';
 import { DIRECTORY, ballot, buildKeyAt, node } from './store-fixture.ts';
 import { createTestDisk } from './test-disk.ts';
 
-test('atBoundary commits the open batch if it contains uncommitted records', async () => {
+test('runAtBatchBoundary commits the open batch if it contains uncommitted records', async () => {
   const disk = createTestDisk('boundary').boot();
   await disk.makeDirectory(DIRECTORY);
   const log = new WriteAheadLog(
@@ -15,7 +15,7 @@ test('atBoundary commits the open batch if it contains uncommitted records', asy
       onSeal: () => undefined,
       onDurable: () => undefined,
       retryUntilSpace: (write) => write(),
-      confirmOwner: () => Promise.resolve(),
+      verifyOwnership: () => Promise.resolve(),
       onFailure: (error) => {
         throw error as Error;
       },

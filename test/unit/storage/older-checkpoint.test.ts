@@ -39,9 +39,9 @@ const FAULTS = {
     return Promise.resolve();
   },
   missing: async (disk: SimDisk, newest: string) => {
-    const diskPort = disk.boot();
-    await diskPort.remove(newest);
-    await diskPort.syncDirectory(`${DIRECTORY}/log`);
+    const mountedDisk = disk.boot();
+    await mountedDisk.remove(newest);
+    await mountedDisk.syncDirectory(`${DIRECTORY}/log`);
   },
 };
 
@@ -76,13 +76,13 @@ async function putLarge(store: LocalStore, key: ObjectKey, n: number): Promise<v
 
 /** Flips a bit in every on-disk copy of the body, then reads it so that the store detects the corruption. */
 async function corruptBody(disk: SimDisk, store: LocalStore, key: ObjectKey): Promise<void> {
-  const head = store.getSummary(key);
-  if (head?.kind !== 'object' || head.bodyId === null || !store.hasBody(key, head.bodyId)) return;
+  const summary = store.getSummary(key);
+  if (summary?.kind !== 'object' || summary.bodyId === null || !store.hasBody(key, summary.bodyId)) return;
   for (const [path, content] of disk.snapshot()) {
-    const offset = content.indexOf(makeBody(parseInt(head.bodyId, 16)));
+    const offset = content.indexOf(makeBody(parseInt(summary.bodyId, 16)));
     if (offset >= 0) disk.flipBit(path, offset + 17, 1);
   }
-  expect(await store.readBody(key, head.bodyId, 0, BODY_BYTES)).toBeNull();
+  expect(await store.readBody(key, summary.bodyId, 0, BODY_BYTES)).toBeNull();
 }
 
 async function applyRandomChange(disk: SimDisk, store: LocalStore, random: Random, n: number): Promise<void> {

@@ -1,7 +1,7 @@
 /**
  * A node may acknowledge a Paxos promise before the promise is durable, if its ballot is below an upper bound (the
- * "ceiling") that was logged in advance. After a crash, the logged ceiling becomes the "floor": every ballot up to the
- * floor counts as promised, so no acknowledged promise is lost (rule R1).
+ * "ceiling") that was logged in advance. After a crash, every ballot up to the recovered
+ * ceiling counts as promised, so no acknowledged promise is lost (rule R1).
  */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
@@ -90,9 +90,9 @@ describe('a promise', () => {
 });
 
 describe('after a crash', () => {
-  const isAbove = (floor: Ballot, promised: Ballot): boolean => compareBallots(floor, promised) > 0;
+  const isAbove = (ceiling: Ballot, promised: Ballot): boolean => compareBallots(ceiling, promised) > 0;
 
-  test('the promise floor covers every acknowledged promise', async () => {
+  test('the recovered ceiling covers every acknowledged promise', async () => {
     const store = await openReplica();
     const promised = ballotAt(CEILING_LEAD_MS);
     await store.promise(KEY, 'n', promised, null);
@@ -100,7 +100,7 @@ describe('after a crash', () => {
     expect(isAbove((await open()).recoveredPromiseCeiling, promised)).toBe(true);
   });
 
-  test('the floor survives a second crash, a backward clock step and a checkpoint', async () => {
+  test('the recovered ceiling survives a second crash, a backward clock step and a checkpoint', async () => {
     const store = await openReplica({
       maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity },
     });
@@ -122,7 +122,7 @@ describe('after a crash', () => {
     expect(isAbove((await open()).recoveredPromiseCeiling, promised)).toBe(true);
   });
 
-  test('abandoning the cluster resets the floor', async () => {
+  test('abandoning the cluster resets the recovered ceiling', async () => {
     const store = await openReplica();
     disk.crash();
     const reopenedStore = await open();
@@ -131,7 +131,7 @@ describe('after a crash', () => {
   });
 });
 
-test('a clean shutdown persists all promises and leaves no floor', async () => {
+test('a clean shutdown persists all promises and leaves no ceiling to recover', async () => {
   const store = await openReplica();
   await store.promise(KEY, 'n', ballotAt(), null);
   await store.close();

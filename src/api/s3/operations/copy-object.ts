@@ -67,7 +67,7 @@ export async function copyObject(request: S3Request, authz: Authorization, bucke
 
 /** Returns false, without responding, if the object changed while it was being copied onto itself. */
 async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket): Promise<boolean> {
-  const { condition: requestedCondition, isMatchWanted } = parseWriteCondition(request);
+  const { condition: requestedCondition, isIfMatch } = parseWriteCondition(request);
   const current = await findCurrentForNullVersionCopy(request, authz);
   const source = await openCopySource(request);
   const { object: sourceObject, bucket: sourceBucket, key, versionId } = source;
@@ -109,7 +109,7 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
   if (condition === null)
     throw toS3WriteError(
       { kind: 'precondition-failed', current: isDeleteMarker(target) ? null : target.version },
-      isMatchWanted,
+      isIfMatch,
     );
   const { outcome, etag, checksum } = await storeCopy(sourceObject, algorithm, headers, (body) =>
     body.kind === 'bytes'
@@ -117,7 +117,7 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
       : request.store.objects.putStream(authz, { ...body.write, condition, cipher, opId: null }),
   );
   if (isSelfCopy && outcome.kind === 'precondition-failed') return false;
-  if (outcome.kind !== 'stored') throw toS3WriteError(outcome, isMatchWanted);
+  if (outcome.kind !== 'stored') throw toS3WriteError(outcome, isIfMatch);
   const root: XmlNode = [
     'CopyObjectResult',
     [
@@ -141,8 +141,8 @@ async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket)
  * precondition.
  */
 async function findCurrentForNullVersionCopy(request: S3Request, authz: Authorization): Promise<LiveRecord | null> {
-  const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
-  if (name !== request.bucket || key !== request.key || versionId !== NULL_VERSION) return null;
+  const { bucketName, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
+  if (bucketName !== request.bucket || key !== request.key || versionId !== NULL_VERSION) return null;
   const current = await request.store.objects.find(authz, null);
   if (current.kind === 'unavailable') throw toS3Error(current.code, current.detail);
   return current.kind === 'found' ? current.record : current.marker;

@@ -87,7 +87,7 @@ function encodeToken({ kind, text }: ListPosition): string {
 
 function parseToken(token: string): ListPosition {
   const text = Buffer.from(token, 'base64url').toString('utf8');
-  const kind = text.startsWith('k') ? 'key' : text.startsWith('g') ? 'group' : null;
+  const kind = text.startsWith('k') ? 'key' : text.startsWith('g') ? 'common-prefix' : null;
   if (kind === null) throw new S3Error('InvalidArgument', 'The continuation token provided is incorrect');
   return { kind, text: text.slice(1) };
 }

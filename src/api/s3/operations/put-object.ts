@@ -16,7 +16,7 @@ import { UploadBody } from '../upload-body.ts';
 export const MAX_PUT_BYTES = 5 * 2 ** 30;
 
 export async function putObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const { condition, isMatchWanted: isIfMatch } = parseWriteCondition(request);
+  const { condition, isIfMatch } = parseWriteCondition(request);
   const headers = await parseObjectHeaders(request, authz, bucket);
   const cipher = await createObjectCipher(request, authz, bucket);
   const body = UploadBody.forObject(request, MAX_PUT_BYTES);
@@ -50,7 +50,7 @@ async function storeBody(
 ): Promise<ObjectPutOutcome | null> {
   const { exchange, store } = request;
   const { isClientWaiting } = exchange;
-  const fields = { ...write, opId: null, isClientWaiting: isClientWaiting };
+  const fields = { ...write, opId: null, isClientWaiting };
   if (body.isInlineSized) {
     const bytes = await body.readInlineBody();
     if (bytes === null) {

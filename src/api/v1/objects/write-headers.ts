@@ -73,7 +73,7 @@ export function parseWriteHeaders(
       opId: deriveOpId(`${user ?? ''}\n${key}`),
       // Release 0.1 (protocol version 1) derived the ID differently. Matching both IDs detects retries across an
       // upgrade.
-      opIdInVersion1: deriveOpId(`${method} ${key}`),
+      legacyOpId: deriveOpId(`${method} ${key}`),
       firstSentMs: parseKeyTimestamp(key),
     },
   };

@@ -89,15 +89,14 @@ export class BootConfirmation {
     const { self, recoveredPosition: recovered, caller } = this.#deps;
     const outcome = await caller.call<'position-check'>(
       { nodeId, advertise },
-      { kind: 'position-check', nodeId: self, boot: recovered },
+      { kind: 'position-check', nodeId: self, bootPosition: recovered },
       this.#options.callTimeoutMs,
     );
     if (this.#state !== 'pending' || outcome.kind !== 'reply' || outcome.reply.kind !== 'position-check-reply') return;
     if (!outcome.reply.isConfirmed) {
       this.#state = 'lost';
       this.#retryTimer?.cancel();
-      // `remembered` is the wire field for the last log position that the peer recorded for this node.
-      this.#deps.onStateLost(outcome.reply.remembered, nodeId);
+      this.#deps.onStateLost(outcome.reply.lastReportedPosition, nodeId);
       return;
     }
     this.#confirmedBy.add(nodeId);

@@ -15,7 +15,7 @@ const PROBE_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 
 const DETECTION_BUCKETS_SECONDS = [0.25, 0.5, 0.75, 1, 1.25, 1.5, 1.75, 2, 2.5, 3, 4, 5, 7.5, 10, 15, 30, 60];
 
 export interface FailureDetectorSnapshot {
-  readonly awareness: number;
+  readonly localHealthScore: number;
   readonly gossipQueueLength: number;
   readonly suspicions: readonly PeerSuspicion[];
   /** Converts a monotonic timestamp to wall-clock milliseconds. */
@@ -98,7 +98,7 @@ function registerDetectorGauges(
   meter.onScrape(() => {
     const snapshot = getSnapshot();
     if (snapshot === null) return;
-    health.set(snapshot.awareness);
+    health.set(snapshot.localHealthScore);
     gossipQueue.set(snapshot.gossipQueueLength);
     updatePeerGauges(snapshot);
   });

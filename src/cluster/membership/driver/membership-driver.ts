@@ -58,7 +58,7 @@ export interface MembershipDriverDeps {
    * another.
    */
   readonly isEmpty: () => boolean;
-  readonly recordPeerPosition: (peer: NodeId, boot: number, position: number) => void;
+  readonly recordPeerPosition: (peer: NodeId, bootCount: number, position: number) => void;
   /** Called before bootstrapping a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: (() => Promise<BootstrapAuthorization>) | null;
   readonly events: MembershipDriverEvents;
@@ -233,18 +233,18 @@ export class MembershipDriver implements ViewSource {
       case 'adopt':
         this.#adopt(effect);
         return;
-      case 'save-slot':
-        this.#persist(effect.tag, deps.state.saveLayoutPaxosState(effect.slot), false);
+      case 'save-acceptor-state':
+        this.#persist(effect.effectId, deps.state.saveLayoutPaxosState(effect.slot), false);
         return;
       case 'save-bootstrap-node':
-        this.#persist(effect.tag, deps.state.savePromisedBootstrapNode(effect.bootstrapNode), false);
+        this.#persist(effect.effectId, deps.state.savePromisedBootstrapNode(effect.bootstrapNode), false);
         return;
       case 'abandon':
-        if (deps.isEmpty()) this.#persist(effect.tag, deps.state.abandonLayout(effect.clusterId), false);
-        else this.#queue.push({ kind: 'abandon-rejected', tag: effect.tag });
+        if (deps.isEmpty()) this.#persist(effect.effectId, deps.state.abandonLayout(effect.clusterId), false);
+        else this.#queue.push({ kind: 'abandon-rejected', effectId: effect.effectId });
         return;
       case 'record-peer-position':
-        deps.recordPeerPosition(effect.peer, effect.boot, effect.position);
+        deps.recordPeerPosition(effect.peer, effect.bootCount, effect.position);
         return;
       case 'authorize-bootstrap':
         void this.#requestBootstrapAuthorization();
@@ -275,7 +275,7 @@ export class MembershipDriver implements ViewSource {
     }
   }
 
-  #adopt({ tag: effectId, layout, discards }: Extract<MembershipEffect, { kind: 'adopt' }>): void {
+  #adopt({ effectId, layout, discards }: Extract<MembershipEffect, { kind: 'adopt' }>): void {
     const { clock, rules, state } = this.#deps;
     const shouldDiscard = rules.discardsStaleRanges && rules.discardWithLayout;
     this.#pendingAdoptions += 1;
@@ -287,16 +287,10 @@ export class MembershipDriver implements ViewSource {
       });
   }
 
-  async #send({
-    tag: effectId,
-    target,
-    request,
-    timeoutMs,
-  }: Extract<MembershipEffect, { kind: 'send' }>): Promise<void> {
+  async #send({ effectId, target, request, timeoutMs }: Extract<MembershipEffect, { kind: 'send' }>): Promise<void> {
     const outcome = await this.#deps.caller.call<RequestKind>(target, request, timeoutMs);
-    if (outcome.kind === 'reply')
-      this.dispatch({ kind: 'reply', tag: effectId, from: outcome.from, reply: outcome.reply });
-    else this.dispatch({ kind: 'no-reply', tag: effectId, failure: outcome.kind, detail: outcome.detail });
+    if (outcome.kind === 'reply') this.dispatch({ kind: 'reply', effectId, from: outcome.from, reply: outcome.reply });
+    else this.dispatch({ kind: 'no-reply', effectId, failure: outcome.kind, detail: outcome.detail });
   }
 
   async #requestBootstrapAuthorization(): Promise<void> {
@@ -316,7 +310,7 @@ export class MembershipDriver implements ViewSource {
     write.then(
       () => {
         if (isAdoption) this.#pendingAdoptions -= 1;
-        this.dispatch({ kind: 'persisted', tag: effectId });
+        this.dispatch({ kind: 'persisted', effectId });
         this.#updateBarrier();
       },
       (error: unknown) => {

@@ -14,7 +14,7 @@ import type { NodeStateStore } from '../../../storage/register-store.ts';
 
 interface TrackedPosition extends BootPosition {
   readonly savedAt: MonotonicMs;
-  readonly savedBoot: number;
+  readonly savedBootCount: number;
 }
 
 export class PeerPositions {
@@ -36,37 +36,41 @@ export class PeerPositions {
   record(peer: NodeId, reported: BootPosition): void {
     const tracked = this.#peers.get(peer);
     const previous = this.get(peer);
-    const boot = Math.max(previous.boot, reported.boot);
+    const bootCount = Math.max(previous.bootCount, reported.bootCount);
     const position = Math.max(previous.position, reported.position);
-    if (tracked !== undefined && boot === previous.boot && position === previous.position) return;
+    if (tracked !== undefined && bootCount === previous.bootCount && position === previous.position) return;
     const now = this.#clock.monotonicNow();
     const isSaveDue =
-      tracked === undefined || boot > tracked.savedBoot || elapsedMs(tracked.savedAt, now) >= this.#saveIntervalMs;
-    if (isSaveDue) this.#state.recordPeerPosition(peer, boot, position);
+      tracked === undefined ||
+      bootCount > tracked.savedBootCount ||
+      elapsedMs(tracked.savedAt, now) >= this.#saveIntervalMs;
+    if (isSaveDue) this.#state.recordPeerPosition(peer, bootCount, position);
     this.#peers.set(peer, {
-      boot,
+      bootCount,
       position,
       savedAt: isSaveDue ? now : tracked.savedAt,
-      savedBoot: isSaveDue ? boot : tracked.savedBoot,
+      savedBootCount: isSaveDue ? bootCount : tracked.savedBootCount,
     });
   }
 
   get(peer: NodeId): BootPosition {
     const tracked = this.#peers.get(peer) ?? this.#state.getPeerPosition(peer);
-    return tracked === null ? { boot: 0, position: 0 } : { boot: tracked.boot, position: tracked.position };
+    return tracked === null
+      ? { bootCount: 0, position: 0 }
+      : { bootCount: tracked.bootCount, position: tracked.position };
   }
 
   /** Checks whether a restarted peer has recovered all the state that it previously reported. */
-  check({ nodeId, boot }: PositionCheckRequest): PositionCheckReply {
+  check({ nodeId, bootPosition }: PositionCheckRequest): PositionCheckReply {
     return {
       kind: 'position-check-reply',
-      isConfirmed: this.hasRecoveredFully(nodeId, boot),
-      remembered: this.get(nodeId),
+      isConfirmed: this.hasRecoveredFully(nodeId, bootPosition),
+      lastReportedPosition: this.get(nodeId),
     };
   }
 
   hasRecoveredFully(peer: NodeId, recovered: BootPosition): boolean {
     const tracked = this.get(peer);
-    return recovered.boot >= tracked.boot && recovered.position >= tracked.position;
+    return recovered.bootCount >= tracked.bootCount && recovered.position >= tracked.position;
   }
 }

@@ -2,7 +2,7 @@
  * Entry point of the membership subsystem. Assembles the state machine, its driver and its metrics, and routes
  * membership requests.
  *
- * Nodes also record each other's boot count (`boot`) and write-ahead log offset (`position`). After a restart,
+ * Nodes also record each other's boot count and write-ahead log position. After a restart,
  * `BootConfirmation` compares the local log with those records to detect lost writes.
  */
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
@@ -81,7 +81,7 @@ export class RingMember {
     names: Pick<PeerIdentity, 'name' | 'advertise'>,
   ): Membership {
     const detectorMetrics = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
-      awareness: this.membership.awareness,
+      localHealthScore: this.membership.localHealthScore,
       gossipQueueLength: this.membership.gossipQueueLength,
       suspicions: this.membership.suspicions,
       toWallTime: (lastContactAt) => clock.wallNow() - elapsedMs(lastContactAt, clock.monotonicNow()),
@@ -100,7 +100,7 @@ export class RingMember {
       },
       {
         self: { ...names, nodeId: store.nodeId },
-        bootCount: store.incarnation,
+        bootCount: store.bootCount,
         zone,
         weight,
         ring,
@@ -123,8 +123,8 @@ export class RingMember {
         rules,
         getLogPosition: () => this.position(),
         isEmpty: () => store.totals().registers === 0,
-        recordPeerPosition: (peer, boot, position) => {
-          this.#peerLogPositions.record(peer, { boot, position });
+        recordPeerPosition: (peer, bootCount, position) => {
+          this.#peerLogPositions.record(peer, { bootCount, position });
         },
         authorizeBootstrap: authorizeBootstrap === null ? null : () => authorizeBootstrap(store.nodeId),
         events,
@@ -138,7 +138,7 @@ export class RingMember {
     { clock, caller, store, events }: RingMemberDeps,
     { tuning }: RingMemberOptions,
   ): BootConfirmation {
-    const recovered = { boot: store.incarnation, position: store.recoveredPosition };
+    const recovered = { bootCount: store.bootCount, position: store.recoveredPosition };
     return new BootConfirmation(
       {
         caller,
@@ -152,8 +152,8 @@ export class RingMember {
         },
         onStateLost: (lastSeen, reportedBy) => {
           events.onIdentityLost(
-            `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.boot}, log position ` +
-              `${lastSeen.position}, but the disk has boot ${recovered.boot}, position ${recovered.position}`,
+            `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.bootCount}, log position ` +
+              `${lastSeen.position}, but the disk has boot ${recovered.bootCount}, position ${recovered.position}`,
           );
         },
       },
@@ -170,7 +170,11 @@ export class RingMember {
   }
 
   /** Records the layout epoch and log position that a peer reported in a frame or handshake. */
-  onPeerSeen(peer: PeerIdentity, epoch: Epoch, reported: { readonly boot: number; readonly position: number }): void {
+  onPeerSeen(
+    peer: PeerIdentity,
+    epoch: Epoch,
+    reported: { readonly bootCount: number; readonly position: number },
+  ): void {
     this.#peerLogPositions.record(peer.nodeId, reported);
     this.driver.onPeerSeen(peer, epoch);
   }

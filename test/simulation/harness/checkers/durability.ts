@@ -1,7 +1,7 @@
 /**
  * Checks that acknowledged writes survive (I14, I17). A key's final value must come from a write that was not
  * superseded. A write is superseded if an acknowledged write started after it completed. This check is weaker than the
- * linearizability check, but it identifies the lost write. `op.tag` is the unique ID of a put.
+ * linearizability check, but it identifies the lost write.
  */
 import type { ObjectEntry } from '../history.ts';
 
@@ -29,11 +29,11 @@ export function checkDurability(
   const isPossible =
     finalWriteId === null
       ? acknowledgedWrites.length === 0 || unsupersededWrites.some(({ op }) => op.kind === 'delete')
-      : unsupersededWrites.some(({ op }) => op.kind === 'put' && op.tag === finalWriteId);
+      : unsupersededWrites.some(({ op }) => op.kind === 'put' && op.writeId === finalWriteId);
   if (isPossible) return null;
   const expected = unsupersededWrites.map(
     ({ op, returnAt }) =>
-      `${op.kind}${op.kind === 'put' ? ` ${op.tag.slice(0, 8)}` : ''} ` +
+      `${op.kind}${op.kind === 'put' ? ` ${op.writeId.slice(0, 8)}` : ''} ` +
       `(${returnAt === null ? 'unknown' : 'acknowledged'})`,
   );
   return (

@@ -1,22 +1,22 @@
 /**
  * Sequential model of one object for the linearizability checker, with conditional put, get and delete. Each put has a
- * unique client-chosen ID, its `tag`, which identifies the value that it wrote. The model therefore does not need the
+ * unique client-chosen write ID, which identifies the value that it wrote. The model therefore does not need the
  * server-assigned version, which is unknown if the response was lost.
  */
 import type { SequentialModel } from './linearizability.ts';
 
-/** Tag of the current value, or null if absent. */
+/** Write ID of the current value, or null if absent. */
 export type ObjectState = string | null;
 
 export type ModelCondition =
   | { readonly kind: 'none' }
   | { readonly kind: 'absent' }
   | { readonly kind: 'present' }
-  /** The current value must have this tag. */
+  /** If-Match on a write ID. History files store this variant as JSON, so its names are fixed. */
   | { readonly kind: 'tag'; readonly tag: string };
 
 export type ModelOp =
-  | { readonly kind: 'put'; readonly tag: string; readonly condition: ModelCondition }
+  | { readonly kind: 'put'; readonly writeId: string; readonly condition: ModelCondition }
   | { readonly kind: 'delete'; readonly condition: ModelCondition }
   | { readonly kind: 'get' };
 
@@ -24,7 +24,7 @@ export type ModelResult =
   | { readonly kind: 'stored'; readonly isCreated: boolean }
   | { readonly kind: 'deleted'; readonly wasPresent: boolean }
   | { readonly kind: 'precondition-failed' }
-  | { readonly kind: 'value'; readonly tag: string | null };
+  | { readonly kind: 'value'; readonly writeId: string | null };
 
 function isConditionMet(condition: ModelCondition, state: ObjectState): boolean {
   switch (condition.kind) {
@@ -41,22 +41,24 @@ function isConditionMet(condition: ModelCondition, state: ObjectState): boolean 
 
 /** Wraps the nullable state, because `step` returns null to mean that a result is impossible. */
 export interface ObjectModelState {
-  readonly tag: ObjectState;
+  readonly writeId: ObjectState;
 }
 
 export const OBJECT_MODEL: SequentialModel<ObjectModelState, ModelOp, ModelResult> = {
-  initial: { tag: null },
+  initial: { writeId: null },
   step(state, op, result) {
     if (op.kind === 'get')
-      return result === null || (result.kind === 'value' && result.tag === state.tag) ? state : null;
-    if (!isConditionMet(op.condition, state.tag))
+      return result === null || (result.kind === 'value' && result.writeId === state.writeId) ? state : null;
+    if (!isConditionMet(op.condition, state.writeId))
       return result === null || result.kind === 'precondition-failed' ? state : null;
     if (op.kind === 'put') {
-      const isConsistent = result === null || (result.kind === 'stored' && result.isCreated === (state.tag === null));
-      return isConsistent ? { tag: op.tag } : null;
+      const isConsistent =
+        result === null || (result.kind === 'stored' && result.isCreated === (state.writeId === null));
+      return isConsistent ? { writeId: op.writeId } : null;
     }
-    const isConsistent = result === null || (result.kind === 'deleted' && result.wasPresent === (state.tag !== null));
-    return isConsistent ? { tag: null } : null;
+    const isConsistent =
+      result === null || (result.kind === 'deleted' && result.wasPresent === (state.writeId !== null));
+    return isConsistent ? { writeId: null } : null;
   },
-  serialize: (state) => state.tag ?? '-',
+  serialize: (state) => state.writeId ?? '-',
 };

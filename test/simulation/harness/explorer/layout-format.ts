@@ -1,13 +1,12 @@
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 
 /**
- * Returns a string that uniquely identifies the cluster layout. A token range's `since` field maps each replica to the
- * epoch in which it was assigned that range.
+ * Returns a string that uniquely identifies the cluster layout.
  */
 export function serializeLayout(layout: Layout): string {
   const ranges = layout.ranges.map((range) => ({
     ...range,
-    since: [...range.replicaStartEpochs].map(([nodeId, epoch]) => `${nodeId} ${epoch}`).sort(),
+    replicaStartEpochs: [...range.replicaStartEpochs].map(([nodeId, epoch]) => `${nodeId} ${epoch}`).sort(),
   }));
   return JSON.stringify({ ...layout, ranges });
 }

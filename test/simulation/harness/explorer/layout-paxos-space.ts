@@ -32,7 +32,7 @@ import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { planScopeLayout, type LayoutPaxosScope } from './layout-paxos-scope.ts';
 import { Interner } from './interner.ts';
 import { formatLayoutLabel, serializeLayout } from './layout-format.ts';
-import { formatBallotLabel } from './acceptor-cells.ts';
+import { formatBallotLabel } from './acceptor-model.ts';
 import type { StateSpace } from './search.ts';
 
 type Visit = (next: string, action: () => string) => void;
@@ -176,11 +176,7 @@ export class LayoutPaxosSpace implements StateSpace {
   }
 
   #startProposal(packed: string, state: MutableState, proposalIndex: number, visit: Visit): void {
-    const {
-      node,
-      hlc: ballotCounter,
-      change: plannedChange,
-    } = assertDefined(this.#scope.proposals[proposalIndex], 'a proposal');
+    const { node, hlc, change: plannedChange } = assertDefined(this.#scope.proposals[proposalIndex], 'a proposal');
     const self = assertDefined(this.#scope.nodes[node], 'a node');
     const { layout } = assertDefined(state.nodes[node], 'a node');
     if (
@@ -199,11 +195,7 @@ export class LayoutPaxosSpace implements StateSpace {
       packed,
       visit,
       (draft) => {
-        draft.proposals[proposalIndex] = startProposal(
-          layout,
-          createLayoutBallot(layout, ballotCounter, self),
-          change,
-        ).state;
+        draft.proposals[proposalIndex] = startProposal(layout, createLayoutBallot(layout, hlc, self), change).state;
       },
       () =>
         `${this.#formatNode(node)} begins proposal ${proposalIndex} after ${formatLayoutLabel(layout)}: ` +

@@ -1,7 +1,7 @@
 /**
  * Model checks how a node discards stale data when it skips layouts (numbered cluster configurations). For each token
- * range, a layout has a `since` field: the epoch from which each node has continuously replicated that range. In this
- * model, the cluster goes through a sequence of layouts, and each node may adopt or skip any of them.
+ * range, a layout records each replica's start epoch, from which that node has continuously replicated that range. In
+ * this model, the cluster goes through a sequence of layouts, and each node may adopt or skip any of them.
  *
  * A node that adopts a layout must discard a range if and only if some skipped layout did not assign that range to the
  * node (protocol rule L10). Discarding less would let stale data count toward a quorum, and discarding more would lose
@@ -22,10 +22,9 @@ import type { StateSpace } from './search.ts';
 export interface LayoutSkipScope {
   readonly name: string;
   /**
-   * How `since` is computed. `moving` (the epoch in which the rebalance began) is correct; the others are injected
-   * bugs.
+   * How start epochs are computed. Only `rebalance-start` is correct; the others are injected bugs.
    */
-  readonly startEpochVariant: 'moving' | 'per-range' | 'stable' | 'ignored';
+  readonly startEpochVariant: 'rebalance-start' | 'per-range' | 'rebalance-end' | 'ignored';
   readonly nodes: number;
   readonly members: number;
   /** Replication factor. */
@@ -113,11 +112,11 @@ export class LayoutSkipSpace implements StateSpace {
 
   #applyStartEpochVariant(current: Layout, next: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
     switch (this.#scope.startEpochVariant) {
-      case 'moving':
+      case 'rebalance-start':
         return next;
       case 'per-range':
         return injectSharedStartEpoch(next, reportedEpochs);
-      case 'stable':
+      case 'rebalance-end':
         return injectLateStartEpoch(current, next, reportedEpochs);
       case 'ignored':
         return {
@@ -194,33 +193,34 @@ function formatStartEpochs(layout: Layout): string {
     .join(' ');
 }
 
-/** Injected bug: sets `since` to the epoch in which a rebalance ends rather than begins. */
+/** Injected bug: sets the start epoch to the epoch in which a rebalance ends rather than begins. */
 function injectLateStartEpoch(current: Layout, next: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
   const isRebalancing = next.phase === 'moving';
   const ends = [...new Set([...current.ranges, ...next.ranges].map((range) => range.end))].sort((a, b) => a - b);
   const ranges = ends.map((end): LayoutRange => {
     const before = findReplicaSets(current, end);
     const after = findReplicaSets(next, end);
-    const since = new Map<NodeId, Epoch>();
+    const startEpochs = new Map<NodeId, Epoch>();
     for (const nodeId of isRebalancing ? before.old : after.old) {
       const startEpoch = before.old.includes(nodeId)
         ? (current.ranges.find((range) => range.end === before.end)?.replicaStartEpochs.get(nodeId) ?? 0)
         : next.epoch;
-      if (startEpoch > (reportedEpochs.get(nodeId) ?? 0)) since.set(nodeId, startEpoch);
+      if (startEpoch > (reportedEpochs.get(nodeId) ?? 0)) startEpochs.set(nodeId, startEpoch);
     }
-    return { end, old: after.old, new: after.new, replicaStartEpochs: since };
+    return { end, old: after.old, new: after.new, replicaStartEpochs: startEpochs };
   });
   return { ...next, ranges };
 }
 
-/** Injected bug: uses one `since` for all replicas of a token range. */
+/** Injected bug: uses one start epoch for all replicas of a token range. */
 function injectSharedStartEpoch(next: Layout, reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout {
   const ranges = next.ranges.map((range): LayoutRange => {
     const members = [...new Set([...range.old, ...range.new])];
-    const minSince = Math.min(...members.map((nodeId) => range.replicaStartEpochs.get(nodeId) ?? 0));
-    const since = new Map<NodeId, Epoch>();
-    for (const nodeId of members) if (minSince > (reportedEpochs.get(nodeId) ?? 0)) since.set(nodeId, minSince);
-    return { ...range, replicaStartEpochs: since };
+    const minStartEpoch = Math.min(...members.map((nodeId) => range.replicaStartEpochs.get(nodeId) ?? 0));
+    const startEpochs = new Map<NodeId, Epoch>();
+    for (const nodeId of members)
+      if (minStartEpoch > (reportedEpochs.get(nodeId) ?? 0)) startEpochs.set(nodeId, minStartEpoch);
+    return { ...range, replicaStartEpochs: startEpochs };
   });
   return { ...next, ranges };
 }

@@ -13,7 +13,7 @@ import { OBJECT_MODEL, type ModelOp, type ModelResult, type ObjectModelState } f
 import { Memo } from './interner.ts';
 
 interface Configuration {
-  readonly cell: ObjectModelState;
+  readonly object: ObjectModelState;
   /** Result of each pending operation by index, or null if it has not taken effect. */
   readonly effects: readonly (string | null)[];
 }
@@ -41,17 +41,17 @@ export class LinearizabilityMonitor {
   readonly #stateIds = new Map<string, number>([['', VIOLATION_STATE]]);
   readonly #invokeTransitions = new Memo<number>();
   readonly #returnTransitions = new Map<string, number>();
-  readonly #readableTagsByState = new Map<number, ReadonlySet<string | null>>();
+  readonly #readableWriteIdsByState = new Map<number, ReadonlySet<string | null>>();
   readonly initial: number;
 
   /**
-   * @param initial - The initial value, identified by the unique tag of its write. Null if the object does not exist.
+   * @param initial - Write ID of the initial value, or null if the object does not exist.
    */
   constructor(ops: readonly ModelOp[], initial: string | null) {
     this.#ops = ops;
     this.initial = this.#intern({
       pending: [],
-      configurations: [{ cell: { tag: initial }, effects: ops.map(() => null) }],
+      configurations: [{ object: { writeId: initial }, effects: ops.map(() => null) }],
     });
   }
 
@@ -74,7 +74,7 @@ export class LinearizabilityMonitor {
     const { pending } = this.#getState(state);
     const matchingConfigurations = this.#findReachable(state)
       .filter(({ effects }) => effects[op] === text)
-      .map(({ cell, effects }) => ({ cell, effects: effects.with(op, null) }));
+      .map(({ object, effects }) => ({ object, effects: effects.with(op, null) }));
     const next =
       matchingConfigurations.length === 0
         ? VIOLATION_STATE
@@ -84,13 +84,13 @@ export class LinearizabilityMonitor {
   }
 
   /** Whether an instantaneous read in this state may return the value. */
-  mayRead(state: number, tag: string | null): boolean {
-    let tags = this.#readableTagsByState.get(state);
-    if (tags === undefined) {
-      tags = new Set(this.#findReachable(state).map(({ cell }) => cell.tag));
-      this.#readableTagsByState.set(state, tags);
+  mayRead(state: number, writeId: string | null): boolean {
+    let writeIds = this.#readableWriteIdsByState.get(state);
+    if (writeIds === undefined) {
+      writeIds = new Set(this.#findReachable(state).map(({ object }) => object.writeId));
+      this.#readableWriteIdsByState.set(state, writeIds);
     }
-    return tags.has(tag);
+    return writeIds.has(writeId);
   }
 
   /** Returns all configurations reachable by applying pending operations in any order. */
@@ -99,11 +99,11 @@ export class LinearizabilityMonitor {
     const reachable = new Map(
       configurations.map((configuration) => [formatConfiguration(configuration), configuration]),
     );
-    for (const { cell, effects } of reachable.values()) {
+    for (const { object, effects } of reachable.values()) {
       for (const op of pending) {
         if (effects[op] !== null) continue;
-        const after = this.#applyOperation(cell, op);
-        const next = { cell: after.cell, effects: effects.with(op, formatResult(after.result)) };
+        const after = this.#applyOperation(object, op);
+        const next = { object: after.object, effects: effects.with(op, formatResult(after.result)) };
         reachable.set(formatConfiguration(next), reachable.get(formatConfiguration(next)) ?? next);
       }
     }
@@ -111,14 +111,14 @@ export class LinearizabilityMonitor {
   }
 
   #applyOperation(
-    cell: ObjectModelState,
+    object: ObjectModelState,
     index: number,
-  ): { readonly cell: ObjectModelState; readonly result: ModelResult } {
+  ): { readonly object: ObjectModelState; readonly result: ModelResult } {
     const op = assertDefined(this.#ops[index], 'the operation');
-    if (op.kind === 'get') return { cell, result: { kind: 'value', tag: cell.tag } };
+    if (op.kind === 'get') return { object, result: { kind: 'value', writeId: object.writeId } };
     for (const result of RESULTS) {
-      const next = OBJECT_MODEL.step(cell, op, result);
-      if (next !== null) return { cell: next, result };
+      const next = OBJECT_MODEL.step(object, op, result);
+      if (next !== null) return { object: next, result };
     }
     throw new Error('every operation has a result in every state');
   }
@@ -141,8 +141,8 @@ export class LinearizabilityMonitor {
   }
 }
 
-function formatConfiguration({ cell, effects }: Configuration): string {
-  return `${OBJECT_MODEL.serialize(cell)} ${effects.map((effect) => effect ?? '.').join(' ')}`;
+function formatConfiguration({ object, effects }: Configuration): string {
+  return `${OBJECT_MODEL.serialize(object)} ${effects.map((effect) => effect ?? '.').join(' ')}`;
 }
 
 export function formatResult(result: ModelResult): string {
@@ -154,6 +154,6 @@ export function formatResult(result: ModelResult): string {
     case 'precondition-failed':
       return 'precondition-failed';
     case 'value':
-      return `value=${result.tag ?? '-'}`;
+      return `value=${result.writeId ?? '-'}`;
   }
 }

@@ -55,9 +55,9 @@ export interface RegisterScope {
   readonly hasCrashes: boolean;
 }
 
-/** A tag is a short label that identifies a value. It is stored in place of the body's SHA-256. */
-export const STALE_TAG = 'old';
-export const FIRST_TAG = 'first';
+/** Write IDs are stored in place of the body's SHA-256. */
+export const STALE_WRITE_ID = 'old';
+export const FIRST_WRITE_ID = 'first';
 const STALE_BALLOT: Ballot = { epoch: 1, hlc: 1, nodeId: toNodeId('0') };
 export const FIRST_BALLOT: Ballot = { epoch: 1, hlc: 2, nodeId: toNodeId('0') };
 
@@ -74,7 +74,7 @@ export function toReplicaIndex(id: NodeId): number {
   return id.charCodeAt(0) - 'a'.charCodeAt(0);
 }
 
-export function toActorTag(actor: number): string {
+export function toActorWriteId(actor: number): string {
   return `v${actor}`;
 }
 
@@ -105,7 +105,7 @@ export function createInitialRecord(kind: 'object' | 'tombstone', isStale: boole
   const body = {
     bodyId: 'body' as never,
     size: 1,
-    sha256: isStale ? STALE_TAG : FIRST_TAG,
+    sha256: isStale ? STALE_WRITE_ID : FIRST_WRITE_ID,
     where: 'inline',
     chunkCrcs: [],
   } as const;

@@ -1,7 +1,7 @@
 /**
  * Model-checking state space of one key's Paxos register. It covers every interleaving of client operations (actors),
- * anti-entropy, tombstone GC and rebalancing. A cell is the state of one replica, actor or background task. A layout is
- * one version of the replica assignment, and a tag is the label that identifies a written value.
+ * anti-entropy, tombstone GC and rebalancing. A layout is
+ * one version of the replica assignment.
  *
  * Messages may be lost, delayed or reordered. A request and its reply form one action, because a reply changes only the
  * requester. A lost reply is modeled separately only for the ACCEPT of an operation that can retry. A crashed
@@ -17,22 +17,22 @@ import { JointQuorum, majoritySize, listAllReplicas, getVotingSets } from '../..
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import type { ModelOp } from '../checkers/object-model.ts';
 import {
-  AcceptorCells,
+  AcceptorModel,
   formatBallotLabel,
   formatReplyState,
   formatValue,
-  type AcceptorCell,
-} from './acceptor-cells.ts';
-import { ActorCells, getVisibleTag, type ActorCell, type ActorStep } from './actor-cells.ts';
+  type AcceptorSnapshot,
+} from './acceptor-model.ts';
+import { ActorModel, getVisibleWriteId, type ActorSnapshot, type ActorStep } from './actor-model.ts';
 import { Memo } from './interner.ts';
 import { LinearizabilityMonitor, formatResult, VIOLATION_STATE } from './linearizability-monitor.ts';
 import {
   FIRST_BALLOT,
-  FIRST_TAG,
+  FIRST_WRITE_ID,
   toReplicaIndex,
   createInitialRecord,
   replicaId,
-  toActorTag,
+  toActorWriteId,
   type PlannedLayout,
   type RegisterScope,
 } from './register-scope.ts';
@@ -40,39 +40,39 @@ import type { StateSpace } from './search.ts';
 import { findSymmetries } from './symmetry.ts';
 import {
   sortByReplica,
-  createCatchUpCells,
-  createRepairCells,
-  createTombstoneGcCells,
+  createCatchUpSnapshots,
+  createRepairSnapshots,
+  createTombstoneGcSnapshots,
   applyTombstoneGcReply,
   mergeCatchUpPages,
   IDLE_TOMBSTONE_GC,
   NOT_CAUGHT_UP,
   permuteBits,
   permuteReplies,
-  type CatchUpCell,
-} from './maintenance-cells.ts';
+  type CatchUpSnapshot,
+} from './maintenance-model.ts';
 
 type Visit = (next: string, action: () => string) => void;
 
-/** A state as an array of interned cell IDs, in the order given by `#offsets`. */
+/** A state as an array of interned snapshot IDs, in the order given by `#offsets`. */
 type StateVector = number[];
 
-/** Sentinel cell ID for a rejected request. */
+/** Sentinel snapshot ID for a rejected request. */
 const REJECTED = -1;
 
 export class RegisterSpace implements StateSpace {
   readonly #scope: RegisterScope;
-  readonly #acceptors: AcceptorCells;
-  readonly #actors: ActorCells;
-  readonly #repairs = createRepairCells();
-  readonly #gcStates = createTombstoneGcCells();
-  readonly #catchUpStates = createCatchUpCells();
+  readonly #acceptors: AcceptorModel;
+  readonly #actors: ActorModel;
+  readonly #repairs = createRepairSnapshots();
+  readonly #gcStates = createTombstoneGcSnapshots();
+  readonly #catchUpStates = createCatchUpSnapshots();
   readonly #monitor: LinearizabilityMonitor;
   readonly #permutations: readonly (readonly number[])[];
   readonly #inversePermutations: readonly (readonly number[])[];
   readonly #permutedActors: readonly Memo<number>[];
   readonly #permutedOthers: readonly Memo<number>[];
-  readonly #stepCache = new Memo<{ readonly cell: number; readonly step: ActorStep }>();
+  readonly #stepCache = new Memo<{ readonly snapshot: number; readonly step: ActorStep }>();
   readonly #beginCache = new Memo<number>();
   readonly #prepareCache = new Memo<number>();
   readonly #acceptCache = new Memo<number>();
@@ -91,9 +91,9 @@ export class RegisterSpace implements StateSpace {
 
   constructor(scope: RegisterScope) {
     this.#scope = scope;
-    this.#acceptors = new AcceptorCells(scope.rules);
-    this.#actors = new ActorCells(scope);
-    this.#monitor = new LinearizabilityMonitor(toModelOps(scope), scope.initial === 'value' ? FIRST_TAG : null);
+    this.#acceptors = new AcceptorModel(scope.rules);
+    this.#actors = new ActorModel(scope);
+    this.#monitor = new LinearizabilityMonitor(toModelOps(scope), scope.initial === 'value' ? FIRST_WRITE_ID : null);
     this.#permutations = findSymmetries(scope);
     this.#inversePermutations = this.#permutations.map((to) => to.map((_, index) => to.indexOf(index)));
     this.#permutedActors = this.#permutations.map(() => new Memo());
@@ -130,16 +130,16 @@ export class RegisterSpace implements StateSpace {
       const accepted = record === null ? null : { ballot: record.version, record };
       const watermark = initial === 'purged' && members.includes(id) ? FIRST_BALLOT : ZERO_BALLOT;
       state.push(
-        this.#acceptors.cells.intern({
+        this.#acceptors.snapshots.intern({
           layout: 0,
           promised: accepted?.ballot ?? ZERO_BALLOT,
           accepted,
           watermark,
-          promiseFloor: ZERO_BALLOT,
+          recoveredPromiseCeiling: ZERO_BALLOT,
         }),
       );
     }
-    actors.forEach((_plan, actor) => state.push(this.#actors.cells.intern(this.#actors.createInitial(actor))));
+    actors.forEach((_plan, actor) => state.push(this.#actors.snapshots.intern(this.#actors.createInitial(actor))));
     if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchUpStates.intern(NOT_CAUGHT_UP));
     state.push(
       this.#repairs.intern({ transferCount: 0, inFlight: null }),
@@ -163,32 +163,32 @@ export class RegisterSpace implements StateSpace {
     const latestLayout = state[this.#offsets.layout] as number;
     for (let actor = 0; actor < this.#scope.actors.length; actor++) {
       const id = state[this.#offsets.actor + actor] as number;
-      const cell = this.#actors.cells.lookup(id);
-      const isNew = cell.phase === 'idle';
+      const snapshot = this.#actors.snapshots.lookup(id);
+      const isNew = snapshot.phase === 'idle';
       const nextState = isNew ? this.#invoke(state, actor) : state;
-      if (this.#actors.canStartRound(cell)) {
-        for (let layout = cell.layout; layout <= latestLayout; layout++) {
+      if (this.#actors.canStartRound(snapshot)) {
+        for (let layout = snapshot.layout; layout <= latestLayout; layout++) {
           this.#visitPrepares(
             nextState,
-            this.#beginCache.get(id, layout, () => this.#actors.cells.intern(this.#actors.begin(cell, layout))),
+            this.#beginCache.get(id, layout, () => this.#actors.snapshots.intern(this.#actors.begin(snapshot, layout))),
             visit,
           );
         }
       }
-      if (isNew && this.#actors.getPlan(cell).kind === 'get') {
+      if (isNew && this.#actors.getPlan(snapshot).kind === 'get') {
         for (let layout = 0; layout <= latestLayout; layout++) {
           this.#visitReads(
             nextState,
             this.#beginCache.get(id, 16 + layout, () =>
-              this.#actors.cells.intern(this.#actors.beginRead(cell, layout)),
+              this.#actors.snapshots.intern(this.#actors.beginRead(snapshot, layout)),
             ),
             visit,
           );
         }
       }
-      if (cell.phase === 'preparing') this.#visitPrepares(state, id, visit);
-      if (cell.phase === 'reading') this.#visitReads(state, id, visit);
-      if (cell.sentAccepts.length > 0) this.#visitAccepts(state, id, cell, visit);
+      if (snapshot.phase === 'preparing') this.#visitPrepares(state, id, visit);
+      if (snapshot.phase === 'reading') this.#visitReads(state, id, visit);
+      if (snapshot.sentAccepts.length > 0) this.#visitAccepts(state, id, snapshot, visit);
     }
   }
 
@@ -203,26 +203,26 @@ export class RegisterSpace implements StateSpace {
   #forEachReachable(state: StateVector, layout: number, run: (replica: number, id: number) => void): void {
     for (const replica of this.#members[layout] as readonly number[]) {
       const id = state[replica] as number;
-      if (!this.#scope.rules.epochFence || this.#acceptors.cells.lookup(id).layout === layout) run(replica, id);
+      if (!this.#scope.rules.epochFence || this.#acceptors.snapshots.lookup(id).layout === layout) run(replica, id);
     }
   }
 
   #visitPrepares(state: StateVector, id: number, visit: Visit): void {
-    const cell = this.#actors.cells.lookup(id);
-    this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
-      if ((cell.repliedMask & (1 << replica)) !== 0) return;
+    const snapshot = this.#actors.snapshots.lookup(id);
+    this.#forEachReachable(state, snapshot.layout, (replica, acceptor) => {
+      if ((snapshot.repliedMask & (1 << replica)) !== 0) return;
       const observed = this.#prepareCache.get(id, acceptor, () => {
-        const ballot = this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout);
-        return this.#acceptors.idOrNone(this.#acceptors.prepare(this.#acceptors.cells.lookup(acceptor), ballot));
+        const ballot = this.#actors.ballotAt(snapshot.actor, snapshot.round - 1, snapshot.layout);
+        return this.#acceptors.idOrNone(this.#acceptors.prepare(this.#acceptors.snapshots.lookup(acceptor), ballot));
       });
       if (observed === REJECTED) return;
-      const { cell: next, step } = this.#step('promise', id, replica, observed);
-      const nextState = this.#withActor(state, cell.actor, next, step);
+      const { snapshot: next, step } = this.#step('promise', id, replica, observed);
+      const nextState = this.#withActor(state, snapshot.actor, next, step);
       nextState[replica] = observed;
       visit(this.#pack(nextState), () => {
-        const ballot = formatBallotLabel(this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout));
+        const ballot = formatBallotLabel(this.#actors.ballotAt(snapshot.actor, snapshot.round - 1, snapshot.layout));
         return (
-          `PREPARE ${ballot} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}, which replies ` +
+          `PREPARE ${ballot} of ${this.#formatActor(snapshot.actor)} reaches ${toLetter(replica)}, which replies ` +
           `${this.#formatReply(observed)}${this.#formatOutcome(step)}`
         );
       });
@@ -230,36 +230,36 @@ export class RegisterSpace implements StateSpace {
   }
 
   #visitReads(state: StateVector, id: number, visit: Visit): void {
-    const cell = this.#actors.cells.lookup(id);
-    this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
-      if ((cell.repliedMask & (1 << replica)) !== 0) return;
-      const { cell: next, step } = this.#step('read', id, replica, acceptor);
+    const snapshot = this.#actors.snapshots.lookup(id);
+    this.#forEachReachable(state, snapshot.layout, (replica, acceptor) => {
+      if ((snapshot.repliedMask & (1 << replica)) !== 0) return;
+      const { snapshot: next, step } = this.#step('read', id, replica, acceptor);
       visit(
-        this.#pack(this.#withActor(state, cell.actor, next, step)),
+        this.#pack(this.#withActor(state, snapshot.actor, next, step)),
         () =>
-          `READ of ${this.#formatActor(cell.actor)} at ${toLetter(replica)} returns ` +
+          `READ of ${this.#formatActor(snapshot.actor)} at ${toLetter(replica)} returns ` +
           `${this.#formatReply(acceptor)}${this.#formatOutcome(step)}`,
       );
     });
   }
 
-  #visitAccepts(state: StateVector, id: number, cell: ActorCell, visit: Visit): void {
-    const mayRetry = cell.round < this.#actors.getPlan(cell).rounds.length;
-    cell.sentAccepts.forEach(({ layout, value }, index) => {
-      const isCurrent = cell.phase === 'accepting' && index === cell.sentAccepts.length - 1;
+  #visitAccepts(state: StateVector, id: number, snapshot: ActorSnapshot, visit: Visit): void {
+    const mayRetry = snapshot.round < this.#actors.getPlan(snapshot).rounds.length;
+    snapshot.sentAccepts.forEach(({ layout, value }, index) => {
+      const isCurrent = snapshot.phase === 'accepting' && index === snapshot.sentAccepts.length - 1;
       this.#forEachReachable(state, layout, (replica, acceptor) => {
-        const isCounted = isCurrent && (cell.repliedMask & (1 << replica)) === 0;
+        const isCounted = isCurrent && (snapshot.repliedMask & (1 << replica)) === 0;
         const accepted = this.#acceptCache.get(id * 4 + index, acceptor, () =>
-          this.#acceptors.idOrNone(this.#acceptors.accept(this.#acceptors.cells.lookup(acceptor), value)),
+          this.#acceptors.idOrNone(this.#acceptors.accept(this.#acceptors.snapshots.lookup(acceptor), value)),
         );
         if (accepted === REJECTED || (accepted === acceptor && !isCounted)) return;
         const nextState = state.with(replica, accepted);
         const label = (): string =>
-          `ACCEPT ${formatValue(value)} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}`;
+          `ACCEPT ${formatValue(value)} of ${this.#formatActor(snapshot.actor)} reaches ${toLetter(replica)}`;
         if (isCounted) {
-          const { cell: next, step } = this.#step('accepted', id, replica, 0);
+          const { snapshot: next, step } = this.#step('accepted', id, replica, 0);
           visit(
-            this.#pack(this.#withActor(nextState, cell.actor, next, step)),
+            this.#pack(this.#withActor(nextState, snapshot.actor, next, step)),
             () => `${label()}${this.#formatOutcome(step)}`,
           );
         }
@@ -274,24 +274,24 @@ export class RegisterSpace implements StateSpace {
     id: number,
     replica: number,
     observed: number,
-  ): { readonly cell: number; readonly step: ActorStep } {
+  ): { readonly snapshot: number; readonly step: ActorStep } {
     const event = (kind === 'promise' ? 0 : kind === 'read' ? 1 : 2) * 8 + replica;
     return this.#stepCache.get(id * 32 + event, observed, () => {
-      const cell = this.#actors.cells.lookup(id);
-      const acceptor = this.#acceptors.cells.lookup(observed);
+      const snapshot = this.#actors.snapshots.lookup(id);
+      const acceptor = this.#acceptors.snapshots.lookup(observed);
       const step =
         kind === 'promise'
-          ? this.#actors.onPromise(cell, replica, acceptor)
+          ? this.#actors.onPromise(snapshot, replica, acceptor)
           : kind === 'read'
-            ? this.#actors.read(cell, replica, acceptor)
-            : this.#actors.onAccepted(cell, replica);
-      return { cell: this.#actors.cells.intern(step.cell), step };
+            ? this.#actors.read(snapshot, replica, acceptor)
+            : this.#actors.onAccepted(snapshot, replica);
+      return { snapshot: this.#actors.snapshots.intern(step.snapshot), step };
     });
   }
 
-  #withActor(state: StateVector, actor: number, cell: number, step: ActorStep): StateVector {
+  #withActor(state: StateVector, actor: number, snapshot: number, step: ActorStep): StateVector {
     const nextState = [...state];
-    nextState[this.#offsets.actor + actor] = cell;
+    nextState[this.#offsets.actor + actor] = snapshot;
     if (step.result !== null)
       nextState[this.#offsets.monitor] = this.#monitor.return(
         nextState[this.#offsets.monitor] as number,
@@ -304,22 +304,22 @@ export class RegisterSpace implements StateSpace {
   #visitRepairActions(state: StateVector, visit: Visit): void {
     const { transferCount, inFlight } = this.#repairs.lookup(state[this.#offsets.repair] as number);
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
-      const cell = this.#acceptors.cells.lookup(state[replica] as number);
+      const snapshot = this.#acceptors.snapshots.lookup(state[replica] as number);
       if (inFlight !== null) {
-        if (cell.layout !== inFlight.layout && this.#scope.rules.epochFence) continue;
-        const next = this.#acceptors.applyRepair(cell, inFlight.value);
+        if (snapshot.layout !== inFlight.layout && this.#scope.rules.epochFence) continue;
+        const next = this.#acceptors.applyRepair(snapshot, inFlight.value);
         if (next === null) continue;
         const nextState = state.with(this.#offsets.repair, this.#repairs.intern({ transferCount, inFlight: null }));
-        nextState[replica] = this.#acceptors.cells.intern(next);
+        nextState[replica] = this.#acceptors.snapshots.intern(next);
         visit(
           this.#pack(nextState),
           () => `anti-entropy writes ${formatValue(inFlight.value)} to ${toLetter(replica)}`,
         );
-      } else if (transferCount < this.#scope.maxRepairs && cell.accepted !== null) {
-        const value = cell.accepted;
+      } else if (transferCount < this.#scope.maxRepairs && snapshot.accepted !== null) {
+        const value = snapshot.accepted;
         const repair = this.#repairs.intern({
           transferCount: transferCount + 1,
-          inFlight: { layout: cell.layout, value },
+          inFlight: { layout: snapshot.layout, value },
         });
         visit(
           this.#pack(state.with(this.#offsets.repair, repair)),
@@ -332,12 +332,12 @@ export class RegisterSpace implements StateSpace {
   /** Each replica crashes at most once. */
   #visitCrashActions(state: StateVector, visit: Visit): void {
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
-      const cell = this.#acceptors.cells.lookup(state[replica] as number);
-      const nextState = isZeroBallot(cell.promiseFloor) ? this.#acceptors.crash(cell) : null;
+      const snapshot = this.#acceptors.snapshots.lookup(state[replica] as number);
+      const nextState = isZeroBallot(snapshot.recoveredPromiseCeiling) ? this.#acceptors.crash(snapshot) : null;
       if (nextState !== null)
         visit(
-          this.#pack(state.with(replica, this.#acceptors.cells.intern(nextState))),
-          () => `${toLetter(replica)} crashes and loses its promise ${formatBallotLabel(cell.promised)}`,
+          this.#pack(state.with(replica, this.#acceptors.snapshots.intern(nextState))),
+          () => `${toLetter(replica)} crashes and loses its promise ${formatBallotLabel(snapshot.promised)}`,
         );
     }
   }
@@ -348,10 +348,10 @@ export class RegisterSpace implements StateSpace {
     const { ballot } = gcState;
     if (ballot !== null && gcState.isPurging) {
       this.#forEachReachable(state, gcState.layout, (replica, id) => {
-        const purgedCell = this.#acceptors.purge(this.#acceptors.cells.lookup(id), ballot);
-        if (purgedCell !== null)
+        const purgedSnapshot = this.#acceptors.purge(this.#acceptors.snapshots.lookup(id), ballot);
+        if (purgedSnapshot !== null)
           visit(
-            this.#pack(state.with(replica, this.#acceptors.cells.intern(purgedCell))),
+            this.#pack(state.with(replica, this.#acceptors.snapshots.intern(purgedSnapshot))),
             () => `PURGE ${formatBallotLabel(ballot)} reaches ${toLetter(replica)}`,
           );
       });
@@ -361,12 +361,13 @@ export class RegisterSpace implements StateSpace {
       const sets = assertDefined(layouts[layout], 'the layout');
       if (sets.isMoving || (ballot !== null && layout !== gcState.layout)) continue;
       this.#forEachReachable(state, layout, (replica, id) => {
-        const cell = this.#acceptors.cells.lookup(id);
-        const tombstoneBallot = ballot ?? (cell.accepted?.record.kind === 'tombstone' ? cell.accepted.ballot : null);
+        const snapshot = this.#acceptors.snapshots.lookup(id);
+        const tombstoneBallot =
+          ballot ?? (snapshot.accepted?.record.kind === 'tombstone' ? snapshot.accepted.ballot : null);
         if (tombstoneBallot === null || (gcState.matchingMask & (1 << replica)) !== 0) return;
         const next = applyTombstoneGcReply(
           { ...gcState, layout, ballot: tombstoneBallot },
-          { replica, cell },
+          { replica, snapshot },
           sets,
           rules,
         );
@@ -375,7 +376,7 @@ export class RegisterSpace implements StateSpace {
         visit(
           this.#pack(nextState),
           () =>
-            `tombstone GC of ${formatBallotLabel(tombstoneBallot)} reads ${formatReplyState(cell)} at ` +
+            `tombstone GC of ${formatBallotLabel(tombstoneBallot)} reads ${formatReplyState(snapshot)} at ` +
             `${toLetter(replica)}${next.isPurging ? ' and sends PURGE' : ''}`,
         );
       });
@@ -393,54 +394,58 @@ export class RegisterSpace implements StateSpace {
       );
     }
     for (let replica = 0; replica < replicas; replica++) {
-      const cell = this.#acceptors.cells.lookup(state[replica] as number);
-      for (let layout = cell.layout + 1; layout <= latestLayout; layout++) {
+      const snapshot = this.#acceptors.snapshots.lookup(state[replica] as number);
+      for (let layout = snapshot.layout + 1; layout <= latestLayout; layout++) {
         const hadLostRange = layouts
-          .slice(cell.layout + 1, layout + 1)
+          .slice(snapshot.layout + 1, layout + 1)
           .some(({ joiningNodes }) => joiningNodes.includes(replicaId(replica)));
-        const adoptedCell = this.#acceptors.adoptLayout(cell, layout, hadLostRange && rules.discardsStaleRanges);
-        const nextState = state.with(replica, this.#acceptors.cells.intern(adoptedCell));
+        const adoptedSnapshot = this.#acceptors.adoptLayout(
+          snapshot,
+          layout,
+          hadLostRange && rules.discardsStaleRanges,
+        );
+        const nextState = state.with(replica, this.#acceptors.snapshots.intern(adoptedSnapshot));
         nextState[this.#offsets.catchUp + replica] = this.#catchUpStates.intern(NOT_CAUGHT_UP);
         visit(this.#pack(nextState), () => `${toLetter(replica)} adopts layout ${layout + 1}`);
       }
-      this.#visitCatchUpActions(state, replica, cell, visit);
+      this.#visitCatchUpActions(state, replica, snapshot, visit);
     }
   }
 
   #isCaughtUp(state: StateVector, latestLayout: number, sets: PlannedLayout): boolean {
     const caughtUpNodes = sets.new.filter((id) => {
       const replica = toReplicaIndex(id);
-      if (this.#acceptors.cells.lookup(state[replica] as number).layout !== latestLayout) return false;
+      if (this.#acceptors.snapshots.lookup(state[replica] as number).layout !== latestLayout) return false;
       if (!this.#scope.rules.retainedCatchUp && sets.old.includes(id)) return true;
       return this.#catchUpStates.lookup(state[this.#offsets.catchUp + replica] as number).isCaughtUp;
     });
     return caughtUpNodes.length >= majoritySize(sets.new.length);
   }
 
-  #visitCatchUpActions(state: StateVector, replica: number, cell: AcceptorCell, visit: Visit): void {
-    const sets = assertDefined(this.#scope.layouts[cell.layout], 'the layout');
+  #visitCatchUpActions(state: StateVector, replica: number, snapshot: AcceptorSnapshot, visit: Visit): void {
+    const sets = assertDefined(this.#scope.layouts[snapshot.layout], 'the layout');
     if (!sets.isMoving || !sets.new.includes(replicaId(replica))) return;
     const catchUpState = this.#catchUpStates.lookup(state[this.#offsets.catchUp + replica] as number);
     if (catchUpState.isCaughtUp) return;
-    const localPages = sets.old.includes(replicaId(replica)) ? [{ replica, cell }] : [];
-    const packCatchUp = (next: CatchUpCell, acceptor: AcceptorCell): string => {
+    const localPages = sets.old.includes(replicaId(replica)) ? [{ replica, snapshot }] : [];
+    const packCatchUp = (next: CatchUpSnapshot, acceptor: AcceptorSnapshot): string => {
       const nextState = state.with(this.#offsets.catchUp + replica, this.#catchUpStates.intern(next));
-      nextState[replica] = this.#acceptors.cells.intern(acceptor);
+      nextState[replica] = this.#acceptors.snapshots.intern(acceptor);
       return this.#pack(nextState);
     };
     for (const id of sets.old) {
       const source = toReplicaIndex(id);
-      const observed = this.#acceptors.cells.lookup(state[source] as number);
+      const observed = this.#acceptors.snapshots.lookup(state[source] as number);
       const hasPage = source === replica || catchUpState.pages.some((page) => page.replica === source);
-      if (hasPage || (observed.layout !== cell.layout && this.#scope.rules.epochFence)) continue;
-      const pages = sortByReplica([...catchUpState.pages, { replica: source, cell: observed }]);
+      if (hasPage || (observed.layout !== snapshot.layout && this.#scope.rules.epochFence)) continue;
+      const pages = sortByReplica([...catchUpState.pages, { replica: source, snapshot: observed }]);
       const merged = mergeCatchUpPages([...pages, ...localPages], sets);
       const label = `${toLetter(replica)} streams ${formatReplyState(observed)} from ${toLetter(source)}`;
       if (merged === null) {
-        visit(packCatchUp({ pages, isCaughtUp: false }, cell), () => label);
+        visit(packCatchUp({ pages, isCaughtUp: false }, snapshot), () => label);
         continue;
       }
-      const nextState = this.#acceptors.merge(cell, merged, cell.layout + 1);
+      const nextState = this.#acceptors.merge(snapshot, merged, snapshot.layout + 1);
       if (nextState !== null)
         visit(
           packCatchUp({ pages: [], isCaughtUp: true }, nextState),
@@ -453,22 +458,25 @@ export class RegisterSpace implements StateSpace {
     const state = this.#unpack(packed);
     const monitor = state[this.#offsets.monitor] as number;
     if (monitor === VIOLATION_STATE) return 'the operation results are not linearizable';
-    const cells = state.slice(0, this.#scope.replicas).map((id) => this.#acceptors.cells.lookup(id));
-    const conflict = this.#findConflict(cells);
+    const snapshots = state.slice(0, this.#scope.replicas).map((id) => this.#acceptors.snapshots.lookup(id));
+    const conflict = this.#findConflict(snapshots);
     if (conflict !== null) return `I9: two values at one ballot, ${conflict}`;
     for (let layout = 0; layout < this.#scope.layouts.length; layout++) {
       for (const quorum of this.#quorums[layout] ?? []) {
         let highest: AcceptedValue | null = null;
         let isInLayout = true;
         for (const replica of quorum) {
-          const cell = cells[replica] as AcceptorCell;
-          if (cell.layout !== layout) isInLayout = false;
-          if (cell.accepted !== null && (highest === null || compareBallots(cell.accepted.ballot, highest.ballot) > 0))
-            highest = cell.accepted;
+          const snapshot = snapshots[replica] as AcceptorSnapshot;
+          if (snapshot.layout !== layout) isInLayout = false;
+          if (
+            snapshot.accepted !== null &&
+            (highest === null || compareBallots(snapshot.accepted.ballot, highest.ballot) > 0)
+          )
+            highest = snapshot.accepted;
         }
-        if (!isInLayout || this.#monitor.mayRead(monitor, getVisibleTag(highest))) continue;
+        if (!isInLayout || this.#monitor.mayRead(monitor, getVisibleWriteId(highest))) continue;
         return (
-          `a read from ${quorum.map(toLetter).join(' and ')} would return ${getVisibleTag(highest) ?? 'nothing'}, ` +
+          `a read from ${quorum.map(toLetter).join(' and ')} would return ${getVisibleWriteId(highest) ?? 'nothing'}, ` +
           'which is not linearizable'
         );
       }
@@ -476,11 +484,11 @@ export class RegisterSpace implements StateSpace {
     return null;
   }
 
-  #findConflict(cells: readonly AcceptorCell[]): string | null {
-    for (let i = 0; i < cells.length; i++) {
-      const a = cells[i]?.accepted ?? null;
+  #findConflict(snapshots: readonly AcceptorSnapshot[]): string | null {
+    for (let i = 0; i < snapshots.length; i++) {
+      const a = snapshots[i]?.accepted ?? null;
       for (let j = 0; a !== null && j < i; j++) {
-        const b = cells[j]?.accepted ?? null;
+        const b = snapshots[j]?.accepted ?? null;
         if (
           b !== null &&
           a.record !== b.record &&
@@ -510,7 +518,7 @@ export class RegisterSpace implements StateSpace {
     return best;
   }
 
-  /** Returns false if the replica cells alone show that the permuted state sorts after `best`. */
+  /** Returns false if the replica snapshots alone show that the permuted state sorts after `best`. */
   #mayBeLess(packed: string, from: readonly number[], best: string): boolean {
     for (let i = 0; i < from.length; i++) {
       const order = packed.charCodeAt(from[i] as number) - best.charCodeAt(i);
@@ -526,7 +534,7 @@ export class RegisterSpace implements StateSpace {
     for (let i = this.#offsets.actor; i < this.#offsets.catchUp; i++) {
       const id = state[i] as number;
       nextState[i] = (this.#permutedActors[permutationIndex] as Memo<number>).get(id, 0, () =>
-        this.#actors.cells.intern(this.#actors.permute(this.#actors.cells.lookup(id), to)),
+        this.#actors.snapshots.intern(this.#actors.permute(this.#actors.snapshots.lookup(id), to)),
       );
     }
     const others = this.#permutedOthers[permutationIndex] as Memo<number>;
@@ -541,8 +549,8 @@ export class RegisterSpace implements StateSpace {
     }
     const gcState = state[this.#offsets.tombstoneGc] as number;
     nextState[this.#offsets.tombstoneGc] = others.get(gcState, 1, () => {
-      const cell = this.#gcStates.lookup(gcState);
-      return this.#gcStates.intern({ ...cell, matchingMask: permuteBits(cell.matchingMask, to) });
+      const snapshot = this.#gcStates.lookup(gcState);
+      return this.#gcStates.intern({ ...snapshot, matchingMask: permuteBits(snapshot.matchingMask, to) });
     });
     return this.#pack(nextState);
   }
@@ -571,17 +579,17 @@ export class RegisterSpace implements StateSpace {
         ? ''
         : plannedCondition === 'absent'
           ? ' if absent'
-          : ` if match ${plannedCondition === 'first' ? FIRST_TAG : toActorTag(plannedCondition)}`;
-    return `${plan.kind} ${plan.kind === 'put' ? toActorTag(actor) : `#${actor}`}${condition}`;
+          : ` if match ${plannedCondition === 'first' ? FIRST_WRITE_ID : toActorWriteId(plannedCondition)}`;
+    return `${plan.kind} ${plan.kind === 'put' ? toActorWriteId(actor) : `#${actor}`}${condition}`;
   }
 
   #formatReply(acceptor: number): string {
-    return formatReplyState(this.#acceptors.cells.lookup(acceptor));
+    return formatReplyState(this.#acceptors.snapshots.lookup(acceptor));
   }
 
-  #formatOutcome({ cell, result }: ActorStep): string {
+  #formatOutcome({ snapshot, result }: ActorStep): string {
     if (result !== null) return `; the operation returns ${formatResult(result)}`;
-    return cell.phase === 'done' ? '; its outcome is unknown' : '';
+    return snapshot.phase === 'done' ? '; its outcome is unknown' : '';
   }
 }
 
@@ -609,7 +617,9 @@ function toModelOps(scope: RegisterScope): readonly ModelOp[] {
     const condition =
       plan.condition === 'none' || plan.condition === 'absent'
         ? { kind: plan.condition }
-        : ({ kind: 'tag', tag: plan.condition === 'first' ? FIRST_TAG : toActorTag(plan.condition) } as const);
-    return plan.kind === 'put' ? { kind: 'put', tag: toActorTag(actor), condition } : { kind: 'delete', condition };
+        : ({ kind: 'tag', tag: plan.condition === 'first' ? FIRST_WRITE_ID : toActorWriteId(plan.condition) } as const);
+    return plan.kind === 'put'
+      ? { kind: 'put', writeId: toActorWriteId(actor), condition }
+      : { kind: 'delete', condition };
   });
 }

@@ -19,7 +19,7 @@ export interface SearchTarget {
 /** With three members and two replicas, each node holds only some token ranges. A fourth node joins and leaves. */
 export const LAYOUT_SKIP_SCOPE: LayoutSkipScope = {
   name: 'three members and a joining node, two replicas, five epochs',
-  startEpochVariant: 'moving',
+  startEpochVariant: 'rebalance-start',
   nodes: 4,
   members: 3,
   replicas: 2,
@@ -30,7 +30,7 @@ const SMALL_LAYOUT_SKIP_SCOPES: readonly LayoutSkipScope[] = [
   LAYOUT_SKIP_SCOPE,
   {
     name: 'two members and a joining node, one replica, six epochs',
-    startEpochVariant: 'moving',
+    startEpochVariant: 'rebalance-start',
     nodes: 3,
     members: 2,
     replicas: 1,

@@ -17,44 +17,50 @@ export interface BootstrapStressOutcome {
 }
 
 export function runBootstrapStress(seed: number): BootstrapStressOutcome {
-  const ring = new MembershipCluster(seed, {
+  const cluster = new MembershipCluster(seed, {
     ring: { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
     latencyMs: [0.2, 100],
     writeMs: [0.2, 200],
     catchUpMs: [5, 500],
   });
-  const { random } = ring;
+  const { random } = cluster;
   const start = (name: string): void => {
-    ring.start(name, { kind: 'join', seeds: NAMES, initialNames: NAMES, whenMember: 'stay', timeoutMs: null });
+    cluster.start(name, {
+      kind: 'join',
+      seeds: NAMES,
+      initialNames: NAMES,
+      ifAlreadyMember: 'keep-cluster',
+      timeoutMs: null,
+    });
   };
-  ring.faults.lossRate = chance(random, 0.5) ? between(random, 0, 0.4) : 0;
-  ring.faults.slowRate = chance(random, 0.5) ? 0.2 : 0;
+  cluster.faults.lossRate = chance(random, 0.5) ? between(random, 0, 0.4) : 0;
+  cluster.faults.slowRate = chance(random, 0.5) ? 0.2 : 0;
   let wipes = 0;
   let clusters = 0;
   const sampleClusters = (): boolean => {
     clusters = Math.max(
       clusters,
-      new Set(NAMES.map((name) => ring.node(name).disk.layout?.clusterId).filter((id) => id !== undefined)).size,
+      new Set(NAMES.map((name) => cluster.node(name).disk.layout?.clusterId).filter((id) => id !== undefined)).size,
     );
     return false;
   };
   for (const name of NAMES)
-    ring.schedule(between(random, 0, 6000), () => {
+    cluster.schedule(between(random, 0, 6000), () => {
       start(name);
     });
-  while (ring.nowMs < FAULT_PHASE_MS) {
-    ring.run(ring.nowMs + between(random, 20, 2500), sampleClusters);
+  while (cluster.nowMs < FAULT_PHASE_MS) {
+    cluster.run(cluster.nowMs + between(random, 20, 2500), sampleClusters);
     const victim = pick(random, NAMES);
     if (chance(random, 0.6)) {
-      ring.blockedLinks.clear();
-      for (const other of NAMES) if (other !== victim) ring.disconnect(victim, other);
-      if (chance(random, 0.2)) ring.blockedLinks.clear();
-    } else if (ring.node(victim).machine !== null) {
+      cluster.blockedLinks.clear();
+      for (const other of NAMES) if (other !== victim) cluster.disconnect(victim, other);
+      if (chance(random, 0.2)) cluster.blockedLinks.clear();
+    } else if (cluster.node(victim).machine !== null) {
       if (wipes < 2 && chance(random, 0.5)) {
-        ring.wipe(victim);
+        cluster.wipe(victim);
         wipes += 1;
-      } else ring.crash(victim);
-      ring.schedule(between(random, 0, 2000), () => {
+      } else cluster.crash(victim);
+      cluster.schedule(between(random, 0, 2000), () => {
         start(victim);
       });
     }

@@ -6,7 +6,7 @@
  * one layout (I1), that only one cluster exists (I2), and that the node's epoch increases. The caller checks the
  * remaining invariants once the cluster is quiescent.
  *
- * A node's `generation` identifies its current process, so that callbacks from before a crash are ignored.
+ * Callbacks from before a crash are ignored, by comparing the node's `crashCount`.
  */
 import { assert, assertNever, assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -40,7 +40,7 @@ export interface MembershipClusterOptions {
   readonly catchUpMs: readonly [number, number];
   /** Milliseconds before a down member is automatically removed. Defaults to the production value. */
   readonly outAfterMs?: number | null;
-  /** Whether a node must claim an external record (a lock shared by all nodes) before it bootstraps a cluster. */
+  /** Whether a node must acquire a lock shared by all nodes before it bootstraps a cluster. */
   readonly requiresBootstrapLock?: boolean;
 }
 
@@ -60,7 +60,7 @@ export class MembershipCluster {
   #nextRequestId = 1;
   #nowMs = 0;
   messageCount = 0;
-  /** The first node to claim the external cluster record. */
+  /** The first node to acquire the bootstrap lock. */
   recordedBootstrapNode: NodeId | null = null;
 
   constructor(seed: number, options: MembershipClusterOptions) {
@@ -189,11 +189,11 @@ export class MembershipCluster {
     return this.#nowMs as MonotonicMs;
   }
 
-  #tick(node: MembershipNode, generation: number): void {
-    if (node.crashCount !== generation || node.machine === null) return;
+  #tick(node: MembershipNode, crashCount: number): void {
+    if (node.crashCount !== crashCount || node.machine === null) return;
     this.#step(node, { kind: 'tick', position: 0, lateMs: 0 });
     this.schedule(MEMBERSHIP_TIMES.tickMs, () => {
-      this.#tick(node, generation);
+      this.#tick(node, crashCount);
     });
   }
 
@@ -212,7 +212,7 @@ export class MembershipCluster {
         return reply?.(effect.reply);
       }
       case 'adopt':
-      case 'save-slot':
+      case 'save-acceptor-state':
       case 'save-bootstrap-node':
       case 'abandon':
         return this.#write(node, effect);
@@ -250,53 +250,53 @@ export class MembershipCluster {
   }
 
   #deliverLater(node: MembershipNode, event: MembershipEvent): void {
-    const { crashCount: generation } = node;
+    const { crashCount } = node;
     this.schedule(between(this.random, ...this.#options.latencyMs), () => {
-      if (node.crashCount === generation) this.#step(node, event);
+      if (node.crashCount === crashCount) this.#step(node, event);
     });
   }
 
   #write(node: MembershipNode, write: WriteEffect): void {
-    const { crashCount: generation } = node;
+    const { crashCount } = node;
     node.pendingWrites.push(write);
     node.writeDoneAtMs = Math.max(node.writeDoneAtMs, this.#nowMs + between(this.random, ...this.#options.writeMs));
     this.#queue.push(node.writeDoneAtMs, () => {
-      if (node.crashCount !== generation) return;
+      if (node.crashCount !== crashCount) return;
       node.pendingWrites.shift();
       if (write.kind === 'adopt') {
         assert(write.layout.epoch > (node.disk.layout?.epoch ?? 0), 'I1: the epoch on a disk never regresses');
         this.#checkLayout(write.layout);
       }
       node.apply(write);
-      this.#step(node, { kind: 'persisted', tag: write.tag });
+      this.#step(node, { kind: 'persisted', effectId: write.effectId });
       if (write.kind === 'adopt' && node.disk.layout === write.layout) this.#catchUp(node, write.layout);
     });
   }
 
   /** Reports, after a random delay, that the node has finished streaming its new token ranges. */
   #catchUp(node: MembershipNode, layout: Layout): void {
-    const { crashCount: generation } = node;
+    const { crashCount } = node;
     const rangeEnds = layout.ranges
       .filter((range) => isMovingRange(range) && range.new.includes(node.disk.nodeId))
       .map((range) => range.end);
     if (rangeEnds.length === 0) return;
     this.schedule(between(this.random, ...this.#options.catchUpMs), () => {
-      if (node.crashCount !== generation || node.disk.layout !== layout) return;
+      if (node.crashCount !== crashCount || node.disk.layout !== layout) return;
       node.disk.caughtUpRanges = new Set(rangeEnds);
-      this.#step(node, { kind: 'caught', epoch: layout.epoch, rangeEnds });
+      this.#step(node, { kind: 'caught-up', epoch: layout.epoch, rangeEnds });
     });
   }
 
-  #send(sender: MembershipNode, { tag: effectId, target, request, timeoutMs }: SendEffect): void {
-    const { crashCount: generation } = sender;
+  #send(sender: MembershipNode, { effectId, target, request, timeoutMs }: SendEffect): void {
+    const { crashCount } = sender;
     let isComplete = false;
     const complete = (event: MembershipEvent): void => {
-      if (isComplete || sender.crashCount !== generation) return;
+      if (isComplete || sender.crashCount !== crashCount) return;
       isComplete = true;
       this.#step(sender, event);
     };
     this.schedule(timeoutMs, () => {
-      complete({ kind: 'no-reply', tag: effectId, failure: 'no-reply', detail: 'timed out' });
+      complete({ kind: 'no-reply', effectId, failure: 'no-reply', detail: 'timed out' });
     });
     const receiver = this.nodes.get(target.advertise);
     const from = {
@@ -309,7 +309,7 @@ export class MembershipCluster {
       this.#transmit(sender.name, target.advertise, () => {
         if (receiver === undefined || receiver.machine === null) {
           this.#transmit(target.advertise, sender.name, () => {
-            complete({ kind: 'no-reply', tag: effectId, failure: 'not-sent', detail: 'connection refused' });
+            complete({ kind: 'no-reply', effectId, failure: 'not-sent', detail: 'connection refused' });
           });
           return;
         }
@@ -319,7 +319,7 @@ export class MembershipCluster {
           this.#transmit(target.advertise, sender.name, () => {
             complete({
               kind: 'no-reply',
-              tag: effectId,
+              effectId,
               failure: 'wrong-node',
               detail: 'a different node is at this address',
             });
@@ -336,8 +336,8 @@ export class MembershipCluster {
             epoch: receiver.disk.layout?.epoch ?? 0,
           };
           this.#transmit(receiver.name, sender.name, () => {
-            if (sender.crashCount === generation) this.#step(sender, peerSeenEvent);
-            complete({ kind: 'reply', tag: effectId, from: peerSeenEvent.peer.nodeId, reply });
+            if (sender.crashCount === crashCount) this.#step(sender, peerSeenEvent);
+            complete({ kind: 'reply', effectId, from: peerSeenEvent.peer.nodeId, reply });
           });
         });
         this.#step(receiver, { kind: 'request', id, from: from.identity, epoch: from.epoch, request });

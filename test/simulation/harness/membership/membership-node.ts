@@ -27,7 +27,7 @@ export interface MembershipDisk {
 
 export type WriteEffect = Extract<
   MembershipEffect,
-  { kind: 'adopt' | 'save-slot' | 'save-bootstrap-node' | 'abandon' }
+  { kind: 'adopt' | 'save-acceptor-state' | 'save-bootstrap-node' | 'abandon' }
 >;
 
 export interface MembershipOutcome {
@@ -69,22 +69,22 @@ export class MembershipNode {
   }
 
   get identity(): PeerIdentity {
-    return { nodeId: this.disk.nodeId, name: this.name, advertise: this.name, incarnation: this.disk.bootCount };
+    return { nodeId: this.disk.nodeId, name: this.name, advertise: this.name, bootCount: this.disk.bootCount };
   }
 
   start(now: MonotonicMs): void {
     this.disk.bootCount += 1;
     this.outcome = { joined: false, joinFailure: null, left: false, recovery: null };
-    const { nodeId, bootCount: boot, layout, slot, caughtUpRanges, promisedBootstrapNode } = this.disk;
+    const { nodeId, bootCount, layout, slot, caughtUpRanges, promisedBootstrapNode } = this.disk;
     this.machine = new Membership(
       {
-        random: this.#random.fork(`boot-${this.#wipeCount}-${boot}`),
+        random: this.#random.fork(`boot-${this.#wipeCount}-${bootCount}`),
         now,
         durable: { layout, layoutAcceptorState: slot, caughtUpRanges, promisedBootstrapNode },
       },
       {
         self: { nodeId, name: this.name, advertise: this.name },
-        bootCount: boot,
+        bootCount,
         zone: '',
         weight: 1,
         ring: this.#tokenOptions,
@@ -117,7 +117,7 @@ export class MembershipNode {
         disk.slot = EMPTY_SLOT;
         disk.caughtUpRanges = new Set();
         return;
-      case 'save-slot':
+      case 'save-acceptor-state':
         disk.slot = write.slot;
         return;
       case 'save-bootstrap-node':

@@ -141,7 +141,7 @@ class MembershipStress {
       kind: 'join',
       seeds,
       initialNames: isInitial ? this.#initialNames : [],
-      whenMember: 'stay',
+      ifAlreadyMember: 'keep-cluster',
       timeoutMs: null,
     };
     this.#cluster.start(

@@ -2,8 +2,8 @@
  * Replaces consensus on the cluster layout in the Paxos simulation, so that many rebalances fit into a few seconds.
  * Picks replica sets at random.
  *
- * Stored layout fields: `old` and `new` are a token range's replicas before and after a rebalance, `since` is the epoch
- * from which each node has replicated the range, and the phase `moving` means that a rebalance is in progress.
+ * `old` and `new` are a token range's replicas before and after a rebalance, and the phase `moving` means that a
+ * rebalance is in progress.
  */
 import type { ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.ts';

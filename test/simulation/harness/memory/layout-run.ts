@@ -125,7 +125,13 @@ class LayoutRun {
             onStart: ({ member }) => {
               member.start();
               const seeds = ADDRESSES.filter((other) => other !== name);
-              member.driver.dispatch({ kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null });
+              member.driver.dispatch({
+                kind: 'join',
+                seeds,
+                initialNames: [],
+                ifAlreadyMember: 'keep-cluster',
+                timeoutMs: null,
+              });
               if (host.isLeaving) member.driver.dispatch({ kind: 'leave' });
             },
           },

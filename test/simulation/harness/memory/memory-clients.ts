@@ -1,7 +1,6 @@
 /**
  * Clients of an in-memory cluster. Each client issues sequential puts, gets and deletes, some conditional, through
- * random running nodes. An operation that times out or whose coordinator crashes has an unknown outcome. In the
- * recorded history, a `tag` is the unique value of one write.
+ * random running nodes. An operation that times out or whose coordinator crashes has an unknown outcome.
  */
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { GetOutcome, WriteCondition, WriteFailure } from '../../../../src/common/domain/object-operation.ts';
@@ -28,7 +27,7 @@ export class MemoryClients {
   readonly #deleteShare: number;
   readonly #history = new History();
   /** The last value read for each key, used for conditional writes. */
-  readonly #lastRead = new Map<string, { readonly tag: string; readonly version: Ballot }>();
+  readonly #lastRead = new Map<string, { readonly writeId: string; readonly version: Ballot }>();
   #writeCount = 0;
   #isRunning = true;
   readonly counts = { operations: 0, unknown: 0 };
@@ -89,9 +88,10 @@ export class MemoryClients {
     const outcome = await coordinator.get({ name, consistency: 'linearizable', wantBody: true });
     if (outcome.kind === 'unavailable') this.#history.drop(entryId);
     else {
-      const tag = outcome.kind === 'found' ? String(outcome.body) : null;
-      this.#history.recordResult(entryId, { kind: 'value', tag });
-      if (outcome.kind === 'found' && tag !== null) this.#lastRead.set(name, { tag, version: outcome.record.version });
+      const writeId = outcome.kind === 'found' ? String(outcome.body) : null;
+      this.#history.recordResult(entryId, { kind: 'value', writeId });
+      if (outcome.kind === 'found' && writeId !== null)
+        this.#lastRead.set(name, { writeId, version: outcome.record.version });
     }
     return outcome;
   }
@@ -99,16 +99,16 @@ export class MemoryClients {
   #pickCondition(name: string): { readonly wire: WriteCondition; readonly model: ModelCondition } {
     const lastRead = this.#lastRead.get(name);
     if (lastRead !== undefined && chance(this.#random, 0.3))
-      return { wire: { kind: 'version', versions: [lastRead.version] }, model: { kind: 'tag', tag: lastRead.tag } };
+      return { wire: { kind: 'version', versions: [lastRead.version] }, model: { kind: 'tag', tag: lastRead.writeId } };
     const kind = chance(this.#random, 0.15) ? 'absent' : 'none';
     return { wire: { kind }, model: { kind } };
   }
 
   #put(client: string, name: string, coordinator: Coordinator): Promise<void> {
-    const tag = `v${this.#writeCount++}`;
+    const writeId = `v${this.#writeCount++}`;
     const { wire: condition, model } = this.#pickCondition(name);
-    return this.#write(client, name, { kind: 'put', tag, condition: model }, async () => {
-      const body = Buffer.from(tag);
+    return this.#write(client, name, { kind: 'put', writeId, condition: model }, async () => {
+      const body = Buffer.from(writeId);
       const outcome = await coordinator.put({ name, body, condition, opId: null, contentType: '', meta: [] });
       return outcome.kind === 'stored'
         ? { kind: 'done', result: { kind: 'stored', isCreated: outcome.isCreated } }

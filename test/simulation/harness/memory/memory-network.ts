@@ -53,7 +53,7 @@ export class MemoryNetwork {
     return { call: (target, request, timeoutMs) => this.#call(getSelf(), target, request, timeoutMs) };
   }
 
-  /** Calls `arrive` for each delivery of one message: zero, one or two times. */
+  /** Calls `onArrival` for each delivery of one message: zero, one or two times. */
   transmit(from: string, to: string, onArrival: () => void): void {
     const { lossRate, duplicateRate, slowRate } = this.faults;
     const delayMsMax = slowRate > 0 && chance(this.#random, slowRate) ? 1_000 : this.faults.delayMsMax;

@@ -109,7 +109,7 @@ export class MemoryNode {
       names,
     );
     const peer: Peer = {
-      identity: { ...names, nodeId, incarnation: store.incarnation },
+      identity: { ...names, nodeId, bootCount: store.bootCount },
       gate,
       handler: core.router,
       clusterId: () => store.layout()?.clusterId ?? null,

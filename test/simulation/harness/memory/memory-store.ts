@@ -77,7 +77,7 @@ export class MemoryStore implements RepairStore {
    */
   readonly #lastChangeByKey = new Map<ObjectKey, number>();
   #lastGlobalChange = 0;
-  readonly incarnation: number;
+  readonly bootCount: number;
   readonly recoveredPosition: number;
 
   constructor(log: MemoryLog, clock: Clock, options: MemoryStoreOptions) {
@@ -90,7 +90,7 @@ export class MemoryStore implements RepairStore {
     });
     this.#state.names.finishLoading();
     this.#promiseCeiling = new PromiseCeiling(this.#state.node, log.nodeId);
-    this.incarnation = ++log.bootCount;
+    this.bootCount = ++log.bootCount;
     this.recoveredPosition = log.durableCount;
   }
 
@@ -165,7 +165,7 @@ export class MemoryStore implements RepairStore {
   }
 
   get recoveredPromiseCeiling(): Ballot {
-    return this.#state.node.promiseFloor;
+    return this.#state.node.recoveredPromiseCeiling;
   }
 
   load(_key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
@@ -208,7 +208,7 @@ export class MemoryStore implements RepairStore {
         const bytes = Buffer.concat(chunks);
         if (bytes.length !== size || hash('sha256', bytes) !== sha256) return 'mismatch';
         await this.stage(key, bodyId, bytes);
-        return 'held';
+        return 'stored';
       },
       abort: () => Promise.resolve(),
     });
@@ -256,7 +256,7 @@ export class MemoryStore implements RepairStore {
 
   dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void> {
     const keys = entries.filter(({ key, accepted }) => this.#state.isAcceptedAt(key, accepted)).map(({ key }) => key);
-    return keys.length === 0 ? Promise.resolve() : this.#appendAndSync({ kind: 'release', keys });
+    return keys.length === 0 ? Promise.resolve() : this.#appendAndSync({ kind: 'drop-registers', keys });
   }
 
   async purgeTombstones(entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[]): Promise<number> {
@@ -298,7 +298,7 @@ export class MemoryStore implements RepairStore {
     return this.#state.node.promisedBootstrapNode;
   }
 
-  getPeerPosition(peer: NodeId): { readonly boot: number; readonly position: number } | null {
+  getPeerPosition(peer: NodeId): { readonly bootCount: number; readonly position: number } | null {
     return this.#state.node.getPeerPosition(peer);
   }
 
@@ -315,7 +315,7 @@ export class MemoryStore implements RepairStore {
   }
 
   saveLayoutPaxosState(slot: LayoutSlot): Promise<void> {
-    return this.#appendAndSync({ kind: 'slot', slot });
+    return this.#appendAndSync({ kind: 'layout-paxos-state', slot });
   }
 
   saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
@@ -330,8 +330,8 @@ export class MemoryStore implements RepairStore {
     return this.#appendAndSync({ kind: 'abandon-layout', clusterId });
   }
 
-  recordPeerPosition(peer: NodeId, boot: number, position: number): void {
-    void this.#appendAndSync({ kind: 'peer-position', peer, boot, position });
+  recordPeerPosition(peer: NodeId, bootCount: number, position: number): void {
+    void this.#appendAndSync({ kind: 'peer-position', peer, bootCount, position });
   }
 
   // Stubs that report a healthy disk.

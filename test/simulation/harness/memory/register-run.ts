@@ -38,12 +38,12 @@ export interface SeedReport {
   readonly counts: Readonly<Record<string, number>>;
 }
 
-/** Probabilities per tick. `crash` and `wipe` apply to each node, and `move` starts a rebalance. */
+/** Probabilities per tick. `crash` and `wipe` apply to each node. */
 interface FaultRates {
   readonly crash: number;
   readonly wipe: number;
   readonly partition: number;
-  readonly move: number;
+  readonly rebalance: number;
   /** Probability that a new layout is pushed to a node. Otherwise the node learns it later from a peer. */
   readonly announce: number;
   /** Maximum downtime after a crash. */
@@ -117,7 +117,7 @@ class RegisterRun {
       crash: drawRate(0.6, 0.012),
       wipe: drawRate(0.4, 0.003),
       partition: drawRate(0.4, 0.01),
-      move: drawRate(0.7, 0.1),
+      rebalance: drawRate(0.7, 0.1),
       announce: pick(random, [0.5, 1]),
       downMsMax: pick(random, [100, 400, 2_000]),
     };
@@ -152,7 +152,7 @@ class RegisterRun {
         if (this.#isFaultPhase) this.#injectFaults();
       });
       this.#runPeriodically(15, () => {
-        const shouldRebalance = this.#isFaultPhase && chance(this.#random, this.#rates.move);
+        const shouldRebalance = this.#isFaultPhase && chance(this.#random, this.#rates.rebalance);
         if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldRebalance)) this.#announceLayout();
       });
       this.#runPeriodically(GOSSIP_MS, () => {
@@ -167,7 +167,7 @@ class RegisterRun {
     const counts = {
       ...this.#clients.counts,
       ...this.#counts,
-      moves: this.#oracle.rebalanceCount,
+      rebalances: this.#oracle.rebalanceCount,
       purges: purges.length,
       bodyFetches: this.#network.requestCounts.get('body-fetch') ?? 0,
     };
@@ -234,10 +234,10 @@ class RegisterRun {
   #wipe(node: MemoryNode): void {
     node.crash();
     this.#counts.wipes++;
-    const { nodeId, bootCount: boots } = node.log;
+    const { nodeId, bootCount } = node.log;
     node.log = new MemoryLog(this.#rules.emptyDiskGetsNewId ? (this.#random.hex(16) as NodeId) : nodeId);
-    // Keep the boot count, or peers would detect the regressed incarnation.
-    if (!this.#rules.emptyDiskGetsNewId) node.log.bootCount = boots;
+    // Keep the boot count, or peers would detect a disk rollback.
+    if (!this.#rules.emptyDiskGetsNewId) node.log.bootCount = bootCount;
     this.#sim.clock.after(20 + this.#random.intBelow(this.#rates.downMsMax), () => {
       this.#startAsMember(node);
     });

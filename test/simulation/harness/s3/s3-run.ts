@@ -179,9 +179,9 @@ export class S3Run {
       if (timing === 'now') await run();
       if (timing === 'later') {
         // Models a write that only one replica accepted. It takes effect later, unless another write commits first.
-        const before = registers.registers.get(name);
+        const before = registers.entries.get(name);
         clock.after(between(random, 0, 500), () => {
-          if (registers.registers.get(name) === before) void run();
+          if (registers.entries.get(name) === before) void run();
         });
       }
       await delay();

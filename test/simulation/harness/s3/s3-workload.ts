@@ -203,15 +203,19 @@ export class S3Workload {
 
   async #get(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
     const writeId = chance(random, 0.4) ? this.#pickVersion(target, random) : null;
-    const entryId = this.#invoke(client, target, { kind: 'get', tag: writeId });
+    const entryId = this.#invoke(client, target, { kind: 'get', writeId });
     const attempt = await this.#attempt(random, ({ objects }) =>
       objects.get(authorize(target), { consistency: 'linearizable', wantBody: true }, this.#getVersionId(writeId)),
     );
     this.#count('get', attempt);
     if (attempt.kind !== 'response' || attempt.value.kind === 'unavailable') return this.#dropFromHistory(entryId);
     const { value } = attempt;
-    if (value.kind === 'absent') return this.#recordResult(entryId, { kind: 'value', tag: null, label: null });
-    this.#recordResult(entryId, { kind: 'value', tag: getWriteId(value.record), label: getObjectTag(value.record) });
+    if (value.kind === 'absent') return this.#recordResult(entryId, { kind: 'value', writeId: null, objectTag: null });
+    this.#recordResult(entryId, {
+      kind: 'value',
+      writeId: getWriteId(value.record),
+      objectTag: getObjectTag(value.record),
+    });
     const body = await Promise.race([this.#readBody(value).catch(() => null), this.#deps.clock.sleep(5_000)]);
     if (body instanceof Buffer) this.#checkBody(target, value.record, body);
   }
@@ -220,7 +224,7 @@ export class S3Workload {
     const writeId = this.#newWriteId();
     const versioning = this.#versioning.get(target.bucket) ?? 'off';
     const condition = this.#pickCondition(target, random);
-    const entryId = this.#invoke(client, target, { kind: 'put', tag: writeId, versioning, condition });
+    const entryId = this.#invoke(client, target, { kind: 'put', writeId, versioning, condition });
     const body = generateBody(writeId, pick(random, this.#options.bodyBytes));
     const isStreamed = body.length > 100 || chance(random, 0.4);
     const identity = { opId: random.hex(16) as OpId, firstSentMs: this.#deps.clock.wallNow() };
@@ -254,7 +258,7 @@ export class S3Workload {
           return isUncertain ? undefined : this.#recordResult(entryId, { kind: 'rejected' });
         // The bucket was deleted and the write was rolled back, but a reader may have seen the version first.
         if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
-          return void this.#invoke(client, target, { kind: 'delete-version', tag: writeId });
+          return void this.#invoke(client, target, { kind: 'delete-version', writeId });
         if (outcome === null || outcome.kind === 'not-applied')
           return isUncertain ? undefined : this.#dropFromHistory(entryId);
       }
@@ -294,9 +298,9 @@ export class S3Workload {
     const { id } = initiation.value;
     const versioning = this.#versioning.get(bucket) ?? 'off';
     const condition = this.#pickCondition(target, random);
-    const entryId = this.#invoke(client, target, { kind: 'put', tag: writeId, versioning, condition });
+    const entryId = this.#invoke(client, target, { kind: 'put', writeId, versioning, condition });
     const parts = [{ number: 1, etag: null, checksum: null }];
-    const write = { condition: toWriteCondition(condition), isMatchWanted: false, checksum: null };
+    const write = { condition: toWriteCondition(condition), isIfMatch: false, checksum: null };
     const isAborted = chance(random, 0.3);
     const [abort, ...completions] = await Promise.all([
       isAborted ? this.#attemptAfterDelay(random, ({ uploads }) => uploads.abort(authorize(target), id)) : null,
@@ -319,7 +323,7 @@ export class S3Workload {
     if (successes.length > 0) return this.#recordResult(entryId, { kind: 'done' });
     if (completions.every((complete) => complete.kind === 'error' && complete.code === 'PreconditionFailed'))
       this.#recordResult(entryId, { kind: 'rejected' });
-    else if (bucket === RECREATED_BUCKET) this.#invoke(client, target, { kind: 'delete-version', tag: writeId });
+    else if (bucket === RECREATED_BUCKET) this.#invoke(client, target, { kind: 'delete-version', writeId });
   }
 
   async #delete(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
@@ -327,8 +331,8 @@ export class S3Workload {
     const versioning = this.#versioning.get(target.bucket) ?? 'off';
     const existing = this.#pickWriteId(target, random);
     const condition: S3Condition =
-      existing !== null && chance(random, 0.3) ? { kind: 'if-match', tag: existing } : { kind: 'none' };
-    const entryId = this.#invoke(client, target, { kind: 'delete', tag: writeId, versioning, condition });
+      existing !== null && chance(random, 0.3) ? { kind: 'if-match', writeId: existing } : { kind: 'none' };
+    const entryId = this.#invoke(client, target, { kind: 'delete', writeId, versioning, condition });
     const attempt = await this.#attempt(random, async ({ objects, buckets }) => {
       if ((await buckets.find(target.bucket)) === null) return null;
       return await objects.delete(authorize(target), { condition: toWriteCondition(condition), opId: null });
@@ -342,7 +346,7 @@ export class S3Workload {
       this.#recordResult(entryId, { kind: 'done' });
     } else if (outcome?.kind === 'precondition-failed') this.#recordResult(entryId, { kind: 'rejected' });
     else if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
-      this.#invoke(client, target, { kind: 'delete-version', tag: writeId });
+      this.#invoke(client, target, { kind: 'delete-version', writeId });
     else if (outcome === null || outcome.kind === 'not-applied') this.#dropFromHistory(entryId);
   }
 
@@ -350,7 +354,7 @@ export class S3Workload {
     const writeId = this.#pickVersion(target, random);
     const id = this.#getVersionId(writeId);
     if (writeId === null || id === null) return;
-    const entryId = this.#invoke(client, target, { kind: 'delete-version', tag: writeId });
+    const entryId = this.#invoke(client, target, { kind: 'delete-version', writeId });
     const attempt = await this.#attempt(random, ({ objects }) =>
       objects.deleteVersion(authorize(target), id, () => true),
     );
@@ -361,13 +365,13 @@ export class S3Workload {
   async #putTagging(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
     const writeId = chance(random, 0.5) ? this.#pickVersion(target, random) : null;
     const objectTag = `label ${this.#newWriteId()}`;
-    const entryId = this.#invoke(client, target, { kind: 'put-tagging', tag: writeId, label: objectTag });
+    const entryId = this.#invoke(client, target, { kind: 'put-tagging', writeId, objectTag });
     const attempt = await this.#attempt(random, ({ objects }) =>
       objects.updateAttributes(authorize(target), this.#getVersionId(writeId), () => ({
         tags: encodeTags([['label', objectTag]]),
       })),
     );
-    this.#count('label', attempt);
+    this.#count('put-tagging', attempt);
     if (attempt.kind === 'response')
       this.#recordResult(entryId, { kind: attempt.value === null ? 'rejected' : 'done' });
   }
@@ -390,9 +394,9 @@ export class S3Workload {
     return {
       hasBucket: (await store.documents.read(BUCKET_PREFIX + bucket)) !== null,
       versions: listed.map(({ record, versionId }) => ({
-        tag: isDeleteMarker(record) ? this.#findDeleteMarkerWriteId(versionId) : getWriteId(record),
+        writeId: isDeleteMarker(record) ? this.#findDeleteMarkerWriteId(versionId) : getWriteId(record),
         isMarker: isDeleteMarker(record),
-        label: getObjectTag(record),
+        objectTag: getObjectTag(record),
       })),
     };
   }
@@ -416,7 +420,7 @@ export class S3Workload {
   #pickCondition(target: ObjectRef, random: SimRandom): S3Condition {
     if (chance(random, 0.6)) return { kind: 'none' };
     const writeId = this.#pickWriteId(target, random);
-    return writeId === null || chance(random, 0.5) ? { kind: 'absent' } : { kind: 'if-match', tag: writeId };
+    return writeId === null || chance(random, 0.5) ? { kind: 'absent' } : { kind: 'if-match', writeId };
   }
 
   /** Picks the ID of a recent acknowledged write to the key, or null if there is none. */
@@ -435,7 +439,7 @@ export class S3Workload {
   #listAcknowledgedWriteIds({ bucket }: ObjectRef): readonly string[] {
     return this.#history.flatMap((entry) =>
       entry?.key === bucket && (entry.op.kind === 'put' || entry.op.kind === 'delete') && entry.result?.kind === 'done'
-        ? [entry.op.tag]
+        ? [entry.op.writeId]
         : [],
     );
   }
@@ -542,9 +546,9 @@ function getObjectTag(record: LiveRecord): string | null {
 
 function toWriteCondition(condition: S3Condition): WriteCondition {
   if (condition.kind !== 'if-match') return condition;
-  const { tag: writeId } = condition;
+  const { writeId } = condition;
   return {
-    kind: 'judged',
+    kind: 'predicate',
     id: writeId,
     holds: (current) => current?.kind === 'object' && !isDeleteMarker(current) && getWriteId(current) === writeId,
   };

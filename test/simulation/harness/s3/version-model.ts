@@ -7,49 +7,49 @@ import type { SequentialModel } from '../checkers/linearizability.ts';
 export type Versioning = 'off' | 'enabled' | 'suspended';
 
 export interface ModelVersion {
-  readonly tag: string;
+  readonly writeId: string;
   readonly isMarker: boolean;
   /** Whether the S3 version ID is "null". */
   readonly isNull: boolean;
-  readonly label: string | null;
+  readonly objectTag: string | null;
   /** Whether the client received a success response for the write. */
   readonly isAcknowledged: boolean;
 }
 
 export type S3Condition =
-  { readonly kind: 'none' } | { readonly kind: 'absent' } | { readonly kind: 'if-match'; readonly tag: string };
+  { readonly kind: 'none' } | { readonly kind: 'absent' } | { readonly kind: 'if-match'; readonly writeId: string };
 
 export type S3Op =
   | {
       readonly kind: 'put';
-      readonly tag: string;
+      readonly writeId: string;
       readonly versioning: Versioning;
       readonly condition: S3Condition;
     }
   /** `writeId` identifies the delete marker created in a versioned bucket. */
   | {
       readonly kind: 'delete';
-      readonly tag: string;
+      readonly writeId: string;
       readonly versioning: Versioning;
       readonly condition: S3Condition;
     }
-  | { readonly kind: 'delete-version'; readonly tag: string }
+  | { readonly kind: 'delete-version'; readonly writeId: string }
   /** Sets the object tag of a version. A null `writeId` selects the current version. */
-  | { readonly kind: 'put-tagging'; readonly tag: string | null; readonly label: string }
+  | { readonly kind: 'put-tagging'; readonly writeId: string | null; readonly objectTag: string }
   /** A null `writeId` selects the current version. */
-  | { readonly kind: 'get'; readonly tag: string | null }
+  | { readonly kind: 'get'; readonly writeId: string | null }
   /** Inspects the full state while no client is active. */
   | { readonly kind: 'inspect' }
   | { readonly kind: 'create-bucket' }
   | { readonly kind: 'delete-bucket' };
 
 /** `writeId` is null for a delete marker whose client received no response. */
-export type ObservedVersion = Pick<ModelVersion, 'isMarker' | 'label'> & { readonly tag: string | null };
+export type ObservedVersion = Pick<ModelVersion, 'isMarker' | 'objectTag'> & { readonly writeId: string | null };
 
 export type S3Result =
   | { readonly kind: 'done' }
   | { readonly kind: 'rejected' }
-  | { readonly kind: 'value'; readonly tag: string | null; readonly label: string | null }
+  | { readonly kind: 'value'; readonly writeId: string | null; readonly objectTag: string | null }
   | { readonly kind: 'observed'; readonly hasBucket: boolean; readonly versions: readonly ObservedVersion[] };
 
 export interface KeyState {
@@ -61,7 +61,7 @@ export interface KeyState {
 export const NULL_VERSION_WRITE_ID = 'null';
 
 function matchesWriteId(version: ModelVersion, writeId: string): boolean {
-  return writeId === NULL_VERSION_WRITE_ID ? version.isNull : version.tag === writeId;
+  return writeId === NULL_VERSION_WRITE_ID ? version.isNull : version.writeId === writeId;
 }
 
 /** Finds a version, or the current version if `writeId` is null. Returns null if it is missing or a delete marker. */
@@ -72,18 +72,18 @@ function findVersion({ versions }: KeyState, writeId: string | null): ModelVersi
 
 function isConditionMet(condition: S3Condition, current: ModelVersion | null): boolean {
   if (condition.kind === 'none') return true;
-  return condition.kind === 'absent' ? current === null : current?.tag === condition.tag;
+  return condition.kind === 'absent' ? current === null : current?.writeId === condition.writeId;
 }
 
 /** Adds a version. Unless versioning is enabled, the new version replaces the null version. */
 function addVersion(
   state: KeyState,
   versioning: Versioning,
-  version: Omit<ModelVersion, 'isNull' | 'label'>,
+  version: Omit<ModelVersion, 'isNull' | 'objectTag'>,
 ): KeyState {
   const isNull = versioning !== 'enabled';
   const others = isNull ? state.versions.filter((other) => !other.isNull) : state.versions;
-  return { ...state, versions: [{ ...version, isNull, label: null }, ...others] };
+  return { ...state, versions: [{ ...version, isNull, objectTag: null }, ...others] };
 }
 
 function applyWrite(
@@ -94,11 +94,11 @@ function applyWrite(
   const current = findVersion(state, null);
   if (!isConditionMet(op.condition, current)) return result === null || result.kind === 'rejected' ? state : null;
   if (result !== null && result.kind !== 'done') return null;
-  const { tag: writeId, versioning } = op;
+  const { writeId, versioning } = op;
   const isAcknowledged = result !== null;
-  if (op.kind === 'put') return addVersion(state, versioning, { tag: writeId, isMarker: false, isAcknowledged });
+  if (op.kind === 'put') return addVersion(state, versioning, { writeId, isMarker: false, isAcknowledged });
   if (versioning === 'off') return { ...state, versions: [] };
-  return addVersion(state, versioning, { tag: writeId, isMarker: true, isAcknowledged });
+  return addVersion(state, versioning, { writeId, isMarker: true, isAcknowledged });
 }
 
 function matchesObservation(
@@ -111,8 +111,8 @@ function matchesObservation(
     const observed = versions[i];
     return (
       observed?.isMarker === version.isMarker &&
-      (observed.tag === version.tag || (observed.tag === null && version.isMarker)) &&
-      observed.label === version.label
+      (observed.writeId === version.writeId || (observed.writeId === null && version.isMarker)) &&
+      observed.objectTag === version.objectTag
     );
   };
   return hasBucket === state.hasBucket && versions.length === state.versions.length && state.versions.every(isSame);
@@ -127,20 +127,20 @@ export const S3_MODEL: SequentialModel<KeyState, S3Op, S3Result> = {
       case 'delete':
         return applyWrite(state, op, result);
       case 'delete-version':
-        return { ...state, versions: versions.filter((version) => !matchesWriteId(version, op.tag)) };
+        return { ...state, versions: versions.filter((version) => !matchesWriteId(version, op.writeId)) };
       case 'put-tagging': {
-        const target = findVersion(state, op.tag);
+        const target = findVersion(state, op.writeId);
         if (target === null) return result?.kind === 'done' ? null : state;
         if (result?.kind === 'rejected') return null;
         const taggedVersions = versions.map((version) =>
-          version === target ? { ...version, label: op.label } : version,
+          version === target ? { ...version, objectTag: op.objectTag } : version,
         );
         return { ...state, versions: taggedVersions };
       }
       case 'get': {
-        const target = findVersion(state, op.tag);
-        const isMatch = result?.kind === 'value' && result.tag === (target?.tag ?? null);
-        return result === null || (isMatch && result.label === (target?.label ?? null)) ? state : null;
+        const target = findVersion(state, op.writeId);
+        const isMatch = result?.kind === 'value' && result.writeId === (target?.writeId ?? null);
+        return result === null || (isMatch && result.objectTag === (target?.objectTag ?? null)) ? state : null;
       }
       case 'inspect':
         return result?.kind === 'observed' && !matchesObservation(state, result) ? null : state;
@@ -158,7 +158,7 @@ export const S3_MODEL: SequentialModel<KeyState, S3Op, S3Result> = {
     (hasBucket ? '' : 'no bucket ') +
     versions
       .map(
-        ({ tag: writeId, isMarker, isNull, label: objectTag, isAcknowledged }) =>
+        ({ writeId, isMarker, isNull, objectTag, isAcknowledged }) =>
           `${writeId}${isMarker ? 'm' : ''}${isNull ? 'n' : ''}${isAcknowledged ? 'a' : ''}${objectTag ?? ''}`,
       )
       .join(),

@@ -116,7 +116,7 @@ test('removes a version from the saved state before deleting that version', asyn
   const prematurelyDeletedIds: string[] = [];
   intercept = (request) => {
     const id = new URL(request.url).searchParams.get('versionId');
-    const state = gateway.registers.registers.get('canary/state')?.body.toString() ?? '';
+    const state = gateway.registers.entries.get('canary/state')?.body.toString() ?? '';
     if (request.method === 'DELETE' && id !== null && state.includes(`["${id}",`)) prematurelyDeletedIds.push(id);
     return sendRequest(request);
   };
@@ -169,7 +169,7 @@ test.each<[keyof Findings, string, () => void]>([
     'a noncurrent version is dropped',
     () => {
       gateway.registers.beforeOperation = () => {
-        for (const name of listStoredNames(VERSION_PREFIX)) gateway.registers.registers.delete(name);
+        for (const name of listStoredNames(VERSION_PREFIX)) gateway.registers.entries.delete(name);
         return Promise.resolve();
       };
     },
@@ -223,7 +223,7 @@ test('detects noncurrent versions that were lost while the canary was stopped', 
   const first = start().canary;
   await waitForVersionDeletes(10);
   await stop(first);
-  for (const name of listStoredNames(VERSION_PREFIX)) gateway.registers.registers.delete(name);
+  for (const name of listStoredNames(VERSION_PREFIX)) gateway.registers.entries.delete(name);
   const second = start().canary;
   await waitUntil(() => second.findings.lost > 0);
 });

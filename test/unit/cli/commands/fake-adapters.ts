@@ -31,7 +31,7 @@ export class FakeAdapters {
   stderr = '';
   readonly inputFiles = new Map<string, Buffer>();
   readonly outputFiles = new Map<string, Buffer>();
-  /** Partial downloads, keyed by "PATH TAG". The tag identifies the object version being downloaded. */
+  /** Partial downloads, keyed by "PATH ETAG". */
   readonly partialFiles = new Map<string, Buffer>();
   /** Data written to pipes, by path. */
   readonly streams = new Map<string, Buffer>();
@@ -94,15 +94,15 @@ export class FakeAdapters {
   }
 
   #createFileTarget(path: string): FileTarget {
-    const parseTag = (key: string): string | null => (key.startsWith(`${path} `) ? key.slice(path.length + 1) : null);
+    const parseEtag = (key: string): string | null => (key.startsWith(`${path} `) ? key.slice(path.length + 1) : null);
     return {
       path,
-      findPartialTag: () =>
-        Promise.resolve([...this.partialFiles.keys()].map(parseTag).find((tag) => tag !== null) ?? null),
-      openPartial: (tag): Promise<PartialFile> => {
+      findPartialEtag: () =>
+        Promise.resolve([...this.partialFiles.keys()].map(parseEtag).find((etag) => etag !== null) ?? null),
+      openPartial: (etag): Promise<PartialFile> => {
         for (const key of this.partialFiles.keys())
-          if (parseTag(key) !== null && parseTag(key) !== tag) this.partialFiles.delete(key);
-        const key = `${path} ${tag}`;
+          if (parseEtag(key) !== null && parseEtag(key) !== etag) this.partialFiles.delete(key);
+        const key = `${path} ${etag}`;
         let bytes = this.partialFiles.get(key) ?? Buffer.alloc(0);
         const size = bytes.length;
         return Promise.resolve({

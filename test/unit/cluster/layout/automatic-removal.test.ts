@@ -167,10 +167,10 @@ describe('the rebalance that removes a member', () => {
     const caughtUp = new Map(
       [...live].map((nodeId) => [nodeId, new Set(transitional.ranges.map((range) => range.end))]),
     );
-    const seen = new Map([...live].map((nodeId) => [nodeId, transitional.epoch]));
+    const reportedEpochs = new Map([...live].map((nodeId) => [nodeId, transitional.epoch]));
     const stable = planNextLayout(
       transitional,
-      { ...input, removals: new Set(), caughtUp, reportedEpochs: seen },
+      { ...input, removals: new Set(), caughtUp, reportedEpochs },
       options,
     ) as Layout;
     expect(stable.members.map((m) => m.nodeId)).not.toContain(memberId(1));

@@ -262,12 +262,12 @@ describe('a transitional layout (phase `moving`, during a rebalance)', () => {
   });
 
   test('waits for every joining node to report the epoch, since a join request may be stale', () => {
-    const seen = new Map<NodeId, Epoch>(
+    const reportedEpochs = new Map<NodeId, Epoch>(
       memberIds(transitional).map((nodeId) => [nodeId, nodeId === toNodeId('e:1') ? 0 : transitional.epoch]),
     );
     const others = remainingIds.filter((nodeId) => nodeId !== toNodeId('e:1'));
     const input = steadyState(transitional, {
-      reportedEpochs: seen,
+      reportedEpochs,
       live: new Set(others),
       caughtUp: catchUpReports(transitional, others),
       caughtUpForMs: 60_000,
@@ -305,13 +305,15 @@ describe('a transitional layout (phase `moving`, during a rebalance)', () => {
   });
 
   test('completes only if a majority of the next voters is up and has the current layout', () => {
-    const seen = new Map<NodeId, Epoch>(memberIds(transitional).map((nodeId) => [nodeId, transitional.epoch - 1]));
+    const reportedEpochs = new Map<NodeId, Epoch>(
+      memberIds(transitional).map((nodeId) => [nodeId, transitional.epoch - 1]),
+    );
     const input = steadyState(transitional, {
       caughtUp: catchUpReports(transitional, remainingIds),
-      reportedEpochs: seen,
+      reportedEpochs,
     });
     expect(planNextLayout(transitional, input, OPTIONS)).toBeNull();
-    for (const nodeId of remainingIds.slice(0, 3)) seen.set(nodeId, transitional.epoch);
+    for (const nodeId of remainingIds.slice(0, 3)) reportedEpochs.set(nodeId, transitional.epoch);
     expect(planOrThrow(transitional, input).phase).toBe('stable');
   });
 });
@@ -403,11 +405,11 @@ describe('the effective replication factor', () => {
   });
 });
 
-describe('the epoch in which a node became a replica of a range (`since`)', () => {
+describe('the epoch in which a node became a replica of a range', () => {
   const layout = bootstrapLayout(['a:1', 'b:1', 'c:1', 'd:1']);
   const joiningId = toNodeId('e:1');
-  const startJoin = (seen: ReadonlyMap<NodeId, Epoch>): Layout =>
-    advance(layout, { joins: [buildJoiningNode('e:1')], live: liveIds(layout, joiningId), reportedEpochs: seen });
+  const startJoin = (reportedEpochs: ReadonlyMap<NodeId, Epoch>): Layout =>
+    advance(layout, { joins: [buildJoiningNode('e:1')], live: liveIds(layout, joiningId), reportedEpochs });
 
   test('is the epoch of the rebalance for an added replica and unset for existing replicas', () => {
     const transitional = startJoin(new Map(memberIds(layout).map((nodeId) => [nodeId, 1])));
@@ -437,7 +439,7 @@ describe('the epoch in which a node became a replica of a range (`since`)', () =
   });
 
   test('is reset for a node that rejoins', () => {
-    // Aborting the rebalance removes the joining node, so its next join gets a new `since` epoch.
+    // Aborting the rebalance removes the joining node, so its next join gets a new start epoch.
     const transitional = startJoin(new Map());
     const aborted = advance(transitional, {
       live: new Set(memberIds(layout)),
@@ -449,23 +451,25 @@ describe('the epoch in which a node became a replica of a range (`since`)', () =
       live: liveIds(aborted, joiningId),
       reportedEpochs: new Map([[joiningId, 3]]),
     });
-    const sinceEpochs = new Set(
+    const startEpochs = new Set(
       rejoined.ranges.flatMap((range) =>
         range.replicaStartEpochs.has(joiningId) ? [range.replicaStartEpochs.get(joiningId)] : [],
       ),
     );
-    expect(sinceEpochs).toEqual(new Set([4]));
+    expect(startEpochs).toEqual(new Set([4]));
   });
 
   test('keeps otherwise equal ranges separate only until the member reports the epoch', () => {
     const b = toNodeId('b:1');
     const transitional = advance(layout, { leaves: new Set([toNodeId('a:1')]) });
-    const seen = new Map<NodeId, Epoch>(memberIds(transitional).map((nodeId) => [nodeId, nodeId === b ? 1 : 2]));
+    const reportedEpochs = new Map<NodeId, Epoch>(
+      memberIds(transitional).map((nodeId) => [nodeId, nodeId === b ? 1 : 2]),
+    );
     const unreported = advance(transitional, {
       caughtUp: catchUpReports(transitional, memberIds(transitional)),
-      reportedEpochs: seen,
+      reportedEpochs,
     });
-    // With three members and three replicas, ranges differ only in `since` and replica order.
+    // With three members and three replicas, ranges differ only in start epochs and replica order.
     const others = advance(transitional, { caughtUp: catchUpReports(transitional, memberIds(transitional)) });
     expect(unreported.ranges.length).toBeGreaterThan(others.ranges.length);
     const later = rebalance(rebalance(unreported, { joins: [buildJoiningNode('e:1')] }), { leaves: [joiningId] });

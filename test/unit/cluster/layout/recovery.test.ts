@@ -135,10 +135,10 @@ describe('a recovery layout', () => {
     const layout = createLayout(6, 3);
     const recovered = buildRecoveryLayout(layout, toNodeIds(1), RECOVERY);
     let newReplicaCount = 0;
-    for (const { end, new: next, replicaStartEpochs: joinEpochs } of recovered.ranges) {
+    for (const { end, new: next, replicaStartEpochs } of recovered.ranges) {
       for (const nodeId of next.filter((other) => !findReplicaSets(layout, end).old.includes(other))) {
         newReplicaCount++;
-        expect(joinEpochs.get(nodeId)).toBe(RECOVERY.epoch);
+        expect(replicaStartEpochs.get(nodeId)).toBe(RECOVERY.epoch);
       }
     }
     expect(newReplicaCount).toBeGreaterThan(0);
@@ -242,14 +242,14 @@ describe('layout ancestry', () => {
   const other: RecoveryRecord = { ...RECOVERY, fromEpoch: 9, epoch: 200, by: 'n2:1' };
 
   test('layout B descends from layout A through consensus, or through a recovery from the epoch of A or later', () => {
-    expect(compareLineage(atEpoch(10), base)).toBe('follows');
-    expect(compareLineage(base, base)).toBe('older');
-    expect(compareLineage(atEpoch(8), base)).toBe('older');
+    expect(compareLineage(atEpoch(10), base)).toBe('descendant');
+    expect(compareLineage(base, base)).toBe('ancestor');
+    expect(compareLineage(atEpoch(8), base)).toBe('ancestor');
     expect(compareLineage(atEpoch(101, firstRecovery), base)).toBe('recovered');
     expect(compareLineage(atEpoch(101, firstRecovery), atEpoch(3))).toBe('recovered');
-    expect(compareLineage(atEpoch(3), atEpoch(101, firstRecovery))).toBe('older');
-    expect(compareLineage(base, atEpoch(101, firstRecovery))).toBe('older');
-    expect(compareLineage(atEpoch(101, firstRecovery), atEpoch(100, firstRecovery))).toBe('follows');
+    expect(compareLineage(atEpoch(3), atEpoch(101, firstRecovery))).toBe('ancestor');
+    expect(compareLineage(base, atEpoch(101, firstRecovery))).toBe('ancestor');
+    expect(compareLineage(atEpoch(101, firstRecovery), atEpoch(100, firstRecovery))).toBe('descendant');
     expect(
       compareLineage({ ...base, clusterId: toSortableNodeId('another') as unknown as Layout['clusterId'] }, base),
     ).toBe('foreign');

@@ -4,7 +4,7 @@ import { LocalHealth } from '../../../../src/cluster/liveness/local-health.ts';
 
 const toMonotonicMs = (ms: number): MonotonicMs => ms as MonotonicMs;
 
-// Awareness is the health score from the Lifeguard paper. It rises when the local node is slow, and scales timeouts.
+// Lifeguard's local health score rises when the local node is slow, and scales timeouts.
 describe('local health', () => {
   let health: LocalHealth;
   beforeEach(() => {
@@ -13,35 +13,35 @@ describe('local health', () => {
 
   test('ignores a timer delay of up to half a period', () => {
     expect(health.recordLag(250, toMonotonicMs(300))).toBe(false);
-    expect(health.awareness).toBe(0);
+    expect(health.localHealthScore).toBe(0);
     expect(health.timeoutFactor).toBe(1);
   });
 
-  test('a longer delay invalidates pings in flight, raises awareness and pauses suspicion', () => {
+  test('a longer delay invalidates pings in flight, raises the score and pauses suspicion', () => {
     expect(health.recordLag(1550, toMonotonicMs(1600))).toBe(true);
-    expect(health.awareness).toBe(4);
+    expect(health.localHealthScore).toBe(4);
     expect(health.timeoutFactor).toBe(5);
     expect(health.canSuspect(toMonotonicMs(2099))).toBe(false);
     expect(health.canSuspect(toMonotonicMs(2100))).toBe(true);
   });
 
-  test('awareness and the timeout factor are capped at 8', () => {
+  test('the score and the timeout factor are capped at 8', () => {
     health.recordLag(59_950, toMonotonicMs(60_000));
-    expect(health.awareness).toBe(8);
+    expect(health.localHealthScore).toBe(8);
     expect(health.timeoutFactor).toBe(8);
   });
 
-  test('each period without a delay lowers awareness by 1', () => {
+  test('each period without a delay lowers the score by 1', () => {
     health.recordLag(950, toMonotonicMs(1000));
-    expect(health.awareness).toBe(2);
+    expect(health.localHealthScore).toBe(2);
     for (let ms = 1050; ms <= 2000; ms += 50) health.recordLag(0, toMonotonicMs(ms));
-    expect(health.awareness).toBe(0);
+    expect(health.localHealthScore).toBe(0);
   });
 
-  test('being falsely suspected raises awareness by 1', () => {
+  test('being falsely suspected raises the score by 1', () => {
     health.recordLag(900, toMonotonicMs(10));
-    expect(health.awareness).toBe(2);
+    expect(health.localHealthScore).toBe(2);
     health.recordFalseSuspicion();
-    expect(health.awareness).toBe(3);
+    expect(health.localHealthScore).toBe(3);
   });
 });

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { getIncarnationBoot, createInitialIncarnation } from '../../../../src/cluster/liveness/incarnation.ts';
+import { getIncarnationBootCount, createInitialIncarnation } from '../../../../src/cluster/liveness/incarnation.ts';
 import {
   MAX_ACCUSERS,
   addSuspicion,
@@ -82,6 +82,6 @@ describe('suspicion', () => {
 
   test('the first incarnation number after a restart exceeds all incarnation numbers before it', () => {
     expect(createInitialIncarnation(3, 0)).toBeGreaterThan(createInitialIncarnation(2, 0.999) + 900_000);
-    expect(getIncarnationBoot(createInitialIncarnation(7, 0.999) + 12)).toBe(7);
+    expect(getIncarnationBootCount(createInitialIncarnation(7, 0.999) + 12)).toBe(7);
   });
 });

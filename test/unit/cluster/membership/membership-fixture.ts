@@ -9,7 +9,7 @@ export const RING_CONFIG = { keyBits: 16, replicas: 3, tokensPerNode: 1, candida
 export const OPTIONS = { ring: RING_CONFIG, latencyMs: [0.2, 3], writeMs: [0.5, 5], catchUpMs: [5, 60] } as const;
 
 export function buildJoinEvent(seeds: readonly string[], overrides: Partial<JoinEvent> = {}): JoinEvent {
-  return { kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null, ...overrides };
+  return { kind: 'join', seeds, initialNames: [], ifAlreadyMember: 'keep-cluster', timeoutMs: null, ...overrides };
 }
 
 /** Bootstraps a cluster on the first node and joins the others one at a time. */

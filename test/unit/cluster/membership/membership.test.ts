@@ -107,7 +107,7 @@ describe('joining', () => {
     const cluster = createCluster(a, b);
     cluster.start(c, { kind: 'bootstrap' });
     cluster.run(cluster.nowMs + 1000);
-    cluster.dispatch(c, buildJoinEvent([a], { whenMember: 'abandon', timeoutMs: 10_000 }));
+    cluster.dispatch(c, buildJoinEvent([a], { ifAlreadyMember: 'switch-cluster', timeoutMs: 10_000 }));
     expectWithin(cluster, 5000, () => cluster.checkNeighbors([a, b, c]).length === 0);
     expect(cluster.node(c).outcome.joinFailure).toBeNull();
   });
@@ -116,7 +116,7 @@ describe('joining', () => {
     const cluster = createCluster(a, b);
     cluster.start(c, { kind: 'bootstrap' });
     cluster.run(cluster.nowMs + 1000);
-    cluster.dispatch(c, buildJoinEvent([a], { whenMember: 'compare', timeoutMs: 10_000 }));
+    cluster.dispatch(c, buildJoinEvent([a], { ifAlreadyMember: 'require-same-cluster', timeoutMs: 10_000 }));
     cluster.run(cluster.nowMs + 3000);
     expect(cluster.node(c).outcome.joinFailure).toContain('already in a cluster');
     expect(cluster.machine(c).state.kind).toBe('member');
@@ -125,7 +125,7 @@ describe('joining', () => {
   test('succeeds immediately if the node is already a member', () => {
     const cluster = createCluster(a, b);
     cluster.node(b).outcome.joined = false;
-    cluster.dispatch(b, buildJoinEvent([a], { whenMember: 'compare', timeoutMs: 10_000 }));
+    cluster.dispatch(b, buildJoinEvent([a], { ifAlreadyMember: 'require-same-cluster', timeoutMs: 10_000 }));
     expectWithin(cluster, 1000, () => cluster.node(b).outcome.joined);
     expect(getEpoch(cluster, b)).toBe(getEpoch(cluster, a));
   });

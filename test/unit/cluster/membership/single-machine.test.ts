@@ -78,7 +78,7 @@ class MachineDriver {
   /** Delivers a request from a peer and returns the request ID. */
   request(from: string, request: MembershipRequest, epoch = 0): number {
     const id = ++this.#lastRequestId;
-    this.step({ kind: 'request', id, from: { ...toNodeRef(from), incarnation: 1 }, epoch, request });
+    this.step({ kind: 'request', id, from: { ...toNodeRef(from), bootCount: 1 }, epoch, request });
     return id;
   }
 
@@ -89,18 +89,20 @@ class MachineDriver {
   }
 
   writes(
-    kind: 'save-slot' | 'save-bootstrap-node' | 'adopt',
-  ): readonly Extract<MembershipEffect, { kind: 'save-slot' | 'save-bootstrap-node' | 'adopt' }>[] {
+    kind: 'save-acceptor-state' | 'save-bootstrap-node' | 'adopt',
+  ): readonly Extract<MembershipEffect, { kind: 'save-acceptor-state' | 'save-bootstrap-node' | 'adopt' }>[] {
     return this.effects.flatMap((effect) => (effect.kind === kind ? [effect] : []));
   }
 
   /** Completes all pending writes. */
   persist(): void {
-    const writes = [...this.writes('save-slot'), ...this.writes('save-bootstrap-node'), ...this.writes('adopt')].sort(
-      (x, y) => x.tag - y.tag,
-    );
+    const writes = [
+      ...this.writes('save-acceptor-state'),
+      ...this.writes('save-bootstrap-node'),
+      ...this.writes('adopt'),
+    ].sort((x, y) => x.effectId - y.effectId);
     this.effects = this.effects.filter((effect) => !writes.some((write) => write === effect));
-    for (const { tag } of writes) this.step({ kind: 'persisted', tag });
+    for (const { effectId } of writes) this.step({ kind: 'persisted', effectId });
   }
 
   /**
@@ -113,7 +115,7 @@ class MachineDriver {
       if (effect.kind !== 'send') continue;
       const name = effect.target.advertise;
       const reply = buildEmptyNodeReply(name, promised);
-      this.step({ kind: 'reply', tag: effect.tag, from: toNodeId(name), reply });
+      this.step({ kind: 'reply', effectId: effect.effectId, from: toNodeId(name), reply });
     }
   }
 
@@ -139,13 +141,13 @@ test('retries a failed layout fetch, rotating through the peers that reported th
   for (const name of ['a:1', 'c:1'])
     machine.step({
       kind: 'peer-seen',
-      peer: { ...toNodeRef(name), incarnation: 1 },
+      peer: { ...toNodeRef(name), bootCount: 1 },
       clusterId: layout.clusterId,
       epoch: 2,
     });
   for (const failure of ['no-reply', 'not-sent', 'no-reply'] as const) {
     machine.tick(100);
-    machine.step({ kind: 'no-reply', tag: listFetches().at(-1)?.tag ?? 0, failure, detail: '' });
+    machine.step({ kind: 'no-reply', effectId: listFetches().at(-1)?.effectId ?? 0, failure, detail: '' });
   }
   expect(listFetches().map(({ target }) => target.advertise)).toEqual(['a:1', 'c:1', 'a:1']);
 });
@@ -167,7 +169,7 @@ test('a node readmitted by a stale join request gossips that it is alive', () =>
   for (const name of ['a:1', 'c:1'])
     machine.step({
       kind: 'peer-seen',
-      peer: { ...toNodeRef(name), incarnation: 1 },
+      peer: { ...toNodeRef(name), bootCount: 1 },
       clusterId: current.clusterId,
       epoch: 2,
     });
@@ -202,7 +204,7 @@ describe('a voter', () => {
       'a:1',
       kind === 'layout-prepare' ? { kind, layout, ballot } : { kind, layout, ballot, value },
     );
-    expect(machine.writes('save-slot')).toHaveLength(1);
+    expect(machine.writes('save-acceptor-state')).toHaveLength(1);
     machine.tick();
     expect(machine.findReply(id)).toBeNull();
     machine.persist();
@@ -218,7 +220,7 @@ describe('a voter', () => {
     expect(machine.findReply(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'rejected' });
   });
 
-  test('suspends normal voting for recoverFenceMs after agreeing to a forced recovery', () => {
+  test('suspends normal voting for recoveryVoteBlockMs after agreeing to a forced recovery', () => {
     const machine = voter();
     expect(
       machine.findReply(machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] })),
@@ -323,8 +325,8 @@ describe('a node that finds no cluster', () => {
     for (let i = 0; i < 40; i++) {
       const sent = machine.effects.filter((effect) => effect.kind === 'send');
       machine.effects = machine.effects.filter((effect) => effect.kind !== 'send');
-      for (const { tag } of sent)
-        machine.step({ kind: 'no-reply', tag, failure: 'not-sent', detail: 'the secrets differ' });
+      for (const { effectId } of sent)
+        machine.step({ kind: 'no-reply', effectId, failure: 'not-sent', detail: 'the secrets differ' });
       machine.tick();
     }
     expect(listWarnings(machine)).toEqual([
@@ -342,7 +344,7 @@ describe('a node that finds no cluster', () => {
     const reply = buildEmptyNodeReply('a:1', null);
     machine.step({
       kind: 'reply',
-      tag: sendEffect?.kind === 'send' ? sendEffect.tag : 0,
+      effectId: sendEffect?.kind === 'send' ? sendEffect.effectId : 0,
       from: toNodeId('a:1'),
       reply,
     });

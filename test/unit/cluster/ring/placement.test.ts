@@ -45,7 +45,7 @@ describe('placement', () => {
     const layout: Layout = {
       ...ring,
       phase: 'moving',
-      // `old` and `new` are the replica sets before and after. The stored field `since` is irrelevant here.
+      // `old` and `new` are the replica sets before and after.
       ranges: [
         { end: position(64), old: [a, b], new: [b, a], replicaStartEpochs: new Map() },
         { end: position(128), old: [b, c], new: [b, a], replicaStartEpochs: new Map() },

@@ -7,10 +7,7 @@ import { generateBytes, KEY, createLargeBodyCluster, SMALL_BODY_LIMITS } from '.
 
 const BYTES = generateBytes(500);
 
-/**
- * Creates a cluster in which nodes 0 and 1 store `count` object bodies for node 3 to download. A successful download
- * returns 'held' (durably stored).
- */
+/** Creates a cluster in which nodes 0 and 1 store `count` object bodies for node 3 to download. */
 async function createCluster(
   count: number,
 ): Promise<{ cluster: ReplicaCluster; task: (i: number) => BodyDownloadTask }> {
@@ -36,14 +33,14 @@ describe('a body download', () => {
     const { cluster, task } = await createCluster(1);
     const { downloads, store } = cluster.node(3);
     const results = [downloads.download(task(1)), downloads.download(task(1)), downloads.download(task(1))];
-    expect(await cluster.clock.runUntilSettled(Promise.all(results))).toEqual(['held', 'held', 'held']);
+    expect(await cluster.clock.runUntilSettled(Promise.all(results))).toEqual(['stored', 'stored', 'stored']);
     expect([cluster.downloadedBytes, store.writerCount, downloads.progress(task(1).body.bodyId)]).toEqual([
       500,
       0,
       null,
     ]);
     expect((await store.readBody(KEY, task(1).body.bodyId, 0, 500))?.bytes.equals(BYTES)).toBe(true);
-    expect(await downloads.download(task(1))).toBe('held');
+    expect(await downloads.download(task(1))).toBe('stored');
     expect(cluster.downloadedBytes).toBe(500);
   });
 
@@ -53,7 +50,7 @@ describe('a body download', () => {
     const { cluster, task } = await createCluster(1);
     cluster.injectFault = (_from, to, request) =>
       to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? 'hang' : undefined;
-    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('held');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('stored');
     expect(cluster.downloadedBytes).toBe(500);
   });
 
@@ -64,7 +61,7 @@ describe('a body download', () => {
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
     cluster.injectFault = () => undefined;
     expect(cluster.downloadedBytes).toBe(256);
-    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('held');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('stored');
     expect(cluster.downloadedBytes).toBe(500);
   });
 
@@ -75,7 +72,7 @@ describe('a body download', () => {
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
     expect(cluster.node(3).store.hasBody(KEY, task(1).body.bodyId)).toBe(false);
     for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, BYTES);
-    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('held');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('stored');
   });
 
   test('closes its writer after a write error and succeeds on retry', async () => {
@@ -85,7 +82,7 @@ describe('a body download', () => {
     expect(await cluster.clock.runUntilSettled(downloads.download(task(1)))).toBe('failed');
     expect(store.writerCount).toBe(0);
     store.beforeAppend = () => Promise.resolve();
-    expect(await cluster.clock.runUntilSettled(downloads.download(task(1)))).toBe('held');
+    expect(await cluster.clock.runUntilSettled(downloads.download(task(1)))).toBe('stored');
   });
 
   test('fails immediately if no replica has the body', async () => {
@@ -102,7 +99,7 @@ describe('a body download', () => {
     const first = cluster.node(3).downloads.download(singleSourceTask);
     await flushMicrotasks();
     void cluster.node(3).downloads.download({ ...task(1), holders: [cluster.node(1).id] as NodeId[] });
-    expect(await cluster.clock.runUntilSettled(first)).toBe('held');
+    expect(await cluster.clock.runUntilSettled(first)).toBe('stored');
   });
 
   test('fails if the disk is full or another writer is open', async () => {
@@ -128,7 +125,7 @@ describe('concurrent downloads', () => {
     const results = await cluster.clock.runUntilSettled(
       Promise.all([1, 2, 3, 4, 5, 6, 7, 8, 9].map((i) => downloads.download(task(i)))),
     );
-    expect(results).toEqual(Array.from({ length: 9 }, () => 'held'));
+    expect(results).toEqual(Array.from({ length: 9 }, () => 'stored'));
     expect(peakWriters).toBe(2);
   });
 

@@ -38,7 +38,7 @@ describe('acceptor', () => {
     ['below the watermark, with a local value', buildAcceptorState(5, 3, 9), 5, true, 'accept'],
     ['without the body', buildAcceptorState(5, 0), 5, false, 'fetch-body'],
     ['without the body, below the promise', buildAcceptorState(6, 0), 5, false, 'reject'],
-    ['repeated', buildAcceptorState(5, 5), 5, true, 'repeat'],
+    ['repeated', buildAcceptorState(5, 5), 5, true, 'duplicate'],
     ['repeated after its body was corrupted', buildAcceptorState(5, 5), 5, false, 'fetch-body'],
   ])('ACCEPT %s', (_title, acceptorState, requestedHlc, hasBody, decision) => {
     expect(decideAccept(acceptorState, ballot(requestedHlc), hasBody, ALL_RULES)).toBe(decision);

@@ -7,7 +7,7 @@ import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.t
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
-import type { ReceiptsReply } from '../../../../src/rpc/protocol/message.ts';
+import type { AcknowledgmentsReply } from '../../../../src/rpc/protocol/message.ts';
 import { ReplicaCleanup } from '../../../../src/kv/repair/replica-cleanup.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import { bodyId, buildLiveRecord, tombstone } from '../../storage/store-fixture.ts';
@@ -48,7 +48,7 @@ class Fixture {
       const replica = cluster.nodes.find(({ id }) => id === target.nodeId);
       if (replica === undefined || replica === this.unreachableNode) return { kind: 'not-sent', detail: 'unreachable' };
       const source = createSyncSource(replica, 9);
-      const reply = (await source.serveAcknowledgments(request)) as ReceiptsReply;
+      const reply = (await source.serveAcknowledgments(request)) as AcknowledgmentsReply;
       if (replica === this.replicas.at(-1)) this.beforeAcks();
       return { kind: 'reply', from: replica.id, reply: { ...reply, epoch: this.replyEpoch } };
     };
@@ -65,7 +65,7 @@ class Fixture {
           this.doneCount++;
         },
       },
-      { pageEntriesMax: 10, callTimeoutMs: 500, reproposalsPerPassMax: 5, retryMs: RETRY_MS },
+      { pageEntriesMax: 10, callTimeoutMs: 500, maxWriteBacksPerPass: 5, retryMs: RETRY_MS },
     );
     for (const node of cluster.nodes) this.storeRecord(node, kind);
   }
@@ -178,11 +178,11 @@ describe('cleanup on a previous replica', () => {
 
 describe('a record that only a previous replica holds', () => {
   const createMinorityFixture = async (
-    settleResult: Fixture['writeBackResult'],
+    writeBackResult: Fixture['writeBackResult'],
     missingCount = 3,
   ): Promise<Fixture> => {
     const fixture = new Fixture();
-    fixture.writeBackResult = settleResult;
+    fixture.writeBackResult = writeBackResult;
     for (const { store } of fixture.replicas.slice(0, missingCount)) await store.dropRegisters([{ key: KEY }]);
     return fixture;
   };
@@ -191,8 +191,8 @@ describe('a record that only a previous replica holds', () => {
     ['absent', 'deleted'],
     ['chosen', 'kept'],
     ['failed', 'kept'],
-  ] as const)('if the Paxos write-back returns %s, the record is %s', async (settleResult, expected) => {
-    expect(await (await createMinorityFixture(settleResult)).runPass()).toBe(expected);
+  ] as const)('if the Paxos write-back returns %s, the record is %s', async (writeBackResult, expected) => {
+    expect(await (await createMinorityFixture(writeBackResult)).runPass()).toBe(expected);
   });
 
   test('is kept after a forced recovery but does not block cleanup', async () => {

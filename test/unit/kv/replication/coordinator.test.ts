@@ -317,14 +317,14 @@ describe('unknown outcomes', () => {
         : request.kind === 'prepare' && cluster.countSent('accept') > 0 && from !== to
           ? 'lose-request'
           : undefined;
-    expect(await put(cluster, cluster.node(0), 'ghost')).toMatchObject({ kind: 'unknown' });
+    expect(await put(cluster, cluster.node(0), 'unacknowledged')).toMatchObject({ kind: 'unknown' });
     expect(cluster.node(0).coordinator.getLoad().unresolved).toBe(1);
     cluster.injectFault = () => undefined;
     while (cluster.node(0).coordinator.getLoad().unresolved > 0) {
       await flushMicrotasks();
       if (cluster.node(0).coordinator.getLoad().unresolved > 0 && cluster.clock.timerCount > 0) cluster.clock.step();
     }
-    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('ghost');
+    expect(getBodyText(await get(cluster, cluster.node(1)))).toBe('unacknowledged');
   });
   test('a retry recognizes its own write by operation ID after a lost acknowledgment', async () => {
     let lost = 0;

@@ -14,7 +14,7 @@ const LIST_LIMITS = { entriesMax: 100, scanLimit: 200 };
 function createCluster(
   names: readonly string[],
   options = LIST_LIMITS,
-): { cluster: ListingCluster; first: ListingNode } {
+): { cluster: ListingCluster; firstNode: ListingNode } {
   const cluster = new ListingCluster(
     buildStableLayout([buildMember('a', [1]), buildMember('b', [90]), buildMember('c', [170])]),
     options,
@@ -23,7 +23,7 @@ function createCluster(
     for (const { id } of cluster.nodes) cluster.write(id, name, ballot(1024_000_000), 'object', 7);
   const [firstNode] = cluster.nodes;
   if (firstNode === undefined) throw new Error('no node');
-  return { cluster, first: firstNode };
+  return { cluster, firstNode };
 }
 
 function expectPage(outcome: ListOutcome): Extract<ListOutcome, { kind: 'page' }> {
@@ -33,7 +33,7 @@ function expectPage(outcome: ListOutcome): Extract<ListOutcome, { kind: 'page' }
 
 describe('a listing page', () => {
   test('has the size, ETag and modification time of each object, and no cursor at the end', async () => {
-    const { cluster, first: firstNode } = createCluster(['b', 'a']);
+    const { cluster, firstNode } = createCluster(['b', 'a']);
     expect(await cluster.list(firstNode, {})).toEqual({
       kind: 'page',
       objects: ['a', 'b'].map((name) => ({
@@ -48,7 +48,7 @@ describe('a listing page', () => {
   });
 
   test('has a cursor when it is full, even if it ends with a common prefix', async () => {
-    const { cluster, first: firstNode } = createCluster(['a/1', 'a/2', 'b', 'c/1', 'd']);
+    const { cluster, firstNode } = createCluster(['a/1', 'a/2', 'b', 'c/1', 'd']);
     const firstPage = expectPage(await cluster.list(firstNode, { delimiter: '/', limit: 1 }));
     expect(firstPage).toMatchObject({ objects: [], commonPrefixes: ['a/'] });
     const secondPage = expectPage(
@@ -62,7 +62,7 @@ describe('a listing page', () => {
   });
 
   test('needs one request per node if the replicas agree', async () => {
-    const { cluster, first: firstNode } = createCluster(Array.from({ length: 60 }, (_, i) => `n${i}`));
+    const { cluster, firstNode } = createCluster(Array.from({ length: 60 }, (_, i) => `n${i}`));
     expect(expectPage(await cluster.list(firstNode, { limit: 50 })).objects).toHaveLength(50);
     expect(cluster.listCalls).toHaveLength(3);
     expect(cluster.reads).toEqual([]);
@@ -72,13 +72,13 @@ describe('a listing page', () => {
     const names = Array.from({ length: 40 }, (_, group) =>
       Array.from({ length: 50 }, (__, i) => `g${String(group).padStart(2, '0')}/${i}`),
     ).flat();
-    const { cluster, first: firstNode } = createCluster(names, { entriesMax: 1000, scanLimit: 10_000 });
+    const { cluster, firstNode } = createCluster(names, { entriesMax: 1000, scanLimit: 10_000 });
     expect(expectPage(await cluster.list(firstNode, { delimiter: '/', limit: 30 })).commonPrefixes).toHaveLength(30);
     expect(cluster.listCalls).toHaveLength(3);
   });
 
   test('includes a common prefix whose only live key follows many tombstones', async () => {
-    const { cluster, first: firstNode } = createCluster(['g/z']);
+    const { cluster, firstNode } = createCluster(['g/z']);
     for (let i = 0; i < 500; i++)
       for (const { id } of cluster.nodes) cluster.write(id, `g/${i}`, ballot(9), 'tombstone');
     expect(expectPage(await cluster.list(firstNode, { delimiter: '/' }))).toMatchObject({
@@ -89,7 +89,7 @@ describe('a listing page', () => {
   });
 
   test('starts at the prefix if the cursor sorts before the prefix, and is empty if it sorts after', async () => {
-    const { cluster, first: firstNode } = createCluster(['a', 'm1', 'm2', 'z']);
+    const { cluster, firstNode } = createCluster(['a', 'm1', 'm2', 'z']);
     expect(
       expectPage(
         await cluster.list(firstNode, { prefix: 'm', cursor: encodeCursor({ kind: 'name', text: 'a' }) }),
@@ -103,16 +103,16 @@ describe('a listing page', () => {
 
 describe('a key on which the replicas disagree', () => {
   /** One replica has accepted a delete of `b`, and the third replica does not reply. */
-  function createPartialDelete(): { cluster: ListingCluster; first: ListingNode } {
-    const { cluster, first: firstNode } = createCluster(['a', 'b', 'c', 'd']);
+  function createPartialDelete(): { cluster: ListingCluster; firstNode: ListingNode } {
+    const { cluster, firstNode } = createCluster(['a', 'b', 'c', 'd']);
     cluster.write(firstNode.id, 'b', ballot(2048_000_000), 'tombstone');
     cluster.injectFault = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
-    return { cluster, first: firstNode };
+    return { cluster, firstNode };
   }
   const names = (outcome: ListOutcome): readonly string[] => expectPage(outcome).objects.map(({ name }) => name);
 
   test('is resolved by a quorum read, and listed if it exists', async () => {
-    const { cluster, first: firstNode } = createPartialDelete();
+    const { cluster, firstNode } = createPartialDelete();
     cluster.stubRead = () => toFoundOutcome(ballot(3072_000_000));
     expect(expectPage(await cluster.list(firstNode, {})).objects[1]).toEqual({
       name: 'b',
@@ -124,12 +124,12 @@ describe('a key on which the replicas disagree', () => {
   });
 
   test('is skipped if the read finds nothing, and later keys fill the page', async () => {
-    const { cluster, first: firstNode } = createPartialDelete();
+    const { cluster, firstNode } = createPartialDelete();
     expect(names(await cluster.list(firstNode, { limit: 3 }))).toEqual(['a', 'c', 'd']);
   });
 
   test('is listed on the next page if it is the first key that does not fit', async () => {
-    const { cluster, first: firstNode } = createPartialDelete();
+    const { cluster, firstNode } = createPartialDelete();
     cluster.stubRead = () => toFoundOutcome(ballot(3));
     const firstPage = await cluster.list(firstNode, { limit: 1 });
     expect(names(firstPage)).toEqual(['a']);
@@ -137,7 +137,7 @@ describe('a key on which the replicas disagree', () => {
   });
 
   test('determines whether its common prefix is listed', async () => {
-    const { cluster, first: firstNode } = createCluster(['x/1', 'y/1', 'z']);
+    const { cluster, firstNode } = createCluster(['x/1', 'y/1', 'z']);
     for (const name of ['x/1', 'y/1']) cluster.write(firstNode.id, name, ballot(2048_000_000), 'tombstone');
     cluster.injectFault = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
     cluster.stubRead = (name) => (name === 'y/1' ? toFoundOutcome(ballot(3)) : { kind: 'absent' });
@@ -148,7 +148,7 @@ describe('a key on which the replicas disagree', () => {
   });
 
   test('ends the page early if its quorum read fails', async () => {
-    const { cluster, first: firstNode } = createPartialDelete();
+    const { cluster, firstNode } = createPartialDelete();
     cluster.stubRead = () => ({
       kind: 'unavailable',
       code: 'DHT_ERR_NO_QUORUM',
@@ -165,7 +165,7 @@ describe('a key on which the replicas disagree', () => {
 
   test('is resolved in batches with other such keys', async () => {
     const allNames = Array.from({ length: 100 }, (_, i) => `n${String(i).padStart(3, '0')}`);
-    const { cluster, first: firstNode } = createCluster([], { entriesMax: 1000, scanLimit: 1000 });
+    const { cluster, firstNode } = createCluster([], { entriesMax: 1000, scanLimit: 1000 });
     for (const name of allNames) cluster.write(firstNode.id, name, ballot(9), 'object');
     cluster.injectFault = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
     cluster.stubRead = () => toFoundOutcome(ballot(9));
@@ -187,14 +187,14 @@ describe('a key on which the replicas disagree', () => {
 
 describe('a listing', () => {
   test('does not wait for a node outside the quorum', async () => {
-    const { cluster, first: firstNode } = createCluster(['a']);
+    const { cluster, firstNode } = createCluster(['a']);
     cluster.injectFault = (to) => (to === cluster.nodes[2]?.id ? 'hang' : undefined);
     expect(expectPage(await cluster.list(firstNode, {})).objects).toHaveLength(1);
     expect(cluster.clock.nowMs).toBe(0);
   });
 
   test('reports the token ranges without a quorum and the unresponsive nodes', async () => {
-    const { cluster, first: firstNode } = createCluster(['a']);
+    const { cluster, firstNode } = createCluster(['a']);
     cluster.injectFault = (to) => (to === firstNode.id ? undefined : 'lose');
     expect(await cluster.list(firstNode, {})).toEqual({
       kind: 'failed',
@@ -205,13 +205,13 @@ describe('a listing', () => {
   });
 
   test('succeeds if nodes recover before the deadline', async () => {
-    const { cluster, first: firstNode } = createCluster(['a', 'b']);
+    const { cluster, firstNode } = createCluster(['a', 'b']);
     cluster.injectFault = (to) => (to === firstNode.id || cluster.clock.nowMs > 100 ? undefined : 'lose');
     expect(expectPage(await cluster.list(firstNode, {})).objects).toHaveLength(2);
   });
 
   test('returns a partial page and a cursor if the quorum is lost midway', async () => {
-    const { cluster, first: firstNode } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, scanLimit: 9 });
+    const { cluster, firstNode } = createCluster(['a', 'b', 'c', 'd'], { entriesMax: 2, scanLimit: 9 });
     cluster.injectFault = (to) => (to === firstNode.id || cluster.listCalls.length < 3 ? undefined : 'lose');
     const partialPage = expectPage(await cluster.list(firstNode, {}));
     expect(partialPage.objects.map(({ name }) => name)).toEqual(['a', 'b']);
@@ -222,7 +222,7 @@ describe('a listing', () => {
   });
 
   test('drops a node whose reply is out of order or makes no progress', async () => {
-    const { cluster, first: firstNode } = createCluster(['a', 'b']);
+    const { cluster, firstNode } = createCluster(['a', 'b']);
     const entry = { accepted: ballot(5), version: ballot(5), recordKind: 'object' as const, size: 0 };
     const faultyNode = cluster.nodes[1]?.id;
     for (const entries of [
@@ -251,7 +251,7 @@ describe('a listing', () => {
     encodeCursor({ kind: 'name', text: 'a'.repeat(2000) }),
     `${encodeCursor({ kind: 'name', text: 'a' })}=`,
   ])('rejects the cursor "%s"', async (cursor) => {
-    const { cluster, first: firstNode } = createCluster([]);
+    const { cluster, firstNode } = createCluster([]);
     expect(await cluster.list(firstNode, { cursor })).toMatchObject({
       kind: 'failed',
       code: 'DHT_ERR_REQUEST_INVALID',
@@ -260,7 +260,7 @@ describe('a listing', () => {
   });
 
   test('rejects an empty, malformed or oversized delimiter and a malformed or oversized prefix', async () => {
-    const { cluster, first: firstNode } = createCluster([]);
+    const { cluster, firstNode } = createCluster([]);
     for (const invalidOptions of [
       { delimiter: '' },
       { delimiter: '\udfff' },
@@ -290,7 +290,7 @@ describe('a listing', () => {
 
 describe('ListSource', () => {
   test('replies only if the epochs match, and only after the layout and the log are durable', async () => {
-    const { cluster, first: firstNode } = createCluster(['a']);
+    const { cluster, firstNode } = createCluster(['a']);
     const request = { kind: 'list' as const, epoch: 2, prefix: '', from: null, limit: 5, grouping: null };
     expect(await firstNode.source.list(request)).toEqual({ kind: 'stale-epoch', epoch: 1, layout: null });
     expect(await firstNode.source.list({ ...request, epoch: 0 })).toMatchObject({
@@ -313,7 +313,7 @@ describe('ListSource', () => {
   });
 
   test('limits a reply to one frame', async () => {
-    const { first: firstNode } = createCluster(
+    const { firstNode } = createCluster(
       Array.from({ length: 1000 }, (_, i) => `${i}`.padStart(1024, '0')),
       { entriesMax: 5000, scanLimit: 5000 },
     );

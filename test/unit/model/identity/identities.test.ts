@@ -27,7 +27,7 @@ function createNode(rootKey: typeof ROOT | null = ROOT): Identities {
   const keyring = new Keyring({ documents, random, wrappingKeys: () => [Buffer.alloc(32, 1)] });
   return new Identities({ documents, keyring, clock, random, log: silentLog, rootKey: () => rootKey });
 }
-const dumpStore = (): string => [...store.registers].map(([name, { body }]) => name + body.toString('latin1')).join();
+const dumpStore = (): string => [...store.entries].map(([name, { body }]) => name + body.toString('latin1')).join();
 
 beforeEach(async () => {
   store = new MemoryObjects();

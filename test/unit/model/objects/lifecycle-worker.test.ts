@@ -206,11 +206,11 @@ describe('NoncurrentVersionExpiration', () => {
     await fixture.put('null', LEGAL_HOLD);
     await fixture.configure({ versioning: 'enabled' });
     await fixture.put('new');
-    const { registers } = fixture.registers;
+    const { entries } = fixture.registers;
     const oldest = fixture.registers.listLiveKeys().findLast((name) => name.startsWith(VERSION_PREFIX)) ?? '';
-    const stored = registers.get(oldest);
+    const stored = entries.get(oldest);
     // After the listing, "old" becomes current although "null" is still stored.
-    fixture.runBefore(isObjectRead, () => Promise.resolve(stored && registers.set(`${BUCKET}/a`, stored)));
+    fixture.runBefore(isObjectRead, () => Promise.resolve(stored && entries.set(`${BUCKET}/a`, stored)));
     await scanAfter(fixture, 2);
     expect(await fixture.read()).toBe('old');
   });

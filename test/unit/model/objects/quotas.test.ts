@@ -141,7 +141,7 @@ describe('a byte quota', () => {
     await store.usage.count('photos');
     expect((await store.buckets.get('photos')).quota?.used).toMatchObject({ bytes: 40, objects: 0 });
     const parts = [{ number: 1, etag: null, checksum: null }];
-    const write = { condition: { kind: 'none' }, isMatchWanted: false, checksum: null } as const;
+    const write = { condition: { kind: 'none' }, isIfMatch: false, checksum: null } as const;
     await store.uploads.complete(authz, upload.id, parts, write);
     await store.usage.count('photos');
     expect((await store.buckets.get('photos')).quota?.used).toMatchObject({ bytes: 20, objects: 1 });

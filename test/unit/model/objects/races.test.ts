@@ -156,7 +156,7 @@ test('CompleteMultipartUpload can be retried after a crash before unused parts a
   const complete = (): Promise<unknown> =>
     uploads.complete(AUTHZ, upload.id, [{ number: 1, etag: null, checksum: null }], {
       condition: { kind: 'none' },
-      isMatchWanted: false,
+      isIfMatch: false,
       checksum: null,
     });
   registers.beforeOperation = (operation) =>

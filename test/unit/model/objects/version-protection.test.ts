@@ -46,8 +46,8 @@ describe.each(['off', 'suspended'] as const)('a request that began with versioni
           },
           check: async () => {
             await fixture.put('next');
-            const { registers } = fixture.registers;
-            const bodies = fixture.registers.listLiveKeys().map((name) => String(registers.get(name)?.body));
+            const { entries } = fixture.registers;
+            const bodies = fixture.registers.listLiveKeys().map((name) => String(entries.get(name)?.body));
             if (isLocked) expect(bodies).toContain('evidence');
           },
         };
@@ -73,7 +73,7 @@ test('a write under suspended versioning keeps a noncurrent null version that is
       work: () => fixture.node.objects.put(AUTHZ, LATE),
       // A PutObjectLegalHold that located the version before the write began.
       concurrent: async () => {
-        const current = fixture.registers.registers.get(name)?.record;
+        const current = fixture.registers.entries.get(name)?.record;
         if (current?.kind !== 'object') return;
         const meta = [...current.meta, ['!legal-hold', 'ON'] as const];
         isLocked = (await fixture.registers.updateMetadata({ ...WRITE, name, current, meta })).kind === 'stored';

@@ -1,4 +1,4 @@
-/** A node with a corrupt log either rejoins under a new node ID ('renew') or fails to start ('blocked'). */
+/** A node with a corrupt log either rejoins under a new node ID or fails to start. */
 import { expect, test } from '@jest/globals';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import {
@@ -37,8 +37,8 @@ async function decideStartup(layoutsByPeer: Readonly<Record<string, Layout | nul
 
 test('rejoins as a new member if every token range has a quorum without the node', async () => {
   expect(await decideStartup({ b: LAYOUT, c: LAYOUT, d: LAYOUT })).toEqual({
-    kind: 'renew',
-    rejoin: ['b:7000', 'c:7000', 'd:7000'],
+    kind: 'replace-identity',
+    rejoinSeeds: ['b:7000', 'c:7000', 'd:7000'],
   });
 });
 

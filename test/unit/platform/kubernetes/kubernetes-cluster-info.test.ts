@@ -80,7 +80,7 @@ describe('desired replica count', () => {
   });
 
   test('is unknown if the API times out, and the timeout is counted', async () => {
-    api.fault = 'silent';
+    api.fault = 'hang';
     meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
     expect((await (await load(100)).getDesiredNodes()).kind).toBe('unknown');
     expect(await meter.text()).toContain(

@@ -66,7 +66,7 @@ describe('an output that is out of disk space', () => {
   test('drops lines, keeps later lines intact and reports the count', () => {
     let written = '';
     let freeBytes = 20;
-    const lostCounts: number[] = [];
+    const droppedCounts: number[] = [];
     const write = createLineWriter({
       write: (bytes) => {
         if (freeBytes === 0) throw Object.assign(new Error('full'), { code: 'ENOSPC' });
@@ -76,18 +76,18 @@ describe('an output that is out of disk space', () => {
         return accepted.length;
       },
       onLinesDropped: (count) => {
-        lostCounts.push(count);
+        droppedCounts.push(count);
       },
     });
     write('{"first":1}\n');
     write('{"second":2}\n');
     write('{"third":3}\n');
-    expect(lostCounts).toEqual([]);
+    expect(droppedCounts).toEqual([]);
     freeBytes = 1000;
     write('{"fourth":4}\n');
     write('{"fifth":5}\n');
     expect(written).toBe('{"first":1}\n{"second\n{"fourth":4}\n{"fifth":5}\n');
-    expect(lostCounts).toEqual([2]);
+    expect(droppedCounts).toEqual([2]);
   });
 });
 
@@ -95,7 +95,7 @@ describe('an output with a stalled reader', () => {
   test('buffers up to 1 MiB in order, drops the rest and reports the count', async () => {
     let written = '';
     let isStalled = false;
-    const lostCounts: number[] = [];
+    const droppedCounts: number[] = [];
     const write = createBufferedLineWriter({
       write: (bytes) => {
         if (isStalled) throw Object.assign(new Error('later'), { code: 'EAGAIN' });
@@ -104,7 +104,7 @@ describe('an output with a stalled reader', () => {
         return accepted.length;
       },
       onLinesDropped: (count) => {
-        lostCounts.push(count);
+        droppedCounts.push(count);
       },
     });
     write('first\n');
@@ -115,9 +115,9 @@ describe('an output with a stalled reader', () => {
     write('third\n');
     expect(written).toBe('first\n');
     isStalled = false;
-    while (lostCounts.length === 0) await new Promise((resolve) => setTimeout(resolve, 10));
+    while (droppedCounts.length === 0) await new Promise((resolve) => setTimeout(resolve, 10));
     expect(written.replace(/x+/, 'x')).toBe('first\nsecond\nx\nthird\n');
-    expect(lostCounts).toEqual([1]);
+    expect(droppedCounts).toEqual([1]);
     write('fourth\n');
     expect(written.endsWith('third\nfourth\n')).toBe(true);
   });

@@ -1,6 +1,6 @@
 /**
  * Tests the peer connections that carry large object bodies: ordering, backpressure and isolation from small calls. A
- * `stage` request uploads one chunk, and the reply state `held` means that the body is durably stored.
+ * `stage` request uploads one chunk.
  */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
@@ -43,7 +43,7 @@ describe('large body transfer', () => {
       const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
       const offsetsByBody = new Map<BodyId, number[]>();
       b.handle = (_from, request) => {
-        if (request.kind === 'stage-end') return Promise.resolve({ kind: 'stage-end-reply', state: 'held' });
+        if (request.kind === 'stage-end') return Promise.resolve({ kind: 'stage-end-reply', state: 'stored' });
         if (request.kind !== 'stage') throw new Error(request.kind);
         expect(request.body.every((byte) => byte === request.offset % 256)).toBe(true);
         offsetsByBody.set(request.bodyId, [...(offsetsByBody.get(request.bodyId) ?? []), request.offset]);

@@ -10,8 +10,8 @@ export function encodeFakeHello(channel: Channel = 'data'): Buffer {
     versionMax: 3,
     features: 0,
     clusterId: CLUSTER_ID,
-    identity: { nodeId: '9'.repeat(32) as NodeId, name: 'evil:1', advertise: 'evil:1', incarnation: 1 },
-    position: { boot: 1, position: 1 },
+    identity: { nodeId: '9'.repeat(32) as NodeId, name: 'evil:1', advertise: 'evil:1', bootCount: 1 },
+    position: { bootCount: 1, position: 1 },
     epoch: 1,
     channel,
   });

@@ -352,7 +352,7 @@ describe('a peer', () => {
       expect(await a.client.call(toTarget(B, '3'), FIND_SUCCESSOR, 500)).toMatchObject({ kind: 'wrong-node' });
       expect(calls).toBe(0);
       expect(a.peerContacts).toMatchObject([
-        { peer: { nodeId: '2'.repeat(32), advertise: B }, epoch: 1, boot: { boot: 1, position: 100 } },
+        { peer: { nodeId: '2'.repeat(32), advertise: B }, epoch: 1, bootPosition: { bootCount: 1, position: 100 } },
       ]);
     });
   });

@@ -46,7 +46,7 @@ export interface PeerNode {
   readonly peerContacts: {
     readonly peer: PeerIdentity;
     readonly epoch: number;
-    readonly boot: { readonly boot: number; readonly position: number };
+    readonly bootPosition: { readonly bootCount: number; readonly position: number };
   }[];
   /** The state that the node presents to its peers. Tests may change it at any time. */
   readonly self: {
@@ -112,7 +112,7 @@ async function startNode(
   options: PeerOptions,
 ): Promise<PeerNode> {
   const self = {
-    identity: { nodeId: idDigit.repeat(32) as NodeId, name, advertise: name, incarnation: 1 } as PeerIdentity,
+    identity: { nodeId: idDigit.repeat(32) as NodeId, name, advertise: name, bootCount: 1 } as PeerIdentity,
     clusterId: CLUSTER_ID as ClusterId | null,
     epoch: 1,
     versions: PROTOCOL_VERSIONS as VersionSpan,
@@ -125,11 +125,11 @@ async function startNode(
     },
     identity: () => self.identity,
     clusterId: () => self.clusterId,
-    bootPosition: () => ({ boot: self.identity.incarnation, position: 100 }),
+    bootPosition: () => ({ bootCount: self.identity.bootCount, position: 100 }),
     epoch: () => self.epoch,
     isMember: () => self.isMember,
-    onPeerSeen: (peer, epoch, boot) => {
-      seen.push({ peer, epoch, boot });
+    onPeerSeen: (peer, epoch, bootPosition) => {
+      seen.push({ peer, epoch, bootPosition });
     },
   };
   const meter = new RecordingMeter();

@@ -3,8 +3,7 @@
  * and the `*-messages.ts` files in src/rpc/protocol define them. The less obvious ones are:
  *
  * `who-are-you` (identity query), `caught` (catch-up complete), `position-check` (detects lost log writes), `receipts`
- * (confirms replication before cleanup), `erase` (tombstone purge), `missed` (hinted handoff), `held` (stored),
- * `body-pulling` (fetching the body), `boot` (restart count), `awareness` (Lifeguard local health) and `accusers`
+ * (confirms replication before cleanup), `erase` (tombstone purge), `missed` (hinted handoff) and `accusers`
  * (nodes that suspect a member).
  */
 import { fc } from '../../../support/property-testing.ts';
@@ -41,9 +40,9 @@ const list = <T>(item: fc.Arbitrary<T>) => fc.array(item, { maxLength: 5 });
 
 export const ballot: fc.Arbitrary<Ballot> = fc.record({ epoch, hlc: fc.maxSafeNat(), nodeId });
 const node = fc.record({ nodeId, name: address, advertise: address });
-const bootPosition = fc.record({ boot: u64, position: u64 });
+const bootPosition = fc.record({ bootCount: u64, position: u64 });
 const health = fc.record({
-  awareness: fc.nat({ max: 8 }),
+  localHealthScore: fc.nat({ max: 8 }),
   slowdown: fc.double({ min: 0, noNaN: true }),
   diskUsed: fc.double({ min: 0, max: 1, noNaN: true }),
   space: fc.constantFrom(...SPACE_LEVELS),
@@ -160,11 +159,11 @@ const literal = <K extends string>(kind: K) => fc.constant(kind);
 const orNull = <T>(item: fc.Arbitrary<T>) => fc.option(item, { nil: null });
 
 export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<PeerMessage> } = {
-  ping: fc.record({ kind: literal('ping'), from: node, boot: bootPosition, health, gossip }),
+  ping: fc.record({ kind: literal('ping'), from: node, bootPosition, health, gossip }),
   'ping-reply': fc.record({
     kind: literal('ping-reply'),
     from: node,
-    boot: bootPosition,
+    bootPosition,
     health,
     predecessor: orNull(node),
     successors: list(node),
@@ -235,11 +234,11 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   }),
   caught: fc.record({ kind: literal('caught'), nodeId, epoch, rangeEnds: list(position) }),
   'caught-reply': fc.record({ kind: literal('caught-reply') }),
-  'position-check': fc.record({ kind: literal('position-check'), nodeId, boot: bootPosition }),
+  'position-check': fc.record({ kind: literal('position-check'), nodeId, bootPosition }),
   'position-check-reply': fc.record({
     kind: literal('position-check-reply'),
     isConfirmed: fc.boolean(),
-    remembered: bootPosition,
+    lastReportedPosition: bootPosition,
   }),
   prepare: fc.oneof(
     fc.record({ kind: literal('prepare'), epoch, name, ballot, staged: fc.record({ bodyId, sha256 }), body }),
@@ -260,14 +259,14 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
       kind: literal('accept-reply'),
       epoch,
       state: fc.constantFrom('accepted' as const, 'rejected' as const, 'body-missing' as const),
-      pulledBytes: fc.constant(0),
+      downloadedBytes: fc.constant(0),
       promised: ballot,
     }),
     fc.record({
       kind: literal('accept-reply'),
       epoch,
-      state: fc.constant('body-pulling' as const),
-      pulledBytes: u64,
+      state: fc.constant('body-downloading' as const),
+      downloadedBytes: u64,
       promised: ballot,
     }),
   ),
@@ -304,7 +303,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'receipts-reply': fc.record({
     kind: literal('receipts-reply'),
     epoch,
-    states: list(fc.constantFrom('missing' as const, 'held' as const, 'purged' as const)),
+    states: list(fc.constantFrom('missing' as const, 'stored' as const, 'purged' as const)),
   }),
   tombstones: fc.record({ kind: literal('tombstones'), epoch, entries: list(fc.record({ key, ballot })) }),
   'tombstones-reply': fc.record({ kind: literal('tombstones-reply'), epoch, isEqual: list(fc.boolean()) }),
@@ -328,7 +327,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'stage-end': fc.record({ kind: literal('stage-end'), name, bodyId, size: u64, sha256 }),
   'stage-end-reply': fc.record({
     kind: literal('stage-end-reply'),
-    state: fc.constantFrom('held' as const, 'mismatch' as const, 'rejected' as const),
+    state: fc.constantFrom('stored' as const, 'mismatch' as const, 'rejected' as const),
   }),
   'stage-abort': fc.record({ kind: literal('stage-abort'), name, bodyId }),
   'stage-abort-reply': fc.record({ kind: literal('stage-abort-reply') }),
@@ -397,7 +396,7 @@ export const anyHello: fc.Arbitrary<Hello> = fc.record({
   versionMax: u16,
   features: count,
   clusterId: orNull(clusterId),
-  identity: fc.record({ nodeId, name: address, advertise: address, incarnation: u64 }),
+  identity: fc.record({ nodeId, name: address, advertise: address, bootCount: u64 }),
   position: bootPosition,
   epoch,
   channel: fc.constantFrom('control' as const, 'data' as const, 'body' as const),

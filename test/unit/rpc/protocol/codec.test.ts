@@ -173,17 +173,19 @@ describe('message codec', () => {
     },
   );
 
-  test('encodes download progress (pulledBytes) only while the replica is fetching the body (body-pulling)', () => {
-    const reply = (state: 'accepted' | 'body-pulling'): PeerMessage => ({
+  test('encodes download progress only while the replica is downloading the body', () => {
+    const reply = (state: 'accepted' | 'body-downloading'): PeerMessage => ({
       kind: 'accept-reply',
       epoch: 1,
       state,
-      pulledBytes: 77,
+      downloadedBytes: 77,
       promised: ZERO_BALLOT,
     });
-    expect(decodeMessage(parseFrame(encode(reply('body-pulling'))))).toMatchObject({ message: { pulledBytes: 77 } });
-    expect(decodeMessage(parseFrame(encode(reply('accepted'))))).toMatchObject({ message: { pulledBytes: 0 } });
-    expect(encode(reply('body-pulling')).length - encode(reply('accepted')).length).toBe(8);
+    expect(decodeMessage(parseFrame(encode(reply('body-downloading'))))).toMatchObject({
+      message: { downloadedBytes: 77 },
+    });
+    expect(decodeMessage(parseFrame(encode(reply('accepted'))))).toMatchObject({ message: { downloadedBytes: 0 } });
+    expect(encode(reply('body-downloading')).length - encode(reply('accepted')).length).toBe(8);
   });
 
   test('maps an unknown error code to DHT_ERR_INTERNAL', () => {

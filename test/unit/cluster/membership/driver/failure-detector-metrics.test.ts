@@ -17,7 +17,7 @@ const buildPeer = (
   lastContactAt: lastContactAt as MonotonicMs | null,
 });
 const buildSnapshot = (...suspicions: FailureDetectorSnapshot['suspicions']): FailureDetectorSnapshot => ({
-  awareness: 2,
+  localHealthScore: 2,
   gossipQueueLength: 5,
   suspicions,
   toWallTime: (at) => 1_000_000 + at,

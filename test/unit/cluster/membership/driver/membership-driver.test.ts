@@ -24,7 +24,7 @@ test('reports the full duration of a process pause even if another event is hand
   const deps = {
     clock,
     membership,
-    position: () => 0,
+    getLogPosition: () => 0,
     state: { layout: () => null },
     events: { onView: () => undefined },
   };

@@ -1,6 +1,6 @@
 /**
  * Background task state for the per-key Paxos model checker: anti-entropy, tombstone GC, and catch-up (streaming to new
- * replicas during a rebalance). A cell is the state of one task or replica. `old` is the replica set from before the
+ * replicas during a rebalance). `old` is the replica set from before the
  * rebalance. The transitions are in register-space.ts.
  */
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
@@ -13,17 +13,17 @@ import {
   formatReplyState,
   toAcceptorState,
   formatValue,
-  type AcceptorCell,
-} from './acceptor-cells.ts';
+  type AcceptorSnapshot,
+} from './acceptor-model.ts';
 import { Interner } from './interner.ts';
 import { toReplicaIndex, replicaId } from './register-scope.ts';
 
-export interface RepairCell {
+export interface RepairSnapshot {
   readonly transferCount: number;
   readonly inFlight: { readonly layout: number; readonly value: AcceptedValue } | null;
 }
 
-export function createRepairCells(): Interner<RepairCell> {
+export function createRepairSnapshots(): Interner<RepairSnapshot> {
   return new Interner(
     ({ transferCount, inFlight }) =>
       `${transferCount} ${inFlight === null ? '' : `${inFlight.layout} ${formatValue(inFlight.value)}`}`,
@@ -33,10 +33,10 @@ export function createRepairCells(): Interner<RepairCell> {
 /** The state that one replica returned. */
 export interface ReplicaReply {
   readonly replica: number;
-  readonly cell: AcceptorCell;
+  readonly snapshot: AcceptorSnapshot;
 }
 
-export interface TombstoneGcCell {
+export interface TombstoneGcSnapshot {
   readonly layout: number;
   /** Ballot of the tombstone, or null if none has been found yet. */
   readonly ballot: Ballot | null;
@@ -46,9 +46,9 @@ export interface TombstoneGcCell {
   readonly isPurging: boolean;
 }
 
-export const IDLE_TOMBSTONE_GC: TombstoneGcCell = { layout: 0, ballot: null, matchingMask: 0, isPurging: false };
+export const IDLE_TOMBSTONE_GC: TombstoneGcSnapshot = { layout: 0, ballot: null, matchingMask: 0, isPurging: false };
 
-export function createTombstoneGcCells(): Interner<TombstoneGcCell> {
+export function createTombstoneGcSnapshots(): Interner<TombstoneGcSnapshot> {
   return new Interner(
     ({ layout, ballot, matchingMask, isPurging }) =>
       `${layout} ${ballot === null ? '' : formatBallotLabel(ballot)} ${matchingMask} ${String(isPurging)}`,
@@ -57,12 +57,12 @@ export function createTombstoneGcCells(): Interner<TombstoneGcCell> {
 
 /** Applies one replica's reply. Returns null if the replica differs, which aborts the purge (R13). */
 export function applyTombstoneGcReply(
-  gcState: TombstoneGcCell & { readonly ballot: Ballot },
-  { replica, cell }: ReplicaReply,
+  gcState: TombstoneGcSnapshot & { readonly ballot: Ballot },
+  { replica, snapshot }: ReplicaReply,
   sets: ReplicaSets,
   rules: Rules,
-): TombstoneGcCell | null {
-  if (compareTombstone(toAcceptorState(cell), gcState.ballot) === 'differs') return null;
+): TombstoneGcSnapshot | null {
+  if (compareTombstone(toAcceptorState(snapshot), gcState.ballot) === 'differs') return null;
   const matchingMask = gcState.matchingMask | (1 << replica);
   const tally = new PurgeTally(sets, rules);
   let decision = tally.decision;
@@ -72,16 +72,16 @@ export function applyTombstoneGcReply(
   return { ...gcState, matchingMask, isPurging: decision === 'purge' };
 }
 
-export interface CatchUpCell {
+export interface CatchUpSnapshot {
   readonly pages: readonly ReplicaReply[];
   readonly isCaughtUp: boolean;
 }
 
-export const NOT_CAUGHT_UP: CatchUpCell = { pages: [], isCaughtUp: false };
+export const NOT_CAUGHT_UP: CatchUpSnapshot = { pages: [], isCaughtUp: false };
 
-export function createCatchUpCells(): Interner<CatchUpCell> {
-  const formatPage = ({ replica, cell }: ReplicaReply): string =>
-    `${replica}${formatReplyState(cell)}~${formatBallotLabel(cell.promised)}`;
+export function createCatchUpSnapshots(): Interner<CatchUpSnapshot> {
+  const formatPage = ({ replica, snapshot }: ReplicaReply): string =>
+    `${replica}${formatReplyState(snapshot)}~${formatBallotLabel(snapshot.promised)}`;
   return new Interner(({ pages, isCaughtUp }) => `${String(isCaughtUp)} ${pages.map(formatPage).join(' ')}`);
 }
 
@@ -102,19 +102,20 @@ export function mergeCatchUpPages(pages: readonly ReplicaReply[], sets: ReplicaS
   let value: AcceptedValue | null = null;
   let watermark = ZERO_BALLOT;
   let promised = ZERO_BALLOT;
-  for (const { replica, cell } of pages) {
+  for (const { replica, snapshot } of pages) {
     quorum.recordVote(replicaId(replica));
-    promised = maxBallot(promised, cell.promised);
-    // `floor` is an upper bound on the promises that the replica may have lost in a crash.
-    watermark = [watermark, cell.watermark, cell.promiseFloor].reduce(maxBallot);
+    promised = maxBallot(promised, snapshot.promised);
+    // Also covers the promises that the replica may have lost in a crash.
+    watermark = [watermark, snapshot.watermark, snapshot.recoveredPromiseCeiling].reduce(maxBallot);
     const isHigher =
-      cell.accepted !== null && (value === null || maxBallot(cell.accepted.ballot, value.ballot) !== value.ballot);
-    if (isHigher) value = cell.accepted;
+      snapshot.accepted !== null &&
+      (value === null || maxBallot(snapshot.accepted.ballot, value.ballot) !== value.ballot);
+    if (isHigher) value = snapshot.accepted;
   }
   if (!quorum.isReached) return null;
   const valueQuorum = new JointQuorum({ old: sets.old, new: sets.old, isMoving: false });
-  for (const { replica, cell } of pages)
-    if (equalBallots(cell.accepted?.ballot ?? ZERO_BALLOT, value?.ballot ?? ZERO_BALLOT))
+  for (const { replica, snapshot } of pages)
+    if (equalBallots(snapshot.accepted?.ballot ?? ZERO_BALLOT, value?.ballot ?? ZERO_BALLOT))
       valueQuorum.recordVote(replicaId(replica));
   const isChosen = value === null || valueQuorum.isReached;
   return { value, isChosen, promised: isChosen ? promised : maxBallot(promised, watermark), watermark };
@@ -128,7 +129,9 @@ export function permuteReplies(
   replies: readonly ReplicaReply[],
   permutation: readonly number[],
 ): readonly ReplicaReply[] {
-  return sortByReplica(replies.map(({ replica, cell }) => ({ replica: permutation[replica] ?? replica, cell })));
+  return sortByReplica(
+    replies.map(({ replica, snapshot }) => ({ replica: permutation[replica] ?? replica, snapshot })),
+  );
 }
 
 /** Applies a replica permutation to a bitmask. */

@@ -1,7 +1,7 @@
 /**
- * Models client operations (actors) for the Paxos register model checker. An `ActorCell` is an immutable snapshot of
- * one actor's state. The production state machines (WriteOperation, ReadTally) cannot be cloned, so a snapshot stores
- * the inputs received so far, and each step replays them before applying the next input.
+ * Models client operations (actors) for the Paxos register model checker. The production state machines
+ * (WriteOperation, ReadTally) cannot be cloned, so a snapshot stores the inputs received so far, and each step replays
+ * them before applying the next input.
  *
  * To keep the state space small, two snapshots compare equal if they will behave identically from now on. The replies
  * of a completed phase are therefore ignored in the comparison, unless the operation can still retry.
@@ -15,19 +15,19 @@ import type { WriteIntent } from '../../../../src/kv/register/proposal.ts';
 import { ReadTally, type AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import { WriteOperation, type WriteResult, type WriteStep } from '../../../../src/kv/register/write-operation.ts';
 import type { ModelResult } from '../checkers/object-model.ts';
-import { formatReplyState, formatValue, type AcceptorCell } from './acceptor-cells.ts';
+import { formatReplyState, formatValue, type AcceptorSnapshot } from './acceptor-model.ts';
 import { Interner } from './interner.ts';
 import { formatResult } from './linearizability-monitor.ts';
 import {
   createBallot,
   toActorOpId,
   replicaId,
-  toActorTag,
+  toActorWriteId,
   getMatchingVersions,
   type ActorPlan,
   type RegisterScope,
 } from './register-scope.ts';
-import { permuteBits } from './maintenance-cells.ts';
+import { permuteBits } from './maintenance-model.ts';
 
 const NO_NODES: ReadonlySet<NodeId> = new Set();
 
@@ -39,10 +39,10 @@ export interface SentAccept {
 
 type Input =
   | { readonly kind: 'begin'; readonly round: number; readonly layout: number }
-  | { readonly kind: 'promise' | 'read'; readonly replica: number; readonly observed: AcceptorCell }
+  | { readonly kind: 'promise' | 'read'; readonly replica: number; readonly observed: AcceptorSnapshot }
   | { readonly kind: 'accepted'; readonly replica: number };
 
-export interface ActorCell {
+export interface ActorSnapshot {
   readonly actor: number;
   readonly phase: 'idle' | 'reading' | 'preparing' | 'accepting' | 'done';
   /** Number of rounds started. */
@@ -66,23 +66,23 @@ export interface ActorCell {
  * is unknown.
  */
 export interface ActorStep {
-  readonly cell: ActorCell;
+  readonly snapshot: ActorSnapshot;
   readonly result: ModelResult | null;
 }
 
-export class ActorCells {
+export class ActorModel {
   readonly #scope: RegisterScope;
-  readonly cells = new Interner<ActorCell>(formatActor);
+  readonly snapshots = new Interner<ActorSnapshot>(formatActor);
 
   constructor(scope: RegisterScope) {
     this.#scope = scope;
   }
 
-  getPlan(cell: ActorCell): ActorPlan {
-    return assertDefined(this.#scope.actors[cell.actor], 'the plan');
+  getPlan(snapshot: ActorSnapshot): ActorPlan {
+    return assertDefined(this.#scope.actors[snapshot.actor], 'the plan');
   }
 
-  createInitial(actor: number): ActorCell {
+  createInitial(actor: number): ActorSnapshot {
     return {
       actor,
       phase: 'idle',
@@ -99,151 +99,156 @@ export class ActorCells {
   }
 
   /** Whether a round can start now: the first attempt, a retry after a timeout, or a read's write-back. */
-  canStartRound(cell: ActorCell): boolean {
-    const plan = this.getPlan(cell);
-    if (cell.phase === 'done' || cell.round >= plan.rounds.length) return false;
-    return plan.kind === 'get' ? cell.hasConflictingReplies || cell.round > 0 : true;
+  canStartRound(snapshot: ActorSnapshot): boolean {
+    const plan = this.getPlan(snapshot);
+    if (snapshot.phase === 'done' || snapshot.round >= plan.rounds.length) return false;
+    return plan.kind === 'get' ? snapshot.hasConflictingReplies || snapshot.round > 0 : true;
   }
 
-  begin(cell: ActorCell, layout: number): ActorCell {
+  begin(snapshot: ActorSnapshot, layout: number): ActorSnapshot {
     const earlierReplies =
-      cell.round === 0
+      snapshot.round === 0
         ? ''
-        : `${cell.earlierReplies}/${cell.replies
+        : `${snapshot.earlierReplies}/${snapshot.replies
             .map(({ text }) => text)
             .sort()
-            .join(',')}${cell.phase}`;
-    const input: Input = { kind: 'begin', round: cell.round, layout };
+            .join(',')}${snapshot.phase}`;
+    const input: Input = { kind: 'begin', round: snapshot.round, layout };
     return {
-      ...cell,
+      ...snapshot,
       phase: 'preparing',
-      round: cell.round + 1,
+      round: snapshot.round + 1,
       layout,
       repliedMask: 0,
       replies: [],
       hasConflictingReplies: false,
       expectedResult: '',
       earlierReplies,
-      inputs: [...cell.inputs, input],
+      inputs: [...snapshot.inputs, input],
     };
   }
 
-  beginRead(cell: ActorCell, layout: number): ActorCell {
-    return { ...cell, phase: 'reading', layout };
+  beginRead(snapshot: ActorSnapshot, layout: number): ActorSnapshot {
+    return { ...snapshot, phase: 'reading', layout };
   }
 
-  onPromise(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
-    const updatedCell = this.#withInput(cell, { kind: 'promise', replica, observed });
-    const step = this.#replay(updatedCell).last;
-    if (step.kind === 'wait') return { cell: updatedCell, result: null };
-    if (step.kind === 'finished') return this.#finish(updatedCell, step.result);
+  onPromise(snapshot: ActorSnapshot, replica: number, observed: AcceptorSnapshot): ActorStep {
+    const updatedSnapshot = this.#withInput(snapshot, { kind: 'promise', replica, observed });
+    const step = this.#replay(updatedSnapshot).last;
+    if (step.kind === 'wait') return { snapshot: updatedSnapshot, result: null };
+    if (step.kind === 'finished') return this.#finish(updatedSnapshot, step.result);
     // The ballot is below that of a purged tombstone. The model has no higher ballot to retry with, so the actor stops.
     if (step.kind === 'retry')
       return {
-        cell: { ...this.createInitial(cell.actor), phase: 'done', sentAccepts: cell.sentAccepts },
+        snapshot: { ...this.createInitial(snapshot.actor), phase: 'done', sentAccepts: snapshot.sentAccepts },
         result: null,
       };
     assert(step.kind === 'accept', 'rejections are never delivered in a search');
     const { record } = step;
-    const ballot = this.ballotAt(cell.actor, cell.round - 1, cell.layout);
-    const sentAccepts = [...cell.sentAccepts, { layout: cell.layout, value: { ballot, record } }];
-    const acceptingCell = { ...updatedCell, phase: 'accepting', sentAccepts } as const;
+    const ballot = this.ballotAt(snapshot.actor, snapshot.round - 1, snapshot.layout);
+    const sentAccepts = [...snapshot.sentAccepts, { layout: snapshot.layout, value: { ballot, record } }];
+    const acceptingSnapshot = { ...updatedSnapshot, phase: 'accepting', sentAccepts } as const;
     // The promises affect later behavior only if the operation can retry.
     const decidingReplies =
-      cell.round < this.getPlan(cell).rounds.length
-        ? updatedCell.replies
+      snapshot.round < this.getPlan(snapshot).rounds.length
+        ? updatedSnapshot.replies
             .map(({ text }) => text)
             .sort()
             .join(',')
         : '';
-    const earlierReplies = decidingReplies === '' ? '' : `${cell.earlierReplies}/${decidingReplies}`;
+    const earlierReplies = decidingReplies === '' ? '' : `${snapshot.earlierReplies}/${decidingReplies}`;
     return {
-      cell: {
-        ...acceptingCell,
+      snapshot: {
+        ...acceptingSnapshot,
         repliedMask: 0,
         replies: [],
         earlierReplies,
-        expectedResult: this.#predictResult(updatedCell),
+        expectedResult: this.#predictResult(updatedSnapshot),
       },
       result: null,
     };
   }
 
-  onAccepted(cell: ActorCell, replica: number): ActorStep {
-    const updatedCell = this.#withInput(cell, { kind: 'accepted', replica });
-    const step = this.#replay(updatedCell).last;
-    return step.kind === 'finished' ? this.#finish(updatedCell, step.result) : { cell: updatedCell, result: null };
+  onAccepted(snapshot: ActorSnapshot, replica: number): ActorStep {
+    const updatedSnapshot = this.#withInput(snapshot, { kind: 'accepted', replica });
+    const step = this.#replay(updatedSnapshot).last;
+    return step.kind === 'finished'
+      ? this.#finish(updatedSnapshot, step.result)
+      : { snapshot: updatedSnapshot, result: null };
   }
 
   /** Handles a reply to a single-round read. */
-  read(cell: ActorCell, replica: number, observed: AcceptorCell): ActorStep {
-    const updatedCell = this.#withInput(cell, { kind: 'read', replica, observed });
-    const tally = new ReadTally(this.#getReplicaSets(cell.layout), this.#scope.rules);
-    for (const input of updatedCell.inputs)
+  read(snapshot: ActorSnapshot, replica: number, observed: AcceptorSnapshot): ActorStep {
+    const updatedSnapshot = this.#withInput(snapshot, { kind: 'read', replica, observed });
+    const tally = new ReadTally(this.#getReplicaSets(snapshot.layout), this.#scope.rules);
+    for (const input of updatedSnapshot.inputs)
       if (input.kind === 'read') tally.add(replicaId(input.replica), input.observed.accepted);
     switch (tally.decision) {
       case 'agreed':
-        return { cell: this.#toDoneState(updatedCell), result: { kind: 'value', tag: getVisibleTag(tally.highest) } };
+        return {
+          snapshot: this.#toDoneState(updatedSnapshot),
+          result: { kind: 'value', writeId: getVisibleWriteId(tally.highest) },
+        };
       case 'split':
-        return { cell: { ...updatedCell, hasConflictingReplies: true }, result: null };
+        return { snapshot: { ...updatedSnapshot, hasConflictingReplies: true }, result: null };
       case 'wait':
-        return { cell: updatedCell, result: null };
+        return { snapshot: updatedSnapshot, result: null };
       case 'impossible':
-        return { cell: updatedCell, result: null };
+        return { snapshot: updatedSnapshot, result: null };
     }
   }
 
-  /** Returns the cell with replica i renumbered to `to[i]`. */
-  permute(cell: ActorCell, to: readonly number[]): ActorCell {
-    const replies = cell.replies
+  /** Returns the snapshot with replica i renumbered to `to[i]`. */
+  permute(snapshot: ActorSnapshot, to: readonly number[]): ActorSnapshot {
+    const replies = snapshot.replies
       .map(({ replica, text }) => ({ replica: assertDefined(to[replica], 'a replica'), text }))
       .sort((a, b) => a.replica - b.replica);
-    const inputs = cell.inputs.map((input) =>
+    const inputs = snapshot.inputs.map((input) =>
       input.kind === 'begin' ? input : { ...input, replica: assertDefined(to[input.replica], 'a replica') },
     );
-    return { ...cell, repliedMask: permuteBits(cell.repliedMask, to), replies, inputs };
+    return { ...snapshot, repliedMask: permuteBits(snapshot.repliedMask, to), replies, inputs };
   }
 
-  #withInput(cell: ActorCell, input: Exclude<Input, { readonly kind: 'begin' }>): ActorCell {
+  #withInput(snapshot: ActorSnapshot, input: Exclude<Input, { readonly kind: 'begin' }>): ActorSnapshot {
     const reply = { replica: input.replica, text: input.kind === 'accepted' ? '' : formatReplyState(input.observed) };
-    const replies = [...cell.replies, reply].sort((a, b) => a.replica - b.replica);
+    const replies = [...snapshot.replies, reply].sort((a, b) => a.replica - b.replica);
     return {
-      ...cell,
-      repliedMask: cell.repliedMask | (1 << input.replica),
+      ...snapshot,
+      repliedMask: snapshot.repliedMask | (1 << input.replica),
       replies,
-      inputs: [...cell.inputs, input],
+      inputs: [...snapshot.inputs, input],
     };
   }
 
   /** Returns the `done` state, which retains only the in-flight ACCEPTs. */
-  #toDoneState(cell: ActorCell): ActorCell {
-    return { ...this.createInitial(cell.actor), phase: 'done', sentAccepts: cell.sentAccepts };
+  #toDoneState(snapshot: ActorSnapshot): ActorSnapshot {
+    return { ...this.createInitial(snapshot.actor), phase: 'done', sentAccepts: snapshot.sentAccepts };
   }
 
-  #finish(cell: ActorCell, result: WriteResult): ActorStep {
-    return { cell: this.#toDoneState(cell), result: this.#toModelResult(cell, result) };
+  #finish(snapshot: ActorSnapshot, result: WriteResult): ActorStep {
+    return { snapshot: this.#toDoneState(snapshot), result: this.#toModelResult(snapshot, result) };
   }
 
   /** Computes the result if the ACCEPT is chosen, using a throwaway state machine. */
-  #predictResult(cell: ActorCell): string {
-    const { machine } = this.#replay(cell);
-    for (const id of listAllReplicas(this.#getReplicaSets(cell.layout))) {
+  #predictResult(snapshot: ActorSnapshot): string {
+    const { machine } = this.#replay(snapshot);
+    for (const id of listAllReplicas(this.#getReplicaSets(snapshot.layout))) {
       const step = machine.onAcceptReply(id, 'accepted', ZERO_BALLOT);
       if (step.kind !== 'finished') continue;
-      const result = this.#toModelResult(cell, step.result);
+      const result = this.#toModelResult(snapshot, step.result);
       return result === null ? 'unknown' : formatResult(result);
     }
     return 'unknown';
   }
 
-  #replay(cell: ActorCell): { readonly machine: WriteOperation; readonly last: WriteStep } {
-    const machine = new WriteOperation(this.#buildIntent(cell), this.#scope.rules);
+  #replay(snapshot: ActorSnapshot): { readonly machine: WriteOperation; readonly last: WriteStep } {
+    const machine = new WriteOperation(this.#buildIntent(snapshot), this.#scope.rules);
     let last: WriteStep = { kind: 'wait' };
-    for (const input of cell.inputs) {
+    for (const input of snapshot.inputs) {
       switch (input.kind) {
         case 'begin':
           machine.begin(
-            this.ballotAt(cell.actor, input.round, input.layout),
+            this.ballotAt(snapshot.actor, input.round, input.layout),
             this.#getReplicaSets(input.layout),
             NO_NODES,
           );
@@ -277,7 +282,7 @@ export class ActorCells {
     return assertDefined(this.#scope.layouts[layout], 'the layout');
   }
 
-  #buildIntent({ actor }: ActorCell): WriteIntent {
+  #buildIntent({ actor }: ActorSnapshot): WriteIntent {
     const { kind, condition: plannedCondition } = assertDefined(this.#scope.actors[actor], 'the plan');
     if (kind === 'get') return { kind: 'identity' };
     const condition: WriteCondition =
@@ -287,9 +292,9 @@ export class ActorCells {
     const opId = toActorOpId(actor);
     if (kind === 'delete') return { kind: 'delete', opId, condition };
     const body = {
-      bodyId: toActorTag(actor) as BodyId,
+      bodyId: toActorWriteId(actor) as BodyId,
       size: 1,
-      sha256: toActorTag(actor),
+      sha256: toActorWriteId(actor),
       where: 'inline',
       chunkCrcs: [],
     } as const;
@@ -297,7 +302,7 @@ export class ActorCells {
   }
 
   /** Returns null for an unknown outcome. */
-  #toModelResult({ actor }: ActorCell, result: WriteResult): ModelResult | null {
+  #toModelResult({ actor }: ActorSnapshot, result: WriteResult): ModelResult | null {
     const isGet = this.#scope.actors[actor]?.kind === 'get';
     switch (result.kind) {
       case 'applied':
@@ -305,7 +310,9 @@ export class ActorCells {
           ? { kind: 'deleted', wasPresent: true }
           : { kind: 'stored', isCreated: result.op.kind === 'created' };
       case 'unchanged':
-        return isGet ? { kind: 'value', tag: getVisibleTag(result.current) } : { kind: 'deleted', wasPresent: false };
+        return isGet
+          ? { kind: 'value', writeId: getVisibleWriteId(result.current) }
+          : { kind: 'deleted', wasPresent: false };
       case 'precondition-failed':
         return { kind: 'precondition-failed' };
       case 'key-reused':
@@ -317,19 +324,19 @@ export class ActorCells {
 }
 
 /** Returns the identifier of the value that a client would read, or null if the key is absent. */
-export function getVisibleTag(value: AcceptedValue | null): string | null {
+export function getVisibleWriteId(value: AcceptedValue | null): string | null {
   return value?.record.kind === 'object' ? value.record.body.sha256 : null;
 }
 
-function formatActor(cell: ActorCell): string {
-  const replies = cell.replies.map(({ replica, text }) => `${replica}${text}`).join(' ');
-  const sent = cell.sentAccepts.map(({ layout, value }) => `${layout}${formatValue(value)}`).join(' ');
-  const state = `${cell.actor}${cell.phase}${cell.round}.${cell.layout}`;
+function formatActor(snapshot: ActorSnapshot): string {
+  const replies = snapshot.replies.map(({ replica, text }) => `${replica}${text}`).join(' ');
+  const sent = snapshot.sentAccepts.map(({ layout, value }) => `${layout}${formatValue(value)}`).join(' ');
+  const state = `${snapshot.actor}${snapshot.phase}${snapshot.round}.${snapshot.layout}`;
   return [
     state,
     replies,
     sent,
-    `${cell.hasConflictingReplies ? 'split' : ''}${cell.expectedResult}`,
-    cell.earlierReplies,
+    `${snapshot.hasConflictingReplies ? 'split' : ''}${snapshot.expectedResult}`,
+    snapshot.earlierReplies,
   ].join('|');
 }

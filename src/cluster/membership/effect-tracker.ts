@@ -1,6 +1,6 @@
 /**
  * Matches the membership state machine's outgoing requests and disk writes with their results. The state machine does
- * no I/O. Instead it emits effects for a driver to execute. Each effect has a correlation ID (`tag`) that identifies
+ * no I/O. Instead it emits effects for a driver to execute. Each effect has an ID that identifies
  * the callback for its result.
  *
  * Each callback runs at most once. The driver applies a timeout to every request, so no request waits forever.
@@ -13,17 +13,17 @@ import { isReplyTo, type PeerReply, type ReplyByRequest } from '../../rpc/protoc
 import type { MembershipEffect } from './membership-effect.ts';
 import type { CallFailureKind, MembershipKind, MembershipRequest } from './membership-event.ts';
 
-export type ExchangeResult<K extends MembershipKind> =
-  { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyByRequest[K] } | ExchangeFailure;
+export type RequestResult<K extends MembershipKind> =
+  { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyByRequest[K] } | RequestFailure;
 
-export interface ExchangeFailure {
+export interface RequestFailure {
   readonly kind: 'none';
   /** `fault`: the peer replied with an error. */
   readonly failure: CallFailureKind | 'fault';
   readonly detail: string;
 }
 
-type RawResult = { readonly kind: 'reply'; readonly from: NodeId; readonly reply: PeerReply } | ExchangeFailure;
+type RawResult = { readonly kind: 'reply'; readonly from: NodeId; readonly reply: PeerReply } | RequestFailure;
 type ResultCallback = (result: RawResult, now: MonotonicMs) => void;
 
 interface PendingWrite {
@@ -32,8 +32,8 @@ interface PendingWrite {
 }
 
 export class EffectTracker {
-  #nextTag = 1;
-  #lastWriteTag = 0;
+  #nextEffectId = 1;
+  #lastWriteEffectId = 0;
   readonly #pendingRequests = new Map<number, ResultCallback>();
   readonly #pendingWrites = new Map<number, PendingWrite>();
   #effects: MembershipEffect[] = [];
@@ -53,11 +53,11 @@ export class EffectTracker {
     target: PeerTarget,
     request: Extract<MembershipRequest, { readonly kind: K }>,
     timeoutMs: number,
-    callback: (result: ExchangeResult<K>, now: MonotonicMs) => void,
+    callback: (result: RequestResult<K>, now: MonotonicMs) => void,
   ): void {
-    const tag = this.#nextTag++;
+    const effectId = this.#nextEffectId++;
     const message: MembershipRequest = request;
-    this.#pendingRequests.set(tag, (result, now) => {
+    this.#pendingRequests.set(effectId, (result, now) => {
       if (result.kind === 'none') {
         callback(result, now);
         return;
@@ -76,31 +76,31 @@ export class EffectTracker {
         );
       }
     });
-    this.emit({ kind: 'send', tag, target, request: message, timeoutMs });
+    this.emit({ kind: 'send', effectId, target, request: message, timeoutMs });
   }
 
   /** Emits a write effect. `onDurable` runs once the write is persisted. */
   write(
-    effect: (tag: number) => MembershipEffect,
+    effect: (effectId: number) => MembershipEffect,
     onDurable: (now: MonotonicMs) => void,
     onRejected: (now: MonotonicMs) => void = () => undefined,
   ): void {
-    const tag = this.#nextTag++;
-    this.#pendingWrites.set(tag, { onDurable, onRejected });
-    this.#lastWriteTag = tag;
-    this.emit(effect(tag));
+    const effectId = this.#nextEffectId++;
+    this.#pendingWrites.set(effectId, { onDurable, onRejected });
+    this.#lastWriteEffectId = effectId;
+    this.emit(effect(effectId));
   }
 
   /**
    * Runs the callback once all earlier writes are durable, or immediately if none is pending. Writes complete in order.
    */
   afterWrites(callback: (now: MonotonicMs) => void, now: MonotonicMs): void {
-    const write = this.#pendingWrites.get(this.#lastWriteTag);
+    const write = this.#pendingWrites.get(this.#lastWriteEffectId);
     if (write === undefined) {
       callback(now);
       return;
     }
-    this.#pendingWrites.set(this.#lastWriteTag, {
+    this.#pendingWrites.set(this.#lastWriteEffectId, {
       onDurable: (completedAt) => {
         write.onDurable(completedAt);
         callback(completedAt);
@@ -112,31 +112,31 @@ export class EffectTracker {
     });
   }
 
-  onReply(tag: number, from: NodeId, reply: PeerReply, now: MonotonicMs): void {
-    this.#completeRequest(tag, { kind: 'reply', from, reply }, now);
+  onReply(effectId: number, from: NodeId, reply: PeerReply, now: MonotonicMs): void {
+    this.#completeRequest(effectId, { kind: 'reply', from, reply }, now);
   }
 
-  onFailure(tag: number, failure: CallFailureKind, detail: string, now: MonotonicMs): void {
-    this.#completeRequest(tag, { kind: 'none', failure, detail }, now);
+  onFailure(effectId: number, failure: CallFailureKind, detail: string, now: MonotonicMs): void {
+    this.#completeRequest(effectId, { kind: 'none', failure, detail }, now);
   }
 
-  onPersisted(tag: number, now: MonotonicMs): void {
-    this.#takeWrite(tag).onDurable(now);
+  onPersisted(effectId: number, now: MonotonicMs): void {
+    this.#takeWrite(effectId).onDurable(now);
   }
 
-  onWriteRejected(tag: number, now: MonotonicMs): void {
-    this.#takeWrite(tag).onRejected(now);
+  onWriteRejected(effectId: number, now: MonotonicMs): void {
+    this.#takeWrite(effectId).onRejected(now);
   }
 
-  #completeRequest(tag: number, result: RawResult, now: MonotonicMs): void {
-    const callback = assertDefined(this.#pendingRequests.get(tag), `request with tag ${tag}`);
-    this.#pendingRequests.delete(tag);
+  #completeRequest(effectId: number, result: RawResult, now: MonotonicMs): void {
+    const callback = assertDefined(this.#pendingRequests.get(effectId), `request with effect ID ${effectId}`);
+    this.#pendingRequests.delete(effectId);
     callback(result, now);
   }
 
-  #takeWrite(tag: number): PendingWrite {
-    const write = assertDefined(this.#pendingWrites.get(tag), `write with tag ${tag}`);
-    this.#pendingWrites.delete(tag);
+  #takeWrite(effectId: number): PendingWrite {
+    const write = assertDefined(this.#pendingWrites.get(effectId), `write with effect ID ${effectId}`);
+    this.#pendingWrites.delete(effectId);
     return write;
   }
 }
