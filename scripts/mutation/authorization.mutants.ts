@@ -115,7 +115,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...createMutants('src/model/objects/bucket.ts', API_TESTS, [
+  ...createMutants('src/model/buckets/bucket.ts', API_TESTS, [
     [
       'backup user: suspended versioning counts as enabled',
       "isVersioned = settings.versioning === 'enabled'",

@@ -16,7 +16,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/objects/buckets.ts',
+    'src/model/buckets/buckets.ts',
     ['test/unit/model/objects/delete-bucket.test.ts', 'test/unit/model/objects/races.test.ts'],
     [
       ['the emptiness check ignores current objects', '[`${name}/`,', '['],

@@ -83,7 +83,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/objects/manifests.ts',
+    'src/model/uploads/upload-data.ts',
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
       [
@@ -111,7 +111,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/objects/multipart-uploads.ts',
+    'src/model/uploads/uploads.ts',
     ['test/unit/model/objects/garbage-collection.test.ts'],
     [
       [

@@ -6,7 +6,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/model/objects/lifecycle-rules.ts',
+    'src/model/buckets/lifecycle-rules.ts',
     ['test/unit/model/objects/lifecycle-rules.test.ts'],
     [
       ['a disabled rule applies', 'rule.isEnabled &&', ''],
@@ -29,7 +29,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/objects/lifecycle-rules.ts',
+    'src/model/buckets/lifecycle-rules.ts',
     ['test/unit/model/objects/lifecycle-worker.test.ts'],
     [
       ['Expiration ignores Days', 'addLifecycleDays(object.modifiedMs, expiration.days, dayMs)', '0'],

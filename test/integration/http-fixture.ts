@@ -20,8 +20,8 @@ import type { ObjectService } from '../../src/common/domain/object-operation.ts'
 import { Documents } from '../../src/model/documents/documents.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
 import { Keyring } from '../../src/model/identity/keyring.ts';
-import { DAY_MS } from '../../src/model/objects/lifecycle-rules.ts';
-import { ObjectModel } from '../../src/model/objects/object-model.ts';
+import { DAY_MS } from '../../src/model/buckets/lifecycle-rules.ts';
+import { ObjectModel } from '../../src/model/object-model.ts';
 import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
 import type { NodeService } from '../../src/node/status/node-service.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';

@@ -11,7 +11,7 @@ import {
   isCrc,
   startChecksum,
   type ChecksumAlgorithm,
-} from '../../src/model/objects/checksums.ts';
+} from '../../src/model/records/checksums.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 import { buildSignedHeaders, buildPresignedQuery } from '../support/sign-request.ts';
 

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { getAttribute, type Attributes } from '../../src/model/objects/attributes.ts';
-import { DAY_MS } from '../../src/model/objects/lifecycle-rules.ts';
+import { DAY_MS } from '../../src/model/buckets/lifecycle-rules.ts';
 import { authorizeOwner } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response, type SignedRequestInit } from '../support/s3-gateway.ts';
 

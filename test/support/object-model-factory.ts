@@ -5,7 +5,7 @@ import { decide, type Authorization } from '../../src/model/access/decision.ts';
 import { createAdminUser } from '../../src/model/access/principal.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
-import { ObjectModel } from '../../src/model/objects/object-model.ts';
+import { ObjectModel } from '../../src/model/object-model.ts';
 import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
 import { EventQueue } from '../simulation/harness/event-queue.ts';
 import { SimClock } from '../simulation/harness/sim-clock.ts';

@@ -18,7 +18,7 @@ import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { isBucketName, splitName } from '../../model/objects/bucket.ts';
+import { isBucketName, splitName } from '../../model/buckets/bucket.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { getAudit } from '../http/audit-log.ts';
 import { collectBody } from '../http/body-collector.ts';

@@ -2,7 +2,7 @@
  * Maps /v1 requests to operation names for the audit log. Uses only the request line, so it works before
  * authentication.
  */
-import { splitName } from '../../model/objects/bucket.ts';
+import { splitName } from '../../model/buckets/bucket.ts';
 import { percentDecode } from '../v1/objects/object-name.ts';
 
 type Fields = Readonly<Record<string, string>>;

@@ -20,7 +20,7 @@ import {
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { S3Error, type S3Code } from '../../model/objects/s3-error.ts';
+import { S3Error, type S3Code } from './s3-error.ts';
 import { getAudit, redactKeyId, type AuditLog, type RequestAudit } from './audit-log.ts';
 import {
   isSameToken,

@@ -1,6 +1,6 @@
 /** Header names and values. As in node:http, each character of a value is one byte (Latin-1). */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from './s3-error.ts';
 
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 export const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;

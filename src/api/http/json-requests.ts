@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http';
 import type { Request, Response } from 'express';
 import type { z } from 'zod';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from './s3-error.ts';
 import { getAudit, createDisconnectResult } from './audit-log.ts';
 import { sendJson } from './express-app.ts';
 import type { RequestIds } from './request-ids.ts';

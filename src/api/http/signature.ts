@@ -9,8 +9,8 @@
  */
 import { createHmac, hash, timingSafeEqual } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import { CHECKSUM_ALGORITHMS, startChecksum } from '../../model/objects/checksums.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { CHECKSUM_ALGORITHMS, startChecksum } from '../../model/records/checksums.ts';
+import { S3Error } from './s3-error.ts';
 import { toHeaders } from './header-values.ts';
 import { parseHttpDate } from './http-date.ts';
 import { isApiPath } from './request-target.ts';

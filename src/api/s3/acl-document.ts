@@ -14,8 +14,8 @@ import {
   type Permission,
 } from '../../model/access/acl.ts';
 import { toUserName } from '../../model/access/principal.ts';
-import type { Bucket, ObjectOwnership } from '../../model/objects/bucket.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import type { Bucket, ObjectOwnership } from '../../model/buckets/bucket.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { findUser } from './user-lookup.ts';
 import { accessDenied, type S3Request } from './s3-request.ts';
 import { parseXmlBody } from './upload-body.ts';

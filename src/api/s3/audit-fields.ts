@@ -1,4 +1,4 @@
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import type { AuditFields } from '../http/audit-log.ts';
 import { parseCopySource } from './copy-source.ts';
 import type { RequestInputs } from './operation-inputs.ts';

@@ -6,7 +6,7 @@
  * Source: [S3] "Signature Calculations for the Authorization Header: Transferring Payload in Multiple Chunks".
  */
 import { createHash, createHmac, hash, type Hash } from 'node:crypto';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { ChunkQueue } from '../http/chunk-queue.ts';
 import { trimHeaderValue } from '../http/header-values.ts';
 import { constantTimeEqual, type ChunkSigningContext } from '../http/signature.ts';

@@ -1,5 +1,5 @@
-import type { Bucket, BucketSettings } from '../../model/objects/bucket.ts';
-import { S3Error, type S3Code } from '../../model/objects/s3-error.ts';
+import type { Bucket, BucketSettings } from '../../model/buckets/bucket.ts';
+import { S3Error, type S3Code } from '../http/s3-error.ts';
 import type { ResourceHandler, S3Request } from './s3-request.ts';
 import { parseXmlBody } from './upload-body.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';

@@ -10,8 +10,8 @@ import {
   type ChecksumAlgorithm,
   type ChecksumType,
   type ChecksumValue,
-} from '../../model/objects/checksums.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+} from '../../model/records/checksums.ts';
+import { S3Error } from '../http/s3-error.ts';
 import type { XmlNode } from './xml.ts';
 
 /** A request, or the fields of a POST form. */

@@ -6,8 +6,8 @@
 import type { WriteCondition } from '../../common/domain/object-operation.ts';
 import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
 import { getEtag, getLastModifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
-import { createPrecondition, isIfMatchPrecondition, type Precondition } from '../../model/objects/multipart-uploads.ts';
+import { S3Error } from '../http/s3-error.ts';
+import { createPrecondition, isIfMatchPrecondition, type Precondition } from '../../model/uploads/uploads.ts';
 import { isDeleteMarker } from '../../model/objects/versions.ts';
 import { parseHttpDate } from '../http/http-date.ts';
 import { parseIsoDate } from './dates.ts';

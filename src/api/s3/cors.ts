@@ -2,8 +2,8 @@
  * Parses, serializes and evaluates bucket CORS rules.
  * Source: [S3] "Using cross-origin resource sharing (CORS)"; [Fetch] "HTTP CORS protocol".
  */
-import type { Bucket, CorsRule } from '../../model/objects/bucket.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
+import { S3Error } from '../http/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 import type { XmlElement, XmlNode } from './xml.ts';
 

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Authorization } from '../../model/access/decision.ts';
-import type { Bucket } from '../../model/objects/bucket.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
 import {
   getEncryption,
   KEY_BYTES,
@@ -10,7 +10,7 @@ import {
   type CustomerKey,
   type Encryption,
 } from '../../model/objects/encryption.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
 const SSE_HEADER = 'x-amz-server-side-encryption';

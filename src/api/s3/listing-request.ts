@@ -1,9 +1,9 @@
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { getAttribute, getEtag, getLastModifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
-import type { Bucket } from '../../model/objects/bucket.ts';
-import { parseChecksum } from '../../model/objects/checksums.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
+import { parseChecksum } from '../../model/records/checksums.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { buildOwnerNode } from './acl-document.ts';
 import { formatIsoDate } from './dates.ts';
 import type { S3Request } from './s3-request.ts';

@@ -1,7 +1,7 @@
 import type { Authorization } from '../../model/access/decision.ts';
 import { getEncryption, type BodyCipher } from '../../model/objects/encryption.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
-import { MAX_PARTS, verifyCustomerKey, type Upload } from '../../model/objects/multipart-uploads.ts';
+import { S3Error } from '../http/s3-error.ts';
+import { MAX_PARTS, verifyCustomerKey, type Upload } from '../../model/uploads/uploads.ts';
 import { parseCustomerKey } from './encryption-headers.ts';
 import type { S3Request } from './s3-request.ts';
 

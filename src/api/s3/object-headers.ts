@@ -18,11 +18,11 @@ import {
   type Attributes,
   type Tags,
 } from '../../model/objects/attributes.ts';
-import type { Bucket, RetentionMode } from '../../model/objects/bucket.ts';
-import { parseChecksum } from '../../model/objects/checksums.ts';
-import { findExpiration, findUploadAbort, type LifecycleUpload } from '../../model/objects/lifecycle-rules.ts';
+import type { Bucket, RetentionMode } from '../../model/buckets/bucket.ts';
+import { parseChecksum } from '../../model/records/checksums.ts';
+import { findExpiration, findUploadAbort, type LifecycleUpload } from '../../model/buckets/lifecycle-rules.ts';
 import { getRetention } from '../../model/objects/object-lock.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { getVersionId } from '../../model/objects/versions.ts';
 import { HEADER_VALUE } from '../http/header-values.ts';
 import { formatHttpDate } from '../http/http-date.ts';

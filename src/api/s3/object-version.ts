@@ -1,9 +1,9 @@
 import type { Authorization } from '../../model/access/decision.ts';
 import type { Attributes } from '../../model/objects/attributes.ts';
-import type { Bucket } from '../../model/objects/bucket.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
 import { toS3Error } from '../../model/objects/failures.ts';
 import type { FoundObject } from '../../model/objects/objects.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { isVersionId, getVersionId } from '../../model/objects/versions.ts';
 import { buildVersionHeader } from './object-headers.ts';
 import type { S3Request } from './s3-request.ts';

@@ -7,7 +7,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { BodySource } from '../../common/domain/object-operation.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { FormReader, type FormPart } from '../v1/objects/form-reader.ts';
 
 export interface PostForm {

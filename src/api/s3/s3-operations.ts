@@ -4,8 +4,8 @@
  * Source: [S3] "Actions".
  */
 import type { Action } from '../../model/access/actions.ts';
-import type { Bucket } from '../../model/objects/bucket.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { handlePreflight } from './cors.ts';
 import { InputSet, type RequestInputs } from './operation-inputs.ts';
 import type { Address, ResourceHandler, S3Request } from './s3-request.ts';

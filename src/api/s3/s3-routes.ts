@@ -5,9 +5,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Action } from '../../model/access/actions.ts';
-import { noSuchBucket } from '../../model/objects/buckets.ts';
+import { noSuchBucket } from '../../model/buckets/buckets.ts';
 import { toS3Error } from '../../model/objects/failures.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import type { RequestIdentity, AuthRejection } from '../http/authenticator.ts';
 import type { Admission } from '../http/admission.ts';
 import { hasRequestBody, discardBody } from '../http/body-collector.ts';

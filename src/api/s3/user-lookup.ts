@@ -1,8 +1,8 @@
 /** Resolves ACL grantees and policy principals. Unknown names are rejected, because a future user could claim them. */
 import type { Policy, PrincipalIds } from '../../model/access/policy.ts';
 import { isAdmin, createAdminUser, ROOT_USER, toUserName, type User } from '../../model/access/principal.ts';
-import type { Bucket } from '../../model/objects/bucket.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
+import { S3Error } from '../http/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
 /** Returns the user with exactly this name or canonical ID, or null. */

@@ -3,7 +3,7 @@
  * cannot be dropped silently. The order of siblings is not checked, because SDKs disagree on it.
  * Source: [S3] "Data Types".
  */
-import { CHECKSUM_ALGORITHMS } from '../../model/objects/checksums.ts';
+import { CHECKSUM_ALGORITHMS } from '../../model/records/checksums.ts';
 
 /**
  * A `string` is kept verbatim. A `token`, `boolean` or `integer` has its surrounding whitespace removed. An

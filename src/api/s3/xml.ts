@@ -4,7 +4,7 @@
  */
 import sax, { type SAXOptions } from 'sax';
 import type { Clock } from '../../common/ports/clock.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
 const MAX_CDATA_SECTIONS = 10_000;

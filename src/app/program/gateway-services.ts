@@ -13,8 +13,8 @@ import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { DAY_MS } from '../../model/objects/lifecycle-rules.ts';
-import { ObjectModel } from '../../model/objects/object-model.ts';
+import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
+import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveSecret } from '../../platform/runtime/cluster-secret.ts';
 import { PART_GC_OPTIONS } from '../../model/objects/garbage-collector.ts';
 

@@ -128,6 +128,8 @@ export interface ListRequest {
   readonly from?: { readonly name: string; readonly isInclusive: boolean } | null;
   /** Which entries include their record: none (the default), zero-byte objects, or all. */
   readonly records?: 'none' | 'empty' | 'all';
+  /** Whether hidden records are listed like any other. By default they are skipped, like tombstones. */
+  readonly includesHidden?: boolean;
 }
 
 export interface ListedObject {

@@ -49,6 +49,12 @@ export interface LiveRecord extends RecordBase {
   readonly meta: readonly (readonly [string, string])[];
   /** Unix time in milliseconds at which the object was first created under this name. */
   readonly createdMs: number;
+  /** Opaque state of the object model. Absent in records that were not written by `Registers.update`. */
+  readonly value?: string;
+  /** A background job must visit this register. Absent means false. */
+  readonly hasWork?: boolean;
+  /** Listings skip the record unless asked for it, and it does not count as an object. Absent means false. */
+  readonly isHidden?: boolean;
 }
 
 export interface TombstoneRecord extends RecordBase {

@@ -27,8 +27,8 @@ export interface PublicAccessBlock {
 
 /** The bucket settings that affect authorization. */
 export interface BucketAccess {
-  /** Creation time in Unix milliseconds. Distinguishes a recreated bucket from an earlier one with the same name. */
-  readonly createdMs?: number;
+  /** Distinguishes a re-created bucket from an earlier one with the same name. */
+  readonly id?: string;
   readonly owner: string;
   readonly acl: Acl;
   readonly policy: Policy | null;
@@ -84,7 +84,7 @@ export interface AccessRequest {
 class IssuedAuthorization {
   readonly #isIssued = true;
   /** Prevents use on another bucket of the same name. Undefined if the authorization is not tied to a bucket. */
-  readonly bucketCreatedMs: number | undefined;
+  readonly bucketId: string | undefined;
   readonly principal: Principal;
   readonly action: Action;
   readonly bucket: string | null;
@@ -99,7 +99,7 @@ class IssuedAuthorization {
     { principal, action, bucket, key, settings, objectSnapshot }: AccessRequest,
     source: AuthorizationSource,
   ) {
-    this.bucketCreatedMs = settings?.createdMs;
+    this.bucketId = settings?.id;
     this.objectSnapshot = objectSnapshot;
     this.source = source;
     this.principal = principal;

@@ -38,7 +38,7 @@ interface Entry<T> {
 export class DocumentCache<T> {
   readonly #documents: Documents;
   readonly #clock: Clock;
-  readonly #parse: (document: Document) => T;
+  readonly #parse: (document: Document) => T | null;
   readonly #options: DocumentCacheOptions;
   /** Entry ages use the injected clock, because the library's TTL option would start a real timer. */
   readonly #entries: LRUCache<string, Entry<T>>;
@@ -51,7 +51,7 @@ export class DocumentCache<T> {
   constructor(
     documents: Documents,
     clock: Clock,
-    parse: (document: Document) => T,
+    parse: (document: Document) => T | null,
     options: DocumentCacheOptions = SETTINGS_CACHE,
   ) {
     this.#documents = documents;

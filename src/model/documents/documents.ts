@@ -1,65 +1,78 @@
 /**
- * Small JSON documents, such as bucket settings and user permissions. Each is stored as an object under a reserved
- * name, so updates are atomic and reads are linearizable.
+ * Small JSON documents, such as bucket settings and user permissions. Each is the body of one register, so updates are
+ * atomic and reads are linearizable.
  */
-import type { Ballot } from '../../common/domain/ballot.ts';
+import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import type { ObjectService, WriteCondition } from '../../common/domain/object-operation.ts';
+import { MAX_INLINE_BODY_BYTES, MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import type { RegisterChange, Registers, RegisterState, UpdateRequest } from '../../common/domain/register-update.ts';
 
 export interface Document {
   readonly value: unknown;
   /** The Paxos ballot of the last write, used for compare-and-swap. */
   readonly version: Ballot;
-  readonly createdMs: number;
   /** Length of the stored JSON. */
   readonly byteCount: number;
 }
 
-export type DocumentObjects = Pick<ObjectService, 'get' | 'put' | 'delete' | 'list'>;
+export type DocumentCondition =
+  { readonly kind: 'none' | 'absent' } | { readonly kind: 'version'; readonly versions: readonly Ballot[] };
+
+export interface DocumentWriteOptions {
+  /** Omits the document from `listNames`. */
+  readonly isHidden?: boolean;
+  /** The write frees space or revokes access, so a full disk must accept it. Implied unless the document may be new. */
+  readonly freesSpace?: boolean;
+}
+
+export type DocumentRegisters = Pick<Registers, 'get' | 'list' | 'stage' | 'update' | 'serialize'>;
 
 const JSON_TYPE = 'application/json';
-/** Maximum attempts of one compare-and-swap update. */
+const KEEP: RegisterChange = { kind: 'keep' };
+/** Attempts of a compare-and-swap update under contention. */
 const MAX_UPDATE_ATTEMPTS = 16;
 
+/** Every method throws DhtError if no quorum is available. */
 export class Documents {
-  readonly #objects: DocumentObjects;
+  readonly #registers: DocumentRegisters;
 
-  constructor(objects: DocumentObjects) {
-    this.#objects = objects;
+  constructor(registers: DocumentRegisters) {
+    this.#registers = registers;
   }
 
-  /**
-   * Returns the document, or null if it does not exist.
-   *
-   * @throws DhtError if no quorum is available.
-   */
+  /** Returns the document, or null if it does not exist. */
   async read(name: string): Promise<Document | null> {
-    const found = await this.#objects.get({ name, consistency: 'linearizable', wantBody: true });
+    const found = await this.#registers.get({ name, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'absent') return null;
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
-    const { version, createdMs } = found.record;
     const body = found.body ?? Buffer.alloc(0);
-    return { value: JSON.parse(body.toString('utf8')) as unknown, version, createdMs, byteCount: body.length };
+    const value = JSON.parse(body.toString('utf8')) as unknown;
+    return { value, version: found.record.version, byteCount: body.length };
   }
 
-  /**
-   * Writes the document. Returns false, without writing, if the condition fails.
-   *
-   * @throws DhtError
-   */
-  async write(name: string, value: unknown, condition: WriteCondition): Promise<boolean> {
-    const outcome = await this.#objects.put({
-      name,
-      body: Buffer.from(JSON.stringify(value)),
+  /** Writes the document. Returns false, without writing, if the condition fails. */
+  async write(
+    name: string,
+    value: unknown,
+    condition: DocumentCondition,
+    { isHidden = false, freesSpace = condition.kind === 'version' }: DocumentWriteOptions = {},
+  ): Promise<boolean> {
+    const bytes = Buffer.from(JSON.stringify(value));
+    if (bytes.length > MAX_INLINE_BODY_BYTES)
+      throw new DhtError('DHT_ERR_TOO_LARGE', `The settings exceed ${MAX_INLINE_BODY_BYTES} bytes.`);
+    const staged = await this.#registers.stage(name, bytes);
+    if (staged.kind !== 'staged') throw new DhtError(staged.code, staged.detail);
+    const record = {
+      kind: 'write',
+      value: '',
       contentType: JSON_TYPE,
       meta: [],
-      condition,
-      opId: null,
-    });
-    if (outcome.kind === 'stored') return true;
-    if (outcome.kind === 'precondition-failed') return false;
-    throw new DhtError(outcome.code, outcome.detail);
+      body: 'staged',
+      hasWork: false,
+      isHidden,
+    } as const;
+    const change = (state: RegisterState): RegisterChange => (isConditionMet(condition, state) ? record : KEEP);
+    return await this.#update({ name, change, body: staged.body, freesSpace });
   }
 
   /**
@@ -68,23 +81,28 @@ export class Documents {
    * @param change - Returns the new value, or null to keep the current one. May be called several times.
    * @returns The resulting value, or null if the document does not exist.
    */
-  async update<T>(name: string, change: (document: Document) => T | null): Promise<unknown> {
-    for (let i = 0; i < MAX_UPDATE_ATTEMPTS; i++) {
-      const document = await this.read(name);
-      if (document === null) return null;
-      const newValue = change(document);
-      if (newValue === null) return document.value;
-      if (await this.write(name, newValue, { kind: 'version', versions: [document.version] })) return newValue;
-    }
-    throw new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent updates to the same settings.');
+  update<T>(name: string, change: (document: Document) => T | null): Promise<unknown> {
+    return this.#registers.serialize(name, async (onConflict) => {
+      for (let i = 0; i < MAX_UPDATE_ATTEMPTS; i++) {
+        const document = await this.read(name);
+        if (document === null) return null;
+        const newValue = change(document);
+        if (newValue === null) return document.value;
+        if (await this.write(name, newValue, { kind: 'version', versions: [document.version] })) return newValue;
+        await onConflict();
+      }
+      throw new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent updates to the same settings.');
+    });
   }
 
   /** Deletes the document. Returns false if the condition fails. */
-  async remove(name: string, condition: WriteCondition): Promise<boolean> {
-    const outcome = await this.#objects.delete({ name, condition, opId: null });
-    if (outcome.kind === 'deleted') return true;
-    if (outcome.kind === 'precondition-failed') return false;
-    throw new DhtError(outcome.code, outcome.detail);
+  async remove(name: string, condition: DocumentCondition): Promise<boolean> {
+    let isMet = false as boolean;
+    const change = (state: RegisterState): RegisterChange => {
+      isMet = isConditionMet(condition, state);
+      return isMet && state.record?.kind === 'object' ? { kind: 'delete' } : KEEP;
+    };
+    return (await this.#update({ name, change, freesSpace: true })) || isMet;
   }
 
   /** Lists the names that start with `prefix`, in order and with the prefix removed. */
@@ -92,11 +110,22 @@ export class Documents {
     const names: string[] = [];
     let cursor: string | null = null;
     do {
-      const page = await this.#objects.list({ prefix, delimiter: null, limit: MAX_LIST_PAGE_SIZE, cursor });
+      const page = await this.#registers.list({ prefix, delimiter: null, limit: MAX_LIST_PAGE_SIZE, cursor });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
       names.push(...page.objects.map(({ name }) => name.slice(prefix.length)));
       cursor = page.cursor;
     } while (cursor !== null);
     return names;
   }
+
+  async #update(request: Omit<UpdateRequest, 'opId'>): Promise<boolean> {
+    const outcome = await this.#registers.update({ ...request, opId: null });
+    if (outcome.kind === 'written' || outcome.kind === 'kept') return outcome.kind === 'written';
+    throw new DhtError(outcome.code, outcome.detail);
+  }
+}
+
+function isConditionMet(condition: DocumentCondition, { record }: RegisterState): boolean {
+  if (condition.kind !== 'version') return condition.kind === 'none' || record?.kind !== 'object';
+  return record?.kind === 'object' && condition.versions.some((version) => equalBallots(version, record.version));
 }

@@ -1,21 +1,19 @@
 /** Loads the bucket and object state that access/decision.ts needs, and returns its authorization. */
 import { decide, type AccessRequest, type ObjectAccess, type Authorization } from '../access/decision.ts';
-import { OBJECT_PERMISSIONS, type Acl } from '../access/acl.ts';
+import { OBJECT_PERMISSIONS } from '../access/acl.ts';
 import type { Action } from '../access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../access/condition-keys.ts';
 import { isAdmin, type Principal } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { getAttribute, getTags, type Tags } from './attributes.ts';
-import { splitName, type Bucket } from './bucket.ts';
-import type { Buckets } from './buckets.ts';
-import { findNoncurrent, isDeleteMarker, isVersionId, NULL_VERSION, getVersionId, versionName } from './versions.ts';
+import { splitName, type Bucket } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import { snapshotAccess, type ObjectVersion } from '../records/object-version.ts';
+import type { ObjectReader } from './object-reader.ts';
 
 export interface AuthorizerDeps {
   readonly buckets: Buckets;
-  readonly registers: Pick<ObjectService, 'get' | 'list'>;
+  readonly reader: Pick<ObjectReader, 'findForAuthorization'>;
 }
 
 export interface AccessQuery extends Pick<AccessRequest, 'isProvisional' | 'mode' | 'sharedBudget'> {
@@ -43,24 +41,26 @@ export class Authorizer {
   async authorize(query: AccessQuery, bucket: Bucket | null, key: string | null): Promise<Authorization | null> {
     const decision = decide(toAccessRequest(query, bucket, key, undefined));
     if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.authorization : null;
-    const record =
-      key === null || bucket === null ? null : await this.#readVersion(bucket.name, key, query.versionId ?? null);
-    const authz = this.authorizeRecord(query, bucket, key, record);
-    if (authz !== null || record !== null || key === null || OBJECT_PERMISSIONS[query.action] !== 'READ') return authz;
+    const version =
+      key === null || bucket === null
+        ? null
+        : await this.#deps.reader.findForAuthorization(`${bucket.name}/${key}`, bucket.id, query.versionId ?? null);
+    const authz = this.authorizeVersion(query, bucket, key, version);
+    if (authz !== null || version !== null || key === null || OBJECT_PERMISSIONS[query.action] !== 'READ') return authz;
     // A client that may list the key gets NoSuchKey instead of AccessDenied. The authorization is void if the key is
     // created.
     const mayList = (await this.authorize(toListingQuery(query, key), bucket, null)) !== null;
-    return mayList ? this.authorizeRecord({ ...query, mode: 'unless-denied' }, bucket, key, null) : null;
+    return mayList ? this.authorizeVersion({ ...query, mode: 'unless-denied' }, bucket, key, null) : null;
   }
 
-  /** Like `authorize`, for an object version that has already been read. `record` is null if it does not exist. */
-  authorizeRecord(
+  /** Like `authorize`, for an object version that has already been read. `version` is null if it does not exist. */
+  authorizeVersion(
     query: AccessQuery,
     bucket: Bucket | null,
     key: string | null,
-    record: LiveRecord | null,
+    version: ObjectVersion | null,
   ): Authorization | null {
-    const decision = decide(toAccessRequest(query, bucket, key, record));
+    const decision = decide(toAccessRequest(query, bucket, key, version));
     return decision.kind === 'granted' ? decision.authorization : null;
   }
 
@@ -118,38 +118,20 @@ export class Authorizer {
     });
     return hidden;
   }
-
-  /** Returns null if the object or version does not exist. */
-  async #readVersion(bucket: string, key: string, versionId: string | null): Promise<LiveRecord | null> {
-    const current = await this.#read(`${bucket}/${key}`);
-    if (versionId === null || (current !== null && getVersionId(current) === versionId)) return current;
-    if (!isVersionId(versionId)) return null;
-    if (versionId !== NULL_VERSION) return await this.#read(versionName(bucket, key, parseInt(versionId, 16)));
-    const isNull = (record: LiveRecord): boolean => getVersionId(record) === NULL_VERSION;
-    const noncurrent = await findNoncurrent(this.#deps.registers, bucket, key, isNull);
-    return noncurrent === null || isDeleteMarker(noncurrent.record) ? null : noncurrent.record;
-  }
-
-  async #read(name: string): Promise<LiveRecord | null> {
-    const found = await this.#deps.registers.get({ name, consistency: 'linearizable', wantBody: false });
-    if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
-    return found.kind === 'absent' || isDeleteMarker(found.record) ? null : found.record;
-  }
 }
 
-/** @param record - Undefined if the object has not been read yet. */
+/** @param version - Undefined if the object has not been read yet. */
 function toAccessRequest(
   query: AccessQuery,
   bucket: Bucket | null,
   key: string | null,
-  record: LiveRecord | null | undefined,
+  version: ObjectVersion | null | undefined,
 ): AccessRequest {
   const { versionId = null } = query;
-  let tags: Tags | undefined;
   const conditionValues: ConditionValues = (name) => {
     if (name === 's3:VersionId') return versionId === null ? [] : [versionId];
     if (!name.startsWith(EXISTING_TAG)) return query.conditionValues(name);
-    tags ??= record === null ? [] : record && getTags(record);
+    const tags = version === null ? [] : version?.protection.tags;
     return tags?.flatMap(([tag, value]) => (EXISTING_TAG + tag === name ? [value] : []));
   };
   const request = {
@@ -160,8 +142,8 @@ function toAccessRequest(
     conditionValues,
   };
   // Unknown object tags never count in the client's favor, because the handler would not authorize again.
-  if (record === undefined) return { ...request, isProvisional: false };
-  return { ...request, object: record && objectAccess(record), objectSnapshot: record && snapshotAccess(record) };
+  if (version === undefined) return { ...request, isProvisional: false };
+  return { ...request, object: version && toObjectAccess(version), objectSnapshot: version && snapshotAccess(version) };
 }
 
 function toListingQuery({ principal, conditionValues }: Omit<AccessQuery, 'action'>, prefix: string): AccessQuery {
@@ -172,25 +154,13 @@ function toListingQuery({ principal, conditionValues }: Omit<AccessQuery, 'actio
   };
 }
 
-export function objectAccess(record: LiveRecord): ObjectAccess {
-  const isWriterOwned = getAttribute(record, 'writer-owned') !== null;
-  return { owner: getAttribute(record, 'owner'), acl: getAcl(record) ?? [], isWriterOwned };
+function toObjectAccess({ protection: { owner, acl, isWriterOwned } }: ObjectVersion): ObjectAccess {
+  return { owner, acl: acl ?? [], isWriterOwned };
 }
 
 /** Returns the owner to report for an object. */
-export function getObjectOwner(record: LiveRecord, bucket: Bucket): string {
-  return (bucket.access.hasAcls ? getAttribute(record, 'owner') : null) ?? bucket.owner;
-}
-
-/** Serializes the attributes that an authorization decision can depend on. */
-export function snapshotAccess(record: LiveRecord): string {
-  return JSON.stringify((['owner', 'acl', 'tags'] as const).map((name) => getAttribute(record, name)));
-}
-
-/** Returns the object's ACL, or null if none was set. */
-export function getAcl(record: Pick<LiveRecord, 'meta'>): Acl | null {
-  const text = getAttribute(record, 'acl');
-  return text === null ? null : (JSON.parse(text) as Acl);
+export function getObjectOwner(version: ObjectVersion, bucket: Bucket): string {
+  return (bucket.access.hasAcls ? version.protection.owner : null) ?? bucket.owner;
 }
 
 /** Returns the name up to and including its first "/", or "" if it has none. */

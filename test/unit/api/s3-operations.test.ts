@@ -4,7 +4,7 @@ import path from 'node:path';
 import { expect, test } from '@jest/globals';
 import { findOperation, OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
 import { parseAddress, parseQuery } from '../../../src/api/s3/s3-request.ts';
-import { S3Error } from '../../../src/model/objects/s3-error.ts';
+import { S3Error } from '../../../src/api/http/s3-error.ts';
 
 /** Returns the name of the operation, or the error code. */
 function route(request: string, headers: Record<string, string> = {}): string {

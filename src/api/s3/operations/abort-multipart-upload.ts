@@ -1,5 +1,5 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { parseHttpDate } from '../../http/http-date.ts';
 import { getUploadId } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';

@@ -5,8 +5,8 @@
  * ExpiredObjectDeleteMarker is true and false respectively, `kept` is NewerNoncurrentVersions, and `form` is the XML
  * syntax that the filter used. Source: [S3] "Lifecycle configuration elements".
  */
-import { DAY_MS, type LifecycleRule } from '../../../model/objects/lifecycle-rules.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { DAY_MS, type LifecycleRule } from '../../../model/buckets/lifecycle-rules.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { createDeleteHandler, readConfiguration, createSizeLimitedChange } from '../bucket-configuration.ts';
 import { formatIsoDate, parseIsoDate } from '../dates.ts';
 import { invalidArgument, type ResourceHandler } from '../s3-request.ts';

@@ -1,4 +1,4 @@
-import { OBJECT_OWNERSHIPS } from '../../../model/objects/bucket.ts';
+import { OBJECT_OWNERSHIPS } from '../../../model/buckets/bucket.ts';
 import { checkOwnership } from '../acl-document.ts';
 import {
   createDeleteHandler,

@@ -1,7 +1,7 @@
 import { isPublicAcl } from '../../../model/access/acl.ts';
 import { isPublicPolicy, parsePolicy } from '../../../model/access/policy.ts';
-import type { Bucket, BucketSettings } from '../../../model/objects/bucket.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import type { Bucket, BucketSettings } from '../../../model/buckets/bucket.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { createDeleteHandler, createGetHandler } from '../bucket-configuration.ts';
 import { resolvePrincipals } from '../user-lookup.ts';
 import type { ResourceHandler } from '../s3-request.ts';

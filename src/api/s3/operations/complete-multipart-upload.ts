@@ -1,8 +1,8 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getAttribute } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
-import { MAX_PARTS, type RequestedPart } from '../../../model/objects/multipart-uploads.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { S3Error } from '../../http/s3-error.ts';
+import { MAX_PARTS, type RequestedPart } from '../../../model/uploads/uploads.ts';
 import { authorizeCompletion } from '../authorization.ts';
 import {
   buildChecksumNodes,

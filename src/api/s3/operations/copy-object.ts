@@ -9,11 +9,11 @@ import {
   getUserMetadata,
   type AttributeName,
 } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import { parseChecksum } from '../../../model/objects/checksums.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { parseChecksum } from '../../../model/records/checksums.ts';
 import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import { ifUnchanged, type FoundObject } from '../../../model/objects/objects.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { isDeleteMarker, NULL_VERSION } from '../../../model/objects/versions.ts';
 import { buildChecksumNodes, parseAlgorithm } from '../checksum-headers.ts';
 import { parseWriteCondition } from '../conditions.ts';

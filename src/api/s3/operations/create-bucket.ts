@@ -1,6 +1,6 @@
 import { isAdmin } from '../../../model/access/principal.ts';
-import { OBJECT_OWNERSHIPS } from '../../../model/objects/bucket.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { OBJECT_OWNERSHIPS } from '../../../model/buckets/bucket.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { checkOwnership, hasAclHeaders, parseAclHeaders } from '../acl-document.ts';
 import type { S3Request } from '../s3-request.ts';
 import { checkTags, MAX_BUCKET_TAGS, parseTags } from '../tag-document.ts';

@@ -1,8 +1,8 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getAttribute, encodeAttributes } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import { isCrc, type ChecksumAlgorithm, type ChecksumType } from '../../../model/objects/checksums.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { isCrc, type ChecksumAlgorithm, type ChecksumType } from '../../../model/records/checksums.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { pickConditionHeaders } from '../authorization.ts';
 import { parseAlgorithm, parseChecksumType } from '../checksum-headers.ts';
 import { parsePrecondition } from '../conditions.ts';

@@ -1,5 +1,5 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { S3Request } from '../s3-request.ts';
 
 export async function deleteBucket(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {

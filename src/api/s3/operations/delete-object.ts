@@ -1,10 +1,10 @@
 import type { WriteCondition } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { toS3WriteError } from '../../../model/objects/failures.ts';
 import { isLocked } from '../../../model/objects/object-lock.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { NULL_VERSION } from '../../../model/objects/versions.ts';
 import { parseDeleteCondition } from '../conditions.ts';
 import { buildVersionHeader } from '../object-headers.ts';

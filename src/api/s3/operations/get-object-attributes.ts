@@ -1,10 +1,10 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getAttribute, getEtag, getLastModifiedMs } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import { parseChecksum, type Checksum } from '../../../model/objects/checksums.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { parseChecksum, type Checksum } from '../../../model/records/checksums.ts';
 import { toS3WriteError } from '../../../model/objects/failures.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { getVersionId } from '../../../model/objects/versions.ts';
 import { formatHttpDate } from '../../http/http-date.ts';
 import { evaluateReadConditions } from '../conditions.ts';

@@ -1,12 +1,12 @@
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getAttribute } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import { encodeChecksum, parseChecksum } from '../../../model/objects/checksums.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { encodeChecksum, parseChecksum } from '../../../model/records/checksums.ts';
 import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
-import { MAX_PARTS } from '../../../model/objects/multipart-uploads.ts';
+import { S3Error } from '../../http/s3-error.ts';
+import { MAX_PARTS } from '../../../model/uploads/uploads.ts';
 import { EMBEDDABLE_HEADER_LIST } from '../../http/browser-headers.ts';
 import { streamObject } from '../../v1/objects/stream-object.ts';
 import { resolveByteRange } from '../../v1/objects/byte-range.ts';

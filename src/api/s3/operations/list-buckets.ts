@@ -1,4 +1,4 @@
-import type { Bucket } from '../../../model/objects/bucket.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import type { S3Request } from '../s3-request.ts';

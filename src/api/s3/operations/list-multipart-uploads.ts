@@ -1,8 +1,8 @@
 import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';
 import { compareNames } from '../../../common/domain/name-order.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import type { Upload } from '../../../model/objects/multipart-uploads.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import type { Upload } from '../../../model/uploads/uploads.ts';
 import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import { createKeyEncoder } from '../listing-request.ts';

@@ -1,8 +1,8 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getLastModifiedMs } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import { listVersions, listWithoutUserMeta } from '../../../model/objects/listing.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { listVersions, listWithoutUserMeta } from '../../../model/objects/listings.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { isVersionId } from '../../../model/objects/versions.ts';
 import { formatIsoDate } from '../dates.ts';
 import { buildObjectNodes, buildObjectOwnerNode, buildPageNodes, parseListing } from '../listing-request.ts';

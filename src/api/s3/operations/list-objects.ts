@@ -1,7 +1,7 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import { listKeys, resolveMarker, type KeysPage, type ListPosition } from '../../../model/objects/listing.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { listKeys, resolveMarker, type KeysPage, type ListPosition } from '../../../model/objects/listings.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import {
   buildObjectNodes,
   buildObjectOwnerNode,

@@ -1,7 +1,7 @@
 import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import { MAX_PARTS, verifyCustomerKey } from '../../../model/objects/multipart-uploads.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { MAX_PARTS, verifyCustomerKey } from '../../../model/uploads/uploads.ts';
 import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import { parseCustomerKey } from '../encryption-headers.ts';

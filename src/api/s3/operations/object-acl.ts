@@ -1,7 +1,7 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { getAcl, getObjectOwner } from '../../../model/objects/authorizer.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { buildAclDocument, checkObjectAcl, parseAclRequest } from '../acl-document.ts';
 import { findVersion, MAX_SUBRESOURCE_BODY_BYTES, updateAttributes } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';

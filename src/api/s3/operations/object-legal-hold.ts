@@ -1,8 +1,8 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getAttribute } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { hasLegalHold } from '../../../model/objects/object-lock.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { findVersion, readSubresource, reauthorize, requireObjectLock, updateAttributes } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 

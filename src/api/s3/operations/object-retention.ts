@@ -1,8 +1,8 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Attributes } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { getRetention } from '../../../model/objects/object-lock.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { formatIsoDate } from '../dates.ts';
 import { toRetentionAttributes } from '../object-headers.ts';
 import {

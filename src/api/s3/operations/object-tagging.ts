@@ -1,6 +1,6 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getTags, encodeTags } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { getVersionId } from '../../../model/objects/versions.ts';
 import { buildVersionHeader } from '../object-headers.ts';
 import { findVersion, readSubresource, reauthorize, updateAttributes } from '../object-version.ts';

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
 import type { Authorization } from '../../../model/access/decision.ts';
 import { encodeAttributes } from '../../../model/objects/attributes.ts';
-import type { Bucket } from '../../../model/objects/bucket.ts';
-import { parseChecksum } from '../../../model/objects/checksums.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { parseChecksum } from '../../../model/records/checksums.ts';
 import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
 import type { ObjectPutOutcome } from '../../../model/objects/objects.ts';
 import { toChecksumHeaderName } from '../checksum-headers.ts';

@@ -1,4 +1,4 @@
-import { S3Error, type S3Code } from '../../../model/objects/s3-error.ts';
+import { S3Error, type S3Code } from '../../http/s3-error.ts';
 import { createGetHandler } from '../bucket-configuration.ts';
 import type { ResourceHandler } from '../s3-request.ts';
 

@@ -1,7 +1,7 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { parseChecksum } from '../../../model/objects/checksums.ts';
+import { parseChecksum } from '../../../model/records/checksums.ts';
 import { toS3WriteError } from '../../../model/objects/failures.ts';
-import { S3Error } from '../../../model/objects/s3-error.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { openCopySource, rejectCopyPayload, buildSourceVersionHeader, storeCopy } from '../copy-source.ts';
 import { formatIsoDate } from '../dates.ts';
 import { buildCipherHeaders } from '../encryption-headers.ts';

@@ -1,7 +1,7 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import { encodeAttributes } from '../../../model/objects/attributes.ts';
 import { toS3WriteError } from '../../../model/objects/failures.ts';
-import { MAX_PART_BYTES } from '../../../model/objects/multipart-uploads.ts';
+import { MAX_PART_BYTES } from '../../../model/uploads/uploads.ts';
 import { parseExpectedChecksum } from '../checksum-headers.ts';
 import { buildCipherHeaders } from '../encryption-headers.ts';
 import { getUploadId, parsePartNumber, resolvePartCipher } from '../multipart-request.ts';

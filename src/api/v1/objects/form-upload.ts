@@ -11,7 +11,7 @@ import { DhtError, ERRORS } from '../../../common/domain/error-catalog.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import type { ObjectModel } from '../../../model/objects/object-model.ts';
+import type { ObjectModel } from '../../../model/object-model.ts';
 import { describeName } from '../../http/api-operations.ts';
 import { hasRequestBody } from '../../http/body-collector.ts';
 import { toWriteProblem, type Exchange } from '../../http/exchange.ts';

@@ -4,7 +4,7 @@ import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../../../common/domai
 import { encodeCursor, parseCursor } from '../../../common/domain/list-cursor.ts';
 import type { ListOutcome, ListRequest } from '../../../common/domain/object-operation.ts';
 import { getBucketPrefix, type AccessQuery } from '../../../model/objects/authorizer.ts';
-import type { ObjectModel } from '../../../model/objects/object-model.ts';
+import type { ObjectModel } from '../../../model/object-model.ts';
 import type { Exchange } from '../../http/exchange.ts';
 import { parseQueryText } from './object-name.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';

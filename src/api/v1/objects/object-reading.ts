@@ -9,7 +9,7 @@ import { assertNever } from '../../../common/domain/assert.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getUserMetadata } from '../../../model/objects/attributes.ts';
-import type { ObjectModel } from '../../../model/objects/object-model.ts';
+import type { ObjectModel } from '../../../model/object-model.ts';
 import type { FoundObject } from '../../../model/objects/objects.ts';
 import { streamObject } from './stream-object.ts';
 import { resolveByteRange, type RangeSelection } from './byte-range.ts';

@@ -7,7 +7,7 @@
  */
 import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import type { ObjectModel } from '../../../model/objects/object-model.ts';
+import type { ObjectModel } from '../../../model/object-model.ts';
 import type { ObjectPutOutcome } from '../../../model/objects/objects.ts';
 import type { Payload } from '../../http/signature.ts';
 import { getContentLength, collectBody } from '../../http/body-collector.ts';

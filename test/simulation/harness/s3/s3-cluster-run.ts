@@ -3,7 +3,7 @@ import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { ObjectModel } from '../../../../src/model/objects/object-model.ts';
+import { ObjectModel } from '../../../../src/model/object-model.ts';
 import { createDhtProgram } from '../dht-program.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { SimCluster } from '../sim-cluster.ts';

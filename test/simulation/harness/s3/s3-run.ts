@@ -6,7 +6,7 @@
 import { encodeCursor } from '../../../../src/common/domain/list-cursor.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import type { ObjectService, PutOutcome, DeleteOutcome } from '../../../../src/common/domain/object-operation.ts';
-import { ObjectModel } from '../../../../src/model/objects/object-model.ts';
+import { ObjectModel } from '../../../../src/model/object-model.ts';
 import type { PartGcOptions } from '../../../../src/model/objects/garbage-collector.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { checkLinearizability } from '../checkers/linearizability.ts';

@@ -4,8 +4,8 @@ import { ANONYMOUS, type Principal } from '../../../../src/model/access/principa
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { encodeAttributes } from '../../../../src/model/objects/attributes.ts';
-import { newBucket, type BucketSettings } from '../../../../src/model/objects/bucket.ts';
-import { Buckets } from '../../../../src/model/objects/buckets.ts';
+import { newBucket, type BucketSettings } from '../../../../src/model/buckets/bucket.ts';
+import { Buckets } from '../../../../src/model/buckets/buckets.ts';
 import { Authorizer } from '../../../../src/model/objects/authorizer.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 

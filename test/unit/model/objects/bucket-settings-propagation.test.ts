@@ -2,12 +2,12 @@
 import { describe, expect, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { Buckets } from '../../../../src/model/objects/buckets.ts';
+import { Buckets } from '../../../../src/model/buckets/buckets.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import type { ObjectModel } from '../../../../src/model/objects/object-model.ts';
+import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import { EventQueue } from '../../../simulation/harness/event-queue.ts';
 import { SimClock } from '../../../simulation/harness/sim-clock.ts';
-import { listVersions } from '../../../../src/model/objects/listing.ts';
+import { listVersions } from '../../../../src/model/objects/listings.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { createTestObjectStore, authorizeOwner } from '../../../support/object-model-factory.ts';
 

@@ -9,7 +9,7 @@ import {
   parseChecksum,
   startChecksum,
   type ChecksumAlgorithm,
-} from '../../../../src/model/objects/checksums.ts';
+} from '../../../../src/model/records/checksums.ts';
 
 const computeChecksum = (algorithm: ChecksumAlgorithm, text: string): string => {
   const hasher = startChecksum(algorithm);

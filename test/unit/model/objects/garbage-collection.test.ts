@@ -7,10 +7,10 @@ import {
   VERSION_PREFIX,
 } from '../../../../src/model/documents/reserved-names.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { DAY_MS } from '../../../../src/model/objects/lifecycle-rules.ts';
-import { partName } from '../../../../src/model/objects/manifests.ts';
+import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import { partName } from '../../../../src/model/uploads/upload-data.ts';
 import { PartGarbageCollector, PART_GC_OPTIONS } from '../../../../src/model/objects/garbage-collector.ts';
-import { uploadName, type Upload } from '../../../../src/model/objects/multipart-uploads.ts';
+import { uploadName, type Upload } from '../../../../src/model/uploads/uploads.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { BUCKET, forEachInterleaving, StoreFixture, createStreamedWrite } from '../../../support/store-fixture.ts';

@@ -1,6 +1,6 @@
 /** The lifecycle worker reports each of its actions for the audit log. */
 import { expect, test } from '@jest/globals';
-import { DAY_MS, type LifecycleRule } from '../../../../src/model/objects/lifecycle-rules.ts';
+import { DAY_MS, type LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { LifecycleWorker, type LifecycleAction } from '../../../../src/model/objects/lifecycle-worker.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { BUCKET, LEGAL_HOLD, buildLifecycleRule, StoreFixture } from '../../../support/store-fixture.ts';

@@ -5,7 +5,7 @@ import {
   findExpiration,
   matchesRule,
   type LifecycleRule,
-} from '../../../../src/model/objects/lifecycle-rules.ts';
+} from '../../../../src/model/buckets/lifecycle-rules.ts';
 
 const NOON = Date.UTC(2026, 0, 1, 12);
 const OBJECT = { key: 'logs/a', size: 10, tags: [['a', 'b']], modifiedMs: NOON } as const;

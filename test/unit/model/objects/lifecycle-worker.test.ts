@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { BUCKET_PREFIX, UPLOAD_PREFIX, VERSION_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { encodeTags, type Attributes } from '../../../../src/model/objects/attributes.ts';
-import type { BucketSettings } from '../../../../src/model/objects/bucket.ts';
-import { DAY_MS, type LifecycleRule } from '../../../../src/model/objects/lifecycle-rules.ts';
+import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
+import { DAY_MS, type LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { WALL_START_MS } from '../../../simulation/harness/sim-clock.ts';
 import {
   BUCKET,

@@ -1,7 +1,7 @@
 /** ListObjectVersions reads current and noncurrent versions separately, and writes can happen between the reads. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import type { ListOutcome, ListRequest } from '../../../../src/common/domain/object-operation.ts';
-import { listVersions, type VersionsPage } from '../../../../src/model/objects/listing.ts';
+import { listVersions, type VersionsPage } from '../../../../src/model/objects/listings.ts';
 import { S3Gateway } from '../../../support/s3-gateway.ts';
 
 const KEYS = ['a', 'b', 'c', 'd'];

@@ -5,9 +5,14 @@ import { compareNames } from '../../../../src/common/domain/name-order.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import type { KeyWrapper } from '../../../../src/model/objects/encryption.ts';
-import { DAY_MS } from '../../../../src/model/objects/lifecycle-rules.ts';
-import { listKeys, listVersions, type ListPosition, type VersionsPage } from '../../../../src/model/objects/listing.ts';
-import { ObjectModel } from '../../../../src/model/objects/object-model.ts';
+import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import {
+  listKeys,
+  listVersions,
+  type ListPosition,
+  type VersionsPage,
+} from '../../../../src/model/objects/listings.ts';
+import { ObjectModel } from '../../../../src/model/object-model.ts';
 import { PART_GC_OPTIONS } from '../../../../src/model/objects/garbage-collector.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { fc } from '../../../support/property-testing.ts';

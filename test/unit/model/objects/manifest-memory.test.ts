@@ -1,7 +1,7 @@
 import { expect, jest, test } from '@jest/globals';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { readAllBytes, partName, ManifestStore, type Manifest } from '../../../../src/model/objects/manifests.ts';
+import { readAllBytes, partName, ManifestStore, type Manifest } from '../../../../src/model/uploads/upload-data.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 
 const parts = Array.from({ length: 10_000 }, (_, i) => ({

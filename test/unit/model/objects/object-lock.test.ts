@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
 import { encodeAttributes, type Attributes } from '../../../../src/model/objects/attributes.ts';
-import type { Bucket } from '../../../../src/model/objects/bucket.ts';
+import type { Bucket } from '../../../../src/model/buckets/bucket.ts';
 import { defaultRetention, isLocked } from '../../../../src/model/objects/object-lock.ts';
 
 const NOW = Date.UTC(2026, 0, 1);

@@ -3,9 +3,9 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { Authorization } from '../../../../src/model/access/decision.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { BodySource, PutOutcome } from '../../../../src/common/domain/object-operation.ts';
-import type { BucketSettings, QuotaLimits } from '../../../../src/model/objects/bucket.ts';
-import type { Upload } from '../../../../src/model/objects/multipart-uploads.ts';
-import type { ObjectModel } from '../../../../src/model/objects/object-model.ts';
+import type { BucketSettings, QuotaLimits } from '../../../../src/model/buckets/bucket.ts';
+import type { Upload } from '../../../../src/model/uploads/uploads.ts';
+import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { createTestObjectStore, authorizeOwner } from '../../../support/object-model-factory.ts';
 

@@ -5,10 +5,10 @@ import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { getAttribute, getTags } from '../../../../src/model/objects/attributes.ts';
-import { listVersions } from '../../../../src/model/objects/listing.ts';
+import { listVersions } from '../../../../src/model/objects/listings.ts';
 import { hasLegalHold } from '../../../../src/model/objects/object-lock.ts';
-import type { ObjectModel } from '../../../../src/model/objects/object-model.ts';
-import { bufferSource } from '../../../../src/model/objects/manifests.ts';
+import type { ObjectModel } from '../../../../src/model/object-model.ts';
+import { bufferSource } from '../../../../src/model/uploads/upload-data.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { createTestObjectStore, authorizeOwner } from '../../../support/object-model-factory.ts';
 

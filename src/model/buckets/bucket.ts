@@ -3,9 +3,9 @@ import { LRUCache } from 'lru-cache';
 import type { Acl } from '../access/acl.ts';
 import type { BucketAccess, PublicAccessBlock } from '../access/decision.ts';
 import { parseStoredPolicy, type Policy, type PrincipalIds } from '../access/policy.ts';
-import type { Document } from '../documents/documents.ts';
-import type { Tags } from './attributes.ts';
-import type { ServerManagedKey } from './encryption.ts';
+import type { ManagedKey } from '../encryption/object-cipher.ts';
+import type { RetentionMode, Tags } from '../records/object-version.ts';
+import type { Seq } from '../records/seq.ts';
 import type { LifecycleRule } from './lifecycle-rules.ts';
 
 export interface CorsRule {
@@ -16,8 +16,6 @@ export interface CorsRule {
   readonly exposedHeaders: readonly string[];
   readonly maxAgeSeconds: number | null;
 }
-
-export type RetentionMode = 'GOVERNANCE' | 'COMPLIANCE';
 
 export interface ObjectLock {
   /** The default retention for new objects, or null for none. */
@@ -35,6 +33,8 @@ export interface StorageAmount {
   readonly bytes: number;
   /** Includes noncurrent versions. */
   readonly objects: number;
+  /** Approximate bytes of names, metadata and records, including those of delete markers and open uploads. */
+  readonly metadataBytes: number;
 }
 
 export interface Usage extends StorageAmount {
@@ -48,14 +48,17 @@ export interface QuotaLimits {
   readonly objects: number | null;
 }
 
-export interface Quota extends QuotaLimits {
-  /** Null until usage is first measured. */
-  readonly used: Usage | null;
+/** A consumer of the bucket's outbox. */
+export interface Subscription {
+  readonly id: string;
+  /** `events` receives every change. `latest-state` is only told that a key has changed since it last saw it. */
+  readonly kind: 'events' | 'latest-state';
 }
 
 export interface BucketSettings {
   /** `closing`: a DeleteBucket is checking that the bucket is empty. */
   readonly state: 'open' | 'closing';
+  /** A canonical user ID. */
   readonly owner: string;
   /** Null if no ACL was set, in which case only the owner has access. */
   readonly acl: Acl | null;
@@ -76,14 +79,29 @@ export interface BucketSettings {
   /** Null if Object Lock is not enabled. */
   readonly objectLock: ObjectLock | null;
   /** Default encryption for new objects, or null for none. */
-  readonly encryption: (ServerManagedKey & { readonly isBucketKeyEnabled?: boolean }) | null;
+  readonly encryption: (ManagedKey & { readonly isBucketKeyEnabled?: boolean }) | null;
   /** Null if the bucket has no quota. */
-  readonly quota: Quota | null;
+  readonly quota: QuotaLimits | null;
+  readonly subscriptions: readonly Subscription[];
 }
 
-export interface Bucket extends BucketSettings {
+interface BucketIdentity {
   readonly name: string;
+  /** Higher than the ID of every earlier bucket with this name. */
+  readonly id: Seq;
+  /** The ID of the first bucket with this name. All IDs from it up to `id` (exclusive) belong to deleted buckets. */
+  readonly firstId: Seq;
+}
+
+/** The stored document. Times are in Unix milliseconds. */
+export type BucketRecord =
+  | (BucketIdentity & BucketSettings & { readonly createdMs: number })
+  | (BucketIdentity & { readonly state: 'deleted'; readonly deletedMs: number });
+
+export interface Bucket extends BucketIdentity, BucketSettings {
   readonly createdMs: number;
+  /** Increases with every change to the record. */
+  readonly generation: Seq;
   readonly access: BucketAccess;
 }
 
@@ -103,6 +121,7 @@ export function newBucket(owner: string): BucketSettings {
     objectLock: null,
     encryption: null,
     quota: null,
+    subscriptions: [],
   };
 }
 
@@ -121,16 +140,16 @@ interface PolicySource {
   readonly principalIds: BucketSettings['policyPrincipalIds'];
 }
 
-export function toBucket(name: string, { value, createdMs }: Omit<Document, 'byteCount'>): Bucket {
+export function toBucket(record: Exclude<BucketRecord, { state: 'deleted' }>, generation: Seq): Bucket {
   // Apply defaults for settings that older documents lack.
-  const settings = { ...newBucket(''), ...(value as BucketSettings) };
-  const { owner, acl, ownership, publicAccessBlock } = settings;
+  const settings = { ...newBucket(''), ...record };
+  const { name, id, owner, acl, ownership, publicAccessBlock } = settings;
   const { policy: text, policyPrincipalIds: principalIds } = settings;
   const source = text === null ? null : { text, bucket: name, principalIds };
   const hasAcls = ownership !== 'BucketOwnerEnforced';
   const isVersioned = settings.versioning === 'enabled';
   const access = {
-    createdMs,
+    id,
     owner,
     acl: acl ?? [],
     get policy() {
@@ -140,7 +159,7 @@ export function toBucket(name: string, { value, createdMs }: Omit<Document, 'byt
     hasAcls,
     isVersioned,
   };
-  return { ...settings, name, createdMs, access };
+  return { ...settings, generation, access };
 }
 
 const NAME = /^[a-z0-9](?:[a-z0-9.-]{1,61})[a-z0-9]$/;

@@ -32,7 +32,7 @@ import {
   getEtag,
   getLastModifiedMs,
   type Attributes,
-} from './attributes.ts';
+} from '../objects/attributes.ts';
 import {
   encodeChecksum,
   combineChecksums,
@@ -43,15 +43,15 @@ import {
   type ChecksumAlgorithm,
   type ChecksumType,
   type ChecksumValue,
-} from './checksums.ts';
-import type { Buckets } from './buckets.ts';
-import { getEncryption, type CustomerKey } from './encryption.ts';
-import { toS3WriteError, toS3Error } from './failures.ts';
-import { withEncryptedSource, type Objects, type StreamObject, type WriteObject } from './objects.ts';
-import { parsePartName, partName, partsPrefix, type Part, type Manifest, type ManifestStore } from './manifests.ts';
-import type { Quotas } from './quotas.ts';
-import { S3Error } from './s3-error.ts';
-import { NULL_VERSION, getVersionId } from './versions.ts';
+} from '../records/checksums.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import { getEncryption, type CustomerKey } from '../objects/encryption.ts';
+import { toS3WriteError, toS3Error } from '../objects/failures.ts';
+import { withEncryptedSource, type Objects, type StreamObject, type WriteObject } from '../objects/objects.ts';
+import { parsePartName, partName, partsPrefix, type Part, type Manifest, type ManifestStore } from './upload-data.ts';
+import type { Quotas } from '../buckets/quotas.ts';
+import { S3Error } from '../../api/http/s3-error.ts';
+import { NULL_VERSION, getVersionId } from '../objects/versions.ts';
 
 /** The stored parameters of CreateMultipartUpload. */
 export interface Upload {

@@ -4,10 +4,10 @@
  * measurement.
  */
 import type { PutStreamRequest, WriteFailure } from '../../common/domain/object-operation.ts';
-import { getObjectSize } from './attributes.ts';
+import { getObjectSize } from '../objects/attributes.ts';
 import type { StorageAmount, Bucket, Quota } from './bucket.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { isDeleteMarker } from './versions.ts';
+import { isDeleteMarker } from '../objects/versions.ts';
 
 type StreamedWrite = Pick<PutStreamRequest, 'source' | 'expectedSize' | 'verify'>;
 

@@ -17,7 +17,7 @@ import type { Rules } from '../../common/domain/rules.ts';
 import { PART_PREFIX, MANIFEST_PREFIX } from '../documents/reserved-names.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { decryptReader, type BodyCipher } from './encryption.ts';
+import { decryptReader, type BodyCipher } from '../objects/encryption.ts';
 
 export interface Part {
   readonly number: number;

@@ -1,5 +1,5 @@
 /** Lifecycle rules and when they are due. Source: [S3] "Managing your storage lifecycle". */
-import type { Tags } from './attributes.ts';
+import type { Tags } from '../records/object-version.ts';
 
 export interface LifecycleRule {
   readonly id: string;

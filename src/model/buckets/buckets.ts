@@ -1,0 +1,368 @@
+/**
+ * Creates, updates, lists and deletes buckets. There are no multi-key transactions, so DeleteBucket uses a state machine
+ * to handle writes in flight on other nodes:
+ *
+ *   open --DeleteBucket--> closing --empty--> deleted --CreateBucket--> open, with a new ID
+ *     ^                       |
+ *     '--not empty, or write--'
+ *
+ * A writer rereads the bucket after each commit (`confirmExists`). If it is open, any later DeleteBucket will find the
+ * object. If it is closing, the writer reopens it. If it is deleted, the object carries a dead bucket ID and is
+ * invisible. Source: protocol#buckets.
+ */
+import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
+import type { ObjectService } from '../../common/domain/object-operation.ts';
+import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { getCanonicalId, isAdmin, type Principal } from '../access/principal.ts';
+import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
+import type { Document, Documents } from '../documents/documents.ts';
+import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
+import { decodeHead, decodeRow } from '../records/record-codec.ts';
+import type { EventSegment } from '../records/records.ts';
+import { getTablePrefix } from '../records/row-names.ts';
+import { scanRecords } from '../records/scan.ts';
+import { toSeq, type Seq } from '../records/seq.ts';
+import { isBucketName, newBucket, toBucket, type Bucket, type BucketRecord, type BucketSettings } from './bucket.ts';
+
+export interface BucketsDeps {
+  readonly documents: Documents;
+  readonly registers: Pick<ObjectService, 'list'>;
+  readonly clock: Clock;
+  /** Whether this is the only node in the cluster. */
+  readonly isSingleNode: () => boolean;
+  /** Tries to deliver the bucket's waiting events, which would otherwise block DeleteBucket. */
+  readonly flushOutbox: (bucket: Bucket) => Promise<void>;
+}
+
+/** A name refers to whichever bucket currently has it. A `Bucket` never refers to a later bucket of the same name. */
+export type BucketTarget = string | Pick<Bucket, 'name' | 'id'>;
+
+/** Concurrent listings of all buckets. Each holds every name. */
+const LISTING_CONCURRENCY = 4;
+const READ_CONCURRENCY = 32;
+/** Milliseconds for which a scan of buckets may block the event loop. */
+const SCAN_SLICE_MS = 10;
+const EMPTINESS_PAGE_SIZE = 100;
+/** After this long, no cache holds a deleted bucket, unless the nodes' clocks differ by almost as much. */
+const RECENT_DELETION_MS = 24 * 3600_000;
+
+/** Every method throws DhtError if the system records have no quorum. */
+export class Buckets {
+  readonly #deps: BucketsDeps;
+  readonly #listings: FairSemaphore;
+  readonly #cache: DocumentCache<Bucket>;
+  /** Confirmations that have not started yet, by bucket name. Each resolves to the ID of the open bucket, or null. */
+  readonly #queuedChecks = new Map<string, Promise<Seq | null>>();
+  readonly #runningChecks = new Map<string, Promise<Seq | null>>();
+
+  constructor(deps: BucketsDeps) {
+    this.#deps = deps;
+    this.#listings = new FairSemaphore(deps.clock, LISTING_CONCURRENCY);
+    this.#cache = new DocumentCache(deps.documents, deps.clock, parseBucket);
+  }
+
+  /** Returns the cached bucket, which may be a few seconds stale, or null. */
+  async find(name: string): Promise<Bucket | null> {
+    return isBucketName(name) ? await this.#cache.get(BUCKET_PREFIX + name) : null;
+  }
+
+  /** Like `find`, but bypasses the cache. */
+  async findUncached(name: string): Promise<Bucket | null> {
+    this.#cache.invalidate(BUCKET_PREFIX + name);
+    return await this.find(name);
+  }
+
+  /** Like `find`. @throws ModelError NoSuchBucket. */
+  async get(name: string): Promise<Bucket> {
+    const bucket = await this.find(name);
+    if (bucket === null) throw createNoSuchBucketError(name);
+    return bucket;
+  }
+
+  /**
+   * Classifies the bucket ID in a head, from a quorum read. Only `deleted` is evidence that the head may be purged. An
+   * `unknown` ID means that the bucket's record was lost or restored from an older copy.
+   */
+  async getIdState(name: string, id: Seq): Promise<'live' | 'deleted' | 'unknown'> {
+    const record = await this.#readRecord(name);
+    if (record === null || id < record.firstId || id > record.id) return 'unknown';
+    if (id < record.id || record.state === 'deleted') return 'deleted';
+    // The caller's view was stale, and so may be the cache.
+    this.#cache.invalidate(BUCKET_PREFIX + name);
+    return 'live';
+  }
+
+  listNames(): Promise<readonly string[]> {
+    return this.#deps.documents.listNames(BUCKET_PREFIX);
+  }
+
+  /** Visits the named buckets that exist, in order. Holds only a few at a time, and yields to the event loop. */
+  async scan(names: readonly string[], visit: (bucket: Bucket) => Promise<void> | void): Promise<void> {
+    const { clock } = this.#deps;
+    let yieldedAt = clock.monotonicNow();
+    for (let at = 0; at < names.length; at += READ_CONCURRENCY)
+      for (const bucket of await Promise.all(names.slice(at, at + READ_CONCURRENCY).map((name) => this.find(name)))) {
+        if (bucket !== null) await visit(bucket);
+        if (elapsedMs(yieldedAt, clock.monotonicNow()) < SCAN_SLICE_MS) continue;
+        await this.#sleep(0);
+        yieldedAt = clock.monotonicNow();
+      }
+  }
+
+  /**
+   * Lists the buckets that the principal owns or has a grant in. Buckets that are merely public are not listed.
+   *
+   * @param summarize - Must not retain the bucket, whose settings can take hundreds of KiB.
+   * @param isClientWaiting - False once the client has disconnected; a queued listing then fails.
+   */
+  async listFor<T>(
+    principal: Principal,
+    summarize: (bucket: Bucket) => T,
+    isClientWaiting: () => boolean,
+  ): Promise<readonly T[]> {
+    if (principal.kind === 'anonymous') return [];
+    const { grants } = principal;
+    const user = getCanonicalId(principal);
+    const isGranted = (name: string): boolean =>
+      grants.some(({ resource }) => resource === '' || resource.startsWith(`${name}/`));
+    const summaries: T[] = [];
+    await this.#listings.run(user ?? '', 1, async () => {
+      if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
+      await this.scan(await this.listNames(), (bucket) => {
+        if (isAdmin(principal) || bucket.owner === user || isGranted(bucket.name)) summaries.push(summarize(bucket));
+      });
+    });
+    return summaries;
+  }
+
+  /**
+   * Creates a bucket.
+   *
+   * @param mayAdopt - Whether the bucket may take over objects that /v1 has already stored under its name.
+   * @throws ModelError BucketAlreadyExists, BucketAlreadyOwnedByYou or InvalidBucketName.
+   */
+  async create(name: string, settings: Partial<BucketSettings> & { owner: string }, mayAdopt: boolean): Promise<void> {
+    if (!isBucketName(name))
+      throw new ModelError(
+        'InvalidBucketName',
+        'A bucket name must have 3 to 63 characters: lowercase letters, digits, dots and hyphens.',
+      );
+    const existing = await this.#deps.documents.read(BUCKET_PREFIX + name);
+    const isAvailable = existing === null || parseBucket(existing) === null;
+    if (isAvailable && !mayAdopt && (await this.#hasVersions(name, null)))
+      throw new ModelError(
+        'BucketAlreadyExists',
+        `Objects already exist under ${name}/. Only an administrator can create a bucket over them.`,
+      );
+    const isCreated =
+      isAvailable && (await this.#insert(name, { ...newBucket(settings.owner), ...settings }, existing));
+    this.#cache.invalidate(BUCKET_PREFIX + name);
+    if (isCreated) return;
+    throw (await this.find(name))?.owner === settings.owner
+      ? new ModelError('BucketAlreadyOwnedByYou', 'You already own a bucket with this name.')
+      : new ModelError('BucketAlreadyExists', 'The requested bucket name is not available.');
+  }
+
+  /**
+   * Changes the bucket's settings atomically.
+   *
+   * @param change - May run more than once and may throw. Returns null to change nothing.
+   * @throws ModelError NoSuchBucket.
+   */
+  async update(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings> | null): Promise<void> {
+    const name = getTargetName(target);
+    try {
+      const changed = await this.#deps.documents.update(BUCKET_PREFIX + name, (document) => {
+        const bucket = parseBucket(document);
+        if (bucket === null || (typeof target !== 'string' && bucket.id !== target.id))
+          throw createNoSuchBucketError(name);
+        const settings = change(bucket);
+        return settings === null ? null : { ...(document.value as object), ...settings };
+      });
+      if (changed === null) throw createNoSuchBucketError(name);
+    } finally {
+      this.#cache.invalidate(BUCKET_PREFIX + name);
+    }
+  }
+
+  /** Like `update`, but returns only after the previous settings have expired from every node's cache. */
+  async updateOnAllNodes(target: BucketTarget, change: (bucket: Bucket) => Partial<BucketSettings>): Promise<void> {
+    await this.update(target, change);
+    await this.#waitForCacheExpiry();
+  }
+
+  /**
+   * Makes another user the owner. The previous owner's grants in the bucket's ACL pass to the new one.
+   *
+   * @param owner - A canonical user ID.
+   */
+  transferOwnership(target: BucketTarget, owner: string): Promise<void> {
+    return this.updateOnAllNodes(target, (bucket) => ({
+      owner,
+      acl:
+        bucket.acl?.map((grant) =>
+          'user' in grant.grantee && grant.grantee.user === bucket.owner
+            ? { ...grant, grantee: { user: owner } }
+            : grant,
+        ) ?? null,
+    }));
+  }
+
+  /**
+   * Deletes an empty bucket. Undelivered events count as content. Open multipart uploads do not: they are aborted later.
+   *
+   * @throws ModelError BucketNotEmpty, NoSuchBucket, or OperationAborted if the bucket changed concurrently.
+   */
+  async delete(target: BucketTarget): Promise<void> {
+    const name = getTargetName(target);
+    const { documents, clock, flushOutbox } = this.#deps;
+    const cached = await this.find(name);
+    if (cached !== null && cached.subscriptions.length > 0) await flushOutbox(cached);
+    await this.update(target, () => ({ state: 'closing' }));
+    const closing = await documents.read(BUCKET_PREFIX + name);
+    const bucket = closing && parseBucket(closing);
+    if (closing === null || bucket === null) throw createNoSuchBucketError(name);
+    // Writes to a reopened bucket are acknowledged, and the scan below could miss them.
+    if (bucket.state !== 'closing' || (typeof target !== 'string' && bucket.id !== target.id))
+      throw createConcurrentChangeError();
+    try {
+      await this.#checkEmpty(bucket);
+    } catch (error) {
+      await this.#reopen(name);
+      throw error;
+    }
+    const deleted: BucketRecord = {
+      state: 'deleted',
+      name,
+      id: bucket.id,
+      firstId: bucket.firstId,
+      deletedMs: clock.wallNow(),
+    };
+    const unchanged = { kind: 'version', versions: [closing.version] } as const;
+    const isDeleted = await documents
+      .write(BUCKET_PREFIX + name, deleted, unchanged, { isHidden: true })
+      .finally(() => this.#cache.invalidate(BUCKET_PREFIX + name));
+    if (!isDeleted) throw createConcurrentChangeError();
+  }
+
+  /**
+   * Returns whether the bucket still exists, from a read that starts after this call, and makes any DeleteBucket in flight
+   * fail. Call it after a commit and before delivering events. Concurrent callers share one read.
+   */
+  async confirmExists({ name, id }: Pick<Bucket, 'name' | 'id'>): Promise<boolean> {
+    const exists = (await (this.#queuedChecks.get(name) ?? this.#queueCheck(name))) === id;
+    if (!exists) this.#cache.invalidate(BUCKET_PREFIX + name);
+    return exists;
+  }
+
+  #queueCheck(name: string): Promise<Seq | null> {
+    const previous = this.#runningChecks.get(name) ?? Promise.resolve(null);
+    const check = previous
+      .catch(() => null)
+      .then(async () => {
+        this.#queuedChecks.delete(name);
+        this.#runningChecks.set(name, check);
+        const record = await this.#readRecord(name);
+        return getOpenId(record?.state === 'closing' ? await this.#reopen(name) : record);
+      })
+      .finally(() => {
+        if (this.#runningChecks.get(name) === check) this.#runningChecks.delete(name);
+      });
+    this.#queuedChecks.set(name, check);
+    return check;
+  }
+
+  async #readRecord(name: string): Promise<BucketRecord | null> {
+    return ((await this.#deps.documents.read(BUCKET_PREFIX + name))?.value ?? null) as BucketRecord | null;
+  }
+
+  /** Makes a DeleteBucket in flight fail, unless it has already succeeded. Returns the resulting record. */
+  async #reopen(name: string): Promise<BucketRecord | null> {
+    const record = await this.#deps.documents.update(BUCKET_PREFIX + name, ({ value }) =>
+      (value as BucketRecord).state === 'closing' ? { ...(value as object), state: 'open' } : null,
+    );
+    this.#cache.invalidate(BUCKET_PREFIX + name);
+    return record as BucketRecord | null;
+  }
+
+  /** Returns false if another request created the bucket first. @param deleted - The record of the name's last bucket. */
+  async #insert(name: string, settings: BucketSettings, deleted: Document | null): Promise<boolean> {
+    const { documents, clock } = this.#deps;
+    const previous = (deleted?.value ?? null) as Extract<BucketRecord, { state: 'deleted' }> | null;
+    // Other nodes may still cache the deleted bucket, and would answer for this one as if it were empty.
+    if (previous !== null && clock.wallNow() - previous.deletedMs < RECENT_DELETION_MS)
+      await this.#waitForCacheExpiry();
+    const createdMs = clock.wallNow();
+    // IDs increase even if the clock does not. The time keeps them unique even if the previous record is lost.
+    const hlc = Math.max(Math.floor(createdMs) * HLC_STEPS_PER_MS, parseInt(previous?.id ?? '0', 16) + 1);
+    const id = toSeq({ epoch: 0, hlc });
+    const record: BucketRecord = { ...settings, name, id, firstId: previous?.firstId ?? id, createdMs };
+    const condition =
+      deleted === null ? ({ kind: 'absent' } as const) : ({ kind: 'version', versions: [deleted.version] } as const);
+    return await documents.write(BUCKET_PREFIX + name, record, condition, { freesSpace: false });
+  }
+
+  async #checkEmpty({ name, id }: Bucket): Promise<void> {
+    if (await this.#hasVersions(name, id))
+      throw new ModelError(
+        'BucketNotEmpty',
+        'The bucket you tried to delete is not empty. Delete all objects and versions first.',
+      );
+    // Events move from heads to segments, so scanning in this order cannot miss any.
+    const segments = { prefix: `${getTablePrefix('events')}${name}/`, limit: EMPTINESS_PAGE_SIZE };
+    for await (const { record } of scanRecords(this.#deps.registers, segments))
+      if (decodeRow<EventSegment>(record).events.some(({ bucketId }) => bucketId === id))
+        throw createUndeliveredEventsError();
+  }
+
+  /**
+   * Whether any key under the name has a version that the bucket with this ID contains or would adopt.
+   *
+   * @throws ModelError BucketNotEmpty if a key without versions has undelivered changes.
+   */
+  async #hasVersions(name: string, id: Seq | null): Promise<boolean> {
+    const heads = { prefix: `${name}/`, limit: EMPTINESS_PAGE_SIZE, includesHidden: true };
+    for await (const { record } of scanRecords(this.#deps.registers, heads)) {
+      const { current, bucket, events, dirty } = decodeHead(record);
+      if (current !== null && (bucket === null || bucket.id === id)) return true;
+      if (events.some(({ bucketId }) => bucketId === id) || (bucket?.id === id && Object.keys(dirty).length > 0))
+        throw createUndeliveredEventsError();
+    }
+    return false;
+  }
+
+  async #waitForCacheExpiry(): Promise<void> {
+    if (!this.#deps.isSingleNode()) await this.#sleep(SETTINGS_CACHE.maxAgeMs);
+  }
+
+  #sleep(delayMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      this.#deps.clock.after(delayMs, resolve);
+    });
+  }
+}
+
+function getTargetName(target: BucketTarget): string {
+  return typeof target === 'string' ? target : target.name;
+}
+
+function getOpenId(record: BucketRecord | null): Seq | null {
+  return record?.state === 'open' ? record.id : null;
+}
+
+function createConcurrentChangeError(): ModelError {
+  return new ModelError('OperationAborted', 'The bucket was modified concurrently. Try again.');
+}
+
+function createUndeliveredEventsError(): ModelError {
+  return new ModelError('BucketNotEmpty', 'The bucket has changes that have not been delivered to its subscriptions.');
+}
+
+function parseBucket({ value, version }: Document): Bucket | null {
+  const record = value as BucketRecord;
+  return record.state === 'deleted' ? null : toBucket(record, toSeq(version));
+}

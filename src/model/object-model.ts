@@ -1,0 +1,78 @@
+/** Assembles the bucket and object services on top of the linearizable registers. */
+import type { Registers } from '../common/domain/register-update.ts';
+import type { Clock } from '../common/ports/clock.ts';
+import type { Log } from '../common/ports/log.ts';
+import type { Random } from '../common/ports/random.ts';
+import { Buckets } from './buckets/buckets.ts';
+import { Quotas } from './buckets/quotas.ts';
+import { Documents } from './documents/documents.ts';
+import type { Ciphers } from './encryption/object-cipher.ts';
+import { Jobs, type JobsEnvironment, type JobsOptions } from './jobs/jobs.ts';
+import { Authorizer } from './objects/authorizer.ts';
+import { Listings } from './objects/listings.ts';
+import { ObjectReader } from './objects/object-reader.ts';
+import { Objects } from './objects/objects.ts';
+import { Transactions } from './transaction/transaction.ts';
+import { UploadData } from './uploads/upload-data.ts';
+import { Uploads } from './uploads/uploads.ts';
+
+export interface ObjectModelDeps extends JobsEnvironment {
+  readonly registers: Registers;
+  readonly ciphers: Ciphers;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  /** Whether this is the only node in the cluster. Defaults to true. */
+  readonly isSingleNode?: () => boolean;
+}
+
+export class ObjectModel {
+  readonly documents: Documents;
+  readonly buckets: Buckets;
+  readonly quotas: Quotas;
+  readonly objects: Objects;
+  readonly reader: ObjectReader;
+  readonly listings: Listings;
+  readonly uploads: Uploads;
+  readonly uploadData: UploadData;
+  readonly authorizer: Authorizer;
+  readonly jobs: Jobs;
+
+  constructor(deps: ObjectModelDeps, options: JobsOptions) {
+    const { isSingleNode = () => true } = deps;
+    const documents = new Documents(deps.registers);
+    const buckets = new Buckets({
+      ...deps,
+      documents,
+      isSingleNode,
+      flushOutbox: (bucket) => this.jobs.flushOutbox(bucket),
+    });
+    const quotas = new Quotas({ ...deps, documents });
+    const transactions = new Transactions({
+      ...deps,
+      buckets,
+      checkBacklog: (bucket) => this.jobs.checkBacklog(bucket),
+    });
+    const uploadData = new UploadData(deps);
+    const services = { ...deps, documents, buckets, quotas, transactions, uploadData };
+    this.documents = documents;
+    this.buckets = buckets;
+    this.quotas = quotas;
+    this.uploadData = uploadData;
+    this.objects = new Objects(services);
+    this.reader = new ObjectReader(services);
+    this.listings = new Listings(services);
+    this.uploads = new Uploads(services);
+    this.authorizer = new Authorizer({ buckets, reader: this.reader });
+    this.jobs = new Jobs({ ...services, uploads: this.uploads, listings: this.listings }, options);
+  }
+
+  /** Starts the background jobs: crash recovery, garbage collection, the outbox, lifecycle rules and usage scans. */
+  start(): void {
+    this.jobs.start();
+  }
+
+  stop(): void {
+    this.jobs.stop();
+  }
+}
