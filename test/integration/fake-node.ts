@@ -1,24 +1,19 @@
 /** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
-import { createHash } from 'node:crypto';
-import type { Ballot } from '../../src/common/domain/ballot.ts';
+import { assertDefined } from '../../src/common/domain/assert.ts';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
-import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
+import type { NodeId } from '../../src/common/domain/ids.ts';
 import type {
   BodyReader,
+  BodySource,
   ByteRange,
-  DeleteOutcome,
-  DeleteRequest,
   GetOutcome,
   GetRequest,
   ListOutcome,
   ListRequest,
-  PutOutcome,
-  PutRequest,
-  PutStreamRequest,
 } from '../../src/common/domain/object-operation.ts';
+import type { Registers, UpdateOutcome, UpdateRequest } from '../../src/common/domain/register-update.ts';
 import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
-import { isConditionMet } from '../../src/kv/register/proposal.ts';
+import { isReservedName } from '../../src/common/domain/reserved-name.ts';
 import { EventLog } from '../../src/node/status/event-log.ts';
 import type {
   CapacityView,
@@ -35,17 +30,16 @@ import type {
   ChangeRequest,
 } from '../../src/node/status/node-service.ts';
 import { buildNodeView } from '../support/builders.ts';
-import { buildReceipt } from '../support/memory-objects.ts';
-import { assertDefined } from '../../src/common/domain/assert.ts';
+import { MemoryObjects } from '../support/memory-objects.ts';
 
 const NODE_ID = 'ab'.repeat(16) as NodeId;
 
 export class FakeNode implements NodeService {
   readonly events = new EventLog(1);
-  readonly storedObjects = new Map<string, { readonly record: LiveRecord; readonly body: Buffer }>();
-  readonly puts: PutRequest[] = [];
-  readonly streams: PutStreamRequest[] = [];
-  readonly deletes: DeleteRequest[] = [];
+  readonly registers = new MemoryObjects();
+  /** Requests for objects. Those for reserved names, such as bucket records, are neither recorded nor stubbed. */
+  readonly updates: UpdateRequest[] = [];
+  readonly streams: BodySource[] = [];
   readonly lists: ListRequest[] = [];
   readonly joins: (readonly string[])[] = [];
   leaveCount = 0;
@@ -57,142 +51,77 @@ export class FakeNode implements NodeService {
   readonly recoveries: boolean[] = [];
   recoverOutcome: RecoverOutcome = { kind: 'recovered', epoch: 9 };
   /** When set, the operation returns this outcome without taking effect. */
-  nextPut: PutOutcome | (() => Promise<PutOutcome>) | null = null;
-  nextDelete: DeleteOutcome | null = null;
+  nextUpdate: UpdateOutcome | (() => Promise<UpdateOutcome>) | null = null;
   nextGet: GetOutcome | null = null;
   nextList: ListOutcome | null = null;
-  /** Consumes streamed bodies without storing them. */
+  /** Consumes streamed bodies, but stores them as empty. */
   discardsBodies = false;
   /** Awaited before each read of a streamed body, to simulate a slow cluster. */
   beforeRead: () => Promise<void> = () => Promise.resolve();
   /** Awaited before each read of a large object, to inject a delay or failure at an offset. */
   onRead: (offset: number) => Promise<void> | null = () => null;
   canceledReaderCount = 0;
-  #lastTimestamp = 1_700_000_000_000 * 1024;
 
-  readonly objects = {
-    put: (request: PutRequest): Promise<PutOutcome> => this.#put(request),
-    get: (request: GetRequest): Promise<GetOutcome> => this.#get(request),
-    putStream: (request: PutStreamRequest): Promise<PutOutcome> => this.#putStream(request),
-    list: (request: ListRequest): Promise<ListOutcome> => this.#list(request),
-    delete: (request: DeleteRequest): Promise<DeleteOutcome> => this.#delete(request),
-    updateMetadata: (): Promise<PutOutcome> => Promise.reject(new Error('FakeNode does not support metadata updates')),
+  readonly objects: Registers = {
+    ...this.registers.connect(),
+    update: (request) => (isReservedName(request.name) ? this.registers.update(request) : this.#update(request)),
+    get: (request) => (isReservedName(request.name) ? this.registers.get(request) : this.#get(request)),
+    list: (request) => (isReservedName(request.prefix) ? this.registers.list(request) : this.#list(request)),
+    stage: (name, data) => this.registers.stage(name, Buffer.isBuffer(data) ? data : this.#observeSource(data)),
   };
 
-  async #put(request: PutRequest): Promise<PutOutcome> {
-    this.puts.push(request);
-    if (this.nextPut !== null) return typeof this.nextPut === 'function' ? await this.nextPut() : this.nextPut;
-    const current = this.storedObjects.get(request.name)?.record.version ?? null;
-    if (!isConditionMet(request.condition, this.storedObjects.get(request.name)?.record ?? null))
-      return { kind: 'precondition-failed', current };
-    const version: Ballot = { epoch: 1, hlc: ++this.#lastTimestamp, nodeId: NODE_ID };
-    const sha256 = createHash('sha256').update(request.body).digest('hex');
-    const size = request.body.length;
-    this.storedObjects.set(request.name, {
-      body: Buffer.from(request.body),
-      record: {
-        kind: 'object',
-        version,
-        ops: [],
-        historyWatermark: version,
-        createdMs: 0,
-        contentType: request.contentType,
-        meta: request.meta,
-        body: {
-          bodyId: NODE_ID as unknown as BodyId,
-          size,
-          sha256,
-          where: size > MAX_INLINE_BODY_BYTES ? 'file' : 'inline',
-          chunkCrcs: [],
-        },
-      },
-    });
-    const receipt = buildReceipt(request.name, { size, sha256 }, version);
-    return { kind: 'stored', isCreated: current === null, receipt };
+  /** A snapshot of the visible objects, in order of first write. */
+  get storedObjects(): ReadonlyMap<string, { readonly record: LiveRecord; readonly body: Buffer }> {
+    return new Map(
+      [...this.registers.entries].flatMap(([name, { record, body }]) =>
+        record.kind === 'object' && record.isHidden !== true && !isReservedName(name) ? [[name, { record, body }]] : [],
+      ),
+    );
   }
 
-  /** As in the real coordinator, the object becomes visible only after the whole body has been verified. */
-  async #putStream(request: PutStreamRequest): Promise<PutOutcome> {
-    this.streams.push(request);
-    const chunks: Buffer[] = [];
-    let size = 0;
-    try {
+  async #update(request: UpdateRequest): Promise<UpdateOutcome> {
+    this.updates.push(request);
+    if (this.nextUpdate === null) return await this.registers.update(request);
+    return typeof this.nextUpdate === 'function' ? await this.nextUpdate() : this.nextUpdate;
+  }
+
+  #observeSource(source: BodySource): BodySource {
+    this.streams.push(source);
+    const next = async (): Promise<Buffer | null> => {
       for (;;) {
         await this.beforeRead();
-        const chunk = await request.source.next();
-        if (chunk === null) break;
-        size += chunk.length;
-        if (!this.discardsBodies) chunks.push(chunk);
+        const chunk = await source.next();
+        if (chunk === null || !this.discardsBodies) return chunk;
+        source.free?.(chunk);
       }
-    } catch {
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The upload was aborted.' };
-    }
-    if (request.expectedSize !== null && request.expectedSize !== size)
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'Body length mismatch.' };
-    const body = Buffer.concat(chunks);
-    const rejection = request.verify(() => createHash('sha256').update(body).digest('hex'));
-    if (rejection !== null) return { kind: 'not-applied', ...rejection };
-    const { name, contentType, condition, opId } = request;
-    const meta = [...request.meta, ...(request.deriveMeta?.() ?? [])];
-    return await this.#put({ name, contentType, meta, condition, opId, body });
+    };
+    return { next, free: (chunk) => source.free?.(chunk) };
   }
 
-  #list(request: ListRequest): Promise<ListOutcome> {
+  async #list(request: ListRequest): Promise<ListOutcome> {
     this.lists.push(request);
-    if (this.nextList !== null) return Promise.resolve(this.nextList);
-    const names = [...this.storedObjects.keys()]
-      .filter((name) => name.startsWith(request.prefix))
-      .sort()
-      .filter((name) => request.cursor === null || name > request.cursor);
-    const objects = names.slice(0, request.limit).flatMap((name) => {
-      const record = this.storedObjects.get(name)?.record;
-      if (record === undefined) return [];
-      const { size } = record.body;
-      const entry = { name, size, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' };
-      return [size === 0 ? { ...entry, record } : entry];
-    });
-    return Promise.resolve({
-      kind: 'page',
-      objects,
-      commonPrefixes: [],
-      cursor: names.length > request.limit ? (objects.at(-1)?.name ?? null) : null,
-    });
+    return this.nextList ?? (await this.registers.list(request));
   }
 
-  #openReader(body: Buffer, range: ByteRange): BodyReader {
-    let offset = range.offset;
-    const end = range.offset + range.length;
+  async #get(request: GetRequest): Promise<GetOutcome> {
+    if (this.nextGet !== null) return this.nextGet;
+    const outcome = await this.registers.get(request);
+    if (outcome.kind !== 'found') return outcome;
+    const open = (range: ByteRange): BodyReader => this.#observeReader(outcome.open(range), range.offset);
+    return { ...outcome, open, isStalePossible: request.consistency === 'one' };
+  }
+
+  #observeReader(reader: BodyReader, startOffset: number): BodyReader {
+    let offset = startOffset;
     return {
       next: async () => {
         await this.onRead(offset);
-        const chunk = body.subarray(offset, Math.min(offset + CHUNK_BYTES, end));
-        offset += chunk.length;
-        return chunk.length === 0 ? null : chunk;
+        const chunk = await reader.next();
+        offset += chunk?.length ?? 0;
+        return chunk;
       },
       cancel: () => void this.canceledReaderCount++,
     };
-  }
-
-  #get(request: GetRequest): Promise<GetOutcome> {
-    if (this.nextGet !== null) return Promise.resolve(this.nextGet);
-    const entry = this.storedObjects.get(request.name);
-    if (entry === undefined) return Promise.resolve({ kind: 'absent' });
-    return Promise.resolve({
-      kind: 'found',
-      record: entry.record,
-      body: request.wantBody && entry.record.body.where === 'inline' ? entry.body : null,
-      open: (range) => this.#openReader(entry.body, range),
-      isStalePossible: request.consistency === 'one',
-    });
-  }
-
-  #delete(request: DeleteRequest): Promise<DeleteOutcome> {
-    this.deletes.push(request);
-    if (this.nextDelete !== null) return Promise.resolve(this.nextDelete);
-    const current = this.storedObjects.get(request.name)?.record.version ?? null;
-    if (!isConditionMet(request.condition, this.storedObjects.get(request.name)?.record ?? null))
-      return Promise.resolve({ kind: 'precondition-failed', current });
-    return Promise.resolve({ kind: 'deleted', wasPresent: this.storedObjects.delete(request.name) });
   }
 
   /** Makes every get return the record of `name`, but with the given size and body reader. */

@@ -1,22 +1,33 @@
 /**
- * An in-memory `ObjectService` that behaves like a fully available cluster, including preconditions, versions,
- * tombstones and listings. Failures occur only when a test injects them.
+ * In-memory `Registers` that behave like a fully available cluster, including versions, tombstones, watermarks, operation
+ * history and listings. Updates run the production state machine against one replica. Failures occur only when a test
+ * injects them.
  */
-import { createHash } from 'node:crypto';
-import { formatBallot, getBallotWallMs, ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
+import { hash } from 'node:crypto';
 import {
-  getOperationPrefix,
-  withFingerprint,
-  type BodyId,
-  type NodeId,
-  type OpId,
-} from '../../src/common/domain/ids.ts';
+  formatBallot,
+  getBallotWallMs,
+  HLC_STEPS_PER_MS,
+  maxBallot,
+  ZERO_BALLOT,
+  type Ballot,
+} from '../../src/common/domain/ballot.ts';
+import { assert } from '../../src/common/domain/assert.ts';
+import { MAX_KEY_BITS } from '../../src/common/domain/ring-position.ts';
+import { getNamePosition } from '../../src/common/domain/hasher.ts';
+import { withFingerprint, type BodyId, type NodeId, type OpId } from '../../src/common/domain/ids.ts';
 import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
-import { getResumeBound, encodeCursor, parseCursor, type ListPosition } from '../../src/common/domain/list-cursor.ts';
+import {
+  encodeCursor,
+  findCommonPrefix,
+  getResumeBound,
+  parseCursor,
+  type ListPosition,
+} from '../../src/common/domain/list-cursor.ts';
 import { compareNames } from '../../src/common/domain/name-order.ts';
 import type {
-  UpdateMetadataRequest,
   BodyReader,
+  BodySource,
   ByteRange,
   DeleteOutcome,
   DeleteRequest,
@@ -24,33 +35,87 @@ import type {
   GetRequest,
   ListOutcome,
   ListRequest,
-  ObjectService,
   PutOutcome,
   PutRequest,
   PutStreamRequest,
 } from '../../src/common/domain/object-operation.ts';
+import type {
+  CopyBodyRequest,
+  NotApplied,
+  Registers,
+  StagedBody,
+  StageOutcome,
+  UpdateOutcome,
+  UpdateRequest,
+} from '../../src/common/domain/register-update.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import type { LiveRecord, ObjectRecord, RecordBody } from '../../src/common/domain/stored-object.ts';
-import { buildRecord, computeWriteFingerprint, isConditionMet } from '../../src/kv/register/proposal.ts';
+import { put, putStream, remove } from '../../src/kv/register/conditional-writes.ts';
+import { describeEmptyBody } from '../../src/kv/register/proposal.ts';
+import { WriteOperation, type WriteResult } from '../../src/kv/register/write-operation.ts';
 
 const NODE_ID = 'ab'.repeat(16) as NodeId;
+const REPLICAS = { old: [NODE_ID], new: [NODE_ID], isMoving: false };
 const START_MS = 1_700_000_000_000;
+const NO_BYTES = Buffer.alloc(0);
+const DISK_FULL: NotApplied = { kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'The disk is full.' };
 
 interface StoredEntry {
   readonly record: ObjectRecord;
   readonly body: Buffer;
 }
 
-export class MemoryObjects implements ObjectService {
+/** The work done so far, for assertions about cost. */
+export interface RegisterCosts {
+  /** Calls of `get`. */
+  reads: number;
+  /** Paxos rounds of `update`, `put` and `delete`, including those that keep the record. */
+  rounds: number;
+  /** Rounds that wrote a record or a tombstone. */
+  writes: number;
+  /** Pages of `list`. */
+  listings: number;
+  /** Bytes passed to `stage`, plus inline bodies that `copyBody` rewrote. */
+  bytesStaged: number;
+  /** Large bodies that `copyBody` linked. */
+  links: number;
+}
+
+export class MemoryObjects implements Registers {
   /** The record and body of each key, including tombstones. */
   readonly entries = new Map<string, StoredEntry>();
+  /** Large bodies that were staged but neither committed nor discarded. */
+  readonly stagedBodies = new Map<BodyId, Buffer>();
+  costs = createCosts();
   /** Unix time in milliseconds, used for versions. */
   nowMs = START_MS;
-  /** Hook that is awaited before each operation. Tests use it to inject delays and failures. */
+  /** The highest purged tombstone. All keys share it, like the keys of one hash bucket. */
+  watermark = ZERO_BALLOT;
+  /** Rejects every write that does not free space. */
+  isFull = false;
+  /**
+   * Hook that is awaited before each operation, with the method name (`put` also for `putStream`) and the register name
+   * or prefix. Tests use it to inject delays and failures.
+   */
   beforeOperation: (operation: string, name: string) => Promise<void> = () => Promise.resolve();
-  #hybridTimestamp = START_MS * 1024;
-  #bodyCount = 0;
+  /** Hook around each update. It can fail the update without calling `apply`, hide its outcome, or apply it late. */
+  interceptUpdate: (request: UpdateRequest, apply: () => UpdateOutcome) => UpdateOutcome | Promise<UpdateOutcome> = (
+    _request,
+    apply,
+  ) => apply();
+  #hybridTimestamp = START_MS * HLC_STEPS_PER_MS;
+  #idCount = 0;
+  /** The end of the last `serialize` call for each name. */
+  readonly #queueTails = new Map<string, Promise<unknown>>();
+  /** Lets a put or delete count as one operation for `beforeOperation`. */
+  readonly #steps: Parameters<typeof put>[0] = {
+    get: (request) => Promise.resolve(this.#get(request)),
+    stage: (name, data) => this.#stage(name, data),
+    update: async (request) => await this.interceptUpdate(request, () => this.#update(request)),
+    discardBody: (body) => this.discardBody(body),
+  };
 
-  /** Returns the sorted keys of the live objects. */
+  /** Returns the sorted keys of the live records, including hidden ones. */
   listLiveKeys(): readonly string[] {
     return [...this.entries]
       .filter(([, { record }]) => record.kind === 'object')
@@ -58,61 +123,95 @@ export class MemoryObjects implements ObjectService {
       .sort(compareNames);
   }
 
+  /** Returns the costs since the last call, and resets them. */
+  takeCosts(): RegisterCosts {
+    const { costs } = this;
+    this.costs = createCosts();
+    return costs;
+  }
+
+  /** Does what tombstone GC eventually does: removes tombstones and raises the watermark. */
+  purgeTombstones(isDue: (name: string) => boolean = () => true): void {
+    for (const [name, { record }] of this.entries) {
+      if (record.kind !== 'tombstone' || !isDue(name)) continue;
+      this.watermark = maxBallot(this.watermark, record.version);
+      this.entries.delete(name);
+    }
+  }
+
   async put(request: PutRequest): Promise<PutOutcome> {
     await this.beforeOperation('put', request.name);
-    const { body } = request;
-    return this.#write(
-      request,
-      {
-        bodyId: (++this.#bodyCount).toString(16).padStart(32, '0') as BodyId,
-        size: body.length,
-        sha256: createHash('sha256').update(body).digest('hex'),
-        where: body.length > MAX_INLINE_BODY_BYTES ? 'file' : 'inline',
-        chunkCrcs: [],
-      },
-      Buffer.from(body),
-    );
+    return await put(this.#steps, request);
   }
 
   async putStream(request: PutStreamRequest): Promise<PutOutcome> {
-    const chunks: Buffer[] = [];
-    try {
-      for (let chunk = await request.source.next(); chunk !== null; chunk = await request.source.next())
-        chunks.push(Buffer.from(chunk));
-    } catch {
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The upload was aborted.' };
-    }
-    const body = Buffer.concat(chunks);
-    if (request.expectedSize !== null && request.expectedSize !== body.length)
-      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The body length does not match.' };
-    const rejection = request.verify(() => createHash('sha256').update(body).digest('hex'));
-    if (rejection !== null) return { kind: 'not-applied', ...rejection };
-    return await this.put({ ...request, meta: [...request.meta, ...(request.deriveMeta?.() ?? [])], body });
-  }
-
-  async updateMetadata(request: UpdateMetadataRequest): Promise<PutOutcome> {
-    await this.beforeOperation('updateMetadata', request.name);
-    const { current } = request;
-    const condition = { kind: 'version', versions: [current.version] } as const;
-    const body = this.entries.get(request.name)?.body ?? Buffer.alloc(0);
-    return this.#write({ ...request, condition }, current.body, body);
+    await this.beforeOperation('put', request.name);
+    return await putStream(this.#steps, request);
   }
 
   async delete(request: DeleteRequest): Promise<DeleteOutcome> {
     await this.beforeOperation('delete', request.name);
-    const current = this.entries.get(request.name)?.record ?? null;
-    if (!isConditionMet(request.condition, current))
-      return { kind: 'precondition-failed', current: getVersion(current) };
-    if (current?.kind !== 'object') return { kind: 'deleted', wasPresent: false };
-    if (request.onReplace?.(current) === false) return { kind: 'precondition-failed', current: current.version };
-    const intent = { kind: 'delete', opId: '' as OpId, condition: request.condition } as const;
-    const record = buildRecord(intent, current, this.#nextBallot(), ZERO_BALLOT);
-    this.entries.set(request.name, { record, body: Buffer.alloc(0) });
-    return { kind: 'deleted', wasPresent: true };
+    return await remove(this.#steps, request);
   }
 
-  async get({ name, wantBody }: GetRequest): Promise<GetOutcome> {
-    await this.beforeOperation('get', name);
+  async update(request: UpdateRequest): Promise<UpdateOutcome> {
+    await this.beforeOperation('update', request.name);
+    return await this.#steps.update(request);
+  }
+
+  async stage(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
+    await this.beforeOperation('stage', name);
+    return await this.#stage(name, data);
+  }
+
+  async copyBody({ sourceName, source, bytes, name, freesSpace }: CopyBodyRequest): Promise<StageOutcome> {
+    await this.beforeOperation('copyBody', name);
+    const isSamePosition = getNamePosition(sourceName, MAX_KEY_BITS) === getNamePosition(name, MAX_KEY_BITS);
+    assert(isSamePosition, 'a body can only be copied within one ring position');
+    const isLarge = source.body.where === 'file';
+    if (isLarge && this.isFull && !freesSpace) return DISK_FULL;
+    const entry = this.entries.get(sourceName);
+    const isStored = entry?.record.kind === 'object' && entry.record.body.bodyId === source.body.bodyId;
+    const body = bytes ?? (isStored ? entry.body : null);
+    if (body === null) return { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'No replica has the body.' };
+    if (isLarge) this.costs.links++;
+    else this.costs.bytesStaged += body.length;
+    return this.#addBody(name, body, source.body);
+  }
+
+  discardBody({ descriptor }: StagedBody): void {
+    this.stagedBodies.delete(descriptor.bodyId);
+  }
+
+  /** Like the queue of one node. To race multi-step changes as separate nodes do, use `connect`. */
+  serialize<T>(name: string, work: (onConflict: () => Promise<void>) => Promise<T>): Promise<T> {
+    return runSerialized(this.#queueTails, name, work);
+  }
+
+  /** Returns the same registers as another node sees them, with its own `serialize` queues. */
+  connect(): Registers {
+    const queueTails = new Map<string, Promise<unknown>>();
+    return {
+      put: (request) => this.put(request),
+      putStream: (request) => this.putStream(request),
+      delete: (request) => this.delete(request),
+      update: (request) => this.update(request),
+      stage: (name, data) => this.stage(name, data),
+      copyBody: (request) => this.copyBody(request),
+      discardBody: (body) => this.discardBody(body),
+      serialize: (name, work) => runSerialized(queueTails, name, work),
+      get: (request) => this.get(request),
+      list: (request) => this.list(request),
+    };
+  }
+
+  async get(request: GetRequest): Promise<GetOutcome> {
+    await this.beforeOperation('get', request.name);
+    return this.#get(request);
+  }
+
+  #get({ name, wantBody }: GetRequest): GetOutcome {
+    this.costs.reads++;
     const entry = this.entries.get(name);
     if (entry?.record.kind !== 'object') return { kind: 'absent' };
     const { record, body } = entry;
@@ -127,7 +226,8 @@ export class MemoryObjects implements ObjectService {
 
   async list(request: ListRequest): Promise<ListOutcome> {
     await this.beforeOperation('list', request.prefix);
-    const { prefix, delimiter, limit, cursor, records = 'none' } = request;
+    this.costs.listings++;
+    const { prefix, delimiter, limit, cursor, records = 'none', includesHidden = false } = request;
     const cursorPosition = cursor === null ? null : parseCursor(cursor);
     if (cursor !== null && cursorPosition === null) throw new Error('Invalid cursor.');
     const from = cursorPosition === null ? (request.from ?? null) : getResumeBound(cursorPosition);
@@ -140,16 +240,15 @@ export class MemoryObjects implements ObjectService {
     const commonPrefixes: string[] = [];
     let last: ListPosition = { kind: 'name', text: '' };
     for (const name of this.listLiveKeys().filter(isInRange)) {
-      const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
-      const commonPrefix =
-        delimiterIndex < 0 || delimiter === null ? null : name.slice(0, delimiterIndex + delimiter.length);
+      const record = this.entries.get(name)?.record as LiveRecord;
+      if (record.isHidden === true && !includesHidden) continue;
+      const commonPrefix = findCommonPrefix(name, prefix, delimiter);
       if (commonPrefix !== null && commonPrefix === commonPrefixes.at(-1)) continue;
       if (objects.length + commonPrefixes.length === limit)
         return { kind: 'page', objects, commonPrefixes, cursor: encodeCursor(last) };
       last = commonPrefix === null ? { kind: 'name', text: name } : { kind: 'prefix', text: commonPrefix };
       if (commonPrefix !== null) commonPrefixes.push(commonPrefix);
       else {
-        const record = this.entries.get(name)?.record as LiveRecord;
         const { size } = record.body;
         objects.push({
           name,
@@ -163,48 +262,125 @@ export class MemoryObjects implements ObjectService {
     return { kind: 'page', objects, commonPrefixes, cursor: null };
   }
 
-  #write(request: Omit<PutRequest, 'body' | 'sha256'>, body: RecordBody, bytes: Buffer): PutOutcome {
-    const { name, condition, contentType, meta, onReplace } = request;
-    const current = this.entries.get(name)?.record ?? null;
-    const write = { kind: 'put', condition, body, contentType, meta } as const;
-    const id =
-      request.opId === null
-        ? null
-        : withFingerprint(request.opId, request.fingerprint ?? computeWriteFingerprint(write));
-    const previousOp =
-      id === null ? undefined : current?.ops.find(({ opId }) => getOperationPrefix(opId) === getOperationPrefix(id));
-    if (previousOp !== undefined && previousOp.opId !== id)
-      return {
-        kind: 'not-applied',
-        code: 'DHT_ERR_KEY_REUSED',
-        detail: 'The idempotency key was used for a different write.',
-      };
-    if (previousOp !== undefined)
-      return {
-        kind: 'stored',
-        isCreated: previousOp.kind === 'created',
-        receipt: buildReceipt(name, body, previousOp.version),
-      };
-    if (!isConditionMet(condition, current)) return { kind: 'precondition-failed', current: getVersion(current) };
-    if (onReplace?.(current?.kind === 'object' ? current : null) === false)
-      return { kind: 'precondition-failed', current: getVersion(current) };
-    const record = buildRecord({ ...write, opId: id ?? ('' as OpId) }, current, this.#nextBallot(), ZERO_BALLOT);
-    this.entries.set(name, { record, body: bytes });
-    return {
-      kind: 'stored',
-      isCreated: current?.kind !== 'object',
-      receipt: buildReceipt(name, body, record.version),
-    };
+  async #stage(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
+    if (this.isFull && !(Buffer.isBuffer(data) && data.length <= MAX_INLINE_BODY_BYTES)) return DISK_FULL;
+    const bytes = Buffer.isBuffer(data) ? Buffer.from(data) : await readSource(data).catch(() => null);
+    if (bytes === null)
+      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'The upload was aborted.' };
+    this.costs.bytesStaged += bytes.length;
+    const where = bytes.length > MAX_INLINE_BODY_BYTES ? 'file' : 'inline';
+    return this.#addBody(name, bytes, { size: bytes.length, sha256: hash('sha256', bytes), where, chunkCrcs: [] });
   }
 
-  #nextBallot(): LiveRecord['version'] {
-    this.#hybridTimestamp = Math.max(this.#hybridTimestamp + 1, this.nowMs * 1024);
-    return { epoch: 1, hlc: this.#hybridTimestamp, nodeId: NODE_ID };
+  #addBody(name: string, bytes: Buffer, content: Omit<RecordBody, 'bodyId'>): StageOutcome {
+    const descriptor = { ...content, bodyId: this.#nextId() as BodyId };
+    if (content.where === 'file') this.stagedBodies.set(descriptor.bodyId, bytes);
+    return { kind: 'staged', body: { name, descriptor, location: content.where === 'file' ? null : bytes } };
+  }
+
+  #update(request: UpdateRequest): UpdateOutcome {
+    const { name, body = null } = request;
+    assert(body === null || body.name === name, 'a staged body belongs to one register');
+    if (this.isFull && request.freesSpace !== true) return DISK_FULL;
+    if (request.isClientWaiting?.() === false)
+      return { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'The client disconnected.' };
+    const result = this.#runRound(request);
+    switch (result.kind) {
+      case 'applied': {
+        const { version, kind } = result.op;
+        const record = this.entries.get(name)?.record;
+        const stored = record?.version === version && record.kind === 'object' ? record.body : body?.descriptor;
+        const receipt = buildReceipt(name, stored ?? describeEmptyBody(version), version);
+        return { kind: 'written', version, isCreated: kind === 'created', receipt };
+      }
+      case 'unchanged':
+        return { kind: 'kept' };
+      case 'invalid':
+        return result.failure;
+      case 'key-reused':
+        return { kind: 'not-applied', code: 'DHT_ERR_KEY_REUSED', detail: 'The key was used for a different write.' };
+      case 'earlier-attempt-unknown':
+      case 'unknown':
+        return { kind: 'unknown', code: 'DHT_ERR_EARLIER_TRY_UNKNOWN', detail: 'The history is too short.' };
+    }
+  }
+
+  #runRound(request: UpdateRequest): WriteResult {
+    const { name, change, body = null, above = ZERO_BALLOT, fingerprint } = request;
+    const clientOpId = request.opId && fingerprint ? withFingerprint(request.opId, fingerprint) : request.opId;
+    const opId = request.isIdempotent === true ? null : (clientOpId ?? (this.#nextId() as OpId));
+    const record = this.entries.get(name)?.record;
+    const ballot = this.#nextBallot(maxBallot(maxBallot(above, this.watermark), record?.version ?? ZERO_BALLOT));
+    const intent = { kind: 'update', opId, change, body: body?.descriptor ?? null, above } as const;
+    const operation = new WriteOperation(intent, ALL_RULES);
+    // A client's timestamp is ignored, because most tests do not synchronize `nowMs` with their clock.
+    operation.begin(ballot, REPLICAS, new Set(), clientOpId && { hlc: ballot.hlc, isFromClient: true });
+    this.costs.rounds++;
+    const accepted = record === undefined ? null : { ballot: record.version, record };
+    const report = {
+      state: 'promised',
+      promised: ballot,
+      accepted,
+      watermark: this.watermark,
+      isStaged: true,
+    } as const;
+    let step = operation.onPrepareReply(NODE_ID, report);
+    if (step.kind === 'accept') {
+      this.#accept(name, step.record, body);
+      step = operation.onAcceptReply(NODE_ID, 'accepted', ballot);
+    }
+    if (step.kind !== 'finished') throw new Error(`Unexpected step: ${step.kind}`);
+    return step.result;
+  }
+
+  #accept(name: string, record: ObjectRecord, staged: StagedBody | null): void {
+    let body: Buffer | undefined = NO_BYTES;
+    if (record.kind === 'object' && record.body.size > 0) {
+      const previous = this.entries.get(name);
+      const { bodyId } = record.body;
+      if (previous?.record.kind === 'object' && previous.record.body.bodyId === bodyId) ({ body } = previous);
+      else body = (staged?.location as Buffer | null) ?? this.stagedBodies.get(bodyId);
+      this.stagedBodies.delete(bodyId);
+    }
+    if (body === undefined) throw new Error(`The staged body of ${JSON.stringify(name)} was discarded or replaced.`);
+    this.costs.writes++;
+    this.entries.set(name, { record, body });
+  }
+
+  #nextBallot(above: Ballot): Ballot {
+    this.#hybridTimestamp = Math.max(this.#hybridTimestamp + 1, this.nowMs * HLC_STEPS_PER_MS, above.hlc + 1);
+    return { epoch: Math.max(1, above.epoch), hlc: this.#hybridTimestamp, nodeId: NODE_ID };
+  }
+
+  #nextId(): string {
+    return (++this.#idCount).toString(16).padStart(16, '0').repeat(2);
   }
 }
 
-function getVersion(record: ObjectRecord | null): LiveRecord['version'] | null {
-  return record?.kind === 'object' ? record.version : null;
+function createCosts(): RegisterCosts {
+  return { reads: 0, rounds: 0, writes: 0, listings: 0, bytesStaged: 0, links: 0 };
+}
+
+function runSerialized<T>(
+  queueTails: Map<string, Promise<unknown>>,
+  name: string,
+  work: (onConflict: () => Promise<void>) => Promise<T>,
+): Promise<T> {
+  const result = (queueTails.get(name) ?? Promise.resolve()).then(() => work(() => Promise.resolve()));
+  const tail: Promise<unknown> = result
+    .catch(() => undefined)
+    .then(() => queueTails.get(name) === tail && queueTails.delete(name));
+  queueTails.set(name, tail);
+  return result;
+}
+
+async function readSource(source: BodySource): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  for (let chunk = await source.next(); chunk !== null; chunk = await source.next()) {
+    chunks.push(Buffer.from(chunk));
+    source.free?.(chunk);
+  }
+  return Buffer.concat(chunks);
 }
 
 /** Builds the PUT response. `key` is the API's field name for the ring position. */

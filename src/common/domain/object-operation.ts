@@ -5,7 +5,7 @@
 import type { Ballot } from './ballot.ts';
 import type { ErrorCode } from './error-catalog.ts';
 import type { OpId } from './ids.ts';
-import type { LiveRecord, ObjectRecord } from './stored-object.ts';
+import type { LiveRecord } from './stored-object.ts';
 
 /** Evaluated within the Paxos round, against the highest accepted value. */
 export type WriteCondition =
@@ -15,14 +15,7 @@ export type WriteCondition =
   /** `If-Match: *`. Requires a live object. */
   | { readonly kind: 'present' }
   /** `If-Match: "<etag>"`. Requires a live object with one of these versions. */
-  | { readonly kind: 'version'; readonly versions: readonly Ballot[] }
-  /** Requires that no record exists, not even a tombstone. Tombstones are kept for a day. */
-  | { readonly kind: 'unused' }
-  /**
-   * A custom pure predicate on the current record, which is null if there is none. Conditions with the same `id` must
-   * be equivalent.
-   */
-  | { readonly kind: 'predicate'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
+  | { readonly kind: 'version'; readonly versions: readonly Ballot[] };
 
 /** Ordered name-value pairs. */
 export type Meta = readonly (readonly [string, string])[];
@@ -36,46 +29,25 @@ export type IsClientWaiting = () => boolean;
 
 export const CLIENT_ALWAYS_WAITING: IsClientWaiting = () => true;
 
-/**
- * Called before each Paxos proposal with the record about to be replaced, or null. Returning false fails the write like
- * an unmet precondition. The replaced record is not reported if a retry finds that the write was already applied.
- */
-export type OnReplace = (replaced: LiveRecord | null) => boolean;
-
 /** Identifies a write across client retries. */
 export interface WriteIdentity {
   /** The operation ID, supplied by clients that may retry. If null, the coordinator generates one. */
   readonly opId: OpId | null;
-  /**
-   * A hex digest that distinguishes a retry from a different write with the same ID. Defaults to a hash of the content;
-   * set it if the content changes between retries.
-   */
+  /** A hex digest that distinguishes a retry from a different write with the same ID. */
   readonly fingerprint?: string;
-  /** The operation ID that nodes running release 0.1 assign to the same write. */
-  readonly legacyOpId?: OpId;
   /** Unix time in milliseconds of the client's first attempt, if known. */
   readonly firstSentMs?: number | null;
 }
 
 export interface PutRequest extends WriteIdentity {
   readonly name: string;
-  /** At most MAX_INLINE_BODY_BYTES. The operation takes ownership of the buffer. */
+  /** The operation takes ownership of the buffer. */
   readonly body: Buffer;
-  /** Hex SHA-256 of the body, if already known. */
-  readonly sha256?: string;
   readonly contentType: string;
   readonly meta: Meta;
   readonly condition: WriteCondition;
   /** Defaults to CLIENT_ALWAYS_WAITING. */
   readonly isClientWaiting?: IsClientWaiting;
-  readonly onReplace?: OnReplace;
-}
-
-/** Replaces an object's metadata and keeps its body. Has no effect if the object changed after it was read. */
-export interface UpdateMetadataRequest
-  extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isClientWaiting'> {
-  /** The record that the caller read. */
-  readonly current: LiveRecord;
 }
 
 /** A pull-based stream of body chunks. */
@@ -88,7 +60,7 @@ export interface BodySource {
   readonly size?: number | null;
 }
 
-export interface PutStreamRequest extends Omit<PutRequest, 'body' | 'sha256'> {
+export interface PutStreamRequest extends Omit<PutRequest, 'body'> {
   readonly source: BodySource;
   /** Size declared by the client, or null if unknown. A body of any other length is rejected. */
   readonly expectedSize: number | null;
@@ -96,8 +68,6 @@ export interface PutStreamRequest extends Omit<PutRequest, 'body' | 'sha256'> {
    * Called after the last byte and before the commit. Returns null to proceed, or an error such as a digest mismatch.
    */
   readonly verify: (sha256: () => string) => { readonly code: ErrorCode; readonly detail: string } | null;
-  /** Returns metadata derived from the body, such as a checksum. Called after `verify`. */
-  readonly deriveMeta?: () => Meta;
 }
 
 /** A pull-based sequential reader of a stored body. */
@@ -156,7 +126,6 @@ export interface DeleteRequest extends WriteIdentity {
   readonly name: string;
   readonly condition: WriteCondition;
   readonly isClientWaiting?: IsClientWaiting;
-  readonly onReplace?: OnReplace;
 }
 
 export interface GetRequest {
@@ -213,11 +182,8 @@ export type GetOutcome =
 
 /** The object operations that a node offers to the gateway. */
 export interface ObjectService {
-  /** Stores a body of at most MAX_INLINE_BODY_BYTES. */
   put(request: PutRequest): Promise<PutOutcome>;
-  /** Stores a body of any size. Delegates to `put` if the body turns out to be small. */
   putStream(request: PutStreamRequest): Promise<PutOutcome>;
-  updateMetadata(request: UpdateMetadataRequest): Promise<PutOutcome>;
   /** Lists names across the whole cluster. */
   list(request: ListRequest): Promise<ListOutcome>;
   get(request: GetRequest): Promise<GetOutcome>;

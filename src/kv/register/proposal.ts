@@ -1,6 +1,5 @@
 /**
- * The change function of a CASPaxos round. Given the highest accepted value, it evaluates the write's precondition and
- * builds the new record.
+ * Builds the record that a CASPaxos round proposes, from the highest accepted value and the result of a change function.
  *
  * A record's `version` is the ballot of the round that proposes it. Its `ops` lists the last MAX_OP_HISTORY operations,
  * including deletes, so that a retried write can detect that it was already applied. Its `historyWatermark` is the
@@ -10,35 +9,32 @@
  * Source: [CASPaxos] "Change functions"; protocol#registers, protocol#retries.
  */
 import { hash } from 'node:crypto';
-import { getBallotWallMs, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
-import { assertNever } from '../../common/domain/assert.ts';
-import type { OpId } from '../../common/domain/ids.ts';
+import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import { ID_HEX_LENGTH, type BodyId, type OpId } from '../../common/domain/ids.ts';
+import { MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
+import type {
+  NotApplied,
+  RegisterChange,
+  RegisterState,
+  RegisterWrite,
+  UpdateRequest,
+} from '../../common/domain/register-update.ts';
 import {
   MAX_OP_HISTORY,
   type ObjectRecord,
   type OpResult,
   type RecordBody,
 } from '../../common/domain/stored-object.ts';
-import type { OnReplace, WriteCondition } from '../../common/domain/object-operation.ts';
 
-export interface PutIntent {
-  readonly kind: 'put';
-  readonly opId: OpId;
-  /** The operation ID under which a node running release 0.1 may have applied the same write. */
-  readonly legacyOpId?: OpId | undefined;
-  readonly condition: WriteCondition;
-  readonly body: RecordBody;
-  readonly contentType: string;
-  readonly meta: readonly (readonly [string, string])[];
-  readonly onReplace?: OnReplace | undefined;
-}
-
-export interface DeleteIntent {
-  readonly kind: 'delete';
-  readonly opId: OpId;
-  readonly legacyOpId?: OpId | undefined;
-  readonly condition: WriteCondition;
-  readonly onReplace?: OnReplace | undefined;
+export interface UpdateIntent {
+  readonly kind: 'update';
+  /** Null for an idempotent change, which stays out of the operation history. */
+  readonly opId: OpId | null;
+  readonly change: UpdateRequest['change'];
+  /** The staged body, if there is one. */
+  readonly body: RecordBody | null;
+  /** The (epoch, clock) of the new version must be above that of this ballot. */
+  readonly above: Ballot;
 }
 
 /** A write-back: re-proposes the current value unchanged (the identity function), so that a quorum accepts it. */
@@ -46,66 +42,65 @@ export interface IdentityIntent {
   readonly kind: 'identity';
 }
 
-export type WriteIntent = PutIntent | DeleteIntent | IdentityIntent;
+export type WriteIntent = UpdateIntent | IdentityIntent;
 
-type OpIds = 'opId' | 'legacyOpId' | 'onReplace';
+export type RecordChange = Exclude<RegisterChange, { kind: 'keep' }>;
 
-type PutWrite = Omit<PutIntent, OpIds | 'body'> & { readonly body: Pick<RecordBody, 'sha256'> };
+const EMPTY_SHA256 = hash('sha256', '', 'hex');
 
-/** Returns a hex digest of a write's content and precondition. */
-export function computeWriteFingerprint(write: PutWrite | Omit<DeleteIntent, OpIds>): string {
-  const stored = write.kind === 'put' ? [write.body.sha256, write.contentType, write.meta] : [];
-  // Fingerprints must stay equal across releases, so a predicate is hashed under its former name.
-  const condition = write.condition.kind === 'predicate' ? { ...write.condition, kind: 'judged' } : write.condition;
-  return hash('sha256', JSON.stringify([write.kind, condition, ...stored]), 'hex');
+/** Describes the body of a record that has none. A replica creates it locally, so it is never staged or fetched. */
+export function describeEmptyBody({ hlc, nodeId }: Ballot): RecordBody {
+  const bodyId = (hlc.toString(16) + nodeId).slice(0, ID_HEX_LENGTH) as BodyId;
+  return { bodyId, size: 0, sha256: EMPTY_SHA256, where: 'inline', chunkCrcs: [] };
 }
 
-export function isConditionMet(condition: WriteCondition, current: ObjectRecord | null): boolean {
-  const liveObject = current?.kind === 'object' ? current : null;
-  switch (condition.kind) {
-    case 'none':
-      return true;
-    case 'absent':
-      return liveObject === null;
-    case 'present':
-      return liveObject !== null;
-    case 'version':
-      return liveObject !== null && condition.versions.some((version) => equalBallots(version, liveObject.version));
-    case 'unused': // The key has no record, not even a tombstone.
-      return current === null;
-    case 'predicate':
-      return condition.holds(current);
-    default:
-      return assertNever(condition);
+/** Returns why the write cannot be proposed, or null if it can. */
+export function validateWrite(write: RegisterWrite, stagedBody: RecordBody | null): NotApplied | null {
+  if (write.body === 'staged' && stagedBody === null)
+    return { kind: 'not-applied', code: 'DHT_ERR_INTERNAL', detail: 'the update has no staged body' };
+  let bytes = Buffer.byteLength(write.value) + Buffer.byteLength(write.contentType);
+  for (const [name, value] of write.meta) bytes += Buffer.byteLength(name) + Buffer.byteLength(value);
+  if (bytes > MAX_RECORD_VALUE_BYTES) {
+    const detail = `the metadata is ${bytes} bytes (limit ${MAX_RECORD_VALUE_BYTES})`;
+    return { kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE', detail };
   }
+  return null;
 }
 
-/** Returns the operation's result if it is still in the record's history. */
-export function findOp(record: ObjectRecord | null, opId: OpId): OpResult | null {
-  return record?.ops.find((op) => op.opId === opId) ?? null;
+/** Returns what a change does to `base`. A hidden record counts as absent. */
+export function getOpKind(change: RecordChange, base: ObjectRecord | null): OpResult['kind'] {
+  if (change.kind === 'delete') return 'deleted';
+  return base?.kind === 'object' && base.isHidden !== true ? 'replaced' : 'created';
 }
 
-/** Applies the write to `base`. `watermark` is the highest tombstone GC watermark that the quorum reported. */
+/** Applies a valid change to the state that the round found. */
 export function buildRecord(
-  intent: PutIntent | DeleteIntent,
-  base: ObjectRecord | null,
+  intent: Pick<UpdateIntent, 'opId' | 'body'>,
+  change: RecordChange,
+  { record: base, watermark }: RegisterState,
   ballot: Ballot,
-  watermark: Ballot,
 ): ObjectRecord {
-  const liveObject = base?.kind === 'object' ? base : null;
-  const kind = intent.kind === 'delete' ? 'deleted' : liveObject === null ? 'created' : 'replaced';
-  const op: OpResult = { opId: intent.opId, version: ballot, kind };
-  const ops = base === null ? [op] : [...base.ops.slice(1 - MAX_OP_HISTORY), op];
+  const { opId } = intent;
+  const baseOps = base?.ops ?? [];
+  const ops =
+    opId === null
+      ? baseOps
+      : [...baseOps.slice(1 - MAX_OP_HISTORY), { opId, version: ballot, kind: getOpKind(change, base) }];
   const historyWatermark = base === null ? watermark : base.historyWatermark;
-  if (intent.kind === 'delete') return { kind: 'tombstone', version: ballot, ops, historyWatermark };
+  if (change.kind === 'delete') return { kind: 'tombstone', version: ballot, ops, historyWatermark };
+  const live = base?.kind === 'object' ? base : null;
+  const body = change.body === 'staged' ? intent.body : change.body === 'current' ? live?.body : null;
   return {
     kind: 'object',
     version: ballot,
     ops,
     historyWatermark,
-    body: intent.body,
-    contentType: intent.contentType,
-    meta: intent.meta,
-    createdMs: liveObject === null ? getBallotWallMs(ballot) : liveObject.createdMs,
+    body: body ?? describeEmptyBody(ballot),
+    contentType: change.contentType,
+    meta: change.meta,
+    createdMs: live === null || live.isHidden === true ? getBallotWallMs(ballot) : live.createdMs,
+    ...(change.value !== '' && { value: change.value }),
+    ...(change.hasWork && { hasWork: true }),
+    ...(change.isHidden && { isHidden: true }),
   };
 }

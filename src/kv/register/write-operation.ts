@@ -1,8 +1,8 @@
 /**
- * State machine for one put, delete or write-back (a re-proposal of the current value) across all of its Paxos rounds.
+ * State machine for one update or write-back (a re-proposal of the current value) across all of its Paxos rounds.
  * It performs no I/O: the caller sends the messages that each step requests and reports every reply.
  *
- * A failed precondition or a no-op delete skips the ACCEPT phase if the current value is already chosen.
+ * An update that keeps the current value skips the ACCEPT phase if that value is already chosen.
  *
  * Every proposal is based on the highest accepted value among a quorum of promises, and every result is based on a
  * chosen value. After sending an ACCEPT, the operation reports "not applied" only once a later ballot is chosen,
@@ -13,18 +13,18 @@
  *
  * Source: [CASPaxos] "The protocol"; protocol#writes, R4 to R9.
  */
-import { assertNever } from '../../common/domain/assert.ts';
-import { compareBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import { getOperationPrefix, type NodeId } from '../../common/domain/ids.ts';
+import { compareBallots, maxBallot, toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { getOperationPrefix, type NodeId, type OpId } from '../../common/domain/ids.ts';
+import type { NotApplied, RegisterState } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { ObjectRecord, OpResult } from '../../common/domain/stored-object.ts';
+import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
 import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
 import {
   buildRecord,
-  findOp,
-  isConditionMet,
-  type DeleteIntent,
-  type PutIntent,
+  getOpKind,
+  validateWrite,
+  type RecordChange,
+  type UpdateIntent,
   type WriteIntent,
 } from './proposal.ts';
 import { getBodyId, type AcceptedValue } from './read-decision.ts';
@@ -45,10 +45,11 @@ export interface PromiseReport {
 
 export type WriteResult =
   /** The write was chosen. */
-  | { readonly kind: 'applied'; readonly op: OpResult }
-  /** The chosen value is unchanged: a write-back, or a delete of an absent key. */
+  | { readonly kind: 'applied'; readonly op: Omit<OpResult, 'opId'> }
+  /** The chosen value is unchanged: a write-back, or an update that kept it. */
   | { readonly kind: 'unchanged'; readonly current: AcceptedValue | null; readonly holders: readonly NodeId[] }
-  | { readonly kind: 'precondition-failed'; readonly current: Ballot | null }
+  /** The change function returned a record that cannot be stored. Nothing was applied. */
+  | { readonly kind: 'invalid'; readonly failure: NotApplied }
   /** The client reused an idempotency key for a different write. Nothing was applied. */
   | { readonly kind: 'key-reused' }
   /** Nothing was proposed, because the history is too short to rule out an earlier attempt by the client. */
@@ -103,6 +104,7 @@ export class WriteOperation {
   #replicaReports: ReplicaReport[] = [];
   #sentProposal: SentProposal | null = null;
   #resultWhenChosen: WriteResult | null = null;
+  #proposedBody: RecordBody | null = null;
 
   constructor(intent: WriteIntent, rules: Rules) {
     this.intent = intent;
@@ -112,6 +114,11 @@ export class WriteOperation {
   /** Whether an ACCEPT for this operation was sent or observed. If so, reporting "not applied" requires proof. */
   get hasProposed(): boolean {
     return this.#sentProposal !== null;
+  }
+
+  /** The body of the latest record that this operation built. */
+  get proposedBody(): RecordBody | null {
+    return this.#proposedBody;
   }
 
   /** Replicas known so far to hold the value that this round chose. */
@@ -203,96 +210,80 @@ export class WriteOperation {
 
   #decide(): WriteStep {
     const { intent } = this;
-    const current = this.#highestAccepted?.record ?? null;
-    switch (intent.kind) {
-      case 'identity':
-        return this.#finishOnceChosen({ kind: 'unchanged', current: this.#highestAccepted, holders: [] }, true);
-      case 'put':
-      case 'delete':
-        return this.#decideChange(intent, current);
-      default:
-        return assertNever(intent);
-    }
-  }
-
-  #decideChange(intent: PutIntent | DeleteIntent, current: ObjectRecord | null): WriteStep {
-    const ops = findLongestHistory(current?.ops ?? [], this.#histories ?? []);
-    if (this.#rules.idempotentRetry) {
-      const existingOp = ops.find((op) => op.opId === intent.opId || op.opId === intent.legacyOpId);
-      if (existingOp !== undefined) {
-        // An earlier request with the same operation ID may have made this proposal. Treat it as made by this
-        // operation.
-        this.#sentProposal ??= { firstBallot: existingOp.version, baseVersion: null };
-        return this.#finishOnceChosen({ kind: 'applied', op: existingOp }, false);
-      }
-      if (
-        this.#sentProposal !== null &&
-        decideRetry(intent.opId, this.#sentProposal, current, ops, this.#watermark, this.#rules).kind === 'unknown'
-      ) {
-        return this.#finish({ kind: 'unknown' });
-      }
-      const step =
-        this.#sentProposal === null && this.#firstSent !== null
-          ? this.#checkForEarlierAttempt(intent, this.#firstSent, current, ops)
-          : null;
-      if (step !== null) return step;
-    }
-    if (!isConditionMet(intent.condition, current)) {
-      const version = current?.kind === 'object' ? current.version : null;
-      return this.#finishOnceChosen({ kind: 'precondition-failed', current: version }, false);
-    }
-    if (intent.kind === 'delete' && current?.kind !== 'object') {
-      return this.#finishOnceChosen({ kind: 'unchanged', current: null, holders: [] }, false);
-    }
-    // Replicas reject an ACCEPT for an absent key at or below the tombstone GC watermark (R6), which a skewed clock may
-    // have raised. Retrying now costs one round, whereas a rejected ACCEPT could make the outcome unknown (R9).
-    if (this.#highestAccepted === null && compareBallots(this.#watermark, this.#ballot) >= 0) {
+    const unchanged: WriteResult = { kind: 'unchanged', current: this.#highestAccepted, holders: [] };
+    if (intent.kind === 'identity') return this.#finishOnceChosen(unchanged, true);
+    const state = { record: this.#highestAccepted?.record ?? null, watermark: this.#watermark };
+    const history = intent.opId !== null && this.#rules.idempotentRetry ? this.#checkHistory(intent.opId, state) : null;
+    if (history !== null && history !== 'inconclusive') return history;
+    const conflictingBallot = this.#findBallotToExceed(intent, state);
+    if (conflictingBallot !== null) {
       this.#phase = 'idle';
-      return { kind: 'retry', conflictingBallot: this.#watermark };
+      return { kind: 'retry', conflictingBallot };
     }
-    // Keep the timestamps of a key's versions increasing, even when a higher epoch already orders the ballots.
-    if (current !== null && current.version.hlc >= this.#ballot.hlc) {
-      this.#phase = 'idle';
-      return { kind: 'retry', conflictingBallot: current.version };
-    }
-    const currentObject = current?.kind === 'object' ? current : null;
-    if (intent.onReplace?.(currentObject) === false)
-      return this.#finishOnceChosen({ kind: 'precondition-failed', current: currentObject?.version ?? null }, false);
-    const record = buildRecord(intent, current, this.#ballot, this.#watermark);
-    this.#sentProposal = {
-      firstBallot: this.#sentProposal?.firstBallot ?? this.#ballot,
-      baseVersion: current?.version ?? null,
-    };
-    const op = findOp(record, intent.opId);
-    if (op === null) return this.#finish({ kind: 'unknown' });
-    const bodyId = getBodyId(record);
-    const hasBody = ({ isStaged, accepted }: ReplicaReport): boolean =>
-      isStaged || getBodyId(accepted?.record) === bodyId;
-    const holders = bodyId === null ? [] : this.#replicaReports.filter(hasBody).map((h) => h.nodeId);
-    return this.#propose(record, holders, { kind: 'applied', op });
+    const change = intent.change(state, this.#ballot);
+    if (history === 'inconclusive' && !(change.kind === 'keep' && change.ignoresEarlierAttempt === true))
+      return this.#finish({ kind: 'earlier-attempt-unknown' });
+    if (change.kind === 'keep') return this.#finishOnceChosen(unchanged, false);
+    const failure = change.kind === 'write' ? validateWrite(change, intent.body) : null;
+    if (failure !== null) return this.#finishOnceChosen({ kind: 'invalid', failure }, false);
+    return this.#proposeChange(intent, change, state);
   }
 
   /**
-   * Checks whether a write that is missing from `ops` may have been applied earlier. Returns null if it is safe to
-   * apply.
+   * Looks for the operation in the key's history (R9). Returns null if it was not applied, `inconclusive` if an earlier
+   * attempt by the client may have been, and otherwise the next step.
    */
-  #checkForEarlierAttempt(
-    intent: PutIntent | DeleteIntent,
-    { hlc, isFromClient }: FirstAttemptTime,
-    current: ObjectRecord | null,
-    ops: readonly OpResult[],
-  ): WriteStep | null {
-    if (ops.some(({ opId }) => getOperationPrefix(opId) === getOperationPrefix(intent.opId)))
-      return this.#finish({ kind: 'key-reused' });
-    // An unconditional delete of an absent key is a no-op, regardless of which request deleted it.
-    const isNoOp = intent.kind === 'delete' && intent.condition.kind === 'none' && current?.kind !== 'object';
-    if (isNoOp || !this.#rules.retryChecksHistoryCoverage) return null;
-    const state = checkEarlierAttempt(ops, current?.historyWatermark ?? this.#watermark, hlc, this.#rules);
-    if (this.#histories === null && (state === 'evicted' || (!isFromClient && isHistoryFull(ops)))) {
-      this.#phase = 'fetching-history';
-      return { kind: 'fetch-history' };
+  #checkHistory(opId: OpId, { record, watermark }: RegisterState): WriteStep | 'inconclusive' | null {
+    const ops = findLongestHistory(record?.ops ?? [], this.#histories ?? []);
+    const existingOp = ops.find((op) => op.opId === opId);
+    if (existingOp !== undefined) {
+      // An earlier request with the same operation ID may have made this proposal. Treat it as made by this operation.
+      this.#sentProposal ??= { firstBallot: existingOp.version, baseVersion: null };
+      return this.#finishOnceChosen({ kind: 'applied', op: existingOp }, false);
     }
-    return state === 'none' ? null : this.#finish({ kind: 'earlier-attempt-unknown' });
+    const canFetchHistories = this.#histories === null && isHistoryFull(ops);
+    if (this.#sentProposal !== null) {
+      if (decideRetry(opId, this.#sentProposal, record, ops, watermark, this.#rules).kind !== 'unknown') return null;
+      return canFetchHistories ? this.#fetchHistories() : this.#finish({ kind: 'unknown' });
+    }
+    if (this.#firstSent === null) return null;
+    if (ops.some((op) => getOperationPrefix(op.opId) === getOperationPrefix(opId)))
+      return this.#finish({ kind: 'key-reused' });
+    if (!this.#rules.retryChecksHistoryCoverage) return null;
+    const { hlc, isFromClient } = this.#firstSent;
+    const gap = checkEarlierAttempt(ops, record?.historyWatermark ?? watermark, hlc, this.#rules);
+    if (canFetchHistories && (gap === 'evicted' || !isFromClient)) return this.#fetchHistories();
+    return gap === 'none' ? null : 'inconclusive';
+  }
+
+  #fetchHistories(): WriteStep {
+    this.#phase = 'fetching-history';
+    return { kind: 'fetch-history' };
+  }
+
+  /** Returns null if this round's ballot can become the key's next version. */
+  #findBallotToExceed({ above }: UpdateIntent, { record, watermark }: RegisterState): Ballot | null {
+    // Keep the timestamps of a key's versions increasing, even when a higher epoch already orders the ballots.
+    if (record !== null && record.version.hlc >= this.#ballot.hlc) return record.version;
+    // The watermark stands for a purged version, and a skewed clock may have raised it. Replicas would reject the ACCEPT
+    // (R6), which could make the outcome unknown (R9), whereas retrying now costs one round.
+    const floor = record === null ? maxBallot(above, watermark) : above;
+    return compareBallots(toUpperBoundBallot(floor), this.#ballot) >= 0 ? floor : null;
+  }
+
+  #proposeChange(intent: UpdateIntent, change: RecordChange, state: RegisterState): WriteStep {
+    const record = buildRecord(intent, change, state, this.#ballot);
+    this.#sentProposal = {
+      firstBallot: this.#sentProposal?.firstBallot ?? this.#ballot,
+      baseVersion: state.record?.version ?? null,
+    };
+    this.#proposedBody = record.kind === 'object' ? record.body : null;
+    const bodyId = getBodyId(record);
+    const hasBody = ({ isStaged, accepted }: ReplicaReport): boolean =>
+      (isStaged && bodyId === intent.body?.bodyId) || getBodyId(accepted?.record) === bodyId;
+    const holders = bodyId === null ? [] : this.#replicaReports.filter(hasBody).map((h) => h.nodeId);
+    const op = { version: this.#ballot, kind: getOpKind(change, state.record) };
+    return this.#propose(record, holders, { kind: 'applied', op });
   }
 
   /** Finishes with `result` once the highest accepted value is chosen, writing it back first if no quorum holds it. */

@@ -1,0 +1,135 @@
+/**
+ * The read-modify-write interface of the registers, on which the object model is built.
+ * Source: [CASPaxos] "Change functions"; protocol#registers.
+ */
+import type { Ballot } from './ballot.ts';
+import type { ErrorCode } from './error-catalog.ts';
+import type {
+  BodySource,
+  IsClientWaiting,
+  Meta,
+  ObjectService,
+  WriteFailure,
+  WriteIdentity,
+  WriteReceipt,
+} from './object-operation.ts';
+import type { LiveRecord, ObjectRecord, RecordBody } from './stored-object.ts';
+
+/** What a Paxos round found in a register. */
+export interface RegisterState {
+  /** The highest accepted record, which may be a tombstone. Null if the register is empty. */
+  readonly record: ObjectRecord | null;
+  /** At least the ballot of any tombstone that was purged from this register. */
+  readonly watermark: Ballot;
+}
+
+export interface RegisterWrite {
+  readonly kind: 'write';
+  /** At most MAX_RECORD_VALUE_BYTES of UTF-8, together with `contentType` and `meta`. */
+  readonly value: string;
+  readonly contentType: string;
+  readonly meta: Meta;
+  /** `staged` is the body of the request, and `current` the body of the record that the round found. */
+  readonly body: 'staged' | 'current' | 'none';
+  readonly hasWork: boolean;
+  readonly isHidden: boolean;
+}
+
+/** `delete` writes a tombstone even if the register is empty. */
+export type RegisterChange =
+  | RegisterWrite
+  | { readonly kind: 'delete' }
+  | {
+      readonly kind: 'keep';
+      /**
+       * The result is correct whether or not an earlier attempt by the client was applied, as for an unconditional
+       * delete of an absent key. The outcome is then `kept` even if the operation history cannot decide that.
+       */
+      readonly ignoresEarlierAttempt?: boolean;
+    };
+
+/** A body that awaits a record. It belongs to one register, and may be offered to several updates of that register. */
+export interface StagedBody {
+  readonly name: string;
+  readonly descriptor: RecordBody;
+  /** The bytes of an inline body, or the IDs of the nodes that store a large one. Opaque outside the coordinator. */
+  readonly location: unknown;
+}
+
+export interface UpdateRequest extends WriteIdentity {
+  readonly name: string;
+  /**
+   * Runs inside the Paxos round, once per round, and must not throw. `ballot` becomes the version of the new record.
+   * Its (epoch, clock) is above that of every earlier version of the register, including purged ones.
+   */
+  readonly change: (state: RegisterState, ballot: Ballot) => RegisterChange;
+  readonly body?: StagedBody | null;
+  /** The (epoch, clock) of the new version must also be above that of this ballot. */
+  readonly above?: Ballot;
+  /**
+   * Applying the change twice is harmless. It then stays out of the operation history, and after a lost reply `change`
+   * runs again, so the outcome can be `kept` although an earlier round wrote.
+   */
+  readonly isIdempotent?: boolean;
+  /** The update is a step of freeing space or revoking access, so the disk and index limits do not apply. */
+  readonly freesSpace?: boolean;
+  readonly isClientWaiting?: IsClientWaiting;
+}
+
+export type NotApplied = Extract<WriteFailure, { kind: 'not-applied' }>;
+
+export type UpdateOutcome =
+  | {
+      readonly kind: 'written';
+      /** The ballot of the round that took effect: any round of this update or, with an `opId`, of an earlier attempt. */
+      readonly version: Ballot;
+      /** The register had no record, a tombstone or a hidden record. */
+      readonly isCreated: boolean;
+      readonly receipt: WriteReceipt;
+    }
+  /** The last call of `change` returned `keep`, and the state that it saw is chosen. */
+  | { readonly kind: 'kept' }
+  | Exclude<WriteFailure, { kind: 'precondition-failed' }>;
+
+export type StageOutcome = { readonly kind: 'staged'; readonly body: StagedBody } | NotApplied;
+
+export interface CopyBodyRequest {
+  /** A register at the same ring position as `name`. */
+  readonly sourceName: string;
+  readonly source: LiveRecord;
+  /** The source's inline body, if the caller has already read it. */
+  readonly bytes: Buffer | null;
+  readonly name: string;
+  readonly freesSpace: boolean;
+}
+
+export interface Registers extends ObjectService {
+  /** Atomically replaces a register's record with a function of it. Never rejects. */
+  update(request: UpdateRequest): Promise<UpdateOutcome>;
+  /**
+   * Prepares a body of any size for `update`. A large body is durable on a quorum when this resolves; an inline one
+   * travels with the Paxos round. A stream or a large buffer is rejected up front if the replicas are out of space.
+   * Never rejects, and may resolve with a failure before the source is fully read.
+   */
+  stage(name: string, data: Buffer | BodySource): Promise<StageOutcome>;
+  /** Stages another register's body under a new ID. A large body is hard-linked, so no data is rewritten. */
+  copyBody(request: CopyBodyRequest): Promise<StageOutcome>;
+  /** Frees a staged body early, in the background. Never call it after an update that may have used the body. */
+  discardBody(body: StagedBody): void;
+  /**
+   * Runs a multi-step change after earlier ones for the same name on this node. After `onConflict`, it also takes turns
+   * with other nodes. This only prevents starvation: `work` must be safe under any concurrency.
+   *
+   * While `work` runs, every `update` of that name on this node counts as one of its steps and skips the queue. Frequent
+   * single updates of the same name should therefore also run inside `serialize`. `work` may serialize other names, but
+   * not its own.
+   *
+   * @throws DhtError if the queue is full or the wait exceeds the operation deadline, or whatever `work` throws.
+   */
+  serialize<T>(name: string, work: (onConflict: () => Promise<void>) => Promise<T>): Promise<T>;
+}
+
+/** Whether an error leaves open that the write took effect. Every other error means that it did not. */
+export function isOutcomeUnknown(code: ErrorCode): boolean {
+  return code === 'DHT_ERR_OUTCOME_UNKNOWN' || code === 'DHT_ERR_EARLIER_TRY_UNKNOWN';
+}

@@ -1,0 +1,122 @@
+/** Expresses a put or delete with a precondition as a register update, so that there is only one write path. */
+import { hash } from 'node:crypto';
+import { assertNever } from '../../common/domain/assert.ts';
+import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import type {
+  DeleteOutcome,
+  DeleteRequest,
+  PutOutcome,
+  PutRequest,
+  PutStreamRequest,
+  WriteCondition,
+  WriteFailure,
+} from '../../common/domain/object-operation.ts';
+import type { RegisterChange, Registers, StagedBody, UpdateRequest } from '../../common/domain/register-update.ts';
+import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+
+type Updater = Pick<Registers, 'update' | 'stage' | 'discardBody' | 'get'>;
+type PutFields = Pick<PutRequest, 'condition' | 'contentType' | 'meta'>;
+
+const KEEP: RegisterChange = { kind: 'keep' };
+
+export function isConditionMet(condition: WriteCondition, current: ObjectRecord | null): boolean {
+  const version = getLiveVersion(current);
+  switch (condition.kind) {
+    case 'none':
+      return true;
+    case 'absent':
+      return version === null;
+    case 'present':
+      return version !== null;
+    case 'version':
+      return version !== null && condition.versions.some((expected) => equalBallots(expected, version));
+    default:
+      return assertNever(condition);
+  }
+}
+
+/** Returns the change that a put makes to `current`. */
+export function decidePut({ condition, contentType, meta }: PutFields, current: ObjectRecord | null): RegisterChange {
+  if (!isConditionMet(condition, current)) return KEEP;
+  return { kind: 'write', value: '', contentType, meta, body: 'staged', hasWork: false, isHidden: false };
+}
+
+/** Returns the change that a delete makes to `current`. Deleting an absent key writes nothing. */
+export function decideDelete(condition: WriteCondition, current: ObjectRecord | null): RegisterChange {
+  if (current?.kind === 'object') return isConditionMet(condition, current) ? { kind: 'delete' } : KEEP;
+  return { kind: 'keep', ignoresEarlierAttempt: condition.kind === 'none' };
+}
+
+export async function put(registers: Updater, request: PutRequest): Promise<PutOutcome> {
+  const staged = await registers.stage(request.name, request.body);
+  return staged.kind === 'staged' ? await commitPut(registers, request, staged.body) : staged;
+}
+
+export async function putStream(registers: Updater, request: PutStreamRequest): Promise<PutOutcome> {
+  const failure = await checkPrecondition(registers, request);
+  if (failure !== null) return failure;
+  const staged = await registers.stage(request.name, request.source);
+  if (staged.kind !== 'staged') return staged;
+  const { expectedSize } = request;
+  const { size, sha256 } = staged.body.descriptor;
+  const rejection =
+    expectedSize === null || expectedSize === size
+      ? request.verify(() => sha256)
+      : ({ code: 'DHT_ERR_REQUEST_INVALID', detail: `expected ${expectedSize} bytes but received ${size}` } as const);
+  if (rejection === null) return await commitPut(registers, request, staged.body);
+  registers.discardBody(staged.body);
+  return { kind: 'not-applied', ...rejection };
+}
+
+export async function remove(registers: Updater, request: DeleteRequest): Promise<DeleteOutcome> {
+  const { condition } = request;
+  let current = null as ObjectRecord | null;
+  const outcome = await registers.update({
+    ...toUpdateFields(request, ['delete', condition]),
+    freesSpace: true,
+    change: ({ record }) => decideDelete(condition, (current = record)),
+  });
+  if (outcome.kind === 'written') return { kind: 'deleted', wasPresent: true };
+  if (outcome.kind !== 'kept') return outcome;
+  return isConditionMet(condition, current) ? { kind: 'deleted', wasPresent: false } : failPrecondition(current);
+}
+
+async function commitPut(registers: Updater, request: Omit<PutRequest, 'body'>, body: StagedBody): Promise<PutOutcome> {
+  const { condition, contentType, meta } = request;
+  let current = null as ObjectRecord | null;
+  const outcome = await registers.update({
+    ...toUpdateFields(request, ['put', condition, body.descriptor.sha256, contentType, meta]),
+    body,
+    change: ({ record }) => decidePut(request, (current = record)),
+  });
+  if (outcome.kind === 'written') return { kind: 'stored', isCreated: outcome.isCreated, receipt: outcome.receipt };
+  if (outcome.kind !== 'unknown') registers.discardBody(body);
+  return outcome.kind === 'kept' ? failPrecondition(current) : outcome;
+}
+
+/** Avoids uploading a body whose precondition already fails. The Paxos round evaluates the precondition again. */
+async function checkPrecondition(registers: Updater, request: PutStreamRequest): Promise<WriteFailure | null> {
+  const { name, condition, opId, firstSentMs = null } = request;
+  if (condition.kind === 'none') return null;
+  const outcome = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+  const record = outcome.kind === 'found' ? outcome.record : null;
+  if (outcome.kind === 'unavailable' || isConditionMet(condition, record)) return null;
+  // If the client is retrying, its earlier attempt may have changed the record. Only the Paxos round can detect that.
+  const predatesRequest = firstSentMs !== null && record !== null && getBallotWallMs(record.version) < firstSentMs;
+  return opId === null || predatesRequest ? failPrecondition(record) : null;
+}
+
+/** @param content - Distinguishes a retry from a different write with the same operation ID. */
+function toUpdateFields(request: DeleteRequest, content: readonly unknown[]): Omit<UpdateRequest, 'change'> {
+  const { name, opId, firstSentMs = null, isClientWaiting } = request;
+  const fingerprint = opId && (request.fingerprint ?? hash('sha256', JSON.stringify(content), 'hex'));
+  return { name, opId, firstSentMs, ...(fingerprint && { fingerprint }), ...(isClientWaiting && { isClientWaiting }) };
+}
+
+function failPrecondition(current: ObjectRecord | null): WriteFailure {
+  return { kind: 'precondition-failed', current: getLiveVersion(current) };
+}
+
+function getLiveVersion(record: ObjectRecord | null): Ballot | null {
+  return record?.kind === 'object' && record.isHidden !== true ? record.version : null;
+}
