@@ -16,6 +16,7 @@ import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { compactBuffer } from './chunk-queue.ts';
 import { formatEntityTag, describeEtagMismatch } from './entity-tag.ts';
 import type { GatewayMetrics, Route } from './gateway-metrics.ts';
+import { KeepAlive, type KeepAliveOptions } from './keep-alive.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
 import type { EvictableRequest } from './request-slots.ts';
 import { SMALL_RESPONSE_BYTES, type ResponseMemory } from './response-memory.ts';
@@ -50,6 +51,7 @@ export class Exchange implements EvictableRequest {
   /** When the client's half-close was first observed. */
   #halfClosedAt: MonotonicMs | null = null;
   #reservedBytes = 0;
+  #keepAlive: KeepAlive | null = null;
   #accessCheckedAt: MonotonicMs;
   #hasAccess = Promise.resolve(true);
   readonly #deferredReleases: (() => void)[] = [];
@@ -110,7 +112,22 @@ export class Exchange implements EvictableRequest {
     this.audit?.recordResponseHeaders(headers);
     this.audit?.finish({ requestId: this.requestId, status });
     headers.push(...this.browserHeaders);
-    this.res.writeHead(status, headers);
+    if (!this.hasEarlyHeaders) this.res.writeHead(status, headers);
+  }
+
+  /**
+   * Keeps the connection alive until `respond` is called (keep-alive.ts). The audit log and the metrics record the status
+   * that is passed to `respond`, even if the client has been sent 200. A later call replaces the headers.
+   */
+  keepAlive({ headers, ...timing }: KeepAliveOptions): void {
+    const options = { ...timing, headers: [...headers, ...this.browserHeaders] };
+    if (this.#keepAlive === null) this.#keepAlive = new KeepAlive(this.res, this.clock, options);
+    else this.#keepAlive.options = options;
+  }
+
+  /** Whether `keepAlive` has sent the headers, so that the body is all that `respond` can still send. */
+  get hasEarlyHeaders(): boolean {
+    return this.#keepAlive !== null && this.res.headersSent && !this.res.writableEnded;
   }
 
   /**
@@ -190,12 +207,14 @@ export class Exchange implements EvictableRequest {
   respond(status: number, headers: string[] | null, body: Buffer | null): void {
     // Only a GET may be rejected for lack of memory. A write has already taken effect, so its response must be sent.
     if (this.req.method === 'GET' && status < 400 && !this.res.closed) this.reserveMemory(body?.length ?? 0);
+    this.#keepAlive?.stop();
+    const prologue = this.hasEarlyHeaders ? this.#keepAlive?.options.prologue : undefined;
     if (headers === null) {
       this.audit?.finish({ requestId: this.requestId, status });
       this.res.writeHead(status);
     } else this.writeHead(status, headers);
     if (body === null) this.res.end();
-    else this.res.end(compactBuffer(body));
+    else this.res.end(compactBuffer(prologue === undefined ? body : body.subarray(Buffer.byteLength(prologue))));
     this.recordCompletion(status);
   }
 

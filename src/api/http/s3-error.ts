@@ -38,6 +38,8 @@ const STATUS = {
   InvalidTag: 400,
   InvalidURI: 400,
   KeyTooLongError: 400,
+  'KMS.DisabledException': 400,
+  'KMS.NotFoundException': 400,
   MalformedACLError: 400,
   MalformedPOSTRequest: 400,
   MalformedPolicy: 400,

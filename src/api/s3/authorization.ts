@@ -2,14 +2,13 @@
  * Maps S3 operations to their IAM actions and condition key values. access/decision.ts evaluates each action.
  * Source: [S3] "Required permissions for Amazon S3 API operations".
  */
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { isPrivateAcl, type Acl } from '../../model/access/acl.ts';
 import { toVersionedAction, type Action } from '../../model/access/actions.ts';
 import type { ConditionValues } from '../../model/access/condition-keys.ts';
 import type { Authorization } from '../../model/access/decision.ts';
-import { getAttribute, type Attributes, type Tags } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
-import { getAcl, type AccessQuery } from '../../model/objects/authorizer.ts';
+import type { AccessQuery } from '../../model/objects/authorizer.ts';
+import type { ObjectProtection, ObjectVersion, Tags } from '../../model/records/object-version.ts';
 import type { Upload } from '../../model/uploads/uploads.ts';
 import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
 import { createS3ConditionValues, type S3Request } from './s3-request.ts';
@@ -112,7 +111,7 @@ export async function authorizeNewObject(
   putAuthz: Authorization,
   bucket: Bucket,
   copiedTags: Tags | null,
-): Promise<Attributes> {
+): Promise<Pick<ObjectProtection, 'owner' | 'isWriterOwned' | 'acl'>> {
   const request =
     copiedTags === null ? originalRequest : originalRequest.withHeader(TAGS_HEADER, encodeTagQuery(copiedTags));
   const { key } = putAuthz;
@@ -130,11 +129,10 @@ export async function authorizeNewObject(
   if (request.header('x-amz-object-lock-mode') !== null) await authorize('s3:PutObjectRetention');
   if (request.header('x-amz-object-lock-legal-hold') !== null) await authorize('s3:PutObjectLegalHold');
   if (acl !== null) checkObjectAcl(request, bucket, acl);
-  return {
-    owner,
-    'writer-owned': owner === bucket.owner ? null : 'yes',
-    acl: acl === null || !bucket.access.hasAcls ? null : JSON.stringify(acl),
-  };
+  const isWriterOwned = owner !== bucket.owner;
+  const storedAcl = bucket.access.hasAcls ? acl : null;
+  // An ACL has a grant for the owner. If the bucket is transferred, that grant is ignored only if the owner is recorded.
+  return { owner: isWriterOwned || storedAcl !== null ? owner : null, isWriterOwned, acl: storedAcl };
 }
 
 /**
@@ -168,7 +166,12 @@ function resolveNewObjectOwner(request: S3Request, { source }: Authorization, { 
 }
 
 /** Whether the client may also perform `action` on the object version that it has just read. */
-export function isAllowedOnRecord(request: S3Request, bucket: Bucket, record: LiveRecord, action: Action): boolean {
+export function isAllowedOnVersion(
+  request: S3Request,
+  bucket: Bucket,
+  version: ObjectVersion,
+  action: Action,
+): boolean {
   const { principal, conditionValues, store, key } = request;
   const versionId = request.query.get('versionId') ?? null;
   const accessRequest = {
@@ -177,5 +180,5 @@ export function isAllowedOnRecord(request: S3Request, bucket: Bucket, record: Li
     versionId,
     action: versionId === null ? action : toVersionedAction(action),
   };
-  return store.authorizer.authorizeRecord(accessRequest, bucket, key, record) !== null;
+  return store.authorizer.authorizeVersion(accessRequest, bucket, key, version) !== null;
 }

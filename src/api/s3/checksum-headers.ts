@@ -6,7 +6,7 @@
 import {
   CHECKSUM_ALGORITHMS,
   isChecksum,
-  parseChecksum,
+  type Checksum,
   type ChecksumAlgorithm,
   type ChecksumType,
   type ChecksumValue,
@@ -116,12 +116,15 @@ function createMultipleChecksumsError(): S3Error {
   return new S3Error('InvalidRequest', 'Expecting a single x-amz-checksum- header or trailer.');
 }
 
-export function buildChecksumNodes(text: string | null | undefined): readonly XmlNode[] {
-  const checksum = parseChecksum(text ?? null);
-  return checksum === null
-    ? []
-    : [
-        [`Checksum${checksum.algorithm}`, checksum.value],
-        ['ChecksumType', checksum.type],
-      ];
+export function buildChecksumHeaders(checksum: Checksum | null): string[] {
+  if (checksum === null) return [];
+  return [toChecksumHeaderName(checksum.algorithm), checksum.value, 'x-amz-checksum-type', checksum.type];
+}
+
+export function buildChecksumNodes(checksum: Checksum | null): readonly XmlNode[] {
+  if (checksum === null) return [];
+  return [
+    [`Checksum${checksum.algorithm}`, checksum.value],
+    ['ChecksumType', checksum.type],
+  ];
 }

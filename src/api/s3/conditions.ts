@@ -1,19 +1,24 @@
 /**
- * Conditional requests. Write preconditions are evaluated inside the object's Paxos round, so exactly one of two
- * concurrent conditional creates succeeds. ETags are accepted with or without quotes.
+ * Conditional requests. Write preconditions are evaluated by the transaction that commits the write, so exactly one of
+ * two concurrent conditional creates succeeds. ETags are accepted with or without quotes.
  * Source: [RFC 9110] "Precedence of Preconditions"; [S3] "Conditional requests".
  */
-import type { WriteCondition } from '../../common/domain/object-operation.ts';
-import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
-import { getEtag, getLastModifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
-import { S3Error } from '../http/s3-error.ts';
-import { createPrecondition, isIfMatchPrecondition, type Precondition } from '../../model/uploads/uploads.ts';
-import { isDeleteMarker } from '../../model/objects/versions.ts';
+import type { ObjectVersion } from '../../model/records/object-version.ts';
+import type { Precondition } from '../../model/transaction/guards.ts';
 import { parseHttpDate } from '../http/http-date.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { parseIsoDate } from './dates.ts';
 import { invalidArgument, type S3Request } from './s3-request.ts';
 
-const NO_CONDITION: WriteCondition = { kind: 'none' };
+/** An If-Match or If-None-Match header of a write. */
+export interface EtagCondition {
+  readonly etags: string;
+  readonly isIfMatch: boolean;
+}
+
+export function createPreconditionFailedError(): S3Error {
+  return new S3Error('PreconditionFailed', 'At least one of the preconditions you specified did not hold.');
+}
 
 /** Parses an ETag list. "*" matches any ETag. */
 function parseEtags(header: string): readonly string[] {
@@ -25,8 +30,8 @@ function parseEtags(header: string): readonly string[] {
   );
 }
 
-function matchesEtag(etagList: readonly string[], record: LiveRecord): boolean {
-  return etagList.includes('*') || etagList.includes(getEtag(record));
+function matchesEtag(etagList: readonly string[], { content }: ObjectVersion): boolean {
+  return etagList.includes('*') || etagList.includes(content.etag);
 }
 
 /**
@@ -34,71 +39,59 @@ function matchesEtag(etagList: readonly string[], record: LiveRecord): boolean {
  *
  * @throws S3Error NotImplemented if it has both.
  */
-export function parsePrecondition(request: S3Request): Precondition | null {
+export function parseEtagCondition(request: S3Request): EtagCondition | null {
   const ifMatch = request.header('if-match');
   const ifNoneMatch = request.header('if-none-match');
   if (ifMatch !== null && ifNoneMatch !== null)
     throw new S3Error('NotImplemented', 'A write cannot have both If-Match and If-None-Match.');
   const etags = ifMatch ?? ifNoneMatch;
-  return etags === null ? null : createPrecondition(etags, ifMatch !== null);
+  return etags === null ? null : { etags, isIfMatch: ifMatch !== null };
 }
 
 /**
- * Builds the condition of a write. For If-Match, a missing object is reported as NoSuchKey, not PreconditionFailed.
+ * Returns the precondition of a write, or null if it has none.
  *
- * @param inherited - The precondition with which the multipart upload was created.
- * @throws S3Error InvalidRequest if the request's precondition differs from `inherited`; see also `parsePrecondition`.
+ * @param inherited - The condition with which the multipart upload was created.
+ * @throws S3Error InvalidRequest if the request's condition differs from `inherited`; see also `parseEtagCondition`.
  */
-export function parseWriteCondition(
+export function parseWritePrecondition(
   request: S3Request,
-  inherited: Precondition | null = null,
-): { readonly condition: WriteCondition; readonly isIfMatch: boolean } {
-  const precondition = parsePrecondition(request) ?? inherited;
-  if (precondition === null) return { condition: NO_CONDITION, isIfMatch: false };
-  const { etags } = precondition;
-  const isIfMatch = isIfMatchPrecondition(precondition);
-  if (inherited !== null && (inherited.etags !== etags || isIfMatchPrecondition(inherited) !== isIfMatch))
+  inherited: EtagCondition | null = null,
+): Precondition | null {
+  const condition = parseEtagCondition(request) ?? inherited;
+  if (condition === null) return null;
+  const { etags, isIfMatch } = condition;
+  if (inherited !== null && (inherited.etags !== etags || inherited.isIfMatch !== isIfMatch))
     throw new S3Error('InvalidRequest', 'The precondition differs from that of CreateMultipartUpload.');
-  return { condition: createEtagCondition(etags, isIfMatch), isIfMatch };
-}
-
-export function createEtagCondition(header: string, isIfMatch: boolean): WriteCondition {
-  const etagList = parseEtags(header);
-  if (etagList.includes('*')) return { kind: isIfMatch ? 'present' : 'absent' };
+  const etagList = parseEtags(etags);
   return {
-    kind: 'predicate',
     id: `${isIfMatch ? 'if-match' : 'if-none-match'} ${etagList.join()}`,
-    holds: (current: ObjectRecord | null) =>
-      current?.kind === 'object' && !isDeleteMarker(current)
-        ? matchesEtag(etagList, current) === isIfMatch
-        : !isIfMatch,
+    holds: (version) => (version?.kind === 'object' && matchesEtag(etagList, version)) === isIfMatch,
   };
 }
 
 /**
- * Builds the condition of a delete from the expected ETag, modification time and size.
+ * Builds the precondition of a delete from the expected ETag, modification time and size. Returns null if it has none.
  *
  * @param header - Returns the value of a DeleteObject header, or null if it is absent.
  * @throws S3Error InvalidArgument.
  */
-export function parseDeleteCondition(header: (name: string) => string | null): WriteCondition {
+export function parseDeletePrecondition(header: (name: string) => string | null): Precondition | null {
   const etag = header('if-match');
   const date = header('x-amz-if-match-last-modified-time');
   const size = header('x-amz-if-match-size');
-  if (etag === null && date === null && size === null) return NO_CONDITION;
+  if (etag === null && date === null && size === null) return null;
   const etagList = etag === null ? null : parseEtags(etag);
   const modifiedTime = date === null ? null : Math.floor(parseConditionDate('LastModifiedTime', date) / 1000);
   if (size !== null && !/^\d{1,15}$/.test(size)) throw invalidArgument('Size', size, 'The size must be an integer.');
   return {
-    kind: 'predicate',
     id: `delete if ${[etag, date, size].join()}`,
-    holds: (current) =>
-      current?.kind === 'object' &&
+    holds: (version) =>
+      version !== null &&
       // A delete marker has no ETag, so it matches only "*".
-      (!isDeleteMarker(current) || etag === '*') &&
-      (etagList === null || matchesEtag(etagList, current)) &&
-      (modifiedTime === null || Math.floor(getLastModifiedMs(current) / 1000) === modifiedTime) &&
-      (size === null || getObjectSize(current) === Number(size)),
+      (version.kind === 'object' ? etagList === null || matchesEtag(etagList, version) : etag === '*') &&
+      (modifiedTime === null || Math.floor(version.modifiedMs / 1000) === modifiedTime) &&
+      (size === null || (version.kind === 'object' ? version.content.size : 0) === Number(size)),
   };
 }
 
@@ -112,9 +105,9 @@ function parseConditionDate(name: string, text: string): number {
  * Returns whether the Range header applies, which requires If-Range to be absent or to match the ETag. A date never
  * matches, because two versions can be written in the same second. Source: [RFC 9110] "If-Range".
  */
-export function isRangeApplicable(request: S3Request, record: LiveRecord): boolean {
+export function isRangeApplicable(request: S3Request, { content: { etag } }: ObjectVersion): boolean {
   const validator = request.header('if-range');
-  return validator === null || validator === `"${getEtag(record)}"` || validator === getEtag(record);
+  return validator === null || validator === `"${etag}"` || validator === etag;
 }
 
 export type ReadConditionResult = 'proceed' | 'not-modified' | 'failed';
@@ -124,7 +117,7 @@ export type ReadConditionResult = 'proceed' | 'not-modified' | 'failed';
  *
  * @param prefix - The header name prefix: "x-amz-copy-source-" for the source of a copy.
  */
-export function evaluateReadConditions(request: S3Request, record: LiveRecord, prefix = ''): ReadConditionResult {
+export function evaluateReadConditions(request: S3Request, version: ObjectVersion, prefix = ''): ReadConditionResult {
   const header = (name: string): string | null => request.header(prefix + name);
   const date = (name: string): number | null => {
     const text = header(name);
@@ -134,14 +127,14 @@ export function evaluateReadConditions(request: S3Request, record: LiveRecord, p
   };
   // An If-Modified-Since date in the future is ignored.
   const now = request.exchange.wallNow();
-  const modifiedTime = Math.floor(getLastModifiedMs(record) / 1000) * 1000;
+  const modifiedTime = Math.floor(version.modifiedMs / 1000) * 1000;
   const ifMatch = header('if-match');
   const unmodifiedSince = date('if-unmodified-since');
   if (ifMatch !== null) {
-    if (!matchesEtag(parseEtags(ifMatch), record)) return 'failed';
+    if (!matchesEtag(parseEtags(ifMatch), version)) return 'failed';
   } else if (unmodifiedSince !== null && modifiedTime > unmodifiedSince) return 'failed';
   const ifNoneMatch = header('if-none-match');
   const modifiedSince = date('if-modified-since');
-  if (ifNoneMatch !== null) return matchesEtag(parseEtags(ifNoneMatch), record) ? 'not-modified' : 'proceed';
+  if (ifNoneMatch !== null) return matchesEtag(parseEtags(ifNoneMatch), version) ? 'not-modified' : 'proceed';
   return modifiedSince !== null && modifiedSince <= now && modifiedTime <= modifiedSince ? 'not-modified' : 'proceed';
 }

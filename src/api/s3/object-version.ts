@@ -1,12 +1,13 @@
 import type { Authorization } from '../../model/access/decision.ts';
-import type { Attributes } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
-import { toS3Error } from '../../model/objects/failures.ts';
-import type { FoundObject } from '../../model/objects/objects.ts';
+import type { FoundObject } from '../../model/objects/object-reader.ts';
+import type { ProtectionUpdate } from '../../model/objects/objects.ts';
+import type { DeleteMarker, ObjectVersion } from '../../model/records/object-version.ts';
+import type { Part } from '../../model/uploads/upload-data.ts';
 import { S3Error } from '../http/s3-error.ts';
-import { isVersionId, getVersionId } from '../../model/objects/versions.ts';
+import { parseCustomerKey } from './encryption-headers.ts';
 import { buildVersionHeader } from './object-headers.ts';
-import type { S3Request } from './s3-request.ts';
+import { invalidArgument, type S3Request } from './s3-request.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
 import { parseXml, type XmlElement } from './xml.ts';
 
@@ -14,13 +15,17 @@ export const MAX_SUBRESOURCE_BODY_BYTES = 256 * 1024;
 
 /** Parses the versionId parameter. Returns null if it is absent, which selects the current version. */
 export function parseVersionId({ query }: S3Request): string | null {
-  const id = query.get('versionId');
-  if (id === undefined) return null;
-  if (!isVersionId(id))
-    throw new S3Error('InvalidArgument', 'Invalid version id specified', {
-      details: { ArgumentName: 'versionId', ArgumentValue: id },
-    });
-  return id;
+  return checkVersionId(query.get('versionId') ?? null);
+}
+
+/**
+ * Rejects a version ID that no response header could report. Imported IDs are opaque, so the model judges all others.
+ *
+ * @throws S3Error InvalidArgument.
+ */
+export function checkVersionId(id: string | null): string | null {
+  if (id === null || /^[\x21-\x7e]{1,1024}$/.test(id)) return id;
+  throw invalidArgument('versionId', id, 'Invalid version id specified');
 }
 
 /**
@@ -28,15 +33,9 @@ export function parseVersionId({ query }: S3Request): string | null {
  *
  * @param marker - The delete marker that was found instead, if any.
  */
-export function notFoundError(
-  { key }: S3Request,
-  marker: FoundObject['record'] | null,
-  versionId: string | null,
-): S3Error {
+export function notFoundError({ key }: S3Request, marker: DeleteMarker | null, versionId: string | null): S3Error {
   const headers =
-    marker === null
-      ? ['x-amz-delete-marker', 'false']
-      : ['x-amz-delete-marker', 'true', 'x-amz-version-id', getVersionId(marker)];
+    marker === null ? ['x-amz-delete-marker', 'false'] : ['x-amz-delete-marker', 'true', 'x-amz-version-id', marker.id];
   if (marker !== null && versionId !== null)
     return new S3Error('MethodNotAllowed', 'The specified version is a delete marker.', { headers });
   return versionId === null
@@ -46,31 +45,54 @@ export function notFoundError(
       });
 }
 
-export async function findVersion(request: S3Request, authz: Authorization): Promise<FoundObject> {
+/** Returns the requested version. Does not require the SSE-C key. */
+export async function findVersion(request: S3Request, authz: Authorization): Promise<ObjectVersion> {
   const versionId = parseVersionId(request);
-  // Reading metadata does not require the SSE-C key.
-  const found = await request.store.objects.find(authz, versionId);
-  if (found.kind === 'unavailable') throw toS3Error(found.code, found.detail);
+  const found = await request.store.reader.find(authz, versionId);
+  if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
+  return found.version;
+}
+
+/** Opens the requested version with the request's SSE-C key. */
+export async function openVersion(request: S3Request, authz: Authorization, wantBody: boolean): Promise<FoundObject> {
+  const versionId = parseVersionId(request);
+  const customerKey = parseCustomerKey(request);
+  const found = await request.store.reader.get(authz, {
+    consistency: 'linearizable',
+    wantBody,
+    versionId,
+    customerKey,
+  });
   if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
   return found;
 }
 
-/** Updates the attributes of the requested version and sends the response. */
-export async function updateAttributes(
+/** Returns the parts in order, or none if the object was not created by a multipart upload. */
+export async function readObjectParts({ store }: S3Request, { name, version }: FoundObject): Promise<readonly Part[]> {
+  const { data } = version.content;
+  return data.kind === 'upload' && data.partCount > 0 ? await store.uploadData.readParts(name, data) : [];
+}
+
+export function revealPartChecksum({ cipher }: FoundObject, { checksum }: Part): string | null {
+  return checksum === null || cipher === null ? checksum : cipher.revealChecksum(checksum);
+}
+
+/** Changes the tags, ACL, retention or legal hold of the requested version and sends the response. */
+export async function updateProtection(
   request: S3Request,
   authz: Authorization,
   bucket: Bucket,
-  change: (record: FoundObject['record']) => Attributes,
+  update: ProtectionUpdate,
   status = 200,
 ): Promise<void> {
   const versionId = parseVersionId(request);
-  const record = await request.store.objects.updateAttributes(authz, versionId, change);
-  if (record === null) {
+  const updatedId = await request.store.objects.updateProtection(authz, versionId, update);
+  if (updatedId === null) {
     // Throws the specific error for a delete marker or a missing version.
     await findVersion(request, authz);
     throw notFoundError(request, null, versionId);
   }
-  request.respond(status, buildVersionHeader(bucket.versioning === 'off' ? null : getVersionId(record)));
+  request.respond(status, buildVersionHeader(bucket, updatedId));
 }
 
 export async function readSubresource(request: S3Request, root: XmlDocumentName): Promise<XmlElement> {

@@ -16,6 +16,7 @@ import type { RequestIdentity } from '../http/authenticator.ts';
 import { hasRequestBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { toValueList, createConditionValues } from '../http/condition-values.ts';
+import { KEEP_ALIVE_INTERVAL_MS } from '../http/keep-alive.ts';
 import { registerAccessCheck } from '../http/revocation.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../v1/objects/object-name.ts';
@@ -23,7 +24,7 @@ import { parseExpectedChecksum } from './checksum-headers.ts';
 import { formatIsoDate, parseIsoDate } from './dates.ts';
 import { rejectQueryHeaders, selectInputs } from './operation-inputs.ts';
 import { readDocument } from './upload-body.ts';
-import { XML_TYPE, serializeXml, type XmlNode } from './xml.ts';
+import { XML_DECLARATION, XML_TYPE, serializeXml, type XmlNode } from './xml.ts';
 
 export interface Address {
   readonly bucket: string | null;
@@ -42,6 +43,8 @@ export interface S3Service {
   readonly throttle?: SignInThrottle;
 }
 
+/** Early headers cannot carry a new version's ID, so they wait for as long as a 30-second client timeout allows. */
+const VERSIONED_KEEP_ALIVE_DELAY_MS = 20_000;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export class S3Request {
@@ -157,7 +160,7 @@ export class S3Request {
   /** Returns the bucket's current settings, or `bucket` itself if it has since been deleted or recreated. */
   async reloadBucket(bucket: Bucket): Promise<Bucket> {
     const current = await this.store.buckets.find(bucket.name);
-    return current?.createdMs === bucket.createdMs ? current : bucket;
+    return current?.id === bucket.id ? current : bucket;
   }
 
   /** The request's values for policy condition keys. */
@@ -198,6 +201,22 @@ export class S3Request {
 
   respondXml(root: XmlNode, headers: readonly string[] = [], status = 200): void {
     this.respond(status, ['content-type', XML_TYPE, ...headers], serializeXml(root));
+  }
+
+  /**
+   * Keeps the connection alive during a long copy or multipart completion. If the handler has not responded after a few
+   * seconds, the client gets status 200 and whitespace. The document of `respondXml`, or an Error document if the handler
+   * throws, then follows in the body. Call it after the request has been read, validated and authorized.
+   *
+   * @param headers - The response headers that are already known. Any others are lost if the response starts early.
+   * @param createsVersion - The response would have an x-amz-version-id header, which only the commit determines.
+   */
+  keepAlive(headers: readonly string[], { createsVersion = false } = {}): void {
+    this.exchange.keepAlive({
+      delayMs: createsVersion ? VERSIONED_KEEP_ALIVE_DELAY_MS : KEEP_ALIVE_INTERVAL_MS,
+      headers: [...this.getCommonHeaders(), 'content-type', XML_TYPE, ...headers],
+      prologue: XML_DECLARATION,
+    });
   }
 
   getCommonHeaders(): string[] {
@@ -297,8 +316,7 @@ export function parseAddress(path: string, hostBucket: string): Address {
 }
 
 export function parseKey(key: string, maxBytes = MAX_OBJECT_KEY_BYTES): string {
-  // Internal names use NUL to separate the key from the version ID, so such a key could collide with a version of
-  // another object.
+  // Row names use NUL to end the key, so such a key could collide with the rows of another object.
   if (key.includes('\0')) throw new S3Error('InvalidArgument', 'An object key must not contain NUL.');
   const byteCount = Buffer.byteLength(key);
   if (byteCount > maxBytes)

@@ -3,10 +3,8 @@
  * it and calls its handler.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import type { Action } from '../../model/access/actions.ts';
-import { noSuchBucket } from '../../model/buckets/buckets.ts';
-import { toS3Error } from '../../model/objects/failures.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { RequestIdentity, AuthRejection } from '../http/authenticator.ts';
 import type { Admission } from '../http/admission.ts';
@@ -17,12 +15,14 @@ import { isApiPath, parseRequestTarget } from '../http/request-target.ts';
 import { describeS3Request } from './audit-fields.ts';
 import { authorizeOperation } from './authorization.ts';
 import { applyCorsHeaders } from './cors.ts';
+import { toS3Error } from './error-mapping.ts';
 import { findOperation } from './s3-operations.ts';
 import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
 import { XML_TYPE, serializeXml } from './xml.ts';
 
 /** Error texts may quote client input, so they are truncated to this length, which exceeds that of any object key. */
 const MAX_ERROR_TEXT_LENGTH = 1100;
+const WRITE_METHODS: readonly string[] = ['PUT', 'POST', 'DELETE'];
 
 export interface S3RoutesDeps {
   readonly admission: Admission;
@@ -59,8 +59,7 @@ export class S3Routes {
         try {
           await this.#serve(exchange, identity, path, query, hostBucket);
         } catch (error) {
-          if (error instanceof S3Error && error.code === 'AccessDenied')
-            exchange.metrics.recordRejection('unauthorized');
+          if (toS3Error(error, false)?.code === 'AccessDenied') exchange.metrics.recordRejection('unauthorized');
           sendError(exchange, error);
         }
       },
@@ -99,7 +98,7 @@ export class S3Routes {
     const bucket = await (address.key === null
       ? buckets.findUncached(rawRequest.bucket)
       : buckets.find(rawRequest.bucket));
-    if (bucket === null) throw noSuchBucket(rawRequest.bucket);
+    if (bucket === null) throw createNoSuchBucketError(rawRequest.bucket);
     if (exchange.req.method !== 'OPTIONS') applyCorsHeaders(rawRequest, bucket);
     const request = rawRequest.restrictTo(operation, encodedQuery);
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
@@ -128,22 +127,19 @@ function sendRejection(exchange: Exchange, rejection: AuthRejection | 'overload'
 
 function sendError(exchange: Exchange, error: unknown): void {
   const { req, res, requestId, log } = exchange;
-  const mappedError = error instanceof DhtError ? toS3Error(error.code, error.message) : error;
-  if (res.headersSent) {
+  const mappedError = toS3Error(error, WRITE_METHODS.includes(req.method ?? ''));
+  if (res.headersSent && !exchange.hasEarlyHeaders) {
     log.warn('S3 response aborted after the headers were sent', { requestId, error: String(error) });
     res.destroy();
     return;
   }
-  if (!(mappedError instanceof S3Error))
+  if (mappedError === null)
     log.error('S3 request failed', {
       requestId,
       method: req.method,
       error: error instanceof Error ? error.stack : String(error),
     });
-  const failure =
-    mappedError instanceof S3Error
-      ? mappedError
-      : new S3Error('InternalError', "Internal error. See the node's log for details.");
+  const failure = mappedError ?? new S3Error('InternalError', "Internal error. See the node's log for details.");
   const { code, message, details, status } = failure;
   exchange.audit?.finish({ requestId, status, error: code });
   const { path } = parseRequestTarget(req.url ?? '');

@@ -1,14 +1,12 @@
 /**
- * Request bodies, both object data and XML or JSON documents: decodes aws-chunked, computes the ETag and checksum, and
- * verifies the length, payload hash, Content-MD5 and checksum. A body that fails verification has no effect.
+ * Request bodies, both object data and XML or JSON documents: decodes aws-chunked, and verifies the length, payload
+ * hash, Content-MD5 and checksum against the digests that the model computes. A body that fails has no effect.
  */
-import { createHash, hash, type Hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { getCanonicalId } from '../../model/access/principal.ts';
-import type { Attributes } from '../../model/objects/attributes.ts';
-import { encodeChecksum, startChecksum, type RunningChecksum } from '../../model/records/checksums.ts';
+import { digestBytes, type BodyDigests, type BodyInput } from '../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { RequestIdentity } from '../http/authenticator.ts';
 import { getContentLength, collectBody } from '../http/body-collector.ts';
@@ -16,12 +14,7 @@ import { compactBuffer } from '../http/chunk-queue.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { RequestBody } from '../v1/objects/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
-import {
-  toChecksumHeaderName,
-  parseExpectedChecksum,
-  type ExpectedChecksum,
-  type HeaderSource,
-} from './checksum-headers.ts';
+import { toChecksumHeaderName, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
 import { parseXmlInSlices, type XmlElement } from './xml.ts';
 
@@ -30,8 +23,6 @@ interface BodyRequest extends HeaderSource {
   readonly req: Exchange['req'];
   readonly identity: RequestIdentity;
 }
-
-type Rejection = { readonly code: 'DHT_ERR_DIGEST_MISMATCH'; readonly detail: string };
 
 /**
  * Per-user limit on buffered XML and JSON bodies. These are read before authorization, so without a limit any user
@@ -45,21 +36,49 @@ const SMALL_DOCUMENT_BYTES = 64 * 1024;
 /** Buffered bytes per canonical user ID. Anonymous clients share the key null. */
 const bufferedDocumentBytes = new Map<string | null, number>();
 
-export class UploadBody implements BodySource {
+/**
+ * Passes the request's object data to `write`: as a Buffer if it is small, and otherwise as a stream. Returns null if
+ * the client disconnected before `write` was called.
+ *
+ * @param maxBytes - Limit on the decoded length.
+ * @param expected - The checksum to compute and verify.
+ * @throws S3Error MissingContentLength, EntityTooLarge, IncompleteBody or a verification error; any error of `write`.
+ */
+export async function withUploadBody<T>(
+  request: BodyRequest,
+  maxBytes: number,
+  expected: ExpectedChecksum | null,
+  write: (body: BodyInput) => Promise<T>,
+): Promise<T | null> {
+  const body = new UploadBody(request, maxBytes, expected);
+  if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
+    throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
+  const input = { checksumAlgorithm: expected?.algorithm ?? null, verify: body.verify };
+  if (body.size !== null && body.size <= MAX_INLINE_BODY_BYTES) {
+    const data = await body.readInlineBody();
+    if (data !== null) return await write({ ...input, data });
+    request.exchange.metrics.recordAbort('upload');
+    return null;
+  }
+  try {
+    return await write({ ...input, data: body });
+  } catch (error) {
+    throw body.toTruncationError(error);
+  } finally {
+    body.release();
+  }
+}
+
+class UploadBody implements BodySource {
   readonly #request: BodyRequest;
   readonly #rawBody: RequestBody;
   readonly #decoder: AwsChunkedDecoder | null;
-  readonly #md5: Hash = createHash('md5');
   readonly #expectedMd5: string | null;
   readonly #expectedChecksum: ExpectedChecksum | null;
-  readonly #checksum: RunningChecksum | null;
   readonly #chunks: Buffer[] = [];
   /** Maps each chunk that the consumer holds to its backing buffer and that buffer's reference count. */
   readonly #backingBuffers = new Map<Buffer, { readonly raw: Buffer; count: number }>();
-  #etag = '';
-  #checksumValue = '';
   #byteCount = 0;
-  #error: S3Error | null = null;
   /** Decoded length in bytes, or null if the request does not declare it. */
   readonly size: number | null;
 
@@ -68,7 +87,7 @@ export class UploadBody implements BodySource {
    * @param expected - The checksum to compute and verify.
    * @throws S3Error EntityTooLarge, InvalidDigest, InvalidRequest
    */
-  constructor(request: BodyRequest, maxBytes: number, expected = parseExpectedChecksum(request, null)) {
+  constructor(request: BodyRequest, maxBytes: number, expected: ExpectedChecksum | null) {
     this.#request = request;
     const { exchange, identity, req } = request;
     const signatureChain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
@@ -82,7 +101,6 @@ export class UploadBody implements BodySource {
       throw new S3Error('InvalidRequest', 'x-amz-trailer requires an aws-chunked body.');
     this.#expectedMd5 = parseContentMd5(request);
     this.#expectedChecksum = expected;
-    this.#checksum = expected === null ? null : startChecksum(expected.algorithm);
     this.#rawBody = new RequestBody(req, exchange.res, {
       // Allows for aws-chunked framing.
       maxBytes: 2 * maxBytes,
@@ -90,26 +108,10 @@ export class UploadBody implements BodySource {
     });
   }
 
-  /** Like the constructor, for object data. @throws S3Error MissingContentLength */
-  static forObject(
-    request: BodyRequest,
-    maxBytes: number,
-    expected = parseExpectedChecksum(request, null),
-  ): UploadBody {
-    const body = new UploadBody(request, maxBytes, expected);
-    if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
-      throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
-    return body;
-  }
-
-  /** The read or verification error, or null if none has occurred yet. */
-  get error(): S3Error | null {
-    if (this.#error !== null) return this.#error;
-    return this.#rawBody.failure === null ? null : new S3Error('IncompleteBody', 'The request body was truncated.');
-  }
-
-  get isInlineSized(): boolean {
-    return this.size !== null && this.size <= MAX_INLINE_BODY_BYTES;
+  /** Returns IncompleteBody if the client aborted or overran the request, and otherwise `error`. */
+  toTruncationError(error: unknown): unknown {
+    const isTruncated = this.#rawBody.failure !== null && error instanceof DhtError;
+    return isTruncated ? new S3Error('IncompleteBody', 'The request body was truncated.') : error;
   }
 
   /**
@@ -125,7 +127,7 @@ export class UploadBody implements BodySource {
     exchange.recordReceived(body.bytes.length);
     const chunks = this.#decoder === null ? [body.bytes] : this.#decoder.push(body.bytes);
     const bytes = chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks);
-    this.#updateDigests(bytes);
+    this.#count(bytes);
     if (bytes.length !== this.size)
       throw new S3Error('IncompleteBody', 'The body length does not match the declared length.');
     return bytes;
@@ -136,14 +138,17 @@ export class UploadBody implements BodySource {
       const chunk = this.#chunks.shift();
       if (chunk !== undefined) return chunk;
       const raw = await this.#rawBody.next();
-      if (raw === null) return null;
-      const chunks = this.#decoder === null ? [raw] : this.#decode(this.#decoder, raw);
+      if (raw === null) {
+        this.#checkComplete();
+        return null;
+      }
+      const chunks = this.#decoder === null ? [raw] : this.#decoder.push(raw);
       // If the buffer is mostly chunk framing, copy the data out. Otherwise a small chunk would pin a much larger
       // buffer.
       const isMostlyFraming = 2 * chunks.reduce((sum, { length }) => sum + length, 0) < raw.length;
       const backing = { raw, count: chunks.length };
       for (const decoded of chunks) {
-        this.#updateDigests(decoded);
+        this.#count(decoded);
         if (!isMostlyFraming) this.#backingBuffers.set(decoded, backing);
         this.#chunks.push(isMostlyFraming ? compactBuffer(decoded) : decoded);
       }
@@ -162,72 +167,57 @@ export class UploadBody implements BodySource {
     this.#rawBody.detach();
   }
 
-  /** Verifies the body after its last byte has been read. Returns null if it is valid. */
-  readonly verify = (sha256: () => string): Rejection | null => {
-    this.#error = this.#findError(sha256);
-    return this.#error === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail: this.#error.message };
-  };
-
-  /** Returns the ETag and the requested checksum. Valid only after `verify`. */
-  attributes(): Attributes {
-    const { algorithm } = this.#expectedChecksum ?? { algorithm: null };
-    const checksum =
-      algorithm === null ? null : encodeChecksum({ algorithm, type: 'FULL_OBJECT', value: this.#checksumValue });
-    return { etag: this.#etag, checksum };
-  }
-
-  #decode(decoder: AwsChunkedDecoder, raw: Buffer): Buffer[] {
-    try {
-      return decoder.push(raw);
-    } catch (error) {
-      if (error instanceof S3Error) this.#error = error;
-      throw error;
-    }
-  }
-
-  #updateDigests(bytes: Buffer): void {
-    this.#byteCount += bytes.length;
-    // Fail early, because space was reserved only for the declared length.
-    if (this.size !== null && this.#byteCount > this.size) {
-      this.#error = new S3Error('IncompleteBody', 'The body is longer than its declared length.');
-      throw this.#error;
-    }
-    this.#md5.update(bytes);
-    this.#checksum?.update(bytes);
-  }
-
-  #findError(sha256: () => string): S3Error | null {
+  /** Call it after the last byte has been read. @throws S3Error if the body is incomplete or has the wrong digests. */
+  readonly verify = (digests: BodyDigests): void => {
+    this.#checkComplete();
     const { payload } = this.#request.identity;
-    if (this.#decoder?.isComplete === false)
-      return new S3Error('IncompleteBody', 'The body ended before the final chunk.');
-    if (this.size !== null && this.#byteCount !== this.size)
-      return new S3Error(
-        'IncompleteBody',
-        `The body has ${this.#byteCount} bytes, but its declared length is ${this.size}.`,
-      );
-    if (payload?.kind === 'hashed' && sha256() !== payload.sha256)
-      return new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
-    const md5 = this.#md5.digest();
-    this.#etag = md5.toString('hex');
-    if (this.#expectedMd5 !== null && md5.toString('base64') !== this.#expectedMd5)
-      return new S3Error('BadDigest', 'The Content-MD5 you specified did not match what we received.');
-    return this.#verifyChecksum();
-  }
-
-  #verifyChecksum(): S3Error | null {
+    if (payload?.kind === 'hashed' && digests.sha256 !== payload.sha256) throw createPayloadHashError();
+    verifyContentMd5(this.#expectedMd5, digests);
     const expected = this.#expectedChecksum;
     const declaredTrailer = expected?.isTrailing === true ? toChecksumHeaderName(expected.algorithm) : null;
     const trailers = this.#decoder?.trailers ?? new Map<string, string>();
     if ([...trailers.keys()].some((name) => name !== declaredTrailer))
-      return new S3Error('MalformedTrailerError', 'The body has a trailer that x-amz-trailer does not declare.');
+      throw new S3Error('MalformedTrailerError', 'The body has a trailer that x-amz-trailer does not declare.');
     if (declaredTrailer !== null && !trailers.has(declaredTrailer))
-      return new S3Error('MalformedTrailerError', `The declared trailer ${declaredTrailer} is missing.`);
-    if (this.#checksum === null || expected === null) return null;
-    this.#checksumValue = this.#checksum.digest().toString('base64');
-    if ([expected.value, ...trailers.values()].some((value) => value !== null && value !== this.#checksumValue))
-      return new S3Error('BadDigest', `The ${expected.algorithm} you specified did not match the calculated checksum.`);
-    return null;
+      throw new S3Error('MalformedTrailerError', `The declared trailer ${declaredTrailer} is missing.`);
+    for (const value of [expected?.value ?? null, ...trailers.values()]) verifyChecksum(value, digests);
+  };
+
+  #count(bytes: Buffer): void {
+    this.#byteCount += bytes.length;
+    // Fail early, because space was reserved only for the declared length.
+    if (this.size !== null && this.#byteCount > this.size)
+      throw new S3Error('IncompleteBody', 'The body is longer than its declared length.');
   }
+
+  #checkComplete(): void {
+    if (this.#decoder?.isComplete === false)
+      throw new S3Error('IncompleteBody', 'The body ended before the final chunk.');
+    if (this.size !== null && this.#byteCount !== this.size)
+      throw new S3Error(
+        'IncompleteBody',
+        `The body has ${this.#byteCount} bytes, but its declared length is ${this.size}.`,
+      );
+  }
+}
+
+export function createPayloadHashError(): S3Error {
+  return new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
+}
+
+/** @param expected - Base64, or null to accept any digest. @throws S3Error BadDigest. */
+export function verifyContentMd5(expected: string | null, { md5 }: BodyDigests): void {
+  if (expected !== null && expected !== Buffer.from(md5, 'hex').toString('base64'))
+    throw new S3Error('BadDigest', 'The Content-MD5 you specified did not match what we received.');
+}
+
+/** @param expected - Base64, or null to accept any checksum. @throws S3Error BadDigest. */
+export function verifyChecksum(expected: string | null, { checksum }: BodyDigests): void {
+  if (expected !== null && expected !== checksum?.value)
+    throw new S3Error(
+      'BadDigest',
+      `The ${checksum?.algorithm ?? 'checksum'} you specified did not match the calculated checksum.`,
+    );
 }
 
 /**
@@ -259,14 +249,13 @@ export async function readDocument(
   } catch (error) {
     throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE'
       ? createTooLongError()
-      : (body.error ?? error);
+      : body.toTruncationError(error);
   } finally {
     body.release();
   }
   if (length > maxBytes) throw createTooLongError();
   const bytes = Buffer.concat(chunks);
-  body.verify(() => hash('sha256', bytes, 'hex'));
-  if (body.error !== null) throw body.error;
+  body.verify(digestBytes(bytes, expected?.algorithm ?? null));
   return bytes;
 }
 

@@ -16,6 +16,7 @@ const WRITES_PER_TICK = 4;
 /** Characters of client input that an error message quotes. */
 const MAX_QUOTED_LENGTH = 100;
 export const XML_TYPE = 'application/xml';
+export const XML_DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n';
 const NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
 const UTF8 = new TextDecoder('utf-8', { fatal: true });
 /** `strictEntities` stops sax from expanding HTML entities. The option is missing from the sax type declarations. */
@@ -250,7 +251,7 @@ const UNQUALIFIED_ROOTS: readonly string[] = ['Error', 'PostResponse'];
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
 
 export function serializeXml(root: XmlNode): Buffer {
-  const parts = ['<?xml version="1.0" encoding="UTF-8"?>\n'];
+  const parts = [XML_DECLARATION];
   write(
     parts,
     root,

@@ -1,50 +1,20 @@
-import type { LiveRecord } from '../../../common/domain/stored-object.ts';
+import { ModelError } from '../../../common/domain/model-error.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import {
-  withAttributes,
-  getAttribute,
-  isAttributeName,
-  pickAttributes,
-  getTags,
-  getUserMetadata,
-  type AttributeName,
-} from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { parseChecksum } from '../../../model/records/checksums.ts';
-import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
-import { ifUnchanged, type FoundObject } from '../../../model/objects/objects.ts';
+import type { ObjectMetadata, Tags } from '../../../model/records/object-version.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { isDeleteMarker, NULL_VERSION } from '../../../model/objects/versions.ts';
 import { buildChecksumNodes, parseAlgorithm } from '../checksum-headers.ts';
-import { parseWriteCondition } from '../conditions.ts';
-import {
-  openCopySource,
-  parseCopySource,
-  rejectCopyPayload,
-  buildSourceVersionHeader,
-  storeCopy,
-} from '../copy-source.ts';
+import { parseWritePrecondition } from '../conditions.ts';
+import { buildSourceVersionHeader, openCopySource, rejectCopyPayload, type CopySource } from '../copy-source.ts';
 import { formatIsoDate } from '../dates.ts';
-import { buildCipherHeaders, createObjectCipher } from '../encryption-headers.ts';
-import {
-  buildExpirationHeader,
-  parseObjectHeaders,
-  buildVersionHeader,
-  type ObjectHeaders,
-} from '../object-headers.ts';
+import { buildEncryptionHeaders, parseEncryptionRequest } from '../encryption-headers.ts';
+import { buildNewVersionHeaders, parseObjectHeaders } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 import { parseTagQuery, TAGS_HEADER } from '../tag-document.ts';
-import type { XmlNode } from '../xml.ts';
 import { MAX_PUT_BYTES } from './put-object.ts';
 
-/** The only attributes that a copy inherits. The others describe the source version or its internal state. */
-const COPIED_ATTRIBUTES: readonly AttributeName[] = [
-  'cache-control',
-  'content-disposition',
-  'content-encoding',
-  'content-language',
-  'expires',
-];
+/** Stored headers that a copy never inherits: they come from the request, whatever the metadata directive. */
+const NON_INHERITED_HEADERS: readonly string[] = ['storage-class', 'website-redirect-location'];
 
 const MAX_SELF_COPY_ATTEMPTS = 3;
 
@@ -61,111 +31,84 @@ const SELF_COPY_HEADERS = [
 
 export async function copyObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   await rejectCopyPayload(request);
-  for (let i = 0; i < MAX_SELF_COPY_ATTEMPTS; i++) if (await tryCopy(request, authz, bucket)) return;
-  throw new S3Error('SlowDown', 'The object was modified concurrently while being copied onto itself.');
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await attemptCopy(request, authz, bucket);
+    } catch (error) {
+      const isSourceChanged = error instanceof ModelError && error.code === 'SourceChanged';
+      // Headers that have been sent name the source version of this attempt.
+      if (!isSourceChanged || attempt === MAX_SELF_COPY_ATTEMPTS || request.exchange.hasEarlyHeaders) throw error;
+    }
+  }
 }
 
-/** Returns false, without responding, if the object changed while it was being copied onto itself. */
-async function tryCopy(request: S3Request, authz: Authorization, bucket: Bucket): Promise<boolean> {
-  const { condition: requestedCondition, isIfMatch } = parseWriteCondition(request);
-  const current = await findCurrentForNullVersionCopy(request, authz);
+async function attemptCopy(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
+  const precondition = parseWritePrecondition(request);
   const source = await openCopySource(request);
-  const { object: sourceObject, bucket: sourceBucket, key, versionId } = source;
-  const directive = request.header('x-amz-metadata-directive') ?? 'COPY';
-  const isMutableVersion = versionId === null || versionId === NULL_VERSION;
-  const isSelfCopy = sourceBucket.name === bucket.name && key === request.key && isMutableVersion;
-  const isUnchanged = directive === 'COPY' && SELF_COPY_HEADERS.every((name) => request.header(name) === null);
-  if (isSelfCopy && isUnchanged && versionId === null)
+  checkSource(request, source);
+  const { metadata, protection } = await parseObjectHeaders(request, authz, bucket, await resolveTags(request, source));
+  const encryption = parseEncryptionRequest(request);
+  const copy = {
+    metadata: isReplaced(request, 'metadata') ? metadata : inheritMetadata(source.object.version.metadata, metadata),
+    protection,
+    encryption,
+    precondition,
+    checksumAlgorithm: parseAlgorithm(request.header('x-amz-checksum-algorithm')),
+    isClientWaiting: request.exchange.isClientWaiting,
+  };
+  const sourceHeaders = buildSourceVersionHeader(source);
+  request.keepAlive([...sourceHeaders, ...buildEncryptionHeaders(encryption ?? bucket.encryption)], {
+    createsVersion: bucket.versioning === 'enabled',
+  });
+  const { version } = await request.store.objects.copy(authz, source.object, copy);
+  const { etag, checksum } = version.content;
+  request.respondXml(
+    [
+      'CopyObjectResult',
+      [['ETag', `"${etag}"`], ['LastModified', formatIsoDate(version.modifiedMs)], ...buildChecksumNodes(checksum)],
+    ],
+    [...sourceHeaders, ...buildNewVersionHeaders(request, bucket, version)],
+  );
+}
+
+/** @throws S3Error InvalidRequest if the source is too large, or if the copy would change nothing. */
+function checkSource(request: S3Request, { bucket, key, versionId, object }: CopySource): void {
+  const isSelfCopy = bucket.name === request.bucket && key === request.key && versionId === null;
+  if (
+    isSelfCopy &&
+    !isReplaced(request, 'metadata') &&
+    SELF_COPY_HEADERS.every((name) => request.header(name) === null)
+  )
     throw new S3Error(
       'InvalidRequest',
       "This copy request is illegal because it is trying to copy an object to itself without changing the object's " +
         'metadata, storage class, website redirect location or encryption attributes.',
     );
-  if (sourceObject.size > MAX_PUT_BYTES)
+  if (object.version.content.size > MAX_PUT_BYTES)
     throw new S3Error('InvalidRequest', 'The copy source is larger than 5 GiB. Use UploadPartCopy.');
-  const tags = areTagsCopied(request) ? getTags(sourceObject.record) : parseTagQuery(request.header(TAGS_HEADER) ?? '');
-  if (areTagsCopied(request) && tags.length > 0)
-    await request.authorize(
-      versionId === null ? 's3:GetObjectTagging' : 's3:GetObjectVersionTagging',
-      sourceBucket,
-      key,
-      versionId,
-    );
-  const headers = applyMetadataDirective(
-    request,
-    await parseObjectHeaders(request, authz, bucket, tags),
-    sourceObject,
-    directive,
-  );
-  const cipher = await createObjectCipher(request, authz, bucket);
-  // As on AWS, a copy always has a checksum.
-  const algorithm =
-    parseAlgorithm(request.header('x-amz-checksum-algorithm')) ??
-    parseChecksum(getAttribute(sourceObject.record, 'checksum'))?.algorithm ??
-    'CRC64NVME';
-  // A self-copy updates metadata. Make it conditional, so that it cannot undo a concurrent overwrite or delete.
-  const target = current ?? sourceObject.record;
-  const condition = isSelfCopy ? ifUnchanged(target, requestedCondition) : requestedCondition;
-  if (condition === null)
-    throw toS3WriteError(
-      { kind: 'precondition-failed', current: isDeleteMarker(target) ? null : target.version },
-      isIfMatch,
-    );
-  const { outcome, etag, checksum } = await storeCopy(sourceObject, algorithm, headers, (body) =>
-    body.kind === 'bytes'
-      ? request.store.objects.put(authz, { ...body.write, condition, cipher, body: body.bytes, opId: null })
-      : request.store.objects.putStream(authz, { ...body.write, condition, cipher, opId: null }),
-  );
-  if (isSelfCopy && outcome.kind === 'precondition-failed') return false;
-  if (outcome.kind !== 'stored') throw toS3WriteError(outcome, isIfMatch);
-  const root: XmlNode = [
-    'CopyObjectResult',
-    [
-      ['ETag', `"${etag}"`],
-      ['LastModified', formatIsoDate(request.exchange.wallNow())],
-      ...buildChecksumNodes(checksum),
-    ],
+}
+
+/** Returns the tags of the copy. Inheriting them requires permission to read the source's tags. */
+async function resolveTags(request: S3Request, { bucket, key, versionId, object }: CopySource): Promise<Tags> {
+  if (isReplaced(request, 'tagging')) return parseTagQuery(request.header(TAGS_HEADER) ?? '');
+  const { tags } = object.version.protection;
+  const action = versionId === null ? 's3:GetObjectTagging' : 's3:GetObjectVersionTagging';
+  if (tags.length > 0) await request.authorize(action, bucket, key, versionId);
+  return tags;
+}
+
+function inheritMetadata(source: ObjectMetadata, requested: ObjectMetadata): ObjectMetadata {
+  const headers = [
+    ...Object.entries(source.headers).filter(([name]) => !NON_INHERITED_HEADERS.includes(name)),
+    ...Object.entries(requested.headers).filter(([name]) => NON_INHERITED_HEADERS.includes(name)),
   ];
-  request.respondXml(root, [
-    ...buildVersionHeader(outcome.versionId),
-    ...buildSourceVersionHeader(source),
-    ...buildCipherHeaders(cipher),
-    ...buildExpirationHeader(request, bucket, headers, sourceObject.size),
-  ]);
-  return true;
+  return { ...source, headers: Object.fromEntries(headers) };
 }
 
-/**
- * If the request copies the version with ID "null" onto its own key, returns the key's current version or delete
- * marker. Otherwise returns null. Call this before reading the source, so that a later overwrite fails the
- * precondition.
- */
-async function findCurrentForNullVersionCopy(request: S3Request, authz: Authorization): Promise<LiveRecord | null> {
-  const { bucketName, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
-  if (bucketName !== request.bucket || key !== request.key || versionId !== NULL_VERSION) return null;
-  const current = await request.store.objects.find(authz, null);
-  if (current.kind === 'unavailable') throw toS3Error(current.code, current.detail);
-  return current.kind === 'found' ? current.record : current.marker;
-}
-
-/** Takes the metadata from the source, or from the request if the directive is REPLACE. */
-function applyMetadataDirective(
-  request: S3Request,
-  requestHeaders: ObjectHeaders,
-  { record }: FoundObject,
-  directive: string,
-): ObjectHeaders {
-  for (const value of [directive, request.header('x-amz-tagging-directive') ?? 'COPY'])
-    if (value !== 'COPY' && value !== 'REPLACE') throw new S3Error('InvalidArgument', `Unknown directive "${value}".`);
-  if (directive === 'REPLACE') return requestHeaders;
-  const attributes = requestHeaders.meta.filter(([name]) => isAttributeName(name));
-  const meta = [
-    ...getUserMetadata(record),
-    ...withAttributes({ meta: attributes }, pickAttributes(record, COPIED_ATTRIBUTES)),
-  ];
-  return { contentType: record.contentType, meta };
-}
-
-function areTagsCopied(request: S3Request): boolean {
-  return request.header('x-amz-tagging-directive') !== 'REPLACE';
+/** @throws S3Error InvalidArgument for a directive other than COPY and REPLACE. */
+function isReplaced(request: S3Request, subject: 'metadata' | 'tagging'): boolean {
+  const directive = request.header(`x-amz-${subject}-directive`) ?? 'COPY';
+  if (directive !== 'COPY' && directive !== 'REPLACE')
+    throw new S3Error('InvalidArgument', `Unknown directive "${directive}".`);
+  return directive === 'REPLACE';
 }

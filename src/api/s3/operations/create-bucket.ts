@@ -1,3 +1,4 @@
+import { ModelError } from '../../../common/domain/model-error.ts';
 import { isAdmin } from '../../../model/access/principal.ts';
 import { OBJECT_OWNERSHIPS } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
@@ -43,7 +44,7 @@ export async function createBucket(request: S3Request): Promise<void> {
     );
   } catch (error) {
     // As on AWS, re-creating one's own bucket succeeds only in us-east-1.
-    const isAlreadyOwned = error instanceof S3Error && error.code === 'BucketAlreadyOwnedByYou';
+    const isAlreadyOwned = error instanceof ModelError && error.code === 'BucketAlreadyOwnedByYou';
     if (!isAlreadyOwned || hasObjectLock || !['', 'us-east-1'].includes(location ?? '')) throw error;
     const existing = await store.buckets.get(bucket);
     // The existing bucket is not modified, so fail if the request has tags or a different object ownership.

@@ -1,14 +1,13 @@
 /** DeleteObjects: deletes up to 1,000 keys or versions, each authorized separately. */
 import pMap from 'p-map';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import { compareNames } from '../../../common/domain/name-order.ts';
 import type { Budget } from '../../../model/access/wildcard.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { toS3Error } from '../../../model/objects/failures.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { isVersionId } from '../../../model/objects/versions.ts';
-import { parseDeleteCondition } from '../conditions.ts';
+import { parseDeletePrecondition } from '../conditions.ts';
+import { toS3Error } from '../error-mapping.ts';
+import { checkVersionId } from '../object-version.ts';
 import { accessDenied, parseKey, type S3Request } from '../s3-request.ts';
 import { withDocumentMemory } from '../upload-body.ts';
 import { malformedXml, parseXmlInSlices, type XmlElement, type XmlNode } from '../xml.ts';
@@ -92,8 +91,7 @@ async function deleteEntry(
   const { audit, requestId } = request.exchange;
   let isAuthorized = false;
   try {
-    if (versionId !== null && !isVersionId(versionId))
-      throw new S3Error('NoSuchVersion', 'Invalid version id specified');
+    checkVersionId(versionId);
     await request.exchange.recheckAccess();
     const bucket = await request.reloadBucket(initialBucket);
     const { store, principal, conditionValues } = request;
@@ -105,8 +103,8 @@ async function deleteEntry(
     );
     if (authz === null) throw accessDenied();
     isAuthorized = true;
-    const condition = parseDeleteCondition((header) => object.childText(CONDITION_ELEMENTS[header] ?? ''));
-    const deletion = await deleteObjectOrVersion(request, authz, bucket, { versionId, condition });
+    const precondition = parseDeletePrecondition((header) => object.childText(CONDITION_ELEMENTS[header] ?? ''));
+    const deletion = await deleteObjectOrVersion(request, authz, bucket, { versionId, precondition });
     const createdVersionId = deletion.isMarker && versionId === null ? deletion.versionId : null;
     const fields = { action, key, versionId, createdVersionId, deleteMarker: deletion.isMarker || undefined };
     audit?.finishItem(fields, true, { requestId, status: 200 });
@@ -118,10 +116,16 @@ async function deleteEntry(
       : [];
     return ['Deleted', [['Key', key], version, ...marker]];
   } catch (error) {
-    const failure = error instanceof DhtError ? toS3Error(error.code, error.message) : error;
-    const { status, code } = failure instanceof S3Error ? failure : { status: 500, code: 'InternalError' };
+    const failure = toEntryError(error);
+    const { status, code } = failure ?? { status: 500, code: 'InternalError' };
     audit?.finishItem({ action, key, versionId }, isAuthorized, { requestId, status, error: code });
-    if (!(failure instanceof S3Error)) throw error;
+    if (failure === null) throw error;
     return ['Error', [['Key', key], version, ['Code', failure.code], ['Message', failure.message]]];
   }
+}
+
+/** Unlike DeleteObject, DeleteObjects reports an invalid version ID as NoSuchVersion. */
+function toEntryError(error: unknown): S3Error | null {
+  const failure = toS3Error(error, true);
+  return failure?.details.ArgumentName === 'versionId' ? new S3Error('NoSuchVersion', failure.message) : failure;
 }

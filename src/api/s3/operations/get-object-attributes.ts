@@ -1,16 +1,11 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { getAttribute, getEtag, getLastModifiedMs } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { parseChecksum, type Checksum } from '../../../model/records/checksums.ts';
-import { toS3WriteError } from '../../../model/objects/failures.ts';
-import type { FoundObject } from '../../../model/objects/objects.ts';
-import { S3Error } from '../../http/s3-error.ts';
-import { getVersionId } from '../../../model/objects/versions.ts';
+import type { FoundObject } from '../../../model/objects/object-reader.ts';
 import { formatHttpDate } from '../../http/http-date.ts';
-import { evaluateReadConditions } from '../conditions.ts';
-import { checkCustomerKey } from '../encryption-headers.ts';
+import { S3Error } from '../../http/s3-error.ts';
+import { createPreconditionFailedError, evaluateReadConditions } from '../conditions.ts';
 import { buildVersionHeader } from '../object-headers.ts';
-import { findVersion } from '../object-version.ts';
+import { openVersion, readObjectParts, revealPartChecksum } from '../object-version.ts';
 import { parseInteger, type S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
@@ -20,18 +15,19 @@ export async function getObjectAttributes(request: S3Request, authz: Authorizati
   const requestedAttributes = (request.header('x-amz-object-attributes') ?? '').split(',').map((name) => name.trim());
   const invalidName = requestedAttributes.find((name) => !ATTRIBUTES.includes(name));
   if (invalidName !== undefined) throw new S3Error('InvalidArgument', 'Invalid attribute name specified.');
-  const { record, size } = await findVersion(request, authz);
-  await checkCustomerKey(request, authz, record);
-  const result = evaluateReadConditions(request, record);
+  // The size and checksums of an SSE-C object are disclosed only to a client that has its key.
+  const object = await openVersion(request, authz, false);
+  const { version } = object;
+  const result = evaluateReadConditions(request, version);
   if (result === 'not-modified') return request.respond(304);
-  if (result === 'failed') throw toS3WriteError({ kind: 'precondition-failed', current: record.version });
-  const checksum = parseChecksum(getAttribute(record, 'checksum'));
+  if (result === 'failed') throw createPreconditionFailedError();
+  const { etag, checksum, size } = version.content;
   const isRequested = (name: string): boolean => requestedAttributes.includes(name);
   request.respondXml(
     [
       'GetObjectAttributesResponse',
       [
-        isRequested('ETag') ? ['ETag', getEtag(record)] : null,
+        isRequested('ETag') ? ['ETag', etag] : null,
         isRequested('Checksum') && checksum !== null
           ? [
               'Checksum',
@@ -42,44 +38,36 @@ export async function getObjectAttributes(request: S3Request, authz: Authorizati
               ],
             ]
           : null,
-        isRequested('ObjectParts') ? await buildPartsNode(request, record, checksum) : null,
-        isRequested('StorageClass') ? ['StorageClass', getAttribute(record, 'storage-class') ?? 'STANDARD'] : null,
+        isRequested('ObjectParts') ? await buildPartsNode(request, object) : null,
+        isRequested('StorageClass') ? ['StorageClass', version.metadata.headers['storage-class'] ?? 'STANDARD'] : null,
         isRequested('ObjectSize') ? ['ObjectSize', size] : null,
       ],
     ],
-    [
-      'last-modified',
-      formatHttpDate(getLastModifiedMs(record)),
-      ...buildVersionHeader(bucket.versioning === 'off' ? null : getVersionId(record)),
-    ],
+    ['last-modified', formatHttpDate(version.modifiedMs), ...buildVersionHeader(bucket, version.id)],
   );
 }
 
 /** Returns null if the object was not created by a multipart upload. */
-async function buildPartsNode(
-  request: S3Request,
-  record: FoundObject['record'],
-  checksum: Checksum | null,
-): Promise<XmlNode> {
-  // The stored attribute `parts` holds the ID of the multipart manifest.
-  const manifestId = getAttribute(record, 'parts');
-  const manifest =
-    manifestId === null || !getEtag(record).includes('-') ? null : await request.store.manifests.read(manifestId);
-  if (manifest === null) return null;
+async function buildPartsNode(request: S3Request, object: FoundObject): Promise<XmlNode> {
+  const parts = await readObjectParts(request, object);
+  if (parts.length === 0) return null;
+  const { checksum } = object.version.content;
   const parseIntegerHeader = (name: string): number | null =>
     parseInteger(name, request.header(name) ?? '', 0, 2 ** 31 - 1);
   const marker = parseIntegerHeader('x-amz-part-number-marker') ?? 0;
   const limit = Math.min(parseIntegerHeader('x-amz-max-parts') ?? 1000, 1000);
   // Parts are renumbered consecutively from 1, to match the partNumber parameter of GetObject.
-  const page = manifest.parts.slice(marker, marker + limit).map((part, i) => ({ ...part, number: marker + i + 1 }));
+  const page = parts
+    .slice(marker, marker + limit)
+    .map((part, i) => ({ number: marker + i + 1, size: part.size, checksum: revealPartChecksum(object, part) }));
   return [
     'ObjectParts',
     [
-      ['PartsCount', manifest.parts.length],
+      ['PartsCount', parts.length],
       ['PartNumberMarker', marker],
       ['NextPartNumberMarker', page.at(-1)?.number ?? 0],
       ['MaxParts', limit],
-      ['IsTruncated', marker + page.length < manifest.parts.length],
+      ['IsTruncated', marker + page.length < parts.length],
       ...page.map((part): XmlNode => [
         'Part',
         [

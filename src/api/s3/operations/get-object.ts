@@ -1,49 +1,36 @@
+import { ModelError } from '../../../common/domain/model-error.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import { getAttribute } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { encodeChecksum, parseChecksum } from '../../../model/records/checksums.ts';
-import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
-import type { FoundObject } from '../../../model/objects/objects.ts';
-import { S3Error } from '../../http/s3-error.ts';
+import type { FoundObject } from '../../../model/objects/object-reader.ts';
+import type { Checksum } from '../../../model/records/checksums.ts';
+import type { ObjectContent } from '../../../model/records/object-version.ts';
 import { MAX_PARTS } from '../../../model/uploads/uploads.ts';
 import { EMBEDDABLE_HEADER_LIST } from '../../http/browser-headers.ts';
-import { streamObject } from '../../v1/objects/stream-object.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { resolveByteRange } from '../../v1/objects/byte-range.ts';
-import { evaluateReadConditions, isRangeApplicable } from '../conditions.ts';
-import { parseCustomerKey, rejectSseOnRead } from '../encryption-headers.ts';
-import { buildChecksumHeaders, buildNotModifiedHeaders, buildObjectResponseHeaders } from '../object-headers.ts';
-import { notFoundError, parseVersionId } from '../object-version.ts';
+import { streamObject } from '../../v1/objects/stream-object.ts';
+import { buildChecksumHeaders } from '../checksum-headers.ts';
+import { createPreconditionFailedError, evaluateReadConditions, isRangeApplicable } from '../conditions.ts';
+import { rejectSseOnRead } from '../encryption-headers.ts';
+import { buildNotModifiedHeaders, buildObjectResponseHeaders } from '../object-headers.ts';
+import { openVersion, parseVersionId, readObjectParts, revealPartChecksum } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 
 /** Handles GetObject and HeadObject. */
 export async function getObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const { store, exchange } = request;
-  const isHead = request.req.method === 'HEAD';
-  const versionId = parseVersionId(request);
   rejectSseOnRead(request);
   checkReadInputs(request);
-  const readOptions = {
-    consistency: 'linearizable',
-    wantBody: !isHead,
-    customerKey: parseCustomerKey(request),
-  } as const;
-  const lookup = await store.objects.get(authz, readOptions, versionId);
-  if (lookup.kind === 'unavailable') {
-    // An invalid part number takes precedence over a missing SSE-C key.
-    const metadata = request.query.has('partNumber') ? await store.objects.find(authz, versionId) : null;
-    if (metadata?.kind === 'found') await selectPart(request, metadata);
-    throw toS3Error(lookup.code, lookup.detail);
-  }
-  if (lookup.kind === 'absent') throw notFoundError(request, lookup.marker, versionId);
-  const { record, size } = lookup;
+  const lookup = await openObject(request, authz);
+  const { version } = lookup;
+  const { size } = version.content;
   if (request.identity.isPresigned || request.principal.kind === 'anonymous')
-    exchange.browserHeaders = EMBEDDABLE_HEADER_LIST;
-  const result = evaluateReadConditions(request, record);
-  if (result === 'not-modified') return request.respond(304, buildNotModifiedHeaders(request, bucket, record));
-  if (result === 'failed') throw toS3WriteError({ kind: 'precondition-failed', current: record.version });
+    request.exchange.browserHeaders = EMBEDDABLE_HEADER_LIST;
+  const result = evaluateReadConditions(request, version);
+  if (result === 'not-modified') return request.respond(304, buildNotModifiedHeaders(request, bucket, version));
+  if (result === 'failed') throw createPreconditionFailedError();
   const part = await selectPart(request, lookup);
-  const rangeHeader = isRangeApplicable(request, record) ? request.header('range') : null;
+  const rangeHeader = isRangeApplicable(request, version) ? request.header('range') : null;
   const selection = part ?? resolveByteRange(rangeHeader ?? undefined, size);
   if (selection.kind === 'unsatisfiable')
     throw new S3Error('InvalidRange', 'The requested range is not satisfiable', {
@@ -52,20 +39,34 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
     });
   const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
   const isPartial = selection.kind === 'part' && range.length > 0;
+  const checksum = part !== null ? part.checksum : isPartial ? null : version.content.checksum;
   const headers = [
     ...request.getCommonHeaders(),
-    ...buildObjectResponseHeaders(request, bucket, record),
-    ...(part !== null
-      ? buildChecksumHeaders(request, part.checksum)
-      : isPartial
-        ? []
-        : buildChecksumHeaders(request, getAttribute(record, 'checksum'))),
+    ...buildObjectResponseHeaders(request, bucket, version),
+    ...(isChecksumRequested(request) ? buildChecksumHeaders(checksum) : []),
     'content-length',
     String(range.length),
   ];
   if (isPartial) headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
   if (part !== null && part.count > 0) headers.push('x-amz-mp-parts-count', String(part.count));
   await sendBody(request, lookup, range, isPartial ? 206 : 200, headers);
+}
+
+async function openObject(request: S3Request, authz: Authorization): Promise<FoundObject> {
+  try {
+    return await openVersion(request, authz, request.req.method !== 'HEAD');
+  } catch (error) {
+    // An invalid part number takes precedence over a missing SSE-C key.
+    if (error instanceof ModelError && error.code === 'InvalidRequest' && request.query.has('partNumber')) {
+      const found = await request.store.reader.find(authz, parseVersionId(request));
+      if (found.kind === 'found') parsePartNumber(request, found.version.content);
+    }
+    throw error;
+  }
+}
+
+function isChecksumRequested(request: S3Request): boolean {
+  return request.header('x-amz-checksum-mode')?.toUpperCase() === 'ENABLED';
 }
 
 /** @throws S3Error InvalidRequest or InvalidArgument. */
@@ -83,35 +84,30 @@ interface PartSelection {
   readonly range: ByteRange;
   /** Total number of parts; 0 if the object was not created by a multipart upload. */
   readonly count: number;
-  readonly checksum: string | null;
+  readonly checksum: Checksum | null;
 }
 
-/**
- * Resolves the partNumber parameter to a byte range. Returns null if it is absent.
- *
- * @throws S3Error InvalidPart.
- */
-async function selectPart({ query, store }: S3Request, { record, size }: FoundObject): Promise<PartSelection | null> {
-  const text = query.get('partNumber');
-  if (text === undefined) return null;
-  const manifestId = getAttribute(record, 'parts');
-  const manifest = manifestId === null ? null : await store.manifests.read(manifestId);
-  const number = Number(text);
-  const invalidPart = new S3Error('InvalidPart', 'The requested part number is not satisfiable');
-  if (manifest === null || !getAttribute(record, 'etag')?.includes('-')) {
-    if (number !== 1) throw invalidPart;
-    return { kind: 'part', range: { offset: 0, length: size }, count: 0, checksum: getAttribute(record, 'checksum') };
-  }
+/** @throws S3Error InvalidPart unless the object has this part. An object without parts counts as one part. */
+function parsePartNumber({ query }: S3Request, { data }: ObjectContent): number {
+  const number = Number(query.get('partNumber'));
+  if (number >= 1 && number <= Math.max(data.kind === 'upload' ? data.partCount : 0, 1)) return number;
+  throw new S3Error('InvalidPart', 'The requested part number is not satisfiable');
+}
+
+/** Resolves the partNumber parameter to a byte range. Returns null if it is absent. */
+async function selectPart(request: S3Request, object: FoundObject): Promise<PartSelection | null> {
+  if (!request.query.has('partNumber')) return null;
+  const { content } = object.version;
+  const number = parsePartNumber(request, content);
+  const parts = await readObjectParts(request, object);
   // Index by position: uploaded part numbers may have gaps, but clients request parts 1 to x-amz-mp-parts-count.
-  const part = manifest.parts[number - 1];
-  if (part === undefined) throw invalidPart;
-  const offset = manifest.parts.slice(0, number - 1).reduce((bytes, previous) => bytes + previous.size, 0);
-  const objectChecksum = parseChecksum(getAttribute(record, 'checksum'));
-  const checksum =
-    objectChecksum === null || part.checksum === null
-      ? null
-      : encodeChecksum({ ...objectChecksum, value: part.checksum });
-  return { kind: 'part', range: { offset, length: part.size }, count: manifest.parts.length, checksum };
+  const part = parts[number - 1];
+  if (part === undefined)
+    return { kind: 'part', range: { offset: 0, length: content.size }, count: 0, checksum: content.checksum };
+  const offset = parts.slice(0, number - 1).reduce((bytes, previous) => bytes + previous.size, 0);
+  const value = revealPartChecksum(object, part);
+  const checksum = content.checksum === null || value === null ? null : { ...content.checksum, value };
+  return { kind: 'part', range: { offset, length: part.size }, count: parts.length, checksum };
 }
 
 async function sendBody(

@@ -1,25 +1,28 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { getTags, encodeTags } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { getVersionId } from '../../../model/objects/versions.ts';
 import { buildVersionHeader } from '../object-headers.ts';
-import { findVersion, readSubresource, reauthorize, updateAttributes } from '../object-version.ts';
+import { findVersion, readSubresource, reauthorize, updateProtection } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 import { checkTags, encodeTagQuery, parseTagging, buildTaggingDocument, TAGS_HEADER } from '../tag-document.ts';
 
 export async function getObjectTagging(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const { record } = await findVersion(request, authz);
-  const version = buildVersionHeader(bucket.versioning === 'off' ? null : getVersionId(record));
-  request.respondXml(buildTaggingDocument(getTags(record)), version);
+  const { id, protection } = await findVersion(request, authz);
+  request.respondXml(buildTaggingDocument(protection.tags), buildVersionHeader(bucket, id));
 }
 
 export async function putObjectTagging(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const tags = parseTagging(await readSubresource(request, 'Tagging'));
   checkTags(tags);
   const finalAuthz = await reauthorize(request.withHeader(TAGS_HEADER, encodeTagQuery(tags)), authz, bucket);
-  await updateAttributes(request, finalAuthz, bucket, () => ({ tags: encodeTags(tags) }));
+  // Policies and lifecycle rules match tags, so any change can revoke access or make the object expire.
+  await updateProtection(request, finalAuthz, bucket, {
+    event: 'ObjectTagging:Put',
+    freesSpace: true,
+    change: () => ({ tags }),
+  });
 }
 
 export async function deleteObjectTagging(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  await updateAttributes(request, authz, bucket, () => ({ tags: null }), 204);
+  const update = { event: 'ObjectTagging:Delete', freesSpace: true, change: () => ({ tags: [] }) } as const;
+  await updateProtection(request, authz, bucket, update, 204);
 }

@@ -5,13 +5,9 @@
  */
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import type { BodySource } from '../../../common/domain/object-operation.ts';
 import { getPrincipalName } from '../../../model/access/principal.ts';
-import { encodeAttributes } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { encodeChecksum, startChecksum, type RunningChecksum } from '../../../model/records/checksums.ts';
-import { toS3WriteError, toS3Error } from '../../../model/objects/failures.ts';
+import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { abortOnKeyRevocation, type RequestIdentity } from '../../http/authenticator.ts';
 import { redactKeyId } from '../../http/audit-log.ts';
@@ -19,16 +15,16 @@ import { toHeaders } from '../../http/header-values.ts';
 import { parseFormSignature } from '../../http/signature.ts';
 import type { FormPart } from '../../v1/objects/form-reader.ts';
 import { RequestBody } from '../../v1/objects/request-body.ts';
-import { toChecksumHeaderName, parseExpectedChecksum, type ExpectedChecksum } from '../checksum-headers.ts';
-import { buildCipherHeaders, createObjectCipher } from '../encryption-headers.ts';
-import { parseObjectHeaders, buildVersionHeader } from '../object-headers.ts';
+import { buildChecksumHeaders, parseExpectedChecksum } from '../checksum-headers.ts';
+import { parseEncryptionRequest } from '../encryption-headers.ts';
+import { buildNewVersionHeaders, parseObjectHeaders } from '../object-headers.ts';
 import { buildObjectUrl } from '../object-url.ts';
 import { selectInputs, type InputSet } from '../operation-inputs.ts';
 import { conflictingFieldError, readPostForm, type PostForm } from '../post-form.ts';
 import { checkPostPolicy, getLengthRange, parsePostPolicy } from '../post-policy.ts';
 import { invalidArgument, parseKey, S3Request } from '../s3-request.ts';
 import { checkTags, encodeTagQuery, parseTagging, TAGS_HEADER } from '../tag-document.ts';
-import { parseContentMd5 } from '../upload-body.ts';
+import { createPayloadHashError, parseContentMd5, verifyChecksum, verifyContentMd5 } from '../upload-body.ts';
 import { parseXml, XML_TYPE, serializeXml } from '../xml.ts';
 import { MAX_PUT_BYTES } from './put-object.ts';
 
@@ -61,7 +57,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
     await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
   } catch (error) {
     if (body.failure === 'aborted') return exchange.metrics.recordAbort('upload');
-    throw error instanceof DhtError ? toS3Error(error.code, error.message) : error;
+    throw error;
   } finally {
     body.detach();
   }
@@ -89,33 +85,18 @@ async function storeFile(
   const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const authz = await upload.authorize('s3:PutObject', bucket, key);
-  const metadata = await parseObjectHeaders(upload, authz, bucket);
+  const objectHeaders = await parseObjectHeaders(upload, authz, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : getLengthRange(policy);
-  const cipher = await createObjectCipher(upload, authz, bucket);
-  const source = new VerifiedFile(file, {
-    ...sizes,
-    md5: parseContentMd5(upload),
-    checksum: parseExpectedChecksum(upload, null),
-    matchesSignedHash,
-  });
-  const outcome = await store.objects.putStream(authz, {
-    ...metadata,
-    source,
-    cipher,
-    expectedSize: null,
-    verify: () => (source.error === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail: source.error.message }),
-    deriveMeta: () => encodeAttributes({ etag: source.etag, checksum: source.storedChecksum() }),
-    condition: { kind: 'none' },
-    opId: null,
+  const { version } = await store.objects.put(authz, {
+    ...objectHeaders,
+    encryption: parseEncryptionRequest(upload),
+    body: createFileBody(upload, file, sizes, matchesSignedHash),
+    event: 'ObjectCreated:Post',
     isClientWaiting: exchange.isClientWaiting,
   });
-  if (outcome.kind !== 'stored') throw source.error ?? toS3WriteError(outcome);
-  const responseHeaders = [
-    ...buildVersionHeader(outcome.versionId),
-    ...buildCipherHeaders(cipher),
-    ...source.checksumHeaders(),
-  ];
-  respond(request, fields, key, `"${source.etag}"`, responseHeaders);
+  const { etag, checksum } = version.content;
+  const responseHeaders = [...buildNewVersionHeaders(upload, bucket, version), ...buildChecksumHeaders(checksum)];
+  respond(request, fields, key, `"${etag}"`, responseHeaders);
 }
 
 function fieldsToHeaders(fields: Fields): IncomingHttpHeaders {
@@ -172,76 +153,35 @@ function respond(request: S3Request, fields: Fields, key: string, etag: string, 
   request.respond(201, ['content-type', XML_TYPE, ...responseHeaders], serializeXml(['PostResponse', elements]));
 }
 
-interface FileConstraints {
-  /** Size limits in bytes. */
-  readonly min: number;
-  readonly max: number;
-  /** The expected MD5 digest, in base64. */
-  readonly md5: string | null;
-  readonly checksum: ExpectedChecksum | null;
-  /** Reads the rest of the request and compares it with x-amz-content-sha256. */
-  readonly matchesSignedHash: () => Promise<boolean>;
-}
-
 /**
- * Streams the uploaded file and verifies its size and digests. `error`, `etag` and the checksum are final once `next`
- * has returned null.
+ * Streams the uploaded file and verifies its size and digests.
+ *
+ * @param sizes - Limits in bytes.
+ * @param matchesSignedHash - Reads the rest of the request and compares it with x-amz-content-sha256.
  */
-class VerifiedFile implements BodySource {
-  readonly #file: FormPart;
-  readonly #expected: FileConstraints;
-  readonly #md5 = createHash('md5');
-  readonly #hasher: RunningChecksum | null;
-  #checksum = '';
-  etag = '';
-  error: S3Error | null = null;
-
-  constructor(file: FormPart, expected: FileConstraints) {
-    this.#file = file;
-    this.#expected = expected;
-    this.#hasher = expected.checksum === null ? null : startChecksum(expected.checksum.algorithm);
-  }
-
-  async next(): Promise<Buffer | null> {
-    const chunk = await this.#file.next();
-    if (this.#file.byteCount > this.#expected.max) {
-      this.error = new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size');
-      throw new DhtError('DHT_ERR_TOO_LARGE', this.error.message);
-    }
-    if (chunk !== null) {
-      this.#md5.update(chunk);
-      this.#hasher?.update(chunk);
-    } else if (this.etag === '') {
-      this.error = await this.#verify();
-    }
+function createFileBody(
+  upload: S3Request,
+  file: FormPart,
+  sizes: { readonly min: number; readonly max: number },
+  matchesSignedHash: () => Promise<boolean>,
+): BodyInput {
+  const md5 = parseContentMd5(upload);
+  const checksum = parseExpectedChecksum(upload, null);
+  const next = async (): Promise<Buffer | null> => {
+    const chunk = await file.next();
+    if (file.byteCount > sizes.max)
+      throw new S3Error('EntityTooLarge', 'Your proposed upload exceeds the maximum allowed size');
     return chunk;
-  }
-
-  storedChecksum(): string | null {
-    const { checksum } = this.#expected;
-    return checksum && encodeChecksum({ algorithm: checksum.algorithm, type: 'FULL_OBJECT', value: this.#checksum });
-  }
-
-  checksumHeaders(): readonly string[] {
-    const { checksum } = this.#expected;
-    return checksum === null
-      ? []
-      : [toChecksumHeaderName(checksum.algorithm), this.#checksum, 'x-amz-checksum-type', 'FULL_OBJECT'];
-  }
-
-  async #verify(): Promise<S3Error | null> {
-    const { min, md5, checksum, matchesSignedHash } = this.#expected;
-    const digest = this.#md5.digest();
-    this.etag = digest.toString('hex');
-    this.#checksum = this.#hasher?.digest().toString('base64') ?? '';
-    if (!(await matchesSignedHash()))
-      return new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
-    if (this.#file.byteCount < min)
-      return new S3Error('EntityTooSmall', 'Your proposed upload is smaller than the minimum allowed size');
-    if (md5 !== null && md5 !== digest.toString('base64'))
-      return new S3Error('BadDigest', 'The Content-MD5 you specified did not match what we received.');
-    return (checksum?.value ?? this.#checksum) === this.#checksum
-      ? null
-      : new S3Error('BadDigest', 'The checksum you specified did not match the calculated checksum.');
-  }
+  };
+  return {
+    data: { next },
+    checksumAlgorithm: checksum?.algorithm ?? null,
+    verify: async (digests) => {
+      if (!(await matchesSignedHash())) throw createPayloadHashError();
+      if (digests.size < sizes.min)
+        throw new S3Error('EntityTooSmall', 'Your proposed upload is smaller than the minimum allowed size');
+      verifyContentMd5(md5, digests);
+      verifyChecksum(checksum?.value ?? null, digests);
+    },
+  };
 }

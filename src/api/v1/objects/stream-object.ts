@@ -1,7 +1,7 @@
 /** Streams object data with backpressure. Used by both the S3 and /v1 APIs. */
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
-import type { FoundObject } from '../../../model/objects/objects.ts';
+import type { FoundObject } from '../../../model/objects/object-reader.ts';
 import type { Exchange } from '../../http/exchange.ts';
 import { ResponseBody } from './response-body.ts';
 
