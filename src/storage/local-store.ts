@@ -17,7 +17,14 @@ import { equalBallots, type Ballot } from '../common/domain/ballot.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
 import type { Layout } from '../common/domain/layout.ts';
-import { MAX_CONTENT_TYPE_BYTES, MAX_EPOCH, MAX_META_BYTES, MAX_NAME_BYTES } from '../common/domain/limits.ts';
+import {
+  MAX_CONTENT_TYPE_BYTES,
+  MAX_EPOCH,
+  MAX_META_BYTES,
+  MAX_NAME_BYTES,
+  MAX_RECORD_CHUNK_CRCS,
+  MAX_RECORD_VALUE_BYTES,
+} from '../common/domain/limits.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../common/domain/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
@@ -25,6 +32,7 @@ import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { scanBodyFiles, type BodyInventory } from './bodies/body-inventory.ts';
+import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { LogCache } from './log/log-cache.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
 import { writeIdentity, type Identity } from './volume/identity-file.ts';
@@ -36,7 +44,9 @@ import type {
   BodyCheck,
   BodyWriter,
   LayoutSlot,
+  LinkOutcome,
   LoadedRecord,
+  NamedPage,
   NodeStateStore,
   WriteOrigin,
   RegisterSummary,
@@ -111,7 +121,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #deps: LocalStoreDeps;
   readonly #options: LocalStoreOptions;
   readonly #state: StoreState;
-  readonly #identity: Identity;
+  #identity: Identity;
   readonly #lock: DiskLock;
   readonly #ownership: OwnershipMonitor;
   readonly #log: WriteAheadLog;
@@ -121,7 +131,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #spaceGuard: SpaceGuard;
   readonly #indexBudget: IndexBudget;
   readonly #promiseCeiling: PromiseCeiling;
-  #identityUpdate: Promise<void> | null = null;
+  /** The last update of the identity file. Never rejects. */
+  #identityUpdate = Promise.resolve();
+  #isHasLogRequested = false;
   /** Peers whose last known log position has changed since the previous batch. */
   readonly #dirtyPeers = new Set<NodeId>();
   readonly recoveredPosition: number;
@@ -210,6 +222,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         log: this.#log,
         state,
         verifyOwnership,
+        syncUnlinks: () => this.#bodies.syncUnlinks(),
         onCorruption: (detail, key) => {
           this.#reportCorruption(detail, key);
         },
@@ -251,19 +264,29 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #onDurable(): void {
     this.#promiseCeiling.onDurable();
     this.#maintenance.onBatchDurable();
-    if (!this.#identity.hasLog) this.#identityUpdate ??= this.#persistHasLog();
+    if (!this.#identity.hasLog && !this.#isHasLogRequested) this.#persistHasLog();
   }
 
   /** Sets `hasLog` in the identity file, after which a missing log is treated as corruption. */
-  async #persistHasLog(): Promise<void> {
-    try {
-      await this.#ownership.verifyOwnership();
-      await writeIdentity(this.#deps.disk, this.#options.directory, { ...this.#identity, hasLog: true });
-    } catch (error) {
+  #persistHasLog(): void {
+    this.#isHasLogRequested = true;
+    this.#updateIdentity({ hasLog: true }).catch((error: unknown) => {
       this.#deps.log.warn('Failed to update the identity file; will retry at the next startup', {
         detail: String(error),
       });
-    }
+    });
+  }
+
+  /** Rewrites the identity file after any earlier update. */
+  #updateIdentity(changes: Partial<Identity>): Promise<void> {
+    const update = this.#identityUpdate.then(async () => {
+      const identity = { ...this.#identity, ...changes };
+      await this.#ownership.verifyOwnership();
+      await writeIdentity(this.#deps.disk, this.#options.directory, identity);
+      this.#identity = identity;
+    });
+    this.#identityUpdate = update.catch(() => undefined);
+    return update;
   }
 
   /**
@@ -371,7 +394,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#bodies.locate(key, bodyId) !== null;
+    return this.#bodies.locate(key, bodyId) !== null || this.#state.hasEmptyBody(key, bodyId);
   }
 
   readBody(
@@ -389,6 +412,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
     return this.#state.scanNames(...args);
+  }
+
+  scanWork(afterName: string | null, limit: number): NamedPage {
+    return this.#state.scanWork(afterName, limit);
   }
 
   getRangeWatermark(range: TokenRange): Ballot {
@@ -428,14 +455,13 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return (
       this.#log.bytes +
       this.#maintenance.report().checkpointBytes +
-      this.#state.index.fileBytes +
+      this.#bodies.sumFileBytes() +
       this.#spaceGuard.view().ballastBytes
     );
   }
 
   totals(): StoreTotals {
-    const { registers, objects, tombstones, bodyBytes } = this.#state.index;
-    return { registers, objects, tombstones, bodyBytes, logBytes: this.#log.bytes };
+    return { ...this.#state.getTotals(), logBytes: this.#log.bytes };
   }
 
   /** Requests a checkpoint, for example after a repair so that recovery will not replay the corrupt data. */
@@ -457,12 +483,13 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     name: string,
     ballot: Ballot,
     staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
+    origin: WriteOrigin = 'replica',
   ): Promise<void> {
     const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
-    if (!this.#promiseCeiling.covers(ballot)) return this.#commitChange(record, staged?.bytes ?? null, key);
+    if (!this.#promiseCeiling.covers(ballot)) return this.#commitChange(record, staged?.bytes ?? null, key, origin);
     // This promise needs no fsync: after a crash, every ballot up to the durable ceiling counts as promised (R1).
     try {
-      this.#apply(record, staged?.bytes ?? null, 'none');
+      this.#apply(record, staged?.bytes ?? null, 'none', origin);
     } catch (error) {
       return Promise.reject(error as Error);
     }
@@ -470,13 +497,57 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.whenDurable(key);
   }
 
-  accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {
+  accept(
+    key: ObjectKey,
+    name: string,
+    ballot: Ballot,
+    record: ObjectRecord,
+    origin: WriteOrigin = 'replica',
+  ): Promise<void> {
     const bodyAt = record.kind === 'object' ? (this.#bodies.locate(key, record.body.bodyId)?.at ?? 0) : 0;
-    return this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, record }, null, key);
+    return this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, record }, null, key, origin);
   }
 
-  stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
-    return this.#commitChange({ kind: 'stage', key, bodyId }, bytes, key);
+  stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer, origin: WriteOrigin = 'replica'): Promise<void> {
+    return this.#commitChange({ kind: 'stage', key, bodyId }, bytes, key, origin);
+  }
+
+  async linkBody(
+    key: ObjectKey,
+    sourceKey: ObjectKey,
+    sourceBodyId: BodyId,
+    newBodyId: BodyId,
+    origin: WriteOrigin = 'replica',
+  ): Promise<LinkOutcome> {
+    if (this.#bodies.locate(key, newBodyId) === null) {
+      const rejection = this.#log.failure ?? this.#checkAdmission(key, true, origin);
+      if (rejection !== null) throw rejection;
+      const link = (): Promise<LinkOutcome> => this.#bodies.link(key, sourceKey, sourceBodyId, newBodyId);
+      const outcome = await this.#runWithReserve(origin, link).catch((error: unknown) => {
+        throw toBodyWriteError(error);
+      });
+      if (outcome !== 'stored') return outcome;
+    }
+    // An earlier call or a download may have staged the body, in a batch that is still in flight.
+    await this.whenDurable(key);
+    return 'stored';
+  }
+
+  /** Runs a file operation. If it is out of space but helps to free some, releases the ballast and runs it again. */
+  async #runWithReserve<T>(origin: WriteOrigin, operation: () => Promise<T>): Promise<T> {
+    try {
+      return await operation();
+    } catch (error) {
+      if (origin !== 'frees-space' || !isOutOfSpace(error) || !(await this.#spaceGuard.releaseBallast())) throw error;
+      return operation();
+    }
+  }
+
+  async discardBody(key: ObjectKey, bodyId: BodyId): Promise<void> {
+    // The coordinator needs only a quorum of links, so its discard can overtake the link on a slow replica.
+    await this.#bodies.waitForLink(bodyId);
+    if (this.#state.isDiscardable(key, bodyId))
+      await this.#commitChange({ kind: 'discard-body', key, bodyId }, null, key);
   }
 
   openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
@@ -505,6 +576,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
   get bootCount(): number {
     return this.#identity.bootCount;
+  }
+  get legacyFormat(): number | null {
+    return this.#identity.legacyFormat;
+  }
+  clearLegacyFormat(): Promise<void> {
+    return this.legacyFormat === null ? Promise.resolve() : this.#updateIdentity({ legacyFormat: null });
   }
   layout(): Layout | null {
     return this.#state.node.layout;
@@ -548,9 +625,14 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /** Appends, applies and commits a record. If it cannot be stored, rejects without side effects. */
-  #commitChange(record: LogRecord, body: Buffer | null, affectedKeys: ObjectKey | 'all' | 'none'): Promise<void> {
+  #commitChange(
+    record: LogRecord,
+    body: Buffer | null,
+    affectedKeys: ObjectKey | 'all' | 'none',
+    origin: WriteOrigin = 'replica',
+  ): Promise<void> {
     try {
-      this.#apply(record, body, affectedKeys);
+      this.#apply(record, body, affectedKeys, origin);
     } catch (error) {
       return Promise.reject(error as Error);
     }
@@ -560,8 +642,15 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   /** Appends a record to the open batch and applies it. Has no side effects if it throws. */
-  #apply(record: LogRecord, body: Buffer | null, affectedKeys: ObjectKey | 'all' | 'none'): void {
-    const rejection = this.#log.failure ?? this.#checkAdmission(record, body);
+  #apply(
+    record: LogRecord,
+    body: Buffer | null,
+    affectedKeys: ObjectKey | 'all' | 'none',
+    origin: WriteOrigin = 'replica',
+  ): void {
+    const isLimited = record.kind === 'promise' || record.kind === 'accept' || record.kind === 'stage';
+    const rejection =
+      this.#log.failure ?? (isLimited ? this.#checkAdmission(record.key, (body?.length ?? 0) > 0, origin) : null);
     if (rejection !== null) throw rejection;
     checkBounds(record);
     const location = this.#log.append(record, body, affectedKeys);
@@ -585,13 +674,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
    * Admission control. A nearly full volume rejects bodies, and a full index rejects new registers. While the log is
    * blocked on disk space, promises, accepts and staged bodies are all rejected.
    */
-  #checkAdmission(record: LogRecord, body: Buffer | null): DhtError | null {
-    if (record.kind !== 'promise' && record.kind !== 'accept' && record.kind !== 'stage') return null;
+  #checkAdmission(key: ObjectKey, hasData: boolean, origin: WriteOrigin): DhtError | null {
     if (this.#spaceGuard.isStalled) return new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log');
-    return (
-      (body === null ? null : this.#spaceGuard.checkCapacity('replica')) ??
-      this.#indexBudget.checkCapacity(record.key, 'replica')
-    );
+    return (hasData ? this.#spaceGuard.checkCapacity(origin) : null) ?? this.#indexBudget.checkCapacity(key, origin);
   }
 
   /** Finds a name by hashing every entry of the name index, yielding to the event loop between batches. */
@@ -644,7 +729,10 @@ function checkBounds(record: LogRecord): void {
   if (Buffer.byteLength(record.name) > MAX_NAME_BYTES) throw new RangeError('the name is too long');
   if (record.ballot.epoch > MAX_EPOCH) throw new RangeError(`epoch ${record.ballot.epoch} is out of range`);
   if (record.kind !== 'accept' || record.record.kind !== 'object') return;
-  const { contentType, meta } = record.record;
+  const { contentType, meta, value = '', body } = record.record;
+  if (body.chunkCrcs.length > MAX_RECORD_CHUNK_CRCS) throw new RangeError('the record has too many chunk CRCs');
+  if (Buffer.byteLength(value) > MAX_RECORD_VALUE_BYTES)
+    throw new DhtError('DHT_ERR_REQUEST_INVALID', `the record's value exceeds ${MAX_RECORD_VALUE_BYTES} bytes`);
   // Use the decoder's looser limit, because peers may replicate records written by earlier releases.
   const isReadable =
     Buffer.byteLength(contentType) <= 2 * MAX_CONTENT_TYPE_BYTES &&

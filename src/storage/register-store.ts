@@ -18,7 +18,7 @@ import type { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
 import type { Layout } from '../common/domain/layout.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
-import type { ObjectRecord } from '../common/domain/stored-object.ts';
+import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
 
 export type { TokenRange };
 
@@ -33,6 +33,9 @@ export interface RegisterSummary {
   /** Body of the accepted record. */
   readonly bodyId: BodyId | null;
   readonly size: number;
+  /** The flags of the accepted record (see LiveRecord). False unless `kind` is `object`. */
+  readonly hasWork: boolean;
+  readonly isHidden: boolean;
   /** Location of the record in the log. Opaque outside the store. */
   readonly recordLocation: unknown;
 }
@@ -70,8 +73,17 @@ export interface BodyWriter {
   abort(keep: 'keep' | 'drop'): Promise<void>;
 }
 
-/** Origin of a write. As capacity runs out, client writes are rejected before replication is. */
-export type WriteOrigin = 'client' | 'replica';
+/**
+ * Origin of a write. As capacity runs out, client writes are rejected before replication is. `frees-space` is any step
+ * of a delete, abort or revocation. It may use the disk space and index memory that the other two must leave free.
+ */
+export type WriteOrigin = 'client' | 'replica' | 'frees-space';
+
+/**
+ * `missing`: this node has no readable file of the source body, so the new body must be downloaded instead. `busy`: the
+ * new body is being written, linked or removed.
+ */
+export type LinkOutcome = 'stored' | 'missing' | 'busy';
 
 export interface TombstoneEntry {
   readonly key: ObjectKey;
@@ -83,9 +95,11 @@ export interface TombstoneEntry {
 export interface StoreTotals {
   /** Objects, tombstones and promise-only registers in the index. */
   readonly registers: number;
+  /** Excludes hidden records. */
   readonly objects: number;
   readonly tombstones: number;
-  /** Total size of live bodies. */
+  readonly registersWithWork: number;
+  /** Total size of live bodies. Each hard link counts in full, because a transfer to another node copies it. */
   readonly bodyBytes: number;
   readonly logBytes: number;
 }
@@ -100,6 +114,14 @@ export interface NamedEntry {
   readonly version: Ballot;
   readonly kind: 'object' | 'tombstone';
   readonly size: number;
+  /** The flags of the record (see LiveRecord). False for a tombstone. */
+  readonly hasWork: boolean;
+  readonly isHidden: boolean;
+}
+
+export interface NamedPage {
+  readonly entries: readonly NamedEntry[];
+  readonly isLast: boolean;
 }
 
 export interface RegisterStore {
@@ -138,11 +160,32 @@ export interface RegisterStore {
     name: string,
     ballot: Ballot,
     staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
+    origin?: WriteOrigin,
   ): Promise<void>;
-  /** Accepts the record, setting `promised` and `accepted` to the ballot. Its body must already be stored (R6). */
-  accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void>;
+  /** Accepts the record, setting `promised` and `accepted` to the ballot. Requires `isBodyStored` (R6). */
+  accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord, origin?: WriteOrigin): Promise<void>;
   /** Stores an unreferenced body until STAGING_TTL_MS expires. The store takes ownership of the buffer. */
-  stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void>;
+  stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer, origin?: WriteOrigin): Promise<void>;
+  /**
+   * Stages a large body of `sourceKey` for `key` as a hard link, and resolves once that is durable. The two bodies are
+   * then independent: either can be dropped without affecting the other. Repeating the call is harmless. If the file
+   * system refuses the link, the data is copied instead.
+   *
+   * @param newBodyId - Derived from `sourceBodyId` with `deriveLinkId`.
+   * @throws DhtError if the node is out of capacity or the file operation fails. Nothing is staged in that case.
+   */
+  linkBody(
+    key: ObjectKey,
+    sourceKey: ObjectKey,
+    sourceBodyId: BodyId,
+    newBodyId: BodyId,
+    origin?: WriteOrigin,
+  ): Promise<LinkOutcome>;
+  /**
+   * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged or the key's accepted record
+   * references it. Never rejected for lack of capacity.
+   */
+  discardBody(key: ObjectKey, bodyId: BodyId): Promise<void>;
   /**
    * Starts or resumes writing a large body under `staging/`. The body counts as stored only once `finish` resolves with
    * `stored`. Returns `busy` if another writer has the body open.
@@ -150,7 +193,10 @@ export interface RegisterStore {
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
   openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'>;
-  /** Returns whether the body is staged or referenced by the accepted record. Await `whenDurable` for durability. */
+  /**
+   * Returns whether the body is staged, or stored for the accepted record. Await `whenDurable` for durability. For the
+   * body of a record that is not accepted yet, use `isBodyStored`.
+   */
   hasBody(key: ObjectKey, bodyId: BodyId): boolean;
   /**
    * Reads and verifies bytes [offset, offset + length) of a body. Returns null if the body is not stored or is corrupt.
@@ -171,13 +217,18 @@ export interface RegisterStore {
   ): { readonly entries: readonly ScanEntry[]; readonly isLast: boolean };
   /**
    * Returns up to `limit` accepted registers whose names start with `prefix`, in UTF-8 byte order, beginning at `from`.
-   * Served from memory.
+   * Served from memory. Includes hidden records.
    */
   scanNames(
     prefix: string,
     from: { readonly name: string; readonly isInclusive: boolean } | null,
     limit: number,
-  ): { readonly entries: readonly NamedEntry[]; readonly isLast: boolean };
+  ): NamedPage;
+  /**
+   * Returns up to `limit` registers whose accepted record has `hasWork` set, in UTF-8 byte order, after `afterName`.
+   * Served from memory, at a cost that does not depend on the number of other registers.
+   */
+  scanWork(afterName: string | null, limit: number): NamedPage;
 
   /**
    * Returns the tombstones among the next `maxScanned` registers of the token range. `next` is the cursor for the
@@ -209,19 +260,25 @@ export interface RegisterStore {
    * page. Each digest is DIGEST_WORDS words long. Equal digests imply equal accepted ballots.
    */
   digests(ranges: readonly TokenRange[], page: number | null): Uint32Array;
+  /** Excludes tombstones and hidden records. */
   countObjects(ranges: readonly TokenRange[]): number;
 
   /**
    * Returns an error if there is too little disk space or index memory for a write of this key from `source`, otherwise
    * null. Callers need not check before a promise, a delete, or an accept whose body is already stored.
    *
-   * The store also enforces the `replica` limits itself, rejecting without side effects. `openBody`, `stage` and
-   * `promise` with a body are rejected when the volume is nearly full. `promise` and `accept` are rejected when the log
-   * is out of space, or when the key is new and the index is full.
+   * The store also enforces the limits of a change's `origin` (by default `replica`), rejecting without side effects.
+   * `openBody`, `linkBody`, `stage` and `promise` with a body are rejected when the volume is nearly full. Any change
+   * is rejected when the key is new and the index is full, or while the log is blocked on disk space.
    */
   checkCapacity(key: ObjectKey, source: WriteOrigin): DhtError | null;
 
   totals(): StoreTotals;
+}
+
+/** Returns whether a record with this body may be accepted (R6). An empty body needs no staging. */
+export function isBodyStored(store: Pick<RegisterStore, 'hasBody'>, key: ObjectKey, body: RecordBody): boolean {
+  return body.size === 0 || store.hasBody(key, body.bodyId);
 }
 
 /** Paxos acceptor state for choosing the next layout (cluster membership and token assignment). */
@@ -235,6 +292,13 @@ export interface NodeStateStore {
   readonly nodeId: NodeId;
   /** The boot count, incremented and fsynced before the store opens. */
   readonly bootCount: number;
+  /**
+   * The format version from which the data directory was upgraded, or null if its data needs no migration. Survives
+   * restarts until `clearLegacyFormat` is called.
+   */
+  readonly legacyFormat: number | null;
+  /** Records that the migration is complete. Rejects on a disk error, and may then be retried. */
+  clearLegacyFormat(): Promise<void>;
   layout(): Layout | null;
   getLayoutSlot(): LayoutSlot;
   /** Returns the end tokens of the ranges that this node has finished streaming in the current epoch. */

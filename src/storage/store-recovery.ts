@@ -145,7 +145,7 @@ async function replayLog(
   );
   if (recovered.kind !== 'recovered') return recovered;
   const { end, truncateTo, lastBatch, corruptBodies } = recovered;
-  state.names.finishLoading();
+  state.finishLoading();
   const segments = new LogSegments(recovered.segments);
   let usage = computeSegmentUsage(state, segments);
   let lostBodies = 0;

@@ -25,14 +25,23 @@ import { WatermarkMap } from './index/watermark-map.ts';
 import { addDigest, computeRegisterDigest, DIGEST_WORDS, BUCKETS_PER_PAGE, PAGE_COUNT } from './index/hash-tree.ts';
 import { visitIntervals } from './index/hash-intervals.ts';
 import { readEntryIds, visitLogPositions, type IndexEntry } from './index/entry-format.ts';
-import { KeyIndex } from './index/key-index.ts';
+import { KeyIndex, type ReplacedEntry } from './index/key-index.ts';
 import { computeObjectKey, objectKey } from '../common/domain/hasher.ts';
 import type { AppendResult } from './log/write-ahead-log.ts';
 import { BODY_IN_FILE } from './log/log-format.ts';
 import type { LogRecord } from './log/log-record.ts';
-import { NameIndex } from './index/name-index.ts';
+import { NameIndex, type NamedKey } from './index/name-index.ts';
+import { WorkIndex } from './index/work-index.ts';
 import { NodeState } from './node-state.ts';
-import type { NamedEntry, RegisterSummary, RegisterStore, ScanEntry, TombstoneEntry } from './register-store.ts';
+import type {
+  NamedEntry,
+  NamedPage,
+  RegisterSummary,
+  RegisterStore,
+  ScanEntry,
+  StoreTotals,
+  TombstoneEntry,
+} from './register-store.ts';
 import { StagedBodies, type BodyLocation } from './bodies/staged-bodies.ts';
 
 export interface StoreStateOptions {
@@ -62,6 +71,7 @@ export class StoreState {
   readonly watermarks = new WatermarkMap();
   readonly node = new NodeState();
   readonly names: NameIndex;
+  readonly work: WorkIndex;
   readonly #stagedBodies: StagedBodies;
   /** Body files that are no longer referenced. */
   #unreferencedBodyFiles = new Set<BodyId>();
@@ -72,10 +82,9 @@ export class StoreState {
 
   constructor(options: StoreStateOptions) {
     this.#keyBits = options.keyBits;
-    this.names = new NameIndex({
-      hashName: (name) => computeObjectKey(name, options.keyBits),
-      isLive: (key) => this.index.isAccepted(key),
-    });
+    const hashName = (name: string): ObjectKey => computeObjectKey(name, options.keyBits);
+    this.names = new NameIndex({ hashName, isLive: (key) => this.index.isAccepted(key) });
+    this.work = new WorkIndex({ hashName, isLive: (key) => this.index.hasWork(key) });
     this.#stagedBodies = new StagedBodies({
       countMax: options.stagedBodiesMax,
       timeToLiveMs: options.bodies.stagingTtlMs,
@@ -83,6 +92,12 @@ export class StoreState {
         if (at === BODY_IN_FILE) this.#unreferencedBodyFiles.add(bodyId);
       },
     });
+  }
+
+  /** Must be called once, after the checkpoint is loaded and the log is replayed. */
+  finishLoading(): void {
+    this.names.finishLoading();
+    this.work.names.finishLoading();
   }
 
   /** Applies a record. `at` is its location in the log and `bodyBytes` the size of its inline body. */
@@ -155,6 +170,9 @@ export class StoreState {
         if (this.index.find(record.key)?.bodyId === record.bodyId) this.index.setBodyPosition(record.key, BODY_IN_FILE);
         else this.#stagedBodies.add(record.bodyId, { at: BODY_IN_FILE, size: record.size }, now);
         return;
+      case 'discard-body':
+        if (this.isDiscardable(record.key, record.bodyId)) this.#stagedBodies.drop(record.bodyId);
+        return;
       default:
         assertNever(record);
     }
@@ -176,6 +194,34 @@ export class StoreState {
     return entry !== null && entry.bodyId === bodyId && entry.bodyAt !== 0
       ? { at: entry.bodyAt, size: entry.size }
       : null;
+  }
+
+  /** Returns whether the key's accepted record has this body and it is empty, which counts as stored. */
+  hasEmptyBody(key: ObjectKey, bodyId: BodyId): boolean {
+    const entry = this.index.find(key);
+    return entry?.bodyId === bodyId && entry.size === 0;
+  }
+
+  /** Returns whether the body is staged and the key's accepted record does not reference it. */
+  isDiscardable(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#stagedBodies.peek(bodyId) !== null && this.isReplaced(key, bodyId);
+  }
+
+  /** Returns the size of the key's accepted body or, if `key` is null, of a staged body. 0 if there is none. */
+  getBodySize(key: ObjectKey | null, bodyId: BodyId): number {
+    return (key === null ? this.#stagedBodies.peek(bodyId) : this.index.find(key))?.size ?? 0;
+  }
+
+  /** Returns the total size of the accepted and staged bodies that have a file, counting every hard link. */
+  sumFileBytes(): number {
+    let bytes = this.index.fileBytes;
+    for (const [, { at, size }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) bytes += size;
+    return bytes;
+  }
+
+  getTotals(): Omit<StoreTotals, 'logBytes'> {
+    const { registers, objects, tombstones, registersWithWork, bodyBytes } = this.index;
+    return { registers, objects, tombstones, registersWithWork, bodyBytes };
   }
 
   /** Returns whether the staged bodies or the key's accepted record reference the body at this log position. */
@@ -272,14 +318,22 @@ export class StoreState {
     prefix: string,
     from: { readonly name: string; readonly isInclusive: boolean } | null,
     limit: number,
-  ): ReturnType<RegisterStore['scanNames']> {
+  ): NamedPage {
+    return this.#collectPage(limit, (visit) => this.names.scan(prefix, from, visit));
+  }
+
+  scanWork(afterName: string | null, limit: number): NamedPage {
+    return this.#collectPage(limit, (visit) => this.work.scan(afterName, visit));
+  }
+
+  #collectPage(limit: number, scan: (visit: (entry: NamedKey) => 'continue' | 'stop') => 'end' | 'stopped'): NamedPage {
     const entries: NamedEntry[] = [];
-    const result = this.names.scan(prefix, from, ({ name, key }) => {
+    const result = scan(({ name, key }) => {
       const entry = this.index.find(key);
       if (entry === null || entry.kind === 'none') return 'continue';
       if (entries.length === limit) return 'stop';
-      const { accepted, version, kind, size } = entry;
-      entries.push({ name, key, accepted, version, kind, size });
+      const { accepted, version, kind, size, hasWork, isHidden } = entry;
+      entries.push({ name, key, accepted, version, kind, size, hasWork, isHidden });
       return 'continue';
     });
     return { entries, isLast: result === 'end' };
@@ -377,8 +431,8 @@ export class StoreState {
           objects += tree.countBucketObjects(index);
         },
         visitPartialBucket: (span) => {
-          this.index.scan(span, null, (_key, { kind }) => {
-            if (kind === 'object') objects++;
+          this.index.scan(span, null, (_key, { kind, isHidden }) => {
+            if (kind === 'object' && !isHidden) objects++;
             return 'continue';
           });
         },
@@ -390,6 +444,7 @@ export class StoreState {
   #accept(record: LogRecord & { kind: 'accept' }, at: AppendResult): void {
     const { key, ballot: accepted, bodyAt, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
+    const hasWork = value.kind === 'object' && value.hasWork === true;
     const replaced = this.index.setAccepted(key, {
       accepted,
       version: value.version,
@@ -399,8 +454,12 @@ export class StoreState {
       bodyAt: body === null ? 0 : bodyAt,
       bodyId: body?.bodyId ?? null,
       size: body?.size ?? 0,
+      hasWork,
+      isHidden: value.kind === 'object' && value.isHidden === true,
     });
     if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
+    if (hasWork && !replaced.hadWork) this.work.names.add(record.name, key, objectKey(record.name, this.#keyBits));
+    if (!hasWork && replaced.hadWork) this.work.onWorkCleared();
     if (replaced.fileBodyId !== null && replaced.fileBodyId !== body?.bodyId)
       this.#unreferencedBodyFiles.add(replaced.fileBodyId);
     if (body !== null && bodyAt !== 0) this.#stagedBodies.delete(body.bodyId);
@@ -415,8 +474,14 @@ export class StoreState {
 
   #removeRegister(key: ObjectKey): void {
     this.#scheduleSweep(1);
-    const { fileBodyId } = this.index.remove(key);
+    const { fileBodyId } = this.#removeEntry(key);
     if (fileBodyId !== null) this.#unreferencedBodyFiles.add(fileBodyId);
+  }
+
+  #removeEntry(key: ObjectKey): ReplacedEntry {
+    const removed = this.index.remove(key);
+    if (removed.hadWork) this.work.onWorkCleared();
+    return removed;
   }
 
   #scheduleSweep(registers: number): void {
@@ -438,14 +503,14 @@ export class StoreState {
         return 'continue';
       });
     }
-    for (const key of discarded) this.index.remove(key);
+    for (const key of discarded) this.#removeEntry(key);
     this.#scheduleSweep(discarded.length);
     for (const buckets of findContainedBuckets(ranges, this.#keyBits)) this.watermarks.clear(buckets);
   }
 }
 
 function toRegisterSummary(entry: IndexEntry): RegisterSummary {
-  const { promised, accepted, version, kind, bodyId, size, recordAt, recordBytes } = entry;
+  const { promised, accepted, version, kind, bodyId, size, hasWork, isHidden, recordAt, recordBytes } = entry;
   const location: RecordLocation = { position: recordAt, bytes: recordBytes };
-  return { promised, accepted, version, kind, bodyId, size, recordLocation: location };
+  return { promised, accepted, version, kind, bodyId, size, hasWork, isHidden, recordLocation: location };
 }

@@ -3,7 +3,7 @@
  *
  * - NodeId: random, generated for an empty disk. A wiped node gets a new ID and so cannot violate its old promises.
  * - ClusterId: the NodeId of the bootstrap node.
- * - BodyId: identifies an immutable body.
+ * - BodyId: identifies an immutable body. A hard link keeps the first 16 digits of its source's ID.
  * - OpId: identifies a client write. The first 24 digits come from the idempotency key. The last 8 are a fingerprint of
  *   the request, which distinguishes a retry from a different write that reuses the key.
  */
@@ -23,11 +23,24 @@ export const ID_HEX_LENGTH = 32;
 /** Leading digits of an OpId that identify the operation. The rest is the request fingerprint. */
 const OPERATION_DIGITS = 24;
 
+/** Leading digits of a BodyId that all hard links of a body share. */
+const LINK_PREFIX_DIGITS = 16;
+
 const ID_PATTERN = /^[0-9a-f]{32}$/;
 
 /** Whether the text is 32 lowercase hex digits. */
 export function isValidId(text: string): boolean {
   return ID_PATTERN.test(text);
+}
+
+/** Returns the part of a BodyId that its hard links share. A body file's footer is checked against only this part. */
+export function getLinkPrefix(bodyId: BodyId): string {
+  return bodyId.slice(0, LINK_PREFIX_DIGITS);
+}
+
+/** Returns the ID for a new hard link to a body. `randomHex` must have at least 16 random hex digits. */
+export function deriveLinkId(sourceBodyId: BodyId, randomHex: string): BodyId {
+  return (getLinkPrefix(sourceBodyId) + randomHex.slice(0, ID_HEX_LENGTH - LINK_PREFIX_DIGITS)) as BodyId;
 }
 
 /** Returns the operation part of an OpId, without the request fingerprint. */

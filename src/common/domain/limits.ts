@@ -25,7 +25,7 @@ export const BODY_STALL_TIMEOUT_MS = 30_000;
 /** Maximum entries per listing page. */
 export const MAX_LIST_PAGE_SIZE = 1000;
 /** Maximum size of a frame header (protocol#frames). */
-export const MAX_FRAME_HEAD_BYTES = 64 * 1024;
+export const MAX_FRAME_HEAD_BYTES = 128 * 1024;
 /** Maximum size of a frame body (protocol#frames). */
 export const MAX_FRAME_BODY_BYTES = 1024 * 1024;
 /** Maximum combined size of user metadata names and values, as in S3. */
@@ -33,6 +33,10 @@ export const MAX_META_BYTES = 2048;
 /** Maximum user metadata entries on a new object, which bounds the cost of a listing. Stored objects may have more. */
 export const MAX_META_ENTRIES = 200;
 export const MAX_CONTENT_TYPE_BYTES = 256;
+/** Maximum UTF-8 length of a record's `value`. */
+export const MAX_RECORD_VALUE_BYTES = 48 * 1024;
+/** Maximum chunk CRCs in a record. Only early releases wrote any; the body file holds the CRCs of all its chunks. */
+export const MAX_RECORD_CHUNK_CRCS = 8192;
 export const PING_INTERVAL_MS = 500;
 export const PING_TIMEOUT_MS = 500;
 /** Consecutive missed pings after which a neighbor is considered unreachable. */
@@ -62,9 +66,10 @@ export function assertLimits(): void {
   assert(MAX_INLINE_BODY_BYTES <= CHUNK_BYTES, 'an inline body must fit in one chunk');
   assert(CHUNK_BYTES <= MAX_FRAME_BODY_BYTES, 'a chunk must fit in one frame');
   assert(MAX_OBJECT_NAME_BYTES + 128 <= MAX_NAME_BYTES, 'names must leave room for internal suffixes');
+  const recordBytes = MAX_RECORD_VALUE_BYTES + 4 * MAX_RECORD_CHUNK_CRCS + MAX_META_BYTES + MAX_CONTENT_TYPE_BYTES;
   assert(
-    MAX_NAME_BYTES + MAX_META_BYTES + MAX_CONTENT_TYPE_BYTES < MAX_FRAME_HEAD_BYTES / 4,
-    'a record must fit in a frame header',
+    MAX_NAME_BYTES + recordBytes < (3 / 4) * MAX_FRAME_HEAD_BYTES,
+    'a record must fit in a frame header, with room for the other fields',
   );
   assert(PING_TIMEOUT_MS <= PING_INTERVAL_MS, 'a ping must time out before the next one is due');
   assert(

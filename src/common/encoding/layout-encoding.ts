@@ -15,10 +15,12 @@ import type { BinaryWriter } from './binary-writer.ts';
 const LAYOUT_ENCODING_VERSION = 1;
 const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
 /**
- * Flags in the phase byte: a rebalance is running (phase `moving`), and disaster recovery records follow the ranges.
+ * Flags in the phase byte: a rebalance is running (phase `moving`), disaster recovery records follow the ranges, and
+ * the system records are being restored.
  */
 const REBALANCING_FLAG = 1;
 const RECOVERIES_FLAG = 2;
+const SYSTEM_RESTORE_FLAG = 4;
 const MAX_LIST_LENGTH = 100_000;
 
 export function writeLayout(writer: BinaryWriter, layout: Layout): void {
@@ -36,7 +38,9 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
   writer.u16(layout.tokensPerNode);
   writer.u16(layout.candidatesPerToken);
   writer.u8(
-    (layout.phase === 'stable' ? 0 : REBALANCING_FLAG) + (layout.recoveries.length === 0 ? 0 : RECOVERIES_FLAG),
+    (layout.phase === 'stable' ? 0 : REBALANCING_FLAG) +
+      (layout.recoveries.length === 0 ? 0 : RECOVERIES_FLAG) +
+      (layout.restoresSystemRecords === true ? SYSTEM_RESTORE_FLAG : 0),
   );
   writer.list(layout.members, (w, m) => {
     w.hex(m.nodeId, 16);
@@ -83,7 +87,8 @@ export function readLayout(reader: BinaryReader): Layout {
   const tokensPerNode = reader.u16();
   const candidatesPerToken = reader.u16();
   const phase = reader.u8();
-  if (phase > (REBALANCING_FLAG | RECOVERIES_FLAG)) throw new DecodeError(`invalid layout phase ${phase}`);
+  if (phase > (REBALANCING_FLAG | RECOVERIES_FLAG | SYSTEM_RESTORE_FLAG))
+    throw new DecodeError(`invalid layout phase ${phase}`);
   const readPosition = (r: BinaryReader): Position => {
     const position = r.u64();
     if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} does not fit in ${keyBits} bits`);
@@ -135,5 +140,6 @@ export function readLayout(reader: BinaryReader): Layout {
     phase: (phase & REBALANCING_FLAG) === 0 ? 'stable' : 'moving',
     ranges,
     recoveries,
+    ...((phase & SYSTEM_RESTORE_FLAG) !== 0 && { restoresSystemRecords: true }),
   };
 }

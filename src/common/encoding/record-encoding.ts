@@ -5,23 +5,30 @@
  * A record includes the key's recent writes (`ops`), which are used to deduplicate retries. `historyWatermark` marks
  * the point at which that history was truncated.
  */
-import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_OBJECT_BYTES } from '../domain/limits.ts';
+import {
+  MAX_CONTENT_TYPE_BYTES,
+  MAX_META_BYTES,
+  MAX_OBJECT_BYTES,
+  MAX_RECORD_CHUNK_CRCS,
+  MAX_RECORD_VALUE_BYTES,
+} from '../domain/limits.ts';
 import type { BodyId, OpId } from '../domain/ids.ts';
 import { MAX_OP_HISTORY, type ObjectRecord, type OpResult, type RecordBody } from '../domain/stored-object.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 
-const RECORD_ENCODING_VERSION = 1;
-/**
- * Maximum number of chunk CRCs in a record. A longer list would not fit in an RPC frame header, so it is stored only in
- * the body file.
- */
-const MAX_CHUNK_CRCS = 8192;
+const BASE_ENCODING = 1;
+/** Appends a flags byte and an optional `value` to the base encoding. Used only for records that have these fields. */
+const EXTENDED_ENCODING = 2;
+const HAS_VALUE = 1;
+const HAS_WORK = 2;
+const IS_HIDDEN = 4;
 
 const OP_KINDS = ['created', 'replaced', 'deleted'] as const;
 
 export function writeRecord(writer: BinaryWriter, record: ObjectRecord): void {
-  writer.u8(RECORD_ENCODING_VERSION);
+  const isExtended = record.kind === 'object' && (record.value ?? record.hasWork ?? record.isHidden) !== undefined;
+  writer.u8(isExtended ? EXTENDED_ENCODING : BASE_ENCODING);
   writer.u8(record.kind === 'object' ? 1 : 2);
   writer.ballot(record.version);
   writer.ballot(record.historyWatermark);
@@ -40,11 +47,15 @@ export function writeRecord(writer: BinaryWriter, record: ObjectRecord): void {
     w.text(value);
   });
   writer.u64(record.createdMs);
+  if (!isExtended) return;
+  const { value, hasWork = false, isHidden = false } = record;
+  writer.u8((value === undefined ? 0 : HAS_VALUE) | (hasWork ? HAS_WORK : 0) | (isHidden ? IS_HIDDEN : 0));
+  if (value !== undefined) writer.text(value);
 }
 
 export function readRecord(reader: BinaryReader): ObjectRecord {
   const encodingVersion = reader.u8();
-  if (encodingVersion !== RECORD_ENCODING_VERSION)
+  if (encodingVersion !== BASE_ENCODING && encodingVersion !== EXTENDED_ENCODING)
     throw new DecodeError(`unsupported record encoding version ${encodingVersion}`);
   const kind = reader.u8();
   if (kind !== 1 && kind !== 2) throw new DecodeError(`invalid record kind ${kind}`);
@@ -52,19 +63,44 @@ export function readRecord(reader: BinaryReader): ObjectRecord {
   const historyWatermark = reader.ballot();
   const ops = reader.list(MAX_OP_HISTORY, OP_BYTES, readOp);
   if (kind === 2) return { kind: 'tombstone', version, historyWatermark, ops };
+  const body = readBody(reader);
+  // Allow twice the limit: older releases counted characters instead of bytes, and a character can take two bytes.
+  const contentType = reader.text(2 * MAX_CONTENT_TYPE_BYTES);
+  const meta = reader.list(MAX_META_BYTES, 4, (r) => [r.text(MAX_META_BYTES), r.text(MAX_META_BYTES)] as const);
+  const createdMs = reader.u64();
+  if (encodingVersion === BASE_ENCODING)
+    return { kind: 'object', version, historyWatermark, ops, body, contentType, meta, createdMs };
+  const flags = reader.u8();
+  if (flags > (HAS_VALUE | HAS_WORK | IS_HIDDEN)) throw new DecodeError(`invalid record flags ${flags}`);
+  const hasWork = (flags & HAS_WORK) !== 0;
+  const isHidden = (flags & IS_HIDDEN) !== 0;
+  if ((flags & HAS_VALUE) === 0)
+    return { kind: 'object', version, historyWatermark, ops, body, contentType, meta, createdMs, hasWork, isHidden };
+  const value = reader.text(MAX_RECORD_VALUE_BYTES);
+  return {
+    kind: 'object',
+    version,
+    historyWatermark,
+    ops,
+    body,
+    contentType,
+    meta,
+    createdMs,
+    value,
+    hasWork,
+    isHidden,
+  };
+}
+
+function readBody(reader: BinaryReader): RecordBody {
   const bodyId = reader.hex(16) as BodyId;
   const size = reader.u64();
   if (size > MAX_OBJECT_BYTES) throw new DecodeError(`invalid body size ${size}`);
   const sha256 = reader.hex(32);
   const location = reader.u8();
   if (location > 1) throw new DecodeError(`invalid body location ${location}`);
-  const chunkCrcs = reader.list(MAX_CHUNK_CRCS, 4, (r) => r.u32());
-  const body: RecordBody = { bodyId, size, sha256, where: location === 0 ? 'inline' : 'file', chunkCrcs };
-  // Allow twice the limit: older releases counted characters instead of bytes, and a character can take two bytes.
-  const contentType = reader.text(2 * MAX_CONTENT_TYPE_BYTES);
-  const meta = reader.list(MAX_META_BYTES, 4, (r) => [r.text(MAX_META_BYTES), r.text(MAX_META_BYTES)] as const);
-  const createdMs = reader.u64();
-  return { kind: 'object', version, historyWatermark, ops, body, contentType, meta, createdMs };
+  const chunkCrcs = reader.list(MAX_RECORD_CHUNK_CRCS, 4, (r) => r.u32());
+  return { bodyId, size, sha256, where: location === 0 ? 'inline' : 'file', chunkCrcs };
 }
 
 /** Encoded size of one operation history entry. */

@@ -1,6 +1,6 @@
 /**
  * File system interface, with only the durability guarantees of POSIX. File contents survive a crash only after `sync`.
- * Creations, renames and removals survive only after `syncDirectory`. Paths are absolute and use `/`.
+ * Creations, links, renames and removals survive only after `syncDirectory`. Paths are absolute and use `/`.
  *
  * Errors carry Node's `code` values (ENOENT, EIO, ENOSPC, EEXIST). DHT_ERR_OVERLOADED is not a disk failure: the
  * process is out of file descriptors or memory, and the operation may be retried.
@@ -44,6 +44,13 @@ export interface Disk {
   open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile>;
   /** Atomically replaces `to`. */
   rename(from: string, to: string): Promise<void>;
+  /**
+   * Creates `to` as a hard link to `from`. Rejects with EEXIST if `to` exists, EMLINK if the file has too many links,
+   * and EPERM or ENOTSUP if the file system has no hard links.
+   */
+  link(from: string, to: string): Promise<void>;
+  /** Returns an ID that is equal for two paths if they are hard links to the same file. */
+  getFileId(path: string): Promise<string>;
   remove(path: string): Promise<void>;
   syncDirectory(path: string): Promise<void>;
   getSpace(path: string): Promise<DiskSpace>;

@@ -182,6 +182,15 @@ export class NodeDisk implements Disk {
     return retryOnResourceShortage(() => fs.rename(from, to));
   }
 
+  link(from: string, to: string): Promise<void> {
+    return retryOnResourceShortage(() => fs.link(from, to));
+  }
+
+  async getFileId(file: string): Promise<string> {
+    const { dev, ino } = await retryOnResourceShortage(() => fs.stat(file, { bigint: true }));
+    return `${dev}:${ino}`;
+  }
+
   remove(file: string): Promise<void> {
     return retryOnResourceShortage(() => fs.unlink(file));
   }

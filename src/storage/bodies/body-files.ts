@@ -1,6 +1,7 @@
 /**
  * Manages the files that store large bodies (object data), one file per body. BodyFileWriter writes them and
- * BodyHandles reads them. A body is written to a staging file and moved to its final path on commit.
+ * BodyHandles reads them. A body is written to a staging file and moved to its final path on commit, or is created
+ * there as a hard link to another body's file.
  *
  * The write-ahead log determines which bodies are stored. A file is unlinked only after the log record that removes its
  * last reference is durable. Until the unlink completes, writers of the same body get `busy`, so that a new file is
@@ -19,12 +20,25 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { toBodyWriteError, isOutOfSpace, removeIfExists } from './disk-errors.ts';
-import { getBodyPath, getStagedPath, getChecksumsPath } from './body-format.ts';
+import {
+  toBodyWriteError,
+  getDiskErrorCode,
+  isLinkUnsupported,
+  isOutOfSpace,
+  isTransientDiskError,
+  removeIfExists,
+} from './disk-errors.ts';
+import {
+  getBodyDirectory,
+  getBodyPath,
+  getStagedPath,
+  getChecksumsPath,
+  type BodyFileMetadata,
+} from './body-format.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
 import { quarantineBody } from './body-quarantine.ts';
 import { BodyFileWriter } from './body-writer.ts';
-import type { BodyCheck, BodyWriter } from '../register-store.ts';
+import type { BodyCheck, BodyWriter, LinkOutcome } from '../register-store.ts';
 
 export interface BodyFilesDeps {
   readonly disk: Disk;
@@ -54,8 +68,12 @@ const RESERVE_INODES = 16;
 export class BodyFiles {
   readonly #deps: BodyFilesDeps;
   readonly #options: BodyFilesOptions;
+  /** Null while a writer is opening or a link is being created. */
   readonly #writers = new Map<BodyId, BodyFileWriter | null>();
   readonly #unlinksInFlight = new Set<BodyId>();
+  readonly #unlinkTasks = new Set<Promise<void>>();
+  /** Directories with unlinks that a crash could undo. */
+  readonly #unsyncedDirectories = new Set<string>();
   /**
    * Bodies that lost their last reference while a writer was open. Each is kept until the log record that removed the
    * reference is durable, because a crash before then would restore the reference.
@@ -119,9 +137,7 @@ export class BodyFiles {
           ensureSpace: (bytes) => this.#ensureSpace(bytes),
           onOutOfSpace: this.#deps.onOutOfSpace,
           onCommit: async (size, sha256) => {
-            this.#orphans.delete(bodyId);
-            this.#pendingOrphans.delete(bodyId);
-            this.#handles.invalidate(bodyId);
+            this.#markCommitted(bodyId);
             await onCommit(size, sha256);
           },
           onReleased: (hasLeftoverFile) => {
@@ -149,6 +165,60 @@ export class BodyFiles {
     }
   }
 
+  /**
+   * Creates a body's file as a durable hard link to the file of `sourceId`. Returns `unsupported` if the file system
+   * refuses the link. Disk errors propagate.
+   *
+   * @param onCommit - Logs that the body is stored.
+   */
+  async link(sourceId: BodyId, bodyId: BodyId, onCommit: () => Promise<void>): Promise<LinkOutcome | 'unsupported'> {
+    if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
+    if (this.#isInUse(bodyId) || this.#quarantinesInFlight.has(bodyId)) return 'busy';
+    this.#writers.set(bodyId, null);
+    const linking = this.#link(sourceId, bodyId, onCommit);
+    this.#runInBackground(linking);
+    return linking;
+  }
+
+  async #link(sourceId: BodyId, bodyId: BodyId, onCommit: () => Promise<void>): Promise<LinkOutcome | 'unsupported'> {
+    const { disk } = this.#deps;
+    const { directory } = this.#options;
+    // Until the log record is written, a file at the new path is an orphan.
+    this.addOrphan(bodyId);
+    try {
+      // An earlier attempt or an interrupted download may have left files.
+      await this.#removeFiles(bodyId);
+      try {
+        await disk.link(getBodyPath(directory, sourceId), getBodyPath(directory, bodyId));
+      } catch (error) {
+        this.#orphans.delete(bodyId);
+        if (getDiskErrorCode(error) === 'ENOENT') return 'missing';
+        if (isLinkUnsupported(error)) return 'unsupported';
+        throw error;
+      }
+      await disk.syncDirectory(getBodyDirectory(directory, bodyId)).catch((error: unknown) => {
+        if (!isTransientDiskError(error)) this.#deps.onFailure(error);
+        throw error;
+      });
+      this.#markCommitted(bodyId);
+      await onCommit();
+      return 'stored';
+    } finally {
+      this.#writers.delete(bodyId);
+    }
+  }
+
+  #markCommitted(bodyId: BodyId): void {
+    this.#orphans.delete(bodyId);
+    this.#pendingOrphans.delete(bodyId);
+    this.#handles.invalidate(bodyId);
+  }
+
+  /** Returns null if the file is missing or its footer is corrupt. Disk errors propagate. */
+  readMetadata(bodyId: BodyId): Promise<BodyFileMetadata | null> {
+    return this.#handles.readMetadata(bodyId);
+  }
+
   /** Returns whether the body's file is unlinked but still readable through an open handle. */
   isUnlinkedButOpen(bodyId: BodyId): boolean {
     return this.#handles.isUnlinkedButOpen(bodyId);
@@ -168,15 +238,30 @@ export class BodyFiles {
         continue;
       }
       this.#unlinksInFlight.add(bodyId);
-      this.#handles.markUnlinked(bodyId);
-      this.#runInBackground(
-        whenDurable
-          .then(() => this.#unlink(bodyId))
-          .catch(() => undefined)
-          .finally(() => {
-            this.#unlinksInFlight.delete(bodyId);
-          }),
-      );
+      const task: Promise<void> = Promise.all([whenDurable, this.#handles.markUnlinked(bodyId)])
+        .then(() => this.#unlink(bodyId))
+        .catch(() => undefined)
+        .finally(() => {
+          this.#unlinksInFlight.delete(bodyId);
+          this.#unlinkTasks.delete(task);
+        });
+      this.#unlinkTasks.add(task);
+      this.#runInBackground(task);
+    }
+  }
+
+  /** Waits for the unlinks started so far and makes them durable. Disk errors propagate. */
+  async syncUnlinks(): Promise<void> {
+    await Promise.all(this.#unlinkTasks);
+    for (const directory of [...this.#unsyncedDirectories]) {
+      this.#unsyncedDirectories.delete(directory);
+      try {
+        await this.#deps.disk.syncDirectory(directory);
+      } catch (error) {
+        if (getDiskErrorCode(error) === 'ENOENT') continue;
+        this.#unsyncedDirectories.add(directory);
+        throw error;
+      }
     }
   }
 
@@ -242,6 +327,7 @@ export class BodyFiles {
   async #unlink(bodyId: BodyId): Promise<void> {
     try {
       await removeIfExists(this.#deps.disk, getBodyPath(this.#options.directory, bodyId));
+      this.#unsyncedDirectories.add(getBodyDirectory(this.#options.directory, bodyId));
     } catch (error) {
       this.#deps.log.warn('Failed to remove a body file', { bodyId, error: String(error) });
       this.addOrphan(bodyId);
@@ -260,19 +346,13 @@ export class BodyFiles {
 
   /** Removes orphans that are at least `minAgeMs` old. */
   async #removeOrphans(minAgeMs: number): Promise<void> {
-    const { disk, clock, log } = this.#deps;
-    const { directory } = this.#options;
+    const { clock, log } = this.#deps;
     for (const [bodyId, orphanedAt] of [...this.#orphans]) {
       if (elapsedMs(orphanedAt, clock.monotonicNow()) < minAgeMs || this.#isInUse(bodyId)) continue;
       this.#orphans.delete(bodyId);
       this.#unlinksInFlight.add(bodyId);
       try {
-        for (const path of [
-          getStagedPath(directory, bodyId),
-          getChecksumsPath(directory, bodyId),
-          getBodyPath(directory, bodyId),
-        ])
-          await removeIfExists(disk, path);
+        await this.#removeFiles(bodyId);
       } catch (error) {
         log.warn('Failed to remove a body file', { bodyId, error: String(error) });
         this.addOrphan(bodyId);
@@ -280,6 +360,11 @@ export class BodyFiles {
         this.#unlinksInFlight.delete(bodyId);
       }
     }
+  }
+
+  async #removeFiles(bodyId: BodyId): Promise<void> {
+    for (const getPath of [getStagedPath, getChecksumsPath, getBodyPath])
+      await removeIfExists(this.#deps.disk, getPath(this.#options.directory, bodyId));
   }
 
   #isInUse(bodyId: BodyId): boolean {

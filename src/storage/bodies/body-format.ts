@@ -10,11 +10,14 @@
  * `bodies/ab/cd/<body ID>`. Body IDs are random, so paths never contain client input. Integers are big-endian and CRCs
  * are CRC32 (IEEE).
  *
+ * A file is never modified after the rename, so several bodies can be hard links to it. The footer has the ID of the
+ * first, and the others share its first half (see `deriveLinkId`), which also places them in the same directory.
+ *
  * Source: protocol#body-files.
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
-import { isValidId } from '../../common/domain/ids.ts';
+import { getLinkPrefix, isValidId } from '../../common/domain/ids.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checksum } from '../../common/encoding/checksum.ts';
@@ -108,10 +111,10 @@ export async function readBodyMetadata(file: DiskFile, bodyId: BodyId): Promise<
   const size = reader.u64();
   const chunkBytes = reader.u32();
   reader.u32();
-  const writtenId = reader.hex(16);
+  const isSameBody = getLinkPrefix(reader.hex(16) as BodyId) === getLinkPrefix(bodyId);
   const sha256 = reader.hex(32);
   const tableBytes = fileBytes - BODY_FOOTER_BYTES - size;
-  if (writtenId !== bodyId || chunkBytes === 0 || tableBytes !== CHUNK_CHECKSUM_BYTES * countChunks(size, chunkBytes))
+  if (!isSameBody || chunkBytes === 0 || tableBytes !== CHUNK_CHECKSUM_BYTES * countChunks(size, chunkBytes))
     return null;
   const table = await file.read(size, tableBytes);
   if (table.length !== tableBytes || crc32(footer.subarray(CRC_DATA_OFFSET), crc32(table)) !== crc) return null;

@@ -2,7 +2,9 @@
  * Reads body files (object data) through an LRU cache of open file handles, verifying every chunk.
  *
  * An unlinked file stays readable while its handle is open, so a download in progress survives an overwrite. The handle
- * of an unlinked file stays open ("lingers") until it has been idle for `lingerMs`.
+ * of an unlinked file stays open ("lingers") until it has been idle for `lingerMs`, and does not count against the
+ * cache size. If the cache has evicted the handle of a download in progress, the file is reopened before it is unlinked.
+ * So only downloads of replaced bodies pin a file descriptor.
  *
  * Cost: one CRC per chunk read, and 4 bytes of memory per chunk of each open file.
  *
@@ -34,13 +36,15 @@ export type BodyRead =
 
 /** Cache size: above the expected number of concurrent large downloads, well below the file descriptor limit. */
 const MAX_HANDLES = 64;
+/** Limit on lingering handles. Beyond it, the least recently used one is closed. */
+const MAX_UNLINKED_HANDLES = 1024;
+/** Limit on tracked downloads. Each uses about 100 bytes. */
+const MAX_TRACKED_DOWNLOADS = 16_384;
 
 interface Handle {
   readonly opening: Promise<OpenResult>;
   readers: number;
   lastReadAt: MonotonicMs;
-  /** The file is, or is about to be, unlinked. Closing the handle frees its space. */
-  isUnlinked: boolean;
 }
 
 type OpenResult = { readonly file: DiskFile; readonly metadata: BodyFileMetadata } | 'missing' | 'corrupt';
@@ -50,6 +54,10 @@ export class BodyHandles {
   readonly #options: BodyHandlesOptions;
   /** Least recently used first. */
   readonly #handles = new Map<BodyId, Handle>();
+  /** Handles of files that are, or are about to be, unlinked. Closing one frees its space. Least recently used first. */
+  readonly #unlinkedHandles = new Map<BodyId, Handle>();
+  /** The time of each body's last read that stopped before the end, so that more reads may follow. Oldest first. */
+  readonly #partialReads = new Map<BodyId, MonotonicMs>();
   readonly #closing = new Set<Promise<unknown>>();
   #lingerTimer: Timer | null = null;
   #isClosed = false;
@@ -61,7 +69,7 @@ export class BodyHandles {
 
   /** Returns whether the body's file is unlinked but still readable through an open handle. */
   isUnlinkedButOpen(bodyId: BodyId): boolean {
-    return this.#handles.get(bodyId)?.isUnlinked === true;
+    return this.#unlinkedHandles.has(bodyId);
   }
 
   /** Reads bytes [offset, offset + length), verifying every chunk that the range overlaps. Disk errors propagate. */
@@ -77,6 +85,7 @@ export class BodyHandles {
       const { size, chunkBytes } = metadata;
       const end = Math.min(offset + length, size);
       if (end <= offset) return { kind: 'read', bytes: Buffer.alloc(0), size };
+      if (end < size) this.#trackPartialRead(bodyId);
       const firstChunk = Math.floor(offset / chunkBytes);
       const from = firstChunk * chunkBytes;
       const readBytes = Math.min(Math.ceil(end / chunkBytes) * chunkBytes, size) - from;
@@ -98,44 +107,81 @@ export class BodyHandles {
       handle.readers--;
       handle.lastReadAt = this.#deps.clock.monotonicNow();
       this.#closeIfEvictedAndIdle(bodyId, handle);
-      this.#evictExcess();
+      this.#evictExcess(this.#handles, MAX_HANDLES);
     }
+  }
+
+  /** Returns the footer and checksum table, or null if the file is missing or corrupt. Disk errors propagate. */
+  async readMetadata(bodyId: BodyId): Promise<BodyFileMetadata | null> {
+    const result = await this.#open(bodyId);
+    if (typeof result === 'string') return null;
+    await result.file.close();
+    return result.metadata;
   }
 
   /** Evicts the handle because the file is being replaced. The next read reopens it. */
   invalidate(bodyId: BodyId): void {
-    this.#evict(bodyId, this.#handles.get(bodyId));
+    this.#evict(bodyId, this.#find(bodyId));
   }
 
-  /** Marks the file as unlinked. Its handle stays open for downloads in progress. */
-  markUnlinked(bodyId: BodyId): void {
-    const handle = this.#handles.get(bodyId);
-    if (handle === undefined) return;
-    handle.isUnlinked = true;
+  /**
+   * Keeps the file open for downloads in progress. The caller must wait for the result before it unlinks the file.
+   * Never rejects.
+   */
+  async markUnlinked(bodyId: BodyId): Promise<void> {
+    const handle = this.#find(bodyId) ?? this.#reopenForDownload(bodyId);
+    if (handle === null) return;
+    this.#handles.delete(bodyId);
+    this.#unlinkedHandles.set(bodyId, handle);
+    this.#evictExcess(this.#unlinkedHandles, MAX_UNLINKED_HANDLES);
     this.#expireLingering();
+    await handle.opening.catch(() => undefined);
   }
 
   /** Closes all handles. A handle with reads in flight closes when they complete. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#lingerTimer?.cancel();
-    for (const [bodyId, handle] of [...this.#handles]) this.#evict(bodyId, handle);
+    for (const [bodyId, handle] of [...this.#handles, ...this.#unlinkedHandles]) this.#evict(bodyId, handle);
     while (this.#closing.size > 0) await Promise.all(this.#closing);
+  }
+
+  #find(bodyId: BodyId): Handle | undefined {
+    return this.#handles.get(bodyId) ?? this.#unlinkedHandles.get(bodyId);
   }
 
   /** Returns the cached handle, or opens one, and increments its reader count. */
   #acquire(bodyId: BodyId): Handle {
-    const handle = this.#handles.get(bodyId) ?? {
+    const handles = this.#unlinkedHandles.has(bodyId) ? this.#unlinkedHandles : this.#handles;
+    const handle = handles.get(bodyId) ?? {
       opening: this.#open(bodyId),
       readers: 0,
       lastReadAt: this.#deps.clock.monotonicNow(),
-      isUnlinked: false,
     };
     handle.readers++;
-    this.#handles.delete(bodyId);
-    this.#handles.set(bodyId, handle);
-    this.#evictExcess();
+    handles.delete(bodyId);
+    handles.set(bodyId, handle);
+    this.#evictExcess(this.#handles, MAX_HANDLES);
     return handle;
+  }
+
+  #trackPartialRead(bodyId: BodyId): void {
+    this.#partialReads.delete(bodyId);
+    this.#partialReads.set(bodyId, this.#deps.clock.monotonicNow());
+    if (this.#partialReads.size <= MAX_TRACKED_DOWNLOADS) return;
+    // Evict in batches, because iterating a Map from the front is slow after many deletions.
+    for (const oldestId of this.#partialReads.keys()) {
+      if (this.#partialReads.size <= MAX_TRACKED_DOWNLOADS / 2) return;
+      this.#partialReads.delete(oldestId);
+    }
+  }
+
+  /** Returns null unless a download of the body may be in progress. */
+  #reopenForDownload(bodyId: BodyId): Handle | null {
+    const lastReadAt = this.#partialReads.get(bodyId);
+    if (lastReadAt === undefined || this.#isClosed) return null;
+    if (elapsedMs(lastReadAt, this.#deps.clock.monotonicNow()) >= this.#options.lingerMs) return null;
+    return { opening: this.#open(bodyId), readers: 0, lastReadAt };
   }
 
   async #open(bodyId: BodyId): Promise<OpenResult> {
@@ -152,22 +198,23 @@ export class BodyHandles {
     return 'corrupt';
   }
 
-  #evictExcess(): void {
-    for (const [bodyId, handle] of this.#handles) {
-      if (this.#handles.size <= MAX_HANDLES) return;
+  #evictExcess(handles: ReadonlyMap<BodyId, Handle>, maxCount: number): void {
+    for (const [bodyId, handle] of handles) {
+      if (handles.size <= maxCount) return;
       if (handle.readers === 0) this.#evict(bodyId, handle);
     }
   }
 
   #evict(bodyId: BodyId, handle: Handle | undefined): void {
-    if (handle === undefined || this.#handles.get(bodyId) !== handle) return;
+    if (handle === undefined || this.#find(bodyId) !== handle) return;
     this.#handles.delete(bodyId);
+    this.#unlinkedHandles.delete(bodyId);
     this.#closeIfEvictedAndIdle(bodyId, handle);
   }
 
   /** Closes an evicted handle once it has no readers. */
   #closeIfEvictedAndIdle(bodyId: BodyId, handle: Handle): void {
-    if (handle.readers > 0 || this.#handles.get(bodyId) === handle) return;
+    if (handle.readers > 0 || this.#find(bodyId) === handle) return;
     const closing: Promise<unknown> = handle.opening
       .then((result) => (typeof result === 'string' ? undefined : result.file.close()))
       .catch(() => undefined)
@@ -182,8 +229,7 @@ export class BodyHandles {
     const { lingerMs } = this.#options;
     const now = this.#deps.clock.monotonicNow();
     let waitMs = Infinity;
-    for (const [bodyId, handle] of [...this.#handles]) {
-      if (!handle.isUnlinked) continue;
+    for (const [bodyId, handle] of [...this.#unlinkedHandles]) {
       const remainingMs = handle.readers > 0 ? lingerMs : lingerMs - elapsedMs(handle.lastReadAt, now);
       if (remainingMs <= 0) this.#evict(bodyId, handle);
       else waitMs = Math.min(waitMs, remainingMs);

@@ -15,7 +15,10 @@ const MAX_QUARANTINED_FILES = 8;
 export async function quarantineBody(disk: Disk, directory: string, bodyId: BodyId): Promise<void> {
   const quarantine = `${directory}/quarantine`;
   await disk.makeDirectory(quarantine);
-  const existing = (await disk.list(quarantine)).filter((name) => name !== bodyId);
+  const names = await disk.list(quarantine);
+  // Renaming one hard link onto another link to the same file does nothing.
+  if (names.includes(bodyId)) await removeIfExists(disk, `${quarantine}/${bodyId}`);
+  const existing = names.filter((name) => name !== bodyId);
   for (const name of existing.slice(0, Math.max(0, existing.length + 1 - MAX_QUARANTINED_FILES)))
     await removeIfExists(disk, `${quarantine}/${name}`);
   await disk.rename(getBodyPath(directory, bodyId), `${quarantine}/${bodyId}`);

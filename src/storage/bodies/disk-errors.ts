@@ -20,6 +20,8 @@ const OTHER_CODES: ReadonlyMap<unknown, string> = new Map([
   ['EPERM', 'permission denied'],
 ]);
 
+const LINK_UNSUPPORTED_CODES: ReadonlySet<unknown> = new Set(['EMLINK', 'EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS']);
+
 /** Formats a disk error as a description followed by the original system message. */
 export function formatDiskError(error: unknown): string {
   const description = OUT_OF_SPACE_CODES.get(getDiskErrorCode(error)) ?? OTHER_CODES.get(getDiskErrorCode(error));
@@ -33,6 +35,11 @@ export function getDiskErrorCode(error: unknown): unknown {
 
 export function isOutOfSpace(error: unknown): boolean {
   return OUT_OF_SPACE_CODES.has(getDiskErrorCode(error)) || getDiskErrorCode(error) === 'DHT_ERR_DISK_FULL';
+}
+
+/** Returns whether a hard link failed because the file system has none, or the file has reached its link limit. */
+export function isLinkUnsupported(error: unknown): boolean {
+  return LINK_UNSUPPORTED_CODES.has(getDiskErrorCode(error));
 }
 
 /** Returns whether the process ran out of file descriptors or memory. */

@@ -4,13 +4,14 @@
  *
  * A body that fails its checksum or whose file is missing is reported to `onCorruption` and marked as not stored, so it
  * is never served or counted. The object's metadata is kept and the node keeps running, because the body can be
- * repaired from another replica.
+ * repaired from another replica. Hard links to a corrupt file are detected and repaired one by one, each into a new file.
  *
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
 import { createHash } from 'node:crypto';
+import { assert } from '../../common/domain/assert.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
-import type { BodyId } from '../../common/domain/ids.ts';
+import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -18,10 +19,12 @@ import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles } from './body-files.ts';
+import type { BodyFileMetadata } from './body-format.ts';
 import type { BodyInventory } from './body-inventory.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
-import type { BodyCheck, BodyWriter } from '../register-store.ts';
+import type { BodyCheck, BodyWriter, LinkOutcome } from '../register-store.ts';
+import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from './staged-bodies.ts';
 import type { StoreState } from '../store-state.ts';
 import { readWithRetry } from '../unreadable.ts';
@@ -55,6 +58,7 @@ export interface BodyBytes {
   readonly size: number;
 }
 
+const EMPTY_BODY: BodyBytes = { bytes: Buffer.alloc(0), size: 0 };
 /** Bytes verified between throttling delays. */
 const VERIFY_CHUNK_BYTES = 1024 * 1024;
 
@@ -62,11 +66,20 @@ export class LocalBodies {
   readonly #deps: LocalBodiesDeps;
   readonly #files: BodyFiles;
   readonly #cache: LogCache;
+  readonly #chunkBytes: number;
+  readonly #sharedFiles = new SharedFiles();
+  readonly #linksInFlight = new Map<BodyId, Promise<LinkOutcome>>();
 
   constructor(deps: LocalBodiesDeps, options: LocalBodiesOptions) {
     this.#deps = deps;
     this.#files = new BodyFiles({ ...deps, dropExpired: () => this.#dropExpired() }, options);
     this.#cache = new LogCache(options.cacheBytes);
+    this.#chunkBytes = options.bodies.chunkBytes;
+  }
+
+  /** Returns the disk space used by complete body files. A file with several links counts once. */
+  sumFileBytes(): number {
+    return this.#deps.state.sumFileBytes() - this.#sharedFiles.savedBytes;
   }
 
   /** Returns null if the body is not stored on this node. */
@@ -82,6 +95,7 @@ export class LocalBodies {
   /** Reads bytes [offset, offset + length). Returns null if the body is not stored. Disk errors propagate. */
   async read(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
+    if (location === null && this.#deps.state.hasEmptyBody(key, bodyId)) return EMPTY_BODY;
     if (location === null)
       return this.#files.isUnlinkedButOpen(bodyId) ? this.#readFile(key, bodyId, offset, length) : null;
     const { at, size } = location;
@@ -102,19 +116,75 @@ export class LocalBodies {
     return this.#files.openWriter(
       bodyId,
       check,
-      (size, sha256) => this.#deps.logBodyFile(key, bodyId, size, sha256),
+      (size, sha256) => {
+        this.#sharedFiles.remove(bodyId);
+        return this.#deps.logBodyFile(key, bodyId, size, sha256);
+      },
       () => this.locate(key, bodyId) !== null,
     );
   }
 
+  /**
+   * Stages a body that is not stored yet as a hard link, or as a copy if linking is impossible. Concurrent calls for one
+   * body share the result. Disk errors propagate.
+   */
+  link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
+    let linking = this.#linksInFlight.get(bodyId);
+    if (linking === undefined) {
+      linking = this.#link(key, sourceKey, sourceId, bodyId).finally(() => this.#linksInFlight.delete(bodyId));
+      this.#linksInFlight.set(bodyId, linking);
+    }
+    return linking;
+  }
+
+  /** Resolves when no link is being created under this ID. Never rejects. */
+  async waitForLink(bodyId: BodyId): Promise<void> {
+    await this.#linksInFlight.get(bodyId)?.catch(() => undefined);
+  }
+
+  async #link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
+    assert(getLinkPrefix(bodyId) === getLinkPrefix(sourceId), 'the ID of a link must be derived from its source');
+    const isSourceStored = (): boolean => this.locate(sourceKey, sourceId)?.at === BODY_IN_FILE;
+    const source = isSourceStored() ? await this.#files.readMetadata(sourceId) : null;
+    if (source === null) return 'missing';
+    // A download may have finished meanwhile, and its file must not be replaced.
+    if (this.locate(key, bodyId) !== null) return 'stored';
+    const outcome = await this.#files.link(sourceId, bodyId, () => {
+      if (isSourceStored()) this.#sharedFiles.add(sourceId, bodyId, source.size);
+      return this.#deps.logBodyFile(key, bodyId, source.size, source.sha256);
+    });
+    return outcome === 'unsupported' ? this.#copy(key, sourceKey, source, bodyId) : outcome;
+  }
+
+  /** Every replica reaches the link limit at the same time, so downloading the body instead is not an option. */
+  async #copy(key: ObjectKey, sourceKey: ObjectKey, source: BodyFileMetadata, bodyId: BodyId): Promise<LinkOutcome> {
+    const writer = await this.openWriter(key, bodyId, 'size');
+    if (writer === 'busy') return writer;
+    try {
+      while (writer.length < source.size) {
+        const chunk = await this.read(sourceKey, source.bodyId, writer.length, this.#chunkBytes);
+        if (chunk === null) return 'missing';
+        await writer.append(chunk.bytes);
+      }
+      return (await writer.finish(source)) === 'stored' ? 'stored' : 'missing';
+    } finally {
+      await writer.abort('drop');
+    }
+  }
+
   /** Unlinks the files that the last change left unreferenced, once that change is durable. */
   unlinkUnreferenced(durable: Promise<void>): void {
-    const unreferenced = this.#deps.state.takeUnreferenced();
+    const unreferenced = this.#takeUnreferenced();
     if (unreferenced.length > 0) this.#files.unlink(unreferenced, durable);
   }
 
+  /** Waits for the unlinks started so far and makes them durable. Disk errors propagate. */
+  syncUnlinks(): Promise<void> {
+    return this.#files.syncUnlinks();
+  }
+
   /** Applies the result of the startup scan: drops bodies with missing files and schedules orphans for removal. */
-  reconcile({ missing, unreferenced, redundantStaged }: BodyInventory): void {
+  reconcile({ missing, unreferenced, redundantStaged, links }: BodyInventory): void {
     for (const [bodyId, key] of missing) {
       this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
       // A null key denotes a staged (uploaded but uncommitted) body. No record references it, so its loss is harmless.
@@ -128,6 +198,8 @@ export class LocalBodies {
     // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
     for (const bodyId of unreferenced) this.#files.addOrphan(bodyId);
     this.#files.removeStaged(redundantStaged);
+    for (const { sourceId, bodyId, key } of links)
+      this.#sharedFiles.add(sourceId, bodyId, this.#deps.state.getBodySize(key, bodyId));
   }
 
   close(): Promise<void> {
@@ -139,7 +211,7 @@ export class LocalBodies {
     if (result.kind === 'read') return { bytes: result.bytes, size: result.size };
     // The body may have been replaced and unlinked during the read, which is not corruption.
     if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return null;
-    this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
+    this.#markFileLost(key, bodyId);
     this.#deps.onCorruption(`the file of body ${bodyId} is ${result.kind === 'missing' ? 'missing' : 'corrupt'}`, key);
     if (result.kind === 'corrupt') this.#files.quarantine(bodyId);
     return null;
@@ -148,7 +220,7 @@ export class LocalBodies {
   /** Reads the whole body from disk and checks its SHA-256. A corrupt body is marked as not stored. */
   async verify(key: ObjectKey, { bodyId, size, sha256 }: RecordBody, throttle: () => Promise<void>): Promise<boolean> {
     const location = this.locate(key, bodyId);
-    if (location === null) return false;
+    if (location === null) return size === 0;
     const digest = createHash('sha256');
     const { at } = location;
     if (at !== BODY_IN_FILE) {
@@ -165,7 +237,7 @@ export class LocalBodies {
       return false;
     }
     const markCorrupt = (problem: string): false => {
-      this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
+      this.#markFileLost(key, bodyId);
       this.#files.quarantine(bodyId);
       this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, null);
       return false;
@@ -190,6 +262,17 @@ export class LocalBodies {
 
   #dropExpired(): readonly BodyId[] {
     this.#deps.state.dropExpired(this.#deps.clock.monotonicNow());
-    return this.#deps.state.takeUnreferenced();
+    return this.#takeUnreferenced();
+  }
+
+  #takeUnreferenced(): readonly BodyId[] {
+    const unreferenced = this.#deps.state.takeUnreferenced();
+    for (const bodyId of unreferenced) this.#sharedFiles.remove(bodyId);
+    return unreferenced;
+  }
+
+  #markFileLost(key: ObjectKey, bodyId: BodyId): void {
+    this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
+    this.#sharedFiles.remove(bodyId);
   }
 }

@@ -2,8 +2,9 @@
  * Tracks object bodies that are on disk but that no accepted record references. Either the write has not reached the
  * Paxos accept phase yet, or this node discarded the key and keeps the body in case the key is streamed back.
  *
- * An entry is removed when a record references it, when its TTL expires (the TTL resets on restart), or when the count
- * limit is exceeded. Eviction is safe because the accept phase can fetch the body from another replica.
+ * An entry is removed when a record references it, when it is discarded, when its TTL expires (the TTL resets on
+ * restart), or when the count limit is exceeded. Eviction is safe because the accept phase can fetch the body from
+ * another replica.
  *
  * Source: protocol R6, R7, R14.
  */
@@ -19,7 +20,7 @@ export interface BodyLocation {
 export interface StagedBodiesOptions {
   readonly countMax: number;
   readonly timeToLiveMs: number;
-  /** Called when a body expires or is evicted. */
+  /** Called when a body expires, is evicted or is dropped. */
   readonly onDrop: (bodyId: BodyId, location: BodyLocation) => void;
 }
 
@@ -59,9 +60,16 @@ export class StagedBodies {
   #dropWhile(shouldDrop: (stagedAt: MonotonicMs) => boolean): void {
     for (const [oldest, body] of this.#bodies) {
       if (!shouldDrop(body.stagedAt)) return;
-      this.#bodies.delete(oldest);
-      this.#options.onDrop(oldest, body);
+      this.drop(oldest);
     }
+  }
+
+  /** Removes the entry and reports it to `onDrop`, unlike `delete`. */
+  drop(bodyId: BodyId): void {
+    const body = this.#bodies.get(bodyId);
+    if (body === undefined) return;
+    this.#bodies.delete(bodyId);
+    this.#options.onDrop(bodyId, body);
   }
 
   #isExpired(stagedAt: MonotonicMs, now: MonotonicMs): boolean {

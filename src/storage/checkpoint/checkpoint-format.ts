@@ -1,5 +1,5 @@
 /**
- * Checkpoint file format (version 2). A checkpoint is a snapshot of the store's state at a batch boundary of the log.
+ * Checkpoint file format (version 3). A checkpoint is a snapshot of the store's state at a batch boundary of the log.
  * Field sizes are in bytes.
  *
  *   file        = header (64) block*                    the last block has type `end`
@@ -11,12 +11,14 @@
  *   node-ids    = (nodeId 16)*                          referenced by index from `entries`, which follow
  *   entries     = (bucket 2 | length 4 | length of full entries 4 | compact entry 64 * | full entry 96 *)*
  *   name-blocks = (length 4 | block)*                   sorted, as in the name index (name-block.ts)
+ *   work-names  = (length 4 | block)*                   likewise, the names of the registers with work
  *   staged      = (bodyId 16 | position 8 | size 8)*    uploaded but uncommitted bodies, oldest first
  *   segments    = (number 4 | position 8 | end 8)*      log segments that start before the checkpoint
  *   end         = preceding block count 4 | key count 8
  *
- * A bucket is a hash bucket of the key index; see entry-format.ts for its entries. Version 1 is still readable. Instead
- * of `entries` and `name-blocks` it has:
+ * A bucket is a hash bucket of the key index; see entry-format.ts for its entries. A large bucket is split into
+ * consecutive items. Older versions are still readable. Version 2 has no `work-names`, record flags or split buckets.
+ * Instead of `entries` and `name-blocks`, version 1 has:
  *
  *   buckets     = (bucket 2 | length 4 | full entry 96 *)*
  *   names       = (length 2 | name | key 20)*
@@ -30,10 +32,10 @@ import { crc32 } from '../../common/encoding/crc32.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 
-export const CHECKPOINT_FORMAT_VERSION = 2;
+export const CHECKPOINT_FORMAT_VERSION = 3;
 export const CHECKPOINT_HEADER_BYTES = 64;
 export const BLOCK_HEADER_BYTES = 9;
-/** Larger blocks are rejected as invalid before allocating memory. Must fit the largest bucket or layout. */
+/** Larger blocks are rejected as invalid before allocating memory. Must fit the largest layout. */
 export const MAX_CHECKPOINT_BLOCK_BYTES = 256 * 1024 * 1024;
 /** Target payload size, small enough to encode without blocking the event loop. */
 export const CHECKPOINT_BLOCK_BYTES = 256 * 1024;
@@ -51,7 +53,8 @@ export type BlockKind =
   | 'segments'
   | 'end'
   | 'entries'
-  | 'name-blocks';
+  | 'name-blocks'
+  | 'work-names';
 
 const BLOCK_TYPES: Readonly<Record<BlockKind, number>> = {
   records: 1,
@@ -64,6 +67,7 @@ const BLOCK_TYPES: Readonly<Record<BlockKind, number>> = {
   end: 8,
   entries: 9,
   'name-blocks': 10,
+  'work-names': 11,
 };
 
 const BLOCK_KINDS = new Map(Object.entries(BLOCK_TYPES).map(([kind, typeCode]) => [typeCode, kind as BlockKind]));

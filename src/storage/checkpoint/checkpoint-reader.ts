@@ -190,6 +190,9 @@ function readItem(
     case 'name-blocks':
       state.names.loadBlock(reader.bytes(reader.remaining));
       return;
+    case 'work-names':
+      state.work.names.loadBlock(reader.bytes(reader.remaining));
+      return;
     case 'staged':
       state.loadStaged(reader.hex(16) as BodyId, { at: reader.u64(), size: reader.u64() }, now);
       return;

@@ -31,6 +31,7 @@ import {
 } from './checkpoint-format.ts';
 import { IndexSnapshot } from '../index/index-snapshot.ts';
 import { COMPACT_FORMAT, FULL_FORMAT, type BucketEntries } from '../index/entry-format.ts';
+import type { NameIndex } from '../index/name-index.ts';
 import type { WriteAheadLog, LogBoundary } from '../log/write-ahead-log.ts';
 import { getRecordTypeNumber, writeLogRecord, type LogRecord } from '../log/log-record.ts';
 import { SegmentUsage } from '../log/segment-usage.ts';
@@ -41,6 +42,8 @@ export interface CheckpointWriterDeps {
   readonly disk: Disk;
   readonly log: WriteAheadLog;
   readonly state: StoreState;
+  /** Makes the removal of unreferenced body files durable. */
+  readonly syncUnlinks: () => Promise<void>;
   /** Awaited after each write, with the number of bytes written. Rejects when the store is closing. */
   readonly throttle: (bytes: number) => Promise<void>;
 }
@@ -62,6 +65,8 @@ export interface Checkpoint {
 const SYNC_INTERVAL_BYTES = 8 * 1024 * 1024;
 /** Items encoded between writes, regardless of their size. */
 const ITEM_BATCH_SIZE = 2_000;
+/** Index entries of each encoding per item. A bucket of unlimited size would not fit in one block. */
+const MAX_ITEM_ENTRIES = 2_048;
 
 /**
  * Writes a checkpoint and computes segment usage. Returns null if the log has failed. Rejects on a disk error or if the
@@ -158,12 +163,8 @@ class CheckpointWriter {
       writer.u16(bucket);
       writer.ballot(watermark);
     });
-    for (let after: Buffer | null = null, isFirst = true; isFirst || after !== null; isFirst = false) {
-      after = state.names.exportBlocks(after, CHECKPOINT_BLOCK_BYTES, (block) => {
-        this.#ensureBlock('name-blocks').bytes(block);
-      });
-      await this.#flush(file);
-    }
+    await this.#writeNames(file, 'name-blocks', state.names);
+    await this.#writeNames(file, 'work-names', state.work.names);
     const { ids, locations } = this.#stagedBodies;
     await this.#writeItems(file, 'staged', locations, (writer, { at: offset, size }, index) => {
       this.usage.addBody(offset, size);
@@ -175,6 +176,8 @@ class CheckpointWriter {
     // is removed while a checkpoint is being written.
     const { position } = this.#boundary;
     await this.#waitForDurableLog();
+    // Only log replay tells a deleted body from an orphan, which is kept for a day. The checkpoint ends that replay.
+    await this.#deps.syncUnlinks();
     const segments = log.segments.all().filter((segment) => segment.position < position);
     await this.#writeItems(file, 'segments', segments, (writer, segment) => {
       writer.u32(segment.number);
@@ -187,23 +190,40 @@ class CheckpointWriter {
     await this.#flush(file);
   }
 
-  /** Waits until the log is durable up to the boundary. */
+  async #writeNames(file: DiskFile, kind: BlockKind, names: NameIndex): Promise<void> {
+    let after: Buffer | null = null;
+    do {
+      after = names.exportBlocks(after, CHECKPOINT_BLOCK_BYTES, (block) => {
+        this.#ensureBlock(kind).bytes(block);
+      });
+      await this.#flush(file);
+    } while (after !== null);
+  }
+
+  /**
+   * Waits for the whole log, not only up to the boundary. A name is missing from the checkpoint if a change after the
+   * boundary made it stale, so that change must not be lost in a crash.
+   */
   async #waitForDurableLog(): Promise<void> {
     const { log } = this.#deps;
-    if (log.durablePosition < this.#boundary.position) await log.commit();
+    await log.commit();
     assert(log.durablePosition >= this.#boundary.position, 'a checkpoint must not be ahead of the log');
   }
 
   #encodeBucket(bucket: number, entries: BucketEntries): void {
-    // A bucket stores its entries in the compact encoding first, followed by those in the full encoding.
-    const { bytes, fullAt: fullEntriesOffset } = entries;
-    const fullBytes = bytes.length - fullEntriesOffset;
-    const writer = this.#ensureBlock('entries');
-    writer.u16(bucket);
-    writer.u32(bytes.length);
-    writer.u32(fullBytes);
-    writer.raw(bytes);
-    this.#keyCount += fullEntriesOffset / COMPACT_FORMAT.bytes + fullBytes / FULL_FORMAT.bytes;
+    const { bytes, fullAt } = entries;
+    for (let from = 0; from < bytes.length;) {
+      const compactBytes = Math.min(Math.max(0, fullAt - from), MAX_ITEM_ENTRIES * COMPACT_FORMAT.bytes);
+      const fullFrom = from + compactBytes;
+      const fullBytes = fullFrom < fullAt ? 0 : Math.min(bytes.length - fullFrom, MAX_ITEM_ENTRIES * FULL_FORMAT.bytes);
+      const writer = this.#ensureBlock('entries');
+      writer.u16(bucket);
+      writer.u32(compactBytes + fullBytes);
+      writer.u32(fullBytes);
+      writer.raw(bytes.subarray(from, fullFrom + fullBytes));
+      this.#keyCount += compactBytes / COMPACT_FORMAT.bytes + fullBytes / FULL_FORMAT.bytes;
+      from = fullFrom + fullBytes;
+    }
     this.usage.addEntries(entries);
   }
 

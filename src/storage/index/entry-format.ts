@@ -8,6 +8,7 @@
  *
  * The key is the 20-byte hash of the object name, without the first 2 bytes, which select its hash bucket. A Paxos
  * ballot is epoch 4 | hybrid logical clock (HLC) timestamp 7 | interned node number 2. Log position 0 means "none".
+ * The upper half of the kind byte holds flags.
  *
  * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */
@@ -32,6 +33,8 @@ export interface AcceptedEntry {
   readonly bodyAt: number;
   readonly bodyId: BodyId | null;
   readonly size: number;
+  readonly hasWork: boolean;
+  readonly isHidden: boolean;
 }
 
 export interface IndexEntry extends AcceptedEntry {
@@ -47,6 +50,8 @@ export const NOTHING_ACCEPTED: AcceptedEntry = {
   bodyAt: 0,
   bodyId: null,
   size: 0,
+  hasWork: false,
+  isHidden: false,
 };
 
 /**
@@ -90,6 +95,8 @@ const FULL_SIZE_OFFSET = 89;
 const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone'];
 /** Flag in the kind byte: the record references a body, possibly an empty one. */
 const HAS_BODY_ID = 0x10;
+const HAS_WORK = 0x20;
+const IS_HIDDEN = 0x40;
 
 export function selectEntryFormat(entry: IndexEntry): EntryFormat {
   const { promised, accepted, version, recordAt, recordBytes, bodyAt, size } = entry;
@@ -116,7 +123,11 @@ export function writeEntry(
   bytes.writeUIntBE(recordAt, offset + format.recordAt, 6);
   if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[offset + format.bodyId + i] = 0;
   else setHex(bytes, offset + format.bodyId, bodyId, BODY_ID_BYTES);
-  bytes[offset + format.kind] = KINDS.indexOf(entry.kind) | (bodyId === null ? 0 : HAS_BODY_ID);
+  bytes[offset + format.kind] =
+    KINDS.indexOf(entry.kind) |
+    (bodyId === null ? 0 : HAS_BODY_ID) |
+    (entry.hasWork ? HAS_WORK : 0) |
+    (entry.isHidden ? IS_HIDDEN : 0);
   if (format === COMPACT_FORMAT) {
     bytes.writeUInt16BE(recordBytes, offset + COMPACT_RECORD_LENGTH_OFFSET);
     bytes.writeUInt32BE(bodyAt <= BODY_IN_FILE ? bodyAt : recordAt - bodyAt, offset + COMPACT_BODY_DISTANCE_OFFSET);
@@ -143,11 +154,21 @@ export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, no
     bodyAt: readEntryBodyPosition(format, bytes, offset),
     bodyId: (flags & HAS_BODY_ID) === 0 ? null : readEntryBodyId(format, bytes, offset),
     size: readEntrySize(format, bytes, offset),
+    hasWork: (flags & HAS_WORK) !== 0,
+    isHidden: (flags & IS_HIDDEN) !== 0,
   };
 }
 
 export function readEntryKind(format: EntryFormat, bytes: Buffer, offset: number): RegisterKind {
   return assertDefined(KINDS[(bytes[offset + format.kind] ?? 0) & 0x0f], 'index entry kind');
+}
+
+export function hasEntryWork(format: EntryFormat, bytes: Buffer, offset: number): boolean {
+  return ((bytes[offset + format.kind] ?? 0) & HAS_WORK) !== 0;
+}
+
+export function isEntryHidden(format: EntryFormat, bytes: Buffer, offset: number): boolean {
+  return ((bytes[offset + format.kind] ?? 0) & IS_HIDDEN) !== 0;
 }
 
 export function readEntryBodyId(format: EntryFormat, bytes: Buffer, offset: number): BodyId {

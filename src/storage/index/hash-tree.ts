@@ -5,8 +5,8 @@
  *
  * A digest is the XOR of H(key, accepted Paxos ballot) over its keys; keys with no accepted value are excluded. XOR is
  * commutative and self-inverse, so an update costs two hashes and the digest of a range is the XOR of its parts. The
- * tree is rebuilt with the index at startup, so it cannot be stale. Each tree node also counts its live objects, which
- * gives the object count of any range.
+ * tree is rebuilt with the index at startup, so it cannot be stale. Each tree node also counts its visible objects,
+ * which gives the object count of any range.
  *
  * H is a pair of 32-bit MurmurHash3 hashes. It need not be cryptographic: keys are already hashes, and only cluster
  * members choose ballots.
@@ -37,7 +37,7 @@ export class HashTree {
   /**
    * XORs an entry's digest into its bucket, which adds the entry if absent and removes it if present.
    *
-   * @param objectDelta - The change in the live object count.
+   * @param objectDelta - The change in the visible object count.
    */
   toggle(bucket: number, digest: Uint32Array, objectDelta: number): void {
     const page = (this.#pages[bucket >>> 8] ??= new Uint32Array(BUCKETS_PER_PAGE * TREE_NODE_WORDS));
@@ -45,7 +45,7 @@ export class HashTree {
     updateTreeNode(this.#pageDigests, bucket >>> 8, digest, objectDelta);
   }
 
-  /** Returns the number of live objects in the page. */
+  /** Returns the number of visible objects in the page. */
   countPageObjects(page: number): number {
     return this.#pageDigests[page * TREE_NODE_WORDS + DIGEST_WORDS] ?? 0;
   }

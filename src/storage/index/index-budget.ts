@@ -1,6 +1,8 @@
 /**
  * Enforces the memory budget of the index. At 80% of the budget, new keys from clients are rejected. At 100%, new keys
- * from replication are rejected too. Overwrites, deletes, reads and log replay are never limited.
+ * from replication are rejected too. Overwrites, deletes, reads and log replay are never limited. A write that frees
+ * space may add keys, such as tombstones, beyond the budget, up to a reserve that keeps the process from running out of
+ * memory.
  *
  * Usage is estimated from the index structures rather than process statistics, so it is cheap, deterministic in
  * simulation and independent of garbage collection. The overhead factors come from `test/bench/index-memory-bench.ts`.
@@ -10,6 +12,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { NameIndex } from './name-index.ts';
+import type { WorkIndex } from './work-index.ts';
 import type { WriteOrigin } from '../register-store.ts';
 
 export interface IndexMemory {
@@ -23,30 +26,37 @@ export interface IndexMemory {
 const ENTRY_FACTOR = 1.1;
 const NAME_FACTOR = 1.3;
 
-export function estimateIndexBytes({ index, names }: { readonly index: KeyIndex; readonly names: NameIndex }): number {
-  return Math.ceil(ENTRY_FACTOR * index.allocatedBytes + NAME_FACTOR * names.bytes);
+interface Indexes {
+  readonly index: KeyIndex;
+  readonly names: NameIndex;
+  readonly work?: WorkIndex;
+}
+
+export function estimateIndexBytes({ index, names, work }: Indexes): number {
+  return Math.ceil(ENTRY_FACTOR * index.allocatedBytes + NAME_FACTOR * (names.bytes + (work?.names.bytes ?? 0)));
 }
 
 /** Fractions of the budget at which new keys from clients are rejected, and accepted again (hysteresis). */
 const FULL_RATIO = 0.8;
 const RESUME_RATIO = 0.78;
 const MIB = 2 ** 20;
+/** The reserve for writes that free space, as a fraction of the budget. The minimum holds about 100,000 keys. */
+const RESERVE_RATIO = 0.1;
+const MIN_RESERVE_BYTES = 16 * MIB;
 
 export class IndexBudget {
-  readonly #index: KeyIndex;
-  readonly #names: NameIndex;
+  readonly #indexes: Indexes;
   readonly #budgetBytes: number;
+  readonly #reserveLimitBytes: number;
   readonly #log: Log;
   #isFull = false;
 
-  constructor(
-    { index, names }: { readonly index: KeyIndex; readonly names: NameIndex },
-    budgetBytes: number,
-    log: Log,
-  ) {
-    this.#index = index;
-    this.#names = names;
+  constructor(indexes: Indexes, budgetBytes: number, log: Log) {
+    this.#indexes = indexes;
     this.#budgetBytes = budgetBytes;
+    // The index can start above its budget, for example after the budget was lowered. Deletes must still work then.
+    this.#reserveLimitBytes =
+      Math.max(budgetBytes, this.#usedBytes) + Math.max(MIN_RESERVE_BYTES, RESERVE_RATIO * budgetBytes);
     this.#log = log;
     this.update();
   }
@@ -70,15 +80,16 @@ export class IndexBudget {
   /** Returns DHT_ERR_INDEX_FULL if a write of this key from `source` must be rejected, otherwise null. */
   checkCapacity(key: ObjectKey, source: WriteOrigin): DhtError | null {
     const isClient = source === 'client';
-    if (isClient ? !this.#isFull : this.#usedBytes < this.#budgetBytes) return null;
-    const entry = this.#index.find(key);
+    const limitBytes = source === 'frees-space' ? this.#reserveLimitBytes : this.#budgetBytes;
+    if (isClient ? !this.#isFull : this.#usedBytes < limitBytes) return null;
+    const entry = this.#indexes.index.find(key);
     // An entry of kind 'none' holds only a Paxos promise. Accepting a value for it would still grow the name index.
     const isNew = entry === null || (isClient && entry.kind === 'none');
     return isNew ? new DhtError('DHT_ERR_INDEX_FULL', this.#describeUsage()) : null;
   }
 
   get #usedBytes(): number {
-    return estimateIndexBytes({ index: this.#index, names: this.#names });
+    return estimateIndexBytes(this.#indexes);
   }
 
   #describeUsage(): string {

@@ -6,7 +6,7 @@
  * entry has either a compact or a full encoding (entry-format.ts), and each encoding has its own table. A JavaScript
  * Map would use ten times the memory and has no key order.
  *
- * Cost: lookup is O(log n) and insertion is O(n), for n entries in the bucket.
+ * Cost: lookup is O(log n) for n entries in the bucket. Insertion also shifts part of one block (entry-table.ts).
  *
  * Source: protocol#log.
  */
@@ -22,6 +22,8 @@ import {
   COMPACT_FORMAT,
   selectEntryFormat,
   FULL_FORMAT,
+  hasEntryWork,
+  isEntryHidden,
   KEY_SUFFIX_BYTES,
   readEntryKey,
   readEntryKind,
@@ -40,11 +42,12 @@ import { NodeIdTable } from './node-id-table.ts';
 /** Describes the previous contents of a replaced or removed entry. */
 export interface ReplacedEntry {
   readonly wasAccepted: boolean;
+  readonly hadWork: boolean;
   /** The previous body, if it had its own file. */
   readonly fileBodyId: BodyId | null;
 }
 
-const NOTHING_REPLACED: ReplacedEntry = { wasAccepted: false, fileBodyId: null };
+const NOTHING_REPLACED: ReplacedEntry = { wasAccepted: false, hadWork: false, fileBodyId: null };
 
 const KEY_BYTES = 20;
 /** A page holds 2^2 entries. Pages are small because every non-empty bucket needs one (16 MiB for all buckets). */
@@ -78,6 +81,7 @@ export class KeyIndex {
   #registerCount = 0;
   #objectCount = 0;
   #tombstoneCount = 0;
+  #workCount = 0;
   #bodyBytes = 0;
   #fileBytes = 0;
   #beforeChange: ((bucket: number) => void) | null = null;
@@ -85,11 +89,15 @@ export class KeyIndex {
   get registers(): number {
     return this.#registerCount;
   }
+  /** Excludes hidden records. */
   get objects(): number {
     return this.#objectCount;
   }
   get tombstones(): number {
     return this.#tombstoneCount;
+  }
+  get registersWithWork(): number {
+    return this.#workCount;
   }
   /** Total size of the bodies that accepted records reference. */
   get bodyBytes(): number {
@@ -141,6 +149,11 @@ export class KeyIndex {
     return ref !== null && readEntryKind(ref.table.format, ref.bytes, ref.offset) !== 'none';
   }
 
+  hasWork(key: ObjectKey): boolean {
+    const ref = this.#locate(key);
+    return ref !== null && hasEntryWork(ref.table.format, ref.bytes, ref.offset);
+  }
+
   remove(key: ObjectKey): ReplacedEntry {
     const ref = this.#locate(key);
     if (ref === null) return NOTHING_REPLACED;
@@ -158,27 +171,31 @@ export class KeyIndex {
     after: ObjectKey | null,
     visit: (key: ObjectKey, entry: IndexEntry) => 'continue' | 'stop',
   ): 'end' | 'stopped' {
-    const start = after === null ? span.first : Math.max(span.first, parseInt(after.slice(0, 12), 16));
-    const firstBucket = positionToBucket(start);
+    const firstKey = span.first
+      .toString(16)
+      .padStart(12, '0')
+      .padEnd(2 * KEY_BYTES, '0');
     const lastBucket = positionToBucket(span.last);
     const lastKeyPrefix = span.last.toString(16).padStart(12, '0');
     this.#lastKey = null;
-    this.#lookupKey.writeUIntBE(start, 0, 6);
-    this.#lookupKey.fill(0, 6);
-    let compactSlot = this.#compactTable.countBelow(this.#lookupKey);
-    let fullSlot = this.#fullTable.countBelow(this.#lookupKey);
+    setHex(this.#lookupKey, 0, after !== null && after > firstKey ? after : firstKey, KEY_BYTES);
+    const firstBucket = this.#lookupKey.readUInt16BE(0);
+    let compactCursor = this.#compactTable.seek(this.#lookupKey);
+    let fullCursor = this.#fullTable.seek(this.#lookupKey);
     for (let bucket = this.nextBucket(firstBucket); bucket <= lastBucket; bucket = this.nextBucket(bucket + 1)) {
-      if (bucket !== firstBucket) compactSlot = fullSlot = 0;
+      if (bucket !== firstBucket) {
+        compactCursor = { bucket, blockIndex: 0, slot: 0 };
+        fullCursor = { bucket, blockIndex: 0, slot: 0 };
+      }
       for (;;) {
-        const compact = this.#toRef(this.#compactTable, this.#compactTable.getAddress(bucket, compactSlot));
-        const full = this.#toRef(this.#fullTable, this.#fullTable.getAddress(bucket, fullSlot));
+        const compact = this.#toRef(this.#compactTable, this.#compactTable.resolve(compactCursor));
+        const full = this.#toRef(this.#fullTable, this.#fullTable.resolve(fullCursor));
         const ref = minByKey(compact, full);
         if (ref === null) break;
-        if (ref === compact) compactSlot++;
-        else fullSlot++;
+        (ref === compact ? compactCursor : fullCursor).slot++;
         const key = readEntryKey(bucket, ref.bytes, ref.offset);
         if (key.slice(0, 12) > lastKeyPrefix) return 'end';
-        if (after !== null && key <= after) continue;
+        if (key === after) continue;
         if (visit(key, readEntry(ref.table.format, ref.bytes, ref.offset, this.#nodeIds)) === 'stop') return 'stopped';
       }
     }
@@ -215,7 +232,7 @@ export class KeyIndex {
     for (const id of ids) this.#nodeIds.intern(id);
   }
 
-  /** Copies entries from a checkpoint into an empty bucket. */
+  /** Copies entries from a checkpoint. Compact entries must sort after those that the bucket already has. */
   loadBucket(bucket: number, { bytes, fullAt }: BucketEntries): void {
     const compact = bytes.subarray(0, fullAt);
     this.#compactTable.load(bucket, compact);
@@ -273,7 +290,11 @@ export class KeyIndex {
     const { table, bytes, offset: at } = ref;
     this.#updateTotals(ref, -1);
     const isInFile = readEntryBodyPosition(table.format, bytes, at) === BODY_IN_FILE;
-    return { wasAccepted: true, fileBodyId: isInFile ? readEntryBodyId(table.format, bytes, at) : null };
+    return {
+      wasAccepted: true,
+      hadWork: hasEntryWork(table.format, bytes, at),
+      fileBodyId: isInFile ? readEntryBodyId(table.format, bytes, at) : null,
+    };
   }
 
   /** Adds (1) or subtracts (-1) the entry in the totals and hash tree. The entry must be in `#lookupKey`'s bucket. */
@@ -295,12 +316,14 @@ export class KeyIndex {
       bytes.readUInt32BE(ballotOffset + 7),
       words,
     );
-    this.tree.toggle(bucket, this.#digest, kind === 'object' ? sign : 0);
+    const objectDelta = kind === 'object' && !isEntryHidden(table.format, bytes, at) ? sign : 0;
+    this.tree.toggle(bucket, this.#digest, objectDelta);
     if (kind === 'tombstone') {
       this.#tombstoneCount += sign;
       return;
     }
-    this.#objectCount += sign;
+    this.#objectCount += objectDelta;
+    if (hasEntryWork(table.format, bytes, at)) this.#workCount += sign;
     this.#bodyBytes += sign * readEntrySize(table.format, bytes, at);
     this.#updateFileBytes(ref, sign);
   }
@@ -315,8 +338,8 @@ export class KeyIndex {
 }
 
 function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {
-  const { accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size } = entry;
-  return { promised, accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size };
+  const { accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size, hasWork, isHidden } = entry;
+  return { promised, accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size, hasWork, isHidden };
 }
 
 function minByKey(a: EntryRef | null, b: EntryRef | null): EntryRef | null {

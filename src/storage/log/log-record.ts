@@ -42,6 +42,8 @@ export type LogRecord =
     }
   /** An uncommitted (staged) object body follows this record. */
   | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId }
+  /** Drops a staged body, unless the key's accepted record references it. */
+  | { readonly kind: 'discard-body'; readonly key: ObjectKey; readonly bodyId: BodyId }
   /** Raises the minimum Paxos promise of every key in the range. */
   | { readonly kind: 'watermark'; readonly range: TokenRange; readonly watermark: Ballot }
   /** Drops keys that this node no longer replicates. */
@@ -137,6 +139,7 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   'move-body': [14, struct({ key: optional(key), bodyId, from: u64 })],
   ceiling: [15, struct({ ballot })],
   purge: [25, struct({ entries: list(struct({ key, ballot }), MAX_LIST_LENGTH, 20) })],
+  'discard-body': [26, struct({ key, bodyId })],
 };
 
 const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));

@@ -270,6 +270,12 @@ class TimedDisk implements Disk {
   rename(from: string, to: string): Promise<void> {
     return this.#hooks.track(to, () => this.#disk.rename(from, to));
   }
+  link(from: string, to: string): Promise<void> {
+    return this.#hooks.track(to, () => this.#disk.link(from, to));
+  }
+  getFileId(path: string): Promise<string> {
+    return this.#hooks.track(path, () => this.#disk.getFileId(path));
+  }
   remove(path: string): Promise<void> {
     return this.#hooks.track(path, () => this.#disk.remove(path));
   }

@@ -15,8 +15,12 @@ import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 
-/** Format version of the data directory. Version 2 adds the `ceiling` log record (an upper bound on Paxos promises). */
-export const IDENTITY_FORMAT_VERSION = 2;
+/**
+ * Format version of the data directory. Version 2 adds the `ceiling` log record (an upper bound on Paxos promises).
+ * Version 3 adds record values and flags, hard-linked bodies, and the `discard-body` log record. Startup writes the
+ * current version before any data, so that an older build refuses the directory instead of misreading it.
+ */
+export const IDENTITY_FORMAT_VERSION = 3;
 /** Initial name of the log directory. It changes if the node gets a new ID after data loss (identity-renewal.ts). */
 export const INITIAL_LOG_NAME = 'log';
 const FILE_NAME = 'node.json';
@@ -40,6 +44,8 @@ export interface Identity {
   readonly hasLog: boolean;
   /** Addresses of the members to contact after the node has taken a new ID. Otherwise empty. */
   readonly rejoinSeeds: readonly string[];
+  /** The format version from which the directory was upgraded, until its data has been migrated. Otherwise null. */
+  readonly legacyFormat: number | null;
 }
 
 export type IdentityOutcome =
@@ -90,7 +96,7 @@ async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void>
 }
 
 export function formatIdentity(identity: Identity): string {
-  const { name, keyBits, nodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds } = identity;
+  const { name, keyBits, nodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds, legacyFormat } = identity;
   const line = JSON.stringify({
     format: IDENTITY_FORMAT_VERSION,
     name,
@@ -99,6 +105,7 @@ export function formatIdentity(identity: Identity): string {
     boot: bootCount,
     logSalt,
     ...(hasLog && { hasLog }),
+    ...(legacyFormat !== null && { legacyFormat }),
     ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin: rejoinSeeds }),
   });
   return `${line}\ncrc32 ${computeChecksum(line)}\n`;
@@ -128,6 +135,7 @@ function parseIdentity(text: string): IdentityOutcome {
     logName = INITIAL_LOG_NAME,
     hasLog = false,
     rejoin: rejoinSeeds = [],
+    legacyFormat = format === IDENTITY_FORMAT_VERSION ? null : format,
   } = value as Record<string, unknown>;
   // Check the version first, because a newer format may use a different checksum.
   if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION)
@@ -145,6 +153,7 @@ function parseIdentity(text: string): IdentityOutcome {
     typeof logName !== 'string' ||
     !/^log(-[0-9a-f]{32})?$/.test(logName) ||
     typeof hasLog !== 'boolean' ||
+    (legacyFormat !== null && typeof legacyFormat !== 'number') ||
     !Array.isArray(rejoinSeeds) ||
     !rejoinSeeds.every((address) => typeof address === 'string')
   ) {
@@ -152,6 +161,16 @@ function parseIdentity(text: string): IdentityOutcome {
   }
   return {
     kind: 'identity',
-    identity: { name, keyBits, nodeId: nodeId as NodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds },
+    identity: {
+      name,
+      keyBits,
+      nodeId: nodeId as NodeId,
+      bootCount,
+      logSalt,
+      logName,
+      hasLog,
+      rejoinSeeds,
+      legacyFormat,
+    },
   };
 }

@@ -164,8 +164,9 @@ export class SpaceGuard {
     };
   }
 
-  /** Returns DHT_ERR_DISK_FULL if the volume is too full for writes from `source` (client or repair), or else null. */
+  /** Returns DHT_ERR_DISK_FULL if the volume is too full for writes from `source`, or else null. */
   checkCapacity(source: WriteOrigin): DhtError | null {
+    if (source === 'frees-space') return null;
     const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : acceptsRepairs(this.level);
     return isAllowed
       ? null
@@ -205,13 +206,7 @@ export class SpaceGuard {
           this.recordRejection(toDiskFullError(error).message);
         }
         this.#isLogOutOfSpace = true;
-        if (this.#ballastBytes > 0) {
-          this.#deps.log.warn('Volume is full; releasing the space reserved for deletes', {
-            bytes: this.#ballastBytes,
-          });
-          await this.#dropBallast();
-          continue;
-        }
+        if (await this.releaseBallast()) continue;
         if (!isWaiting) {
           isWaiting = true;
           this.#blockedWrites++;
@@ -241,7 +236,10 @@ export class SpaceGuard {
     return getBallastPath(this.#options.directory);
   }
 
-  async #dropBallast(): Promise<void> {
+  /** Frees the reserved space after a write has hit ENOSPC. Returns false if there was none. */
+  async releaseBallast(): Promise<boolean> {
+    if (this.#ballastBytes === 0) return false;
+    this.#deps.log.warn('Volume is full; releasing the space reserved for deletes', { bytes: this.#ballastBytes });
     await this.#ballastWrite;
     this.#ballastBytes = 0;
     await removeIfExists(this.#deps.disk, this.#path).catch((error: unknown) => {
@@ -250,6 +248,7 @@ export class SpaceGuard {
     this.#schedule(this.#options.ballastDelayMs, () => {
       this.#startBallastWrite();
     });
+    return true;
   }
 
   #scheduleSample(): void {

@@ -132,6 +132,7 @@ async function openLocked(
           logName: INITIAL_LOG_NAME,
           hasLog: false,
           rejoinSeeds: [],
+          legacyFormat: null,
         };
   const logDirectory = `${directory}/${previousIdentity.logName}`;
   await disk.makeDirectory(logDirectory);

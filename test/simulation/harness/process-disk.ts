@@ -28,6 +28,14 @@ export class ProcessDisk implements Disk {
     return this.#guard(() => this.#disk.rename(from, to));
   }
 
+  link(from: string, to: string): Promise<void> {
+    return this.#guard(() => this.#disk.link(from, to));
+  }
+
+  getFileId(path: string): Promise<string> {
+    return this.#guard(() => this.#disk.getFileId(path));
+  }
+
   remove(path: string): Promise<void> {
     return this.#guard(() => this.#disk.remove(path));
   }

@@ -21,6 +21,7 @@ export type SimDiskOperation =
   | 'truncate'
   | 'open'
   | 'rename'
+  | 'link'
   | 'remove'
   | 'sync-directory'
   | 'list'
@@ -58,6 +59,7 @@ interface EntryChange {
 /** The durable contents of a disk at one point in time. */
 export interface DiskSnapshot {
   readonly directories: readonly string[];
+  /** Hard links share one buffer. */
   readonly files: readonly (readonly [path: string, content: Buffer])[];
 }
 
@@ -86,6 +88,8 @@ export class SimDisk {
   /** Maximum number of files and directories; 0 means unlimited. */
   totalInodes = 0;
   #faultCount = 0;
+  readonly #fileIds = new WeakMap<SimFile, number>();
+  #nextFileId = 1;
   readonly #corruptPaths = new Set<string>();
   readonly #corruptFiles = new WeakSet<SimFile>();
   #faults: {
@@ -155,7 +159,8 @@ export class SimDisk {
   /** Copies the durable contents, like a crash-consistent volume snapshot. */
   takeSnapshot(): DiskSnapshot {
     const directories = [...this.#directories];
-    const files = [...this.#durableEntries].map(([path, file]): [string, Buffer] => [path, file.durableContent()]);
+    const contents = new Map([...this.#durableEntries.values()].map((file) => [file, file.durableContent()]));
+    const files = [...this.#durableEntries].map(([path, file]) => [path, contents.get(file) as Buffer] as const);
     return { directories, files };
   }
 
@@ -163,13 +168,14 @@ export class SimDisk {
   restore({ directories, files }: DiskSnapshot): void {
     this.wipe();
     for (const directory of directories) this.#directories.add(directory);
-    for (const [path, content] of files) this.#durableEntries.set(path, SimFile.fromContent(content));
+    const restored = new Map(files.map(([, content]) => [content, SimFile.fromContent(content)]));
+    for (const [path, content] of files) this.#durableEntries.set(path, restored.get(content) as SimFile);
     this.#entries = new Map(this.#durableEntries);
   }
 
   usedBytes(): number {
     let bytes = 0;
-    for (const file of this.#entries.values()) bytes += file.size;
+    for (const file of new Set(this.#entries.values())) bytes += file.size;
     return bytes;
   }
 
@@ -300,6 +306,19 @@ export class SimDisk {
     ]);
   }
 
+  link(from: string, to: string): void {
+    const file = this.#entries.get(from);
+    if (file === undefined || !this.#directories.has(dirname(to))) throw createDiskError('ENOENT', from);
+    if (this.#entries.has(to)) throw createDiskError('EEXIST', to);
+    this.#changeEntries([[to, file]]);
+  }
+
+  getFileId(path: string): string {
+    const file = this.open(path, 'read');
+    if (!this.#fileIds.has(file)) this.#fileIds.set(file, this.#nextFileId++);
+    return String(this.#fileIds.get(file));
+  }
+
   remove(path: string): void {
     if (!this.#entries.has(path)) throw createDiskError('ENOENT', path);
     this.#changeEntries([[path, null]]);
@@ -321,7 +340,7 @@ export class SimDisk {
       totalBytes: this.#capacityBytes,
       freeBytes: Math.max(0, this.#capacityBytes - this.usedBytes()),
       totalInodes,
-      freeInodes: Math.max(0, totalInodes - this.#countInodes()),
+      freeInodes: totalInodes === 0 ? 0 : Math.max(0, totalInodes - this.#countInodes()),
     };
   }
 
@@ -348,7 +367,7 @@ export class SimDisk {
   }
 
   #countInodes(): number {
-    return this.#entries.size + this.#directories.size;
+    return new Set(this.#entries.values()).size + this.#directories.size;
   }
 
   #changeEntries(sets: EntryChange['sets']): void {
@@ -431,6 +450,14 @@ class DiskHandle implements Disk {
     return this.#disk.run(this.#process, 'rename', from, () => {
       this.#disk.rename(from, to);
     });
+  }
+  link(from: string, to: string): Promise<void> {
+    return this.#disk.run(this.#process, 'link', to, () => {
+      this.#disk.link(from, to);
+    });
+  }
+  getFileId(path: string): Promise<string> {
+    return this.#disk.run(this.#process, 'list', path, () => this.#disk.getFileId(path));
   }
   remove(path: string): Promise<void> {
     return this.#disk.run(this.#process, 'remove', path, () => {

@@ -21,7 +21,9 @@ import type { LogRecord } from '../../../../src/storage/log/log-record.ts';
 import type {
   BodyWriter,
   LayoutSlot,
+  LinkOutcome,
   LoadedRecord,
+  NamedPage,
   RegisterSummary,
   RegisterStore,
   StoreTotals,
@@ -78,6 +80,7 @@ export class MemoryStore implements RepairStore {
   readonly #lastChangeByKey = new Map<ObjectKey, number>();
   #lastGlobalChange = 0;
   readonly bootCount: number;
+  readonly legacyFormat = null;
   readonly recoveredPosition: number;
 
   constructor(log: MemoryLog, clock: Clock, options: MemoryStoreOptions) {
@@ -88,7 +91,7 @@ export class MemoryStore implements RepairStore {
     log.records.forEach((_, i) => {
       this.#apply(i);
     });
-    this.#state.names.finishLoading();
+    this.#state.finishLoading();
     this.#promiseCeiling = new PromiseCeiling(this.#state.node, log.nodeId);
     this.bootCount = ++log.bootCount;
     this.recoveredPosition = log.durableCount;
@@ -195,6 +198,19 @@ export class MemoryStore implements RepairStore {
     return this.#appendAndSync({ kind: 'stage', key, bodyId }, bytes);
   }
 
+  /** Copies the source, because all bodies in this store are inline. */
+  async linkBody(key: ObjectKey, sourceKey: ObjectKey, sourceBodyId: BodyId, newBodyId: BodyId): Promise<LinkOutcome> {
+    const bytes = this.#findBody(sourceKey, sourceBodyId);
+    if (this.hasBody(key, newBodyId)) await this.whenDurable(key);
+    else if (bytes === null) return 'missing';
+    else await this.stage(key, newBodyId, bytes);
+    return 'stored';
+  }
+
+  async discardBody(key: ObjectKey, bodyId: BodyId): Promise<void> {
+    if (this.#state.isDiscardable(key, bodyId)) await this.#appendAndSync({ kind: 'discard-body', key, bodyId });
+  }
+
   /** Opens a writer for a missing body. All bodies in this store are inline. */
   openBody(key: ObjectKey, bodyId: BodyId): Promise<BodyWriter | 'busy'> {
     const chunks: Buffer[] = [];
@@ -218,8 +234,13 @@ export class MemoryStore implements RepairStore {
     return this.#state.locateBody(key, bodyId, this.#clock.monotonicNow())?.at ?? 0;
   }
 
+  #findBody(key: ObjectKey, bodyId: BodyId): Buffer | null {
+    const bytes = this.#log.records[this.#findBodyPosition(key, bodyId) - FIRST_POSITION]?.body;
+    return bytes ?? (this.#state.hasEmptyBody(key, bodyId) ? Buffer.alloc(0) : null);
+  }
+
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#findBodyPosition(key, bodyId) !== 0;
+    return this.#findBody(key, bodyId) !== null;
   }
 
   readBody(
@@ -228,7 +249,7 @@ export class MemoryStore implements RepairStore {
     offset: number,
     length: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
-    const bytes = this.#log.records[this.#findBodyPosition(key, bodyId) - FIRST_POSITION]?.body ?? null;
+    const bytes = this.#findBody(key, bodyId);
     return Promise.resolve(
       bytes === null ? null : { bytes: bytes.subarray(offset, offset + length), size: bytes.length },
     );
@@ -240,6 +261,10 @@ export class MemoryStore implements RepairStore {
 
   scanNames(...args: Parameters<RegisterStore['scanNames']>): ReturnType<RegisterStore['scanNames']> {
     return this.#state.scanNames(...args);
+  }
+
+  scanWork(afterName: string | null, limit: number): NamedPage {
+    return this.#state.scanWork(afterName, limit);
   }
 
   scanTombstones(
@@ -274,12 +299,15 @@ export class MemoryStore implements RepairStore {
   }
 
   totals(): StoreTotals {
-    const { registers, objects, tombstones, bodyBytes } = this.#state.index;
-    return { registers, objects, tombstones, bodyBytes, logBytes: this.#log.records.length };
+    return { ...this.#state.getTotals(), logBytes: this.#log.records.length };
   }
 
   get nodeId(): NodeId {
     return this.#log.nodeId;
+  }
+
+  clearLegacyFormat(): Promise<void> {
+    return Promise.resolve();
   }
 
   layout(): Layout | null {
