@@ -3,10 +3,8 @@
  * audit log.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
-import type { WriteFailure } from '../../common/domain/object-operation.ts';
 import type { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -14,7 +12,6 @@ import { getAudit, type RequestAudit } from './audit-log.ts';
 import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { compactBuffer } from './chunk-queue.ts';
-import { formatEntityTag, describeEtagMismatch } from './entity-tag.ts';
 import type { GatewayMetrics, Route } from './gateway-metrics.ts';
 import { KeepAlive, type KeepAliveOptions } from './keep-alive.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
@@ -326,11 +323,6 @@ export class Exchange implements EvictableRequest {
     });
   }
 
-  sendWriteFailure(failure: WriteFailure): void {
-    const { code, detail, ...fields } = toWriteProblem(failure, this.req.headers['if-match']);
-    this.sendProblem(code, detail, fields);
-  }
-
   /** Handles an unexpected error, caused by a bug or by shutdown. Writes report the outcome "unknown". */
   sendInternalError(error: unknown): void {
     const { method } = this.req;
@@ -346,30 +338,5 @@ export class Exchange implements EvictableRequest {
         'See the node log for details.',
         method === 'PUT' || method === 'DELETE' ? { outcome: 'unknown' } : {},
       );
-  }
-}
-
-/** Converts a failed write to problem fields, given the request's If-Match header. */
-export function toWriteProblem(
-  failure: WriteFailure,
-  ifMatch?: string,
-): Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'> {
-  switch (failure.kind) {
-    case 'precondition-failed': {
-      const { current } = failure;
-      const detail = current === null ? 'The object does not exist.' : describeEtagMismatch(current, ifMatch);
-      return {
-        code: 'DHT_ERR_PRECONDITION_FAILED',
-        detail,
-        outcome: 'not-applied',
-        currentEtag: current === null ? null : formatEntityTag(current),
-      };
-    }
-    case 'not-applied':
-      return { code: failure.code, detail: failure.detail, outcome: 'not-applied' };
-    case 'unknown':
-      return { code: failure.code, detail: failure.detail, outcome: 'unknown' };
-    default:
-      return assertNever(failure);
   }
 }

@@ -3,7 +3,8 @@ import type { IncomingMessage } from 'node:http';
 import type { Request, Response } from 'express';
 import type { z } from 'zod';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import { S3Error } from './s3-error.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import { toDhtError } from './problem.ts';
 import { getAudit, createDisconnectResult } from './audit-log.ts';
 import { sendJson } from './express-app.ts';
 import type { RequestIds } from './request-ids.ts';
@@ -57,7 +58,7 @@ export function jsonMiddleware<Service>(requestIds: RequestIds, getService: () =
         const result = await handler(service, { req, res, requestId, name: String(req.params['name'] ?? ''), body });
         if (result !== undefined) return sendJson(res, status, result, requestId);
       } catch (error) {
-        throw error instanceof S3Error ? invalidRequest(error.message) : error;
+        throw error instanceof ModelError ? toDhtError(error) : error;
       }
       getAudit(req)?.finish({ requestId, status: 204 });
       res.writeHead(204, { 'x-request-id': requestId }).end();

@@ -3,7 +3,8 @@
  * "not-applied" or "unknown". Source: [RFC 9457] "Problem Details for HTTP APIs".
  */
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
-import { ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { ModelError, ModelErrorCode } from '../../common/domain/model-error.ts';
 import { hasRequestBody, expectsContinue } from './body-collector.ts';
 import { BROWSER_HEADERS } from './browser-headers.ts';
 
@@ -22,6 +23,8 @@ export interface Problem {
   readonly outcome?: FailedWriteOutcome;
   /** Present after a failed precondition. Null if the object does not exist. */
   readonly currentEtag?: string | null;
+  /** The `x-dht-version` token that goes with `currentEtag`. */
+  readonly currentVersion?: string | null;
   /** For a failed multipart/form-data upload, the result of each form part. */
   readonly parts?: readonly unknown[];
   /** Overrides the HTTP status that the error catalog assigns to `code`. */
@@ -30,7 +33,16 @@ export interface Problem {
 
 export function toProblemJson(problem: Problem): Pick<Problem, 'code' | 'detail'> & Record<string, unknown> {
   const { title, retryable } = ERRORS[problem.code];
-  const { code, detail, requestId, outcome, currentEtag, parts, status = ERRORS[code].status } = problem;
+  const {
+    code,
+    detail,
+    requestId,
+    outcome,
+    currentEtag,
+    currentVersion,
+    parts,
+    status = ERRORS[code].status,
+  } = problem;
   return {
     type: `urn:dht:error:${code}`,
     title,
@@ -41,6 +53,7 @@ export function toProblemJson(problem: Problem): Pick<Problem, 'code' | 'detail'
     requestId,
     outcome,
     currentEtag,
+    currentVersion,
     parts,
   };
 }
@@ -118,4 +131,20 @@ export function encodeRawProblem(cause: string, requestId: string): Buffer {
   const headers = Object.entries({ ...buildProblemHeaders(problem, body.length), connection: 'close' });
   const lines = [`HTTP/1.1 ${status} ${reason}`, ...headers.map(([name, value]) => `${name}: ${String(value)}`)];
   return Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), body]);
+}
+
+const MODEL_ERROR_CODES: Readonly<Partial<Record<ModelErrorCode, ErrorCode>>> = {
+  BadDigest: 'DHT_ERR_DIGEST_MISMATCH',
+  KmsKeyDisabled: 'DHT_ERR_FORBIDDEN',
+  NoSuchBucket: 'DHT_ERR_NOT_FOUND',
+  ObjectLocked: 'DHT_ERR_FORBIDDEN',
+  OperationAborted: 'DHT_ERR_CONFLICT',
+  PreconditionFailed: 'DHT_ERR_PRECONDITION_FAILED',
+  QuotaExceeded: 'DHT_ERR_QUOTA_EXCEEDED',
+};
+
+/** Gives an error of the object model its /v1 error code. */
+export function toDhtError(error: DhtError | ModelError): DhtError {
+  if (error instanceof DhtError) return error;
+  return new DhtError(MODEL_ERROR_CODES[error.code] ?? 'DHT_ERR_REQUEST_INVALID', error.message);
 }

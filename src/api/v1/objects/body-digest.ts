@@ -4,8 +4,9 @@
  * requires. A malformed header is rejected, because the client expects its body to be verified. Source: [RFC 9530] "The
  * Content-Digest Field"; [RFC 1864].
  */
-import { createHash, hash, type Hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 
 export interface DeclaredDigest {
   readonly header: string;
@@ -58,34 +59,21 @@ function normalizeBase64(text: string, byteCount: number): string | null {
   return bytes.length === byteCount && canonical.replaceAll('=', '') === text.replaceAll('=', '') ? canonical : null;
 }
 
-/** Returns an error message for the first digest that does not match, or null. */
-export function findDigestMismatch(body: Buffer, digests: readonly DeclaredDigest[]): string | null {
-  for (const { header, algorithm, base64 } of digests) {
-    const actual = hash(algorithm, body, 'base64');
-    if (actual !== base64)
-      return `${header} mismatch: expected ${algorithm} ${base64}, computed ${actual} over ${body.length} bytes.`;
-  }
-  return null;
-}
-
-/** Verifies the digests of a streamed body. */
-export class DigestCheck {
-  readonly #digests: readonly (DeclaredDigest & { readonly hash: Hash })[];
-
-  constructor(digests: readonly DeclaredDigest[]) {
-    this.#digests = digests.map((digest) => ({ ...digest, hash: createHash(digest.algorithm) }));
-  }
-
-  update(bytes: Buffer): void {
-    for (const { hash: runningHash } of this.#digests) runningHash.update(bytes);
-  }
-
-  /** Returns an error message for the first digest that does not match, or null. Call it once, after the last chunk. */
-  findMismatch(): string | null {
-    for (const { header, algorithm, base64, hash: runningHash } of this.#digests) {
-      const actual = runningHash.digest('base64');
-      if (actual !== base64) return `${header} mismatch: expected ${algorithm} ${base64}, computed ${actual}.`;
-    }
-    return null;
-  }
+/** Returns a body that fails with DHT_ERR_DIGEST_MISMATCH unless it has these digests. */
+export function withDigests(data: BodyInput['data'], declared: readonly DeclaredDigest[]): BodyInput {
+  return {
+    data,
+    checksumAlgorithm: declared.some(({ algorithm }) => algorithm === 'sha512') ? 'SHA512' : null,
+    verify: (digests) => {
+      for (const { header, algorithm, base64 } of declared) {
+        const actual =
+          algorithm === 'sha512' ? digests.checksum?.value : Buffer.from(digests[algorithm], 'hex').toString('base64');
+        if (actual !== base64)
+          throw new DhtError(
+            'DHT_ERR_DIGEST_MISMATCH',
+            `${header} mismatch: expected ${algorithm} ${base64}, computed ${actual} over ${digests.size} bytes.`,
+          );
+      }
+    },
+  };
 }

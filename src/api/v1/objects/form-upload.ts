@@ -14,7 +14,9 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import { describeName } from '../../http/api-operations.ts';
 import { hasRequestBody } from '../../http/body-collector.ts';
-import { toWriteProblem, type Exchange } from '../../http/exchange.ts';
+import type { Exchange } from '../../http/exchange.ts';
+import { toWriteProblem } from './object-problems.ts';
+import { getCreatedVersionId, storeObject } from './object-writing.ts';
 import { FormReader, type FormPart } from './form-reader.ts';
 import { validateObjectName, parseQueryText } from './object-name.ts';
 import { toProblemJson, type Problem } from '../../http/problem.ts';
@@ -190,24 +192,13 @@ async function storeFile(
     if (authz === null)
       return toPartProblem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
     progress.isAuthorized = true;
-    const outcome = await store.objects.putStream(authz, {
-      source: file,
-      expectedSize: null,
-      verify: () => null,
-      contentType,
-      meta: [],
-      condition: { kind: 'none' },
-      opId: null,
-      isClientWaiting: exchange.isClientWaiting,
-    });
-    if (outcome.kind === 'stored') {
-      progress.createdVersionId = outcome.versionId;
-      return outcome.receipt;
-    }
-    return toPartProblem(file.isTooLarge ? TOO_LARGE : toWriteProblem(outcome));
+    const result = await storeObject(exchange, store, authz, file, { contentType, meta: [], digests: [] });
+    progress.createdVersionId = getCreatedVersionId(result);
+    return result.receipt;
   } catch (error) {
     if (file.isTooLarge) return toPartProblem(TOO_LARGE);
-    if (error instanceof DhtError) return toPartProblem({ code: error.code, detail: error.message });
+    const problem = toWriteProblem(error);
+    if (problem !== null) return toPartProblem(problem);
     exchange.log.error('Failed to store a file from a form upload', {
       requestId: exchange.requestId,
       error: error instanceof Error ? error.stack : String(error),

@@ -1,11 +1,12 @@
 /** GET /v1/objects returns one page of a cluster-wide object listing as JSON. */
-import { assertNever } from '../../../common/domain/assert.ts';
 import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import { encodeCursor, parseCursor } from '../../../common/domain/list-cursor.ts';
-import type { ListOutcome, ListRequest } from '../../../common/domain/object-operation.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import type { NamesPage, NamesRequest } from '../../../model/objects/listings.ts';
 import { getBucketPrefix, type AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { Exchange } from '../../http/exchange.ts';
+import { formatEtag } from './entity-tag.ts';
 import { parseQueryText } from './object-name.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
@@ -18,34 +19,29 @@ export async function listObjects(
   exchange: Exchange,
   store: ObjectModel,
   caller: Omit<AccessQuery, 'action'>,
-  request: ListRequest,
+  authz: Authorization,
+  request: NamesRequest,
 ): Promise<void> {
-  const outcome = await exchange.runListing(request.limit, async () => {
-    const page = await store.objects.list(request);
-    return page.kind === 'page' ? await filterUnauthorized(store, caller, request, page) : page;
-  });
-  switch (outcome.kind) {
-    case 'page': {
-      const { objects, commonPrefixes, cursor } = outcome;
-      const entries = objects.map(({ name, size, etag, modified }) => ({ name, size, etag, modified }));
-      return exchange.respondJson({ objects: entries, commonPrefixes, ...(cursor !== null && { cursor }) });
-    }
-    case 'failed':
-      return exchange.sendProblem(outcome.code, outcome.detail);
-    default:
-      return assertNever(outcome);
-  }
+  const { objects, commonPrefixes, cursor } = await exchange.runListing(request.limit, async () =>
+    filterUnauthorized(store, caller, request, await store.listings.listNames(authz, request)),
+  );
+  const entries = objects.map(({ name, version, revision }) => ({
+    name,
+    size: version.content.size,
+    etag: formatEtag(version),
+    version: revision,
+    modified: new Date(version.modifiedMs).toISOString(),
+  }));
+  exchange.respondJson({ objects: entries, commonPrefixes, ...(cursor !== null && { cursor }) });
 }
-
-type Page = Extract<ListOutcome, { kind: 'page' }>;
 
 /** Filters a page that spans several buckets, keeping only the buckets that the caller may list. */
 async function filterUnauthorized(
   store: ObjectModel,
   caller: Omit<AccessQuery, 'action'>,
-  { prefix }: ListRequest,
-  page: Page,
-): Promise<Page> {
+  { prefix }: NamesRequest,
+  page: NamesPage,
+): Promise<NamesPage> {
   if (prefix.includes('/')) return page;
   // The cursor also reveals an object key, possibly one that is not on the page.
   const cursorPosition = page.cursor === null ? null : parseCursor(page.cursor);
@@ -68,7 +64,7 @@ async function filterUnauthorized(
 }
 
 /** Returns the listing request, or an error message if a parameter is invalid. */
-export function parseListing(query: string): ListRequest | string {
+export function parseListing(query: string): NamesRequest | string {
   const queryError = checkUnknownParameters(query, PARAMETERS);
   if (queryError !== null) return queryError;
   const parseParameter = (name: string, maxBytes: number): string | null =>

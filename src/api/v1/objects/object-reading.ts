@@ -8,17 +8,19 @@
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import { getUserMetadata } from '../../../model/objects/attributes.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
-import type { FoundObject } from '../../../model/objects/objects.ts';
+import type { FoundObject } from '../../../model/objects/object-reader.ts';
 import { streamObject } from './stream-object.ts';
 import { resolveByteRange, type RangeSelection } from './byte-range.ts';
-import { formatEntityTag, describeEtagMismatch } from '../../http/entity-tag.ts';
+import { formatHttpDate } from '../../http/http-date.ts';
+import { formatEtag } from './entity-tag.ts';
+import { toPreconditionProblem } from './object-problems.ts';
 import type { Exchange } from '../../http/exchange.ts';
-import { matchesIfRange, formatLastModified, evaluatePreconditions } from './read-conditions.ts';
+import { matchesIfRange, evaluatePreconditions } from './read-conditions.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
 const FULL_OBJECT: RangeSelection = { kind: 'whole' };
+const REPRESENTATION_HEADERS = ['content-disposition', 'content-encoding', 'content-language'] as const;
 
 export async function readObject(
   exchange: Exchange,
@@ -30,38 +32,30 @@ export async function readObject(
   const consistency = getRawQueryValue(query, 'consistency') ?? 'linearizable';
   if (consistency !== 'linearizable' && consistency !== 'one')
     return exchange.reject('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
-  const outcome = await store.objects.get(authz, { consistency, wantBody: method === 'GET' });
-  switch (outcome.kind) {
-    case 'found':
-      return await sendObject(exchange, outcome, method);
-    case 'absent':
-      return exchange.sendProblem(
-        'DHT_ERR_NOT_FOUND',
-        checkUnknownParameters(query, ['consistency']) === null
-          ? 'No object has this name.'
-          : 'No object has this name. If its name contains "?", encode it as %3F.',
-      );
-    case 'unavailable':
-      return exchange.sendProblem(outcome.code, outcome.detail);
-    default:
-      return assertNever(outcome);
-  }
+  const options = { consistency, wantBody: method === 'GET', versionId: null, customerKey: null } as const;
+  const object = await store.reader.get(authz, options);
+  if (object.kind === 'found') return await sendObject(exchange, object, method);
+  exchange.sendProblem(
+    'DHT_ERR_NOT_FOUND',
+    checkUnknownParameters(query, ['consistency']) === null
+      ? 'No object has this name.'
+      : 'No object has this name. If its name contains "?", encode it as %3F.',
+  );
 }
 
 async function sendObject(exchange: Exchange, object: FoundObject, method: 'GET' | 'HEAD'): Promise<void> {
   const { headers } = exchange.req;
-  const { size } = object;
-  const { version } = object.record;
-  const precondition = evaluatePreconditions(headers, version, exchange.wallNow());
+  const { size } = object.version.content;
+  const precondition = evaluatePreconditions(headers, object, exchange.wallNow());
   switch (precondition.kind) {
     case 'proceed':
       break;
     case 'not-modified':
       return exchange.respond(304, buildValidatorHeaders(exchange, object), null);
-    case 'failed':
-      return exchange.sendProblem('DHT_ERR_PRECONDITION_FAILED', describeEtagMismatch(version, headers['if-match']), {
-        currentEtag: formatEntityTag(version),
-      });
+    case 'failed': {
+      const { code, detail, ...fields } = toPreconditionProblem(object, headers['if-match']);
+      return exchange.sendProblem(code, detail, fields);
+    }
     case 'invalid':
       return exchange.reject('DHT_ERR_REQUEST_INVALID', precondition.detail);
     default:
@@ -69,7 +63,7 @@ async function sendObject(exchange: Exchange, object: FoundObject, method: 'GET'
   }
   // Range applies only to GET.
   const selection =
-    method === 'GET' && matchesIfRange(headers, version) ? resolveByteRange(headers.range, size) : FULL_OBJECT;
+    method === 'GET' && matchesIfRange(headers, object) ? resolveByteRange(headers.range, size) : FULL_OBJECT;
   if (selection.kind === 'unsatisfiable')
     return exchange.sendProblem('DHT_ERR_RANGE_NOT_SATISFIABLE', `The object has ${size} bytes.`, {
       headers: [['content-range', `bytes */${size}`]],
@@ -87,18 +81,13 @@ async function sendObject(exchange: Exchange, object: FoundObject, method: 'GET'
   );
 }
 
-function buildValidatorHeaders(exchange: Exchange, { record, isStalePossible }: FoundObject): string[] {
-  const etag = formatEntityTag(record.version);
+function buildValidatorHeaders(exchange: Exchange, { version, revision, isStalePossible }: FoundObject): string[] {
+  // By default, caches may store the response but must revalidate it.
+  const { 'cache-control': cacheControl = 'no-cache', expires } = version.metadata.headers;
   return [
-    'etag',
-    etag,
-    'x-dht-version',
-    etag.slice(1, -1),
-    'last-modified',
-    formatLastModified(record.version, exchange.wallNow()),
-    // Caches may store the response, but must revalidate it.
-    'cache-control',
-    'no-cache',
+    ...['etag', formatEtag(version), 'x-dht-version', revision, 'last-modified', formatHttpDate(version.modifiedMs)],
+    ...['cache-control', cacheControl],
+    ...(expires === undefined ? [] : ['expires', expires]),
     'x-request-id',
     exchange.requestId,
     ...(isStalePossible ? ['x-dht-consistency', 'one'] : []),
@@ -111,13 +100,18 @@ function buildObjectHeaders(
   range: ByteRange,
   selection: RangeSelection,
 ): string[] {
-  const { size, sha256, record } = object;
+  const { sha256 } = object;
+  const { content, metadata } = object.version;
   const headers = buildValidatorHeaders(exchange, object);
-  headers.push('content-type', record.contentType, 'content-length', String(range.length), 'accept-ranges', 'bytes');
+  headers.push('content-type', metadata.contentType, 'content-length', String(range.length), 'accept-ranges', 'bytes');
   // Repr-Digest covers the whole object, even in a partial response.
   if (sha256 !== null) headers.push('repr-digest', `sha-256=:${Buffer.from(sha256, 'hex').toString('base64')}:`);
   if (selection.kind === 'part')
-    headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
-  for (const [name, value] of getUserMetadata(record)) headers.push(`x-dht-meta-${name}`, value);
+    headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${content.size}`);
+  for (const name of REPRESENTATION_HEADERS) {
+    const value = metadata.headers[name];
+    if (value !== undefined) headers.push(name, value);
+  }
+  for (const [name, value] of metadata.user) headers.push(`x-dht-meta-${name}`, value);
   return headers;
 }

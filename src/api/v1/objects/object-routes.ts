@@ -6,10 +6,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { getRequiredPermission, type Action } from '../../../model/access/actions.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getPrincipalName } from '../../../model/access/principal.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
-import { S3Error } from '../../http/s3-error.ts';
 import { rejectMissingCredentials, type RequestIdentity, type AuthRejection } from '../../http/authenticator.ts';
 import type { Admission, AdmissionHandler } from '../../http/admission.ts';
 import { describeName } from '../../http/api-operations.ts';
@@ -19,6 +17,7 @@ import { uploadForm } from './form-upload.ts';
 import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/gateway-metrics.ts';
 import { listObjects, parseListing } from './object-listing.ts';
 import { parseObjectName } from './object-name.ts';
+import { toWriteProblem } from './object-problems.ts';
 import { readObject } from './object-reading.ts';
 import { deleteObject, putObject } from './object-writing.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
@@ -152,7 +151,7 @@ export class ObjectRoutes {
     const isAllowed = async (): Promise<boolean> =>
       (await store.authorizer.authorizeListing(caller, request.prefix)) !== null;
     registerAccessCheck(exchange.req, 's3:ListBucket', isAllowed);
-    await listObjects(exchange, store, caller, request);
+    await listObjects(exchange, store, caller, authz, request);
   }
 
   #requireStore(exchange: Exchange): ObjectModel | null {
@@ -210,10 +209,11 @@ function rejectAnonymous(exchange: Exchange): void {
 }
 
 function handleError(exchange: Exchange, error: unknown): void {
-  if (error instanceof DhtError && !exchange.res.headersSent) return exchange.sendProblem(error.code, error.message);
-  if (error instanceof S3Error && !exchange.res.headersSent)
-    return exchange.sendProblem('DHT_ERR_REQUEST_INVALID', error.message);
-  exchange.sendInternalError(error);
+  const { method, headers } = exchange.req;
+  const problem = exchange.res.headersSent ? null : toWriteProblem(error, headers['if-match']);
+  if (problem === null) return exchange.sendInternalError(error);
+  const { code, detail, ...fields } = problem;
+  exchange.sendProblem(code, detail, method === 'PUT' || method === 'DELETE' ? fields : {});
 }
 
 /**

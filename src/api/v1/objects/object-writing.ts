@@ -8,10 +8,13 @@
 import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
-import type { ObjectPutOutcome } from '../../../model/objects/objects.ts';
+import type { WriteResult } from '../../../model/objects/objects.ts';
+import { NO_PROTECTION } from '../../../model/records/object-version.ts';
+import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
+import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import type { Payload } from '../../http/signature.ts';
 import { getContentLength, collectBody } from '../../http/body-collector.ts';
-import { DigestCheck, findDigestMismatch } from './body-digest.ts';
+import { withDigests } from './body-digest.ts';
 import type { Exchange } from '../../http/exchange.ts';
 import { RequestBody } from './request-body.ts';
 import { parsePutHeaders, parseWriteHeaders, type PutHeaders } from './write-headers.ts';
@@ -32,100 +35,65 @@ export async function putObject(
   if (length === null && req.headers['transfer-encoding'] === undefined)
     return exchange.reject('DHT_ERR_LENGTH_REQUIRED', 'Content-Length or Transfer-Encoding is required.');
   if (length !== null && length > maxBytes) return rejectTooLarge(exchange, `Content-Length is ${length}`, maxBytes);
-  if (length !== null && length <= MAX_INLINE_BODY_BYTES) await putBuffered(exchange, store, authz, headers);
-  else await putStreamed(exchange, store, authz, headers, length, maxBytes);
+  if (length !== null && length <= MAX_INLINE_BODY_BYTES) {
+    const body = await collectBody(req, exchange.res, MAX_INLINE_BODY_BYTES);
+    if (body.kind !== 'body') return exchange.metrics.recordAbort('upload');
+    exchange.recordReceived(body.bytes.length);
+    return sendPutResponse(exchange, await storeObject(exchange, store, authz, body.bytes, headers));
+  }
+  const source = new RequestBody(req, exchange.res, {
+    maxBytes,
+    onBytes: (bytes) => exchange.recordReceived(bytes.length),
+  });
+  const data = { next: () => source.next(), free: (chunk: Buffer) => source.free(chunk), size: length };
+  try {
+    sendPutResponse(exchange, await storeObject(exchange, store, authz, data, headers).finally(() => source.detach()));
+  } catch (error) {
+    if (source.failure === null) throw error;
+    if (source.failure === 'aborted') exchange.metrics.recordAbort('upload');
+    else rejectTooLarge(exchange, 'The body is too large', maxBytes);
+  }
 }
 
 export async function deleteObject(exchange: Exchange, store: ObjectModel, authz: Authorization): Promise<void> {
   const headers = parseWriteHeaders(exchange.req.headers, 'DELETE', exchange.user);
   if (typeof headers === 'string') return exchange.reject('DHT_ERR_REQUEST_INVALID', headers);
-  const outcome = await store.objects.delete(authz, {
-    condition: headers.condition,
-    ...headers.identity,
-    isClientWaiting: exchange.isClientWaiting,
-  });
-  if (outcome.kind !== 'deleted') return exchange.sendWriteFailure(outcome);
-  if (outcome.marker !== undefined) exchange.audit?.set({ createdVersionId: outcome.marker, deleteMarker: true });
+  const { marker } = await store.objects.delete(authz, { ...headers, isClientWaiting: exchange.isClientWaiting });
+  if (marker !== null) exchange.audit?.set({ createdVersionId: marker.id, deleteMarker: true });
   exchange.respond(204, ['x-request-id', exchange.requestId], null);
 }
 
-async function putBuffered(
-  exchange: Exchange,
+/** Stores an object for a PUT or a form upload. */
+export function storeObject(
+  { isClientWaiting }: Exchange,
   store: ObjectModel,
   authz: Authorization,
-  headers: PutHeaders,
-): Promise<void> {
-  const body = await collectBody(exchange.req, exchange.res, MAX_INLINE_BODY_BYTES);
-  if (body.kind !== 'body') return exchange.metrics.recordAbort('upload');
-  exchange.recordReceived(body.bytes.length);
-  const mismatch = findDigestMismatch(body.bytes, headers.digests);
-  if (mismatch !== null) return exchange.reject('DHT_ERR_DIGEST_MISMATCH', mismatch);
-  const { contentType, meta, condition, identity } = headers;
-  sendPutResponse(
-    exchange,
-    await store.objects.put(authz, {
-      body: body.bytes,
-      contentType,
-      meta,
-      condition,
-      ...identity,
-      isClientWaiting: exchange.isClientWaiting,
-    }),
-  );
-}
-
-async function putStreamed(
-  exchange: Exchange,
-  store: ObjectModel,
-  authz: Authorization,
-  headers: PutHeaders,
-  expectedSize: number | null,
-  maxBytes: number,
-): Promise<void> {
-  const { contentType, meta, condition, identity } = headers;
-  const digestCheck = new DigestCheck(headers.digests);
-  const source = new RequestBody(exchange.req, exchange.res, {
-    maxBytes,
-    onBytes: (bytes) => {
-      digestCheck.update(bytes);
-      exchange.recordReceived(bytes.length);
-    },
+  data: BodyInput['data'],
+  { contentType, meta, digests, precondition = null, identity = null }: PutHeaders,
+): Promise<WriteResult> {
+  return store.objects.put(authz, {
+    body: withDigests(data, digests),
+    metadata: { contentType, user: meta, headers: {} },
+    protection: NO_PROTECTION,
+    encryption: null,
+    precondition,
+    identity,
+    isClientWaiting,
   });
-  const verify = (): { code: 'DHT_ERR_DIGEST_MISMATCH'; detail: string } | null => {
-    const detail = digestCheck.findMismatch();
-    return detail === null ? null : { code: 'DHT_ERR_DIGEST_MISMATCH', detail };
-  };
-  let outcome: ObjectPutOutcome | null = null;
-  try {
-    outcome = await store.objects.putStream(authz, {
-      source,
-      expectedSize,
-      verify,
-      contentType,
-      meta,
-      condition,
-      ...identity,
-      isClientWaiting: exchange.isClientWaiting,
-    });
-  } catch (error) {
-    if (source.failure === null) throw error;
-  } finally {
-    source.detach();
-  }
-  if (source.failure === 'aborted') return exchange.metrics.recordAbort('upload');
-  if (source.failure === 'too-large' || outcome === null)
-    return rejectTooLarge(exchange, 'The body is too large', maxBytes);
-  sendPutResponse(exchange, outcome);
 }
 
-function sendPutResponse(exchange: Exchange, outcome: ObjectPutOutcome): void {
-  if (outcome.kind !== 'stored') return exchange.sendWriteFailure(outcome);
+/** Returns the version ID to audit, which exists only if versioning is enabled. */
+export function getCreatedVersionId({ version }: WriteResult): string | undefined {
+  return version.id === NULL_VERSION_ID ? undefined : version.id;
+}
+
+function sendPutResponse(exchange: Exchange, result: WriteResult): void {
   // The receipt describes the stored object and its replicas.
-  const { receipt } = outcome;
-  exchange.audit?.set({ createdVersionId: outcome.versionId });
+  const { receipt } = result;
+  exchange.audit?.set({ createdVersionId: getCreatedVersionId(result) });
   const responseBody = Buffer.from(`${JSON.stringify(receipt)}\n`);
   exchange.respond(
-    outcome.isCreated ? 201 : 200,
+    result.isCreated ? 201 : 200,
     [
       'content-type',
       'application/json',

@@ -8,15 +8,13 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { OpId } from '../../../common/domain/ids.ts';
 import { ID_HEX_LENGTH } from '../../../common/domain/ids.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_META_ENTRIES } from '../../../common/domain/limits.ts';
-import type { WriteCondition, WriteIdentity } from '../../../common/domain/object-operation.ts';
 import { parseKeyTimestamp } from '../../../common/domain/operation-key.ts';
+import type { WriteOptions } from '../../../model/objects/objects.ts';
+import type { Precondition } from '../../../model/transaction/guards.ts';
 import { parseDigestHeaders, type DeclaredDigest } from './body-digest.ts';
-import { INVALID_IF_MATCH_MESSAGE, parseEntityTags } from '../../http/entity-tag.ts';
+import { INVALID_IF_MATCH_MESSAGE, matchesTags, parseEntityTags } from './entity-tag.ts';
 
-export interface WriteHeaders {
-  readonly condition: WriteCondition;
-  readonly identity: WriteIdentity;
-}
+export type WriteHeaders = Pick<WriteOptions, 'precondition' | 'identity'>;
 
 export interface PutHeaders extends WriteHeaders {
   readonly contentType: string;
@@ -29,7 +27,7 @@ const DEFAULT_CONTENT_TYPE = 'application/octet-stream';
 /** In characters. A UUID has 36. */
 const MAX_IDEMPOTENCY_KEY_LENGTH = 256;
 const FORM_DATA_PATTERN = /^\s*multipart\/form-data\s*(?:;|$)/i;
-const NO_CONDITION: WriteCondition = { kind: 'none' };
+const IS_ABSENT: Precondition = { id: 'absent', holds: (version) => version?.kind !== 'object' };
 const NO_META: readonly (readonly [string, string])[] = [];
 
 /** Returns the parsed headers, or an error message. Idempotency keys are scoped to `user`. */
@@ -61,43 +59,34 @@ export function parseWriteHeaders(
   method: 'PUT' | 'DELETE',
   user: string | null,
 ): WriteHeaders | string {
-  const condition = parseWriteCondition(headers, method);
-  if (typeof condition === 'string') return condition;
+  const precondition = parsePrecondition(headers, method);
+  if (typeof precondition === 'string') return precondition;
   const key = headers['idempotency-key'];
-  if (key === undefined) return { condition, identity: { opId: null } };
+  if (key === undefined) return { precondition };
   if (typeof key !== 'string' || key.length === 0 || key.length > MAX_IDEMPOTENCY_KEY_LENGTH)
     return `Idempotency-Key must be 1 to ${MAX_IDEMPOTENCY_KEY_LENGTH} characters.`;
-  return {
-    condition,
-    identity: {
-      opId: deriveOpId(`${user ?? ''}\n${key}`),
-      // Release 0.1 (protocol version 1) derived the ID differently. Matching both IDs detects retries across an
-      // upgrade.
-      legacyOpId: deriveOpId(`${method} ${key}`),
-      firstSentMs: parseKeyTimestamp(key),
-    },
-  };
+  const opId = hash('sha256', `${user ?? ''}\n${key}`, 'hex').slice(0, ID_HEX_LENGTH) as OpId;
+  return { precondition, identity: { opId, firstSentMs: parseKeyTimestamp(key) } };
 }
 
-function deriveOpId(text: string): OpId {
-  return hash('sha256', text, 'hex').slice(0, ID_HEX_LENGTH) as OpId;
-}
-
-function parseWriteCondition(headers: IncomingHttpHeaders, method: 'PUT' | 'DELETE'): WriteCondition | string {
+function parsePrecondition(headers: IncomingHttpHeaders, method: 'PUT' | 'DELETE'): Precondition | null | string {
   const ifMatch = headers['if-match'];
   const ifNoneMatch = headers['if-none-match'];
   if (headers['if-unmodified-since'] !== undefined)
-    return 'If-Unmodified-Since is not supported on writes because dates are too coarse. Use If-Match with the ETag.';
-  if (ifMatch === undefined && ifNoneMatch === undefined) return NO_CONDITION;
+    return 'If-Unmodified-Since is not supported on writes because dates are too coarse. Use If-Match.';
+  if (ifMatch === undefined && ifNoneMatch === undefined) return null;
   if (ifMatch !== undefined && ifNoneMatch !== undefined) return 'If-Match and If-None-Match are mutually exclusive.';
   if (ifNoneMatch !== undefined) {
     return method === 'PUT' && ifNoneMatch.trim() === '*'
-      ? { kind: 'absent' }
+      ? IS_ABSENT
       : 'The only If-None-Match supported on writes is "*" on PUT (create only).';
   }
   const tags = parseEntityTags(ifMatch ?? '');
   if (tags === null) return INVALID_IF_MATCH_MESSAGE;
-  return tags.kind === 'any' ? { kind: 'present' } : { kind: 'version', versions: tags.versions };
+  return {
+    id: JSON.stringify(tags),
+    holds: (version, revision) => version?.kind === 'object' && matchesTags(tags, { version, revision }, 'strong'),
+  };
 }
 
 function parseUserMetadata(headers: IncomingHttpHeaders): readonly (readonly [string, string])[] | string {
@@ -108,8 +97,6 @@ function parseUserMetadata(headers: IncomingHttpHeaders): readonly (readonly [st
     const name = header.slice(META_PREFIX.length);
     const value = String(headers[header]);
     if (name === '') return `A metadata name is required after ${META_PREFIX}.`;
-    // Reserved for internal attributes such as the owner, ACL and multipart manifest.
-    if (name.startsWith('!')) return `Invalid header ${META_PREFIX}${name}. Metadata names cannot start with "!".`;
     byteCount += name.length + Buffer.byteLength(value);
     (meta ??= []).push([name, value]);
   }
