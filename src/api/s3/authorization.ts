@@ -9,7 +9,7 @@ import type { Authorization } from '../../model/access/decision.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectProtection, ObjectVersion, Tags } from '../../model/records/object-version.ts';
-import type { Upload } from '../../model/uploads/uploads.ts';
+import type { Upload } from '../../model/uploads/upload-records.ts';
 import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
 import { createS3ConditionValues, type S3Request } from './s3-request.ts';
 import { encodeTagQuery, TAGS_HEADER } from './tag-document.ts';
@@ -72,11 +72,13 @@ async function resolveConditionOptions(request: S3Request, operation: string): P
   return buildUploadConditionOptions(request, upload);
 }
 
-/** `begunMs` is the stored name of the upload's initiation time. */
-function buildUploadConditionOptions(request: S3Request, { conditionHeaders, begunMs }: Upload): Partial<AccessQuery> {
+function buildUploadConditionOptions(
+  request: S3Request,
+  { conditionHeaders, initiatedMs }: Upload,
+): Partial<AccessQuery> {
   if (conditionHeaders === undefined) return {};
   const createRequest = { query: new Map(), header: (name: string) => conditionHeaders[name] ?? null };
-  const initiationValues = createS3ConditionValues(createRequest, () => begunMs);
+  const initiationValues = createS3ConditionValues(createRequest, () => initiatedMs);
   return {
     conditionValues: (key) =>
       NEW_OBJECT_CONDITION_KEYS.test(key) ? initiationValues(key) : request.conditionValues(key),
@@ -145,13 +147,13 @@ export async function authorizeCompletion(request: S3Request, bucket: Bucket, up
   const options = { ...buildUploadConditionOptions(request, upload), mode: 'upload-option' } as const;
   const authorize = (action: Action): Promise<Authorization> =>
     request.authorize(action, bucket, request.key, null, options);
-  const acl = bucket.access.hasAcls ? getAcl(upload) : null;
-  if (acl !== null && !isPrivateAcl(acl, upload.owner ?? '', bucket.owner)) {
+  const acl = bucket.access.hasAcls ? upload.protection.acl : null;
+  if (acl !== null && !isPrivateAcl(acl, upload.owner, bucket.owner)) {
     await authorize('s3:PutObjectAcl');
     checkBucketAcl(request, bucket, acl);
   }
-  if (getAttribute(upload, 'retention-mode') !== null) await authorize('s3:PutObjectRetention');
-  if (getAttribute(upload, 'legal-hold') !== null) await authorize('s3:PutObjectLegalHold');
+  if (upload.protection.retention !== null) await authorize('s3:PutObjectRetention');
+  if (upload.protection.legalHold !== null) await authorize('s3:PutObjectLegalHold');
 }
 
 /**

@@ -3,7 +3,7 @@ import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
 import type { ProtectionUpdate } from '../../model/objects/objects.ts';
 import type { DeleteMarker, ObjectVersion } from '../../model/records/object-version.ts';
-import type { Part } from '../../model/uploads/upload-data.ts';
+import type { ManifestPart } from '../../model/uploads/upload-records.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { parseCustomerKey } from './encryption-headers.ts';
 import { buildVersionHeader } from './object-headers.ts';
@@ -68,13 +68,16 @@ export async function openVersion(request: S3Request, authz: Authorization, want
 }
 
 /** Returns the parts in order, or none if the object was not created by a multipart upload. */
-export async function readObjectParts({ store }: S3Request, { name, version }: FoundObject): Promise<readonly Part[]> {
+export async function readObjectParts(
+  { store }: S3Request,
+  { name, version }: FoundObject,
+): Promise<readonly ManifestPart[]> {
   const { data } = version.content;
   return data.kind === 'upload' && data.partCount > 0 ? await store.uploadData.readParts(name, data) : [];
 }
 
-export function revealPartChecksum({ cipher }: FoundObject, { checksum }: Part): string | null {
-  return checksum === null || cipher === null ? checksum : cipher.revealChecksum(checksum);
+export function revealPartChecksum({ cipher }: FoundObject, { checksum }: ManifestPart): string | null {
+  return checksum && (cipher?.revealChecksum(checksum.value) ?? checksum.value);
 }
 
 /** Changes the tags, ACL, retention or legal hold of the requested version and sends the response. */

@@ -1,267 +1,129 @@
-/**
- * Multipart objects. Each part is stored under its own reserved name, so a large object is spread across nodes and need
- * not fit on any one. The object's record has an empty body and references a manifest, whose parts never change.
- */
+/** Reads multipart objects. A version names the manifest of its upload, which lists parts that never change. */
 import { LRUCache } from 'lru-cache';
-import { formatBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type {
-  BodyReader,
-  BodySource,
-  ByteRange,
-  GetOutcome,
-  ObjectService,
-  WriteCondition,
-} from '../../common/domain/object-operation.ts';
-import type { Rules } from '../../common/domain/rules.ts';
-import { PART_PREFIX, MANIFEST_PREFIX } from '../documents/reserved-names.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { decryptReader, type BodyCipher } from '../objects/encryption.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { ObjectCipher } from '../encryption/object-cipher.ts';
+import type { ObjectData } from '../records/object-version.ts';
+import type { FoundRegister } from '../transaction/key-registers.ts';
+import { PartsReader, type PartSlice } from './parts-reader.ts';
+import {
+  decodeManifest,
+  formatManifestName,
+  formatPartName,
+  type Manifest,
+  type ManifestPart,
+  type UploadRef,
+} from './upload-records.ts';
+import { UploadRegisters } from './upload-registers.ts';
 
-export interface Part {
-  readonly number: number;
-  /** Distinguishes uploads of the same part number. */
-  readonly unique: string;
-  readonly size: number;
-  /** MD5 in hex. */
-  readonly etag: string;
-  /** Base64, in the algorithm of the multipart upload; null if there is none. */
-  readonly checksum: string | null;
+export interface UploadDataDeps {
+  readonly registers: Registers;
+  readonly clock: Clock;
+  readonly log: Log;
 }
 
-export interface Manifest {
-  /** `aborted`: these parts will never form an object. */
-  readonly state: 'complete' | 'aborted';
-  readonly bucket: string;
-  readonly key: string;
-  readonly parts: readonly Part[];
-  /** When the upload was completed or aborted, in Unix milliseconds. */
-  readonly decidedMs: number;
-}
+export type MultipartData = Extract<ObjectData, { kind: 'upload' }>;
+
+/** How often a download checks whether its upload has become garbage. Well below GARBAGE_RETENTION_MS. */
+export const RENEWAL_INTERVAL_MS = 2 * 60_000;
 
 const MAX_CACHED_MANIFESTS = 256;
-/** Parts of all cached manifests. Each takes about 200 bytes of heap. */
-const MAX_CACHED_PARTS = 200_000;
-/** Parts that a download looks up in the manifest at a time. */
-const WINDOW_PARTS = 64;
+/** Stored JSON of all cached manifests. Parsed, it takes about twice as much heap. */
+const MAX_CACHED_BYTES = 20 * 2 ** 20;
 /** Stored JSON of all manifests that are being loaded. */
 const MAX_LOADING_BYTES = 16 * 2 ** 20;
-const JSON_TYPE = 'application/json';
-const PART_DIGITS = 5;
+/** Parts that a download looks up in the manifest at a time. */
+const WINDOW_PARTS = 64;
 
-export function partName(id: string, { number, unique }: Pick<Part, 'number' | 'unique'>): string {
-  return `${partsPrefix(id)}${String(number).padStart(PART_DIGITS, '0')}/${unique}`;
-}
-
-/** Returns the name prefix shared by all parts of an upload. */
-export function partsPrefix(id: string): string {
-  return `${PART_PREFIX}${id}/`;
-}
-
-/** @param prefix - The `partsPrefix` of the part's upload. */
-export function parsePartName(name: string, prefix: string): Pick<Part, 'number' | 'unique'> {
-  const rest = name.slice(prefix.length);
-  return { number: Number(rest.slice(0, PART_DIGITS)), unique: rest.slice(PART_DIGITS + 1) };
-}
-
-export class ManifestStore {
-  readonly #objects: ObjectService;
-  readonly #rules: Rules;
-  /** Complete manifests, by ID. */
-  readonly #cache = new LRUCache<string, Manifest>({
-    max: MAX_CACHED_MANIFESTS,
-    maxSize: MAX_CACHED_PARTS,
-    sizeCalculation: ({ parts }) => parts.length || 1,
-  });
+export class UploadData {
+  readonly #deps: UploadDataDeps;
+  /** By register name. A manifest is immutable, so an entry is never stale, though its upload may be gone. */
+  readonly #cache = new LRUCache<string, Manifest>({ max: MAX_CACHED_MANIFESTS, maxSize: MAX_CACHED_BYTES });
   readonly #loading = new Map<string, Promise<Manifest>>();
   readonly #loadingBytes: FairSemaphore;
 
-  constructor(objects: ObjectService, rules: Rules, clock: Clock) {
-    this.#loadingBytes = new FairSemaphore(clock, MAX_LOADING_BYTES);
-    this.#objects = objects;
-    this.#rules = rules;
+  constructor(deps: UploadDataDeps) {
+    this.#deps = deps;
+    this.#loadingBytes = new FairSemaphore(deps.clock, MAX_LOADING_BYTES);
   }
 
   /**
-   * Returns the manifest, or null if it does not exist.
+   * Reads a range of a multipart object. If the version is deleted meanwhile, its parts stay while `next` is called.
+   * The reader does no I/O until the first `next`, and does not retain the manifest, which can take several MB.
    *
-   * @throws DhtError
+   * @param name - The key's full name, "bucket/key".
+   * @param cipher - Null if the parts are not encrypted.
    */
-  async read(id: string): Promise<Manifest | null> {
-    const cached = this.#cache.get(id);
+  open(name: string, data: MultipartData, range: ByteRange, cipher: ObjectCipher | null): BodyReader {
+    const upload = { name, id: data.uploadId };
+    const locate = async (rest: ByteRange): Promise<PartSlice[]> => sliceParts(await this.readParts(name, data), rest);
+    const open = async ({ part, range: inPart }: PartSlice): Promise<BodyReader> => {
+      const found = await this.#read(part.register ?? formatPartName(upload, part));
+      if (found === null) throw createDeletedError();
+      return cipher?.decryptRange(found.open, part.size, part.salt ?? '', inPart) ?? found.open(inPart);
+    };
+    return new PartsReader({ locate, open, onRead: this.#createRenewer(upload) }, range);
+  }
+
+  /** Returns the parts of a multipart object in order, with their digests in the stored form. @throws DhtError */
+  async readParts(name: string, { uploadId, manifestId }: MultipartData): Promise<readonly ManifestPart[]> {
+    const manifest = await this.readManifest({ name, id: uploadId }, manifestId);
+    if (manifest === null) throw createDeletedError();
+    return manifest.parts;
+  }
+
+  /** Returns null if the manifest does not exist. @throws DhtError */
+  async readManifest(upload: UploadRef, manifestId: string): Promise<Manifest | null> {
+    const name = formatManifestName(upload, manifestId);
+    const cached = this.#cache.get(name);
     if (cached !== undefined) return cached;
-    const found = await this.#objects.get({ name: MANIFEST_PREFIX + id, consistency: 'linearizable', wantBody: true });
-    if (found.kind === 'absent') return null;
-    if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
-    // Concurrent readers share one download and one parsed copy of each version.
-    const version = `${id} ${formatBallot(found.record.version)}`;
-    const loading = this.#loading.get(version) ?? this.#load(id, found).finally(() => this.#loading.delete(version));
-    this.#loading.set(version, loading);
+    const found = await this.#read(name);
+    if (found === null) return null;
+    // Concurrent readers share one download and one parsed copy.
+    const loading =
+      this.#loading.get(name) ?? this.#load(name, manifestId, found).finally(() => this.#loading.delete(name));
+    this.#loading.set(name, loading);
     return await loading;
   }
 
-  async #load(id: string, found: Extract<GetOutcome, { kind: 'found' }>): Promise<Manifest> {
+  async #load(name: string, manifestId: string, found: FoundRegister): Promise<Manifest> {
     const { size } = found.record.body;
-    const body =
-      found.body ??
-      (await this.#loadingBytes.run('', size, () => readAllBytes(found.open({ offset: 0, length: size }))));
-    const manifest = JSON.parse(body.toString('utf8')) as Manifest;
-    if (manifest.state === 'complete') this.#cache.set(id, manifest);
+    const download = (): Promise<Buffer> => readAllBytes(found.open({ offset: 0, length: size }));
+    const manifest = decodeManifest(manifestId, await (found.body ?? this.#loadingBytes.run('', size, download)));
+    if (manifest === null) throw new DhtError('DHT_ERR_DATA_DAMAGED', "The object's manifest was modified.");
+    this.#cache.set(name, manifest, { size });
     return manifest;
   }
 
-  /** Records the outcome of an upload. The first writer wins; later ones get false. */
-  decide(id: string, manifest: Manifest): Promise<boolean> {
-    return this.#write(id, manifest, { kind: this.#rules.multipartFinalizedOnce ? 'unused' : 'none' });
-  }
-
-  /** Marks a complete manifest as aborted. The garbage collector deletes its parts once no object references them. */
-  async abandon(id: string): Promise<void> {
-    const manifest = await this.read(id);
-    if (manifest === null) return;
-    this.#cache.delete(id);
-    await this.#write(id, { ...manifest, state: 'aborted' }, { kind: 'present' });
-  }
-
-  /** Deletes the manifest. Call it after deleting its parts. */
-  async remove(id: string): Promise<void> {
-    this.#cache.delete(id);
-    const outcome = await this.#objects.delete({ name: MANIFEST_PREFIX + id, condition: { kind: 'none' }, opId: null });
-    if (outcome.kind !== 'deleted' && outcome.kind !== 'precondition-failed')
-      throw new DhtError(outcome.code, outcome.detail);
-  }
-
-  async #write(id: string, manifest: Manifest, condition: WriteCondition): Promise<boolean> {
-    const outcome = await this.#objects.putStream({
-      name: MANIFEST_PREFIX + id,
-      source: bufferSource(Buffer.from(JSON.stringify(manifest))),
-      expectedSize: null,
-      verify: () => null,
-      contentType: JSON_TYPE,
-      meta: [],
-      condition,
-      opId: null,
-    });
-    if (outcome.kind === 'stored') return true;
-    if (outcome.kind === 'precondition-failed') return false;
-    throw new DhtError(outcome.code, outcome.detail);
-  }
-
-  /**
-   * Reads a range of a multipart object. The reader does not retain the manifest, which can take 2 MB.
-   *
-   * @param cipher - Null if the parts are not encrypted.
-   */
-  open(id: string, range: ByteRange, cipher: BodyCipher | null): BodyReader {
-    const locate = async (rest: ByteRange): Promise<PartSlice[]> =>
-      sliceParts(id, (await this.read(id))?.parts ?? [], rest);
-    return new PartsReader(this.#objects, locate, range, cipher);
-  }
-}
-
-interface PartSlice {
-  readonly name: string;
-  readonly unique: string;
-  readonly range: ByteRange;
-}
-
-/** Reads a byte range part by part, opening the next part while the current one is read. */
-class PartsReader implements BodyReader {
-  readonly #objects: ObjectService;
-  readonly #locate: (range: ByteRange) => Promise<PartSlice[]>;
-  #unopened: ByteRange;
-  /** The first parts of `#unopened`. */
-  #window: PartSlice[] = [];
-  readonly #cipher: BodyCipher | null;
-  readonly #readers = new Map<Buffer, BodyReader>();
-  #current: BodyReader | null = null;
-  #next: Promise<BodyReader> | null = null;
-  #isCancelled = false;
-
-  constructor(
-    objects: ObjectService,
-    locate: (range: ByteRange) => Promise<PartSlice[]>,
-    range: ByteRange,
-    cipher: BodyCipher | null,
-  ) {
-    this.#objects = objects;
-    this.#locate = locate;
-    this.#unopened = range;
-    this.#cipher = cipher;
-  }
-
-  async next(): Promise<Buffer | null> {
-    for (;;) {
-      if (this.#current === null) {
-        const next = this.#next ?? this.#openNext();
-        if (next === null) return null;
-        this.#current = await next;
-        this.#next = this.#openNext();
-        // A rejection is handled when this part is awaited.
-        this.#next?.catch(() => undefined);
-      }
-      if (this.#isCancelled) {
-        this.cancel();
-        return null;
-      }
-      const chunk = await this.#current.next();
-      if (chunk !== null) {
-        this.#readers.set(chunk, this.#current);
-        return chunk;
-      }
-      this.#current = null;
-    }
-  }
-
-  free(chunk: Buffer): void {
-    this.#readers.get(chunk)?.free?.(chunk);
-    this.#readers.delete(chunk);
-  }
-
-  cancel(): void {
-    this.#isCancelled = true;
-    this.#current?.cancel();
-    void this.#next?.then(
-      (reader) => reader.cancel(),
-      () => undefined,
-    );
-  }
-
-  #openNext(): Promise<BodyReader> | null {
-    return this.#isCancelled || this.#unopened.length === 0 ? null : this.#open();
-  }
-
-  async #open(): Promise<BodyReader> {
-    if (this.#window.length === 0) this.#window = await this.#locate(this.#unopened);
-    const slice = this.#window.shift();
-    if (slice === undefined)
-      throw new DhtError('DHT_ERR_NOT_FOUND', 'The object was replaced or deleted during the read.');
-    const { name, unique, range } = slice;
-    this.#unopened = { offset: this.#unopened.offset + range.length, length: this.#unopened.length - range.length };
-    const found = await this.#objects.get({ name, consistency: 'linearizable', wantBody: true });
+  async #read(name: string): Promise<FoundRegister | null> {
+    const found = await this.#deps.registers.get({ name, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
-    if (found.kind === 'absent')
-      throw new DhtError('DHT_ERR_NOT_FOUND', 'The object was replaced or deleted during the read.');
-    const reader = found.open(range);
-    return this.#cipher === null ? reader : decryptReader(reader, range, this.#cipher, unique);
+    return found.kind === 'found' ? found : null;
   }
-}
 
-/** Returns the first WINDOW_PARTS parts of a range. */
-function sliceParts(id: string, parts: readonly Part[], { offset, length }: ByteRange): PartSlice[] {
-  const slices: PartSlice[] = [];
-  let partOffset = 0;
-  for (const part of parts) {
-    const from = Math.max(offset, partOffset);
-    const to = Math.min(offset + length, partOffset + part.size);
-    const { unique } = part;
-    const inPart = { offset: from - partOffset, length: to - from };
-    if (from < to) slices.push({ name: partName(id, part), unique, range: inPart });
-    if (slices.length === WINDOW_PARTS) break;
-    partOffset += part.size;
+  /** A check runs in the background, because a download needs only the replicas of its parts. */
+  #createRenewer(upload: UploadRef): () => void {
+    const { clock, log } = this.#deps;
+    let checkedAt = clock.monotonicNow();
+    return () => {
+      if (elapsedMs(checkedAt, clock.monotonicNow()) < RENEWAL_INTERVAL_MS) return;
+      checkedAt = clock.monotonicNow();
+      this.#renew(upload).catch((error: unknown) => {
+        log.debug('Could not postpone garbage collection for a download', { detail: String(error) });
+      });
+    };
   }
-  return slices;
+
+  async #renew(upload: UploadRef): Promise<void> {
+    const rows = new UploadRegisters(this.#deps.registers, upload, true);
+    if ((await rows.readRow())?.state === 'garbage')
+      await rows.updateRow(() => ({ renewedMs: this.#deps.clock.wallNow() }));
+  }
 }
 
 /** Reads a whole body into memory. Use it only for bodies that are known to be small. */
@@ -274,13 +136,20 @@ export async function readAllBytes(reader: Pick<BodyReader, 'next' | 'free'>): P
   return Buffer.concat(chunks);
 }
 
-export function bufferSource(bytes: Buffer): BodySource {
-  let rest: Buffer | null = bytes;
-  return {
-    next: () => {
-      const chunk = rest;
-      rest = null;
-      return Promise.resolve(chunk === null || chunk.length === 0 ? null : chunk);
-    },
-  };
+/** Returns the first WINDOW_PARTS parts of a range. */
+function sliceParts(parts: readonly ManifestPart[], { offset, length }: ByteRange): PartSlice[] {
+  const slices: PartSlice[] = [];
+  let partOffset = 0;
+  for (const part of parts) {
+    const from = Math.max(offset, partOffset);
+    const to = Math.min(offset + length, partOffset + part.size);
+    if (from < to) slices.push({ part, range: { offset: from - partOffset, length: to - from } });
+    if (slices.length === WINDOW_PARTS) break;
+    partOffset += part.size;
+  }
+  return slices;
+}
+
+function createDeletedError(): DhtError {
+  return new DhtError('DHT_ERR_NOT_FOUND', 'The object was replaced or deleted during the read.');
 }

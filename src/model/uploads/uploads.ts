@@ -1,156 +1,119 @@
 /**
- * Multipart uploads. The upload, each part and the manifest are separate registers:
- *
- *   Complete:  write the manifest          --> write the object --> delete the upload
- *   Abort:     write an aborted manifest   --> delete the parts --> delete the upload
- *
- * The manifest is created only once, so the first of Complete and Abort wins, on any nodes. If a Complete is
- * interrupted between the manifest and the object, a retry finishes it.
+ * Multipart uploads. Creating an upload and writing its parts and manifests only adds rows. Complete and Abort commit
+ * through the key's head, so exactly one of them wins, and upload-collector.ts then deletes whatever is unused.
+ * Source: protocol#objects.
  */
-import { hash } from 'node:crypto';
-import pMap from 'p-map';
+import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
-import { MAX_LIST_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
-import type {
-  ListedObject,
-  ListOutcome,
-  Meta,
-  ObjectService,
-  PutOutcome,
-} from '../../common/domain/object-operation.ts';
-import type { Authorization } from '../access/decision.ts';
-import type { Documents } from '../documents/documents.ts';
-import { KEY_END, UPLOAD_PREFIX } from '../documents/reserved-names.ts';
+import { MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
+import { createNoSuchBucketError, createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
+import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { isConditionMet } from '../../kv/register/proposal.ts';
-import {
-  getAttribute,
-  encodeAttributes,
-  checkMetadataSize,
-  getEtag,
-  getLastModifiedMs,
-  type Attributes,
-} from '../objects/attributes.ts';
-import {
-  encodeChecksum,
-  combineChecksums,
-  combineEtags,
-  isChecksum,
-  parseChecksum,
-  type Checksum,
-  type ChecksumAlgorithm,
-  type ChecksumType,
-  type ChecksumValue,
-} from '../records/checksums.ts';
+import type { Authorization } from '../access/decision.ts';
+import { getCanonicalId } from '../access/principal.ts';
+import type { Bucket, StorageAmount } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
-import { getEncryption, type CustomerKey } from '../objects/encryption.ts';
-import { toS3WriteError, toS3Error } from '../objects/failures.ts';
-import { withEncryptedSource, type Objects, type StreamObject, type WriteObject } from '../objects/objects.ts';
-import { parsePartName, partName, partsPrefix, type Part, type Manifest, type ManifestStore } from './upload-data.ts';
 import type { Quotas } from '../buckets/quotas.ts';
-import { S3Error } from '../../api/http/s3-error.ts';
-import { NULL_VERSION, getVersionId } from '../objects/versions.ts';
-
-/** The stored parameters of CreateMultipartUpload. */
-export interface Upload {
-  readonly id: string;
-  readonly bucket: string;
-  /** The bucket's creation time. An upload does not carry over to a later bucket of the same name. */
-  readonly bucketMs?: number;
-  readonly key: string;
-  readonly owner: string | null;
-  /** Initiation time in Unix milliseconds. */
-  readonly begunMs: number;
-  readonly contentType: string;
-  /** The object's metadata and attributes. */
-  readonly meta: Meta;
-  readonly storageClass: string | null;
-  /** The request headers that policy conditions test. Missing for uploads created by releases up to 0.2. */
-  readonly conditionHeaders?: Readonly<Record<string, string>>;
-  readonly checksum: { readonly algorithm: ChecksumAlgorithm; readonly type: ChecksumType } | null;
-  /** MinIO's SDKs send it when they create the upload. It is checked when the upload is completed. */
-  readonly precondition?: Precondition;
-}
-
-/** An If-Match or If-None-Match header. */
-export interface Precondition {
-  readonly etags: string;
-  /** True for If-Match, false for If-None-Match. This is the stored field name. */
-  readonly isMatchWanted: boolean;
-}
-
-export function createPrecondition(etags: string, isIfMatch: boolean): Precondition {
-  return { etags, isMatchWanted: isIfMatch };
-}
-
-export function isIfMatchPrecondition(precondition: Precondition): boolean {
-  return precondition.isMatchWanted;
-}
-
-export interface StoredPart extends Part {
-  /** The algorithm of `checksum`. */
-  readonly algorithm: ChecksumAlgorithm | null;
-  readonly modifiedMs: number;
-  /** HLC timestamp. Among uploads of one part number, the highest wins. */
-  readonly hlc: number;
-}
-
-/** A Part element of CompleteMultipartUpload. */
-export interface RequestedPart {
-  readonly number: number;
-  /** Null matches any ETag. The S3 API requires one. */
-  readonly etag: string | null;
-  readonly checksum: ChecksumValue | null;
-}
-
-/** What CompleteMultipartUpload asserts about the resulting object. Null or missing fields assert nothing. */
-export interface ExpectedObject {
-  /** Bytes. */
-  readonly size?: number | null;
-  /** The "-N" suffix of a composite checksum is optional. */
-  readonly checksum: ChecksumValue | null;
-  readonly checksumType?: ChecksumType | null;
-  readonly customerKey?: CustomerKey | null;
-}
-
-export interface CompleteWrite extends Pick<WriteObject, 'condition' | 'isClientWaiting'>, ExpectedObject {
-  readonly isIfMatch: boolean;
-}
-
-export interface CompletionResult {
-  readonly etag: string;
-  readonly checksum: string | null;
-  /** Null if versioning is not enabled. */
-  readonly versionId: string | null;
-  /** The object's metadata and attributes. */
-  readonly meta: Meta;
-}
+import {
+  isProtectedEtag,
+  type Ciphers,
+  type CustomerKey,
+  type EncryptionRequest,
+  type ObjectCipher,
+} from '../encryption/object-cipher.ts';
+import type { Checksum } from '../records/checksums.ts';
+import type { ObjectDraft, ObjectVersion } from '../records/object-version.ts';
+import { checkMetadataSize, decodeRow } from '../records/record-codec.ts';
+import { toSeq } from '../records/seq.ts';
+import { getDeclaredSize, protectDigests, stageBody, type BodyInput } from '../transaction/body-pipeline.ts';
+import { getAddedVersion, measureVersion, releaseDestroyed, withReservation } from '../transaction/commit-results.ts';
+import { createGuard, findAuthorizedBucket, type Precondition } from '../transaction/guards.ts';
+import { planAbort, planAdd, type ImportedIdentity } from '../transaction/plans.ts';
+import type { Transactions } from '../transaction/transaction.ts';
+import {
+  checkParts,
+  checkSameParts,
+  combineParts,
+  type ExpectedObject,
+  type ObjectDigests,
+  type RequestedPart,
+} from './completion.ts';
+import type { UploadData } from './upload-data.ts';
+import { listUploads, type UploadPage, type UploadQuery } from './upload-listing.ts';
+import {
+  encodeManifest,
+  encodeNewUpload,
+  encodePartRow,
+  encodeUploadEntry,
+  formatManifestName,
+  formatPartName,
+  formatUploadName,
+  getSaltPrefix,
+  isSpreadPart,
+  MANIFEST_RECORD,
+  toUpload,
+  type ManifestPart,
+  type PartRow,
+  type StoredUpload,
+  type Upload,
+  type UploadParameters,
+  type UploadRef,
+} from './upload-records.ts';
+import { UploadRegisters, type StoredPart } from './upload-registers.ts';
 
 export interface UploadsDeps {
-  readonly registers: ObjectService;
-  readonly documents: Documents;
-  readonly objects: Objects;
+  readonly registers: Registers;
+  readonly transactions: Transactions;
   readonly buckets: Buckets;
   readonly quotas: Quotas;
-  readonly parts: ManifestStore;
+  readonly ciphers: Ciphers;
+  readonly uploadData: UploadData;
   readonly clock: Clock;
   readonly random: Random;
 }
 
+export interface NewUpload extends Omit<UploadParameters, 'bucketId' | 'initiatedMs' | 'encryption'> {
+  /** Null applies the bucket's default encryption, if it has one. */
+  readonly encryption: EncryptionRequest | null;
+}
+
+export interface PartWrite {
+  readonly body: BodyInput;
+  /** Required for an SSE-C upload, and rejected for any other. */
+  readonly customerKey: CustomerKey | null;
+  readonly isClientWaiting?: IsClientWaiting;
+}
+
+export interface CompleteUpload extends ExpectedObject {
+  /** In strictly ascending order of their numbers. */
+  readonly parts: readonly RequestedPart[];
+  /** As on AWS, an SSE-C upload needs its key only if the parts have checksums. */
+  readonly customerKey?: CustomerKey | null;
+  readonly precondition?: Precondition | null;
+  readonly isClientWaiting?: IsClientWaiting;
+  /** An import has no minimum part size. The caller must have checked that the principal may import. */
+  readonly imported?: (ImportedIdentity & { readonly etag: string }) | null;
+}
+
+/** The key of an upload. Without `bucketId`, it is in whichever bucket currently has the name. */
+export type UploadTarget = Pick<Authorization, 'bucket' | 'key'> & { readonly bucketId?: string | undefined };
+
 export const MAX_PARTS = 10_000;
 export const MAX_PART_BYTES = 5 * 2 ** 30;
-const MIN_PART_BYTES = 5 * 2 ** 20;
-const ID = /^[0-9a-f]{32}$/;
-const TIME_DIGITS = 12;
-/** Time after the manifest is written by which any CompleteMultipartUpload has finished or timed out. */
-const MAX_COMPLETION_MS = 2 * OPERATION_DEADLINE_MS;
-const READ_CONCURRENCY = 32;
-/** Each listing in flight holds a page while its uploads are read, and no memory limit counts it. */
-const UPLOADS_PAGE_SIZE = 3 * READ_CONCURRENCY;
-const DELETE_CONCURRENCY = 16;
 
+const UPLOAD_ID = /^[0-9a-f]{32}$/;
+const TIME_DIGITS = 12;
+/** Leaves room for what completing the upload adds to its row, which includes an imported version ID. */
+const MAX_NEW_ROW_BYTES = MAX_RECORD_VALUE_BYTES - 8 * 1024;
+/** Parts whose digests are decrypted before other requests get a turn. */
+const REVEAL_SLICE_PARTS = 500;
+
+/**
+ * Every method throws ModelError if the request is rejected, and DhtError if the cluster fails. Only `list` needs any
+ * replicas besides those of the key and of the upload's parts.
+ */
 export class Uploads {
   readonly #deps: UploadsDeps;
 
@@ -158,428 +121,332 @@ export class Uploads {
     this.#deps = deps;
   }
 
-  async create(upload: Omit<Upload, 'id' | 'begunMs'>): Promise<Upload> {
-    checkMetadataSize(upload);
-    const { clock, random, documents } = this.#deps;
-    const begunMs = clock.wallNow();
+  /** @see S3 API Reference, CreateMultipartUpload */
+  async create(authz: Authorization, request: NewUpload): Promise<Upload> {
+    checkMetadataSize(request);
+    const { registers, ciphers, quotas, clock, random } = this.#deps;
+    const { name } = authz;
+    const bucket = await this.#getBucket(authz);
+    const encryption = request.encryption ?? bucket.encryption;
+    const cipher = encryption === null ? null : await ciphers.create(name, encryption);
+    const initiatedMs = Math.floor(clock.wallNow());
     // The time prefix makes the upload IDs of a key sort by initiation time.
-    const time = Math.floor(begunMs).toString(16).padStart(TIME_DIGITS, '0');
-    const created: Upload = { ...upload, id: time + random.hex(10), begunMs };
-    await documents.write(uploadName(created), created, { kind: 'absent' });
-    return created;
-  }
-
-  /**
-   * Like `find`.
-   *
-   * @throws S3Error NoSuchUpload.
-   */
-  async get(authz: Authorization, id: string): Promise<Upload> {
-    const upload = await this.find(authz, id);
-    if (upload === null) throw noSuchUpload();
+    const id = initiatedMs.toString(16).padStart(TIME_DIGITS, '0') + random.hex(10);
+    const parameters = { ...request, bucketId: bucket.id, initiatedMs, encryption: cipher?.encryption ?? null };
+    const record = encodeNewUpload(parameters);
+    if (Buffer.byteLength(record.value) > MAX_NEW_ROW_BYTES)
+      throw new ModelError('InvalidRequest', 'The headers of the multipart upload are too large.');
+    const upload = { ...parameters, name, id, bucket: bucket.name, key: authz.key ?? '', isSpread: false };
+    const rows = new UploadRegisters(registers, upload);
+    await withReservation(quotas, bucket, measureUploadRow(upload), async () => {
+      await rows.insert(formatUploadName(upload), () => record);
+      const entry = encodeUploadEntry(parameters);
+      await rows.insert(formatUploadName(upload, 'upload-entry'), () => entry).catch(rethrowAsUnknown);
+    });
     return upload;
   }
 
-  /** Stores one part. A later upload of the same part number supersedes it. */
-  async putPart(upload: Upload, number: number, body: Omit<StreamObject, 'condition' | 'opId'>): Promise<PutOutcome> {
-    const { registers, random, buckets, quotas } = this.#deps;
-    const unique = random.hex(8);
-    const meta = [...body.meta, ...encodeAttributes({ upload: uploadName(upload) })];
-    const request = { ...body, meta, condition: { kind: 'none' }, opId: null } as const;
-    const write = (limited: StreamObject): Promise<PutOutcome> =>
-      registers.putStream({ ...withEncryptedSource(limited, unique), name: partName(upload.id, { number, unique }) });
+  /** Returns the open upload, or null if it was completed or aborted, or never existed. */
+  async find(target: UploadTarget, id: string): Promise<Upload | null> {
+    const found = await this.#read(target, id);
+    return found?.row.state === 'open' ? found.upload : null;
+  }
+
+  /** Like `find`. @throws ModelError NoSuchUpload. */
+  async get(target: UploadTarget, id: string): Promise<Upload> {
+    const upload = await this.find(target, id);
+    if (upload === null) throw createNoSuchUploadError();
+    return upload;
+  }
+
+  /**
+   * Stores one part, and returns its digests in plaintext. A later upload of the same part number supersedes it.
+   *
+   * @param number - From 1 to MAX_PARTS.
+   * @see S3 API Reference, UploadPart
+   */
+  async putPart(upload: Upload, number: number, request: PartWrite): Promise<Omit<ObjectDigests, 'size'>> {
+    const { registers, buckets, ciphers, quotas, random } = this.#deps;
+    const { body: input, isClientWaiting } = request;
+    const cipher = await ciphers.open(upload.name, upload.encryption, request.customerKey);
     const bucket = await buckets.find(upload.bucket);
-    const quota = bucket?.quota ?? null;
-    return bucket === null || quota === null
-      ? await write(request)
-      : await quotas.withStreamReservation(bucket, quota, request, 0, write);
-  }
-
-  /** Lists the latest upload of each part number greater than `after`, in order. */
-  async listParts(id: string, after: number, limit: number): Promise<{ parts: StoredPart[]; isTruncated: boolean }> {
-    const parts = await this.#storedParts(id, after, limit + 1);
-    return { parts: parts.slice(0, limit), isTruncated: parts.length > limit };
-  }
-
-  /**
-   * Completes a multipart upload. A retry with the same parts returns the same result.
-   *
-   * @throws S3Error NoSuchUpload, InvalidPart, EntityTooSmall, or any error of the object write.
-   */
-  async complete(
-    authz: Authorization,
-    id: string,
-    requested: readonly RequestedPart[],
-    { size, checksum: expectedChecksum, checksumType, customerKey, ...write }: CompleteWrite,
-  ): Promise<CompletionResult> {
-    const expected = {
-      size: size ?? null,
-      checksum: expectedChecksum,
-      checksumType: checksumType ?? null,
-      customerKey: customerKey ?? null,
-    };
-    const { parts, clock, objects } = this.#deps;
-    const upload = await this.find(authz, id);
-    if (upload === null) return await this.#replayCompletion(authz, id, requested, expected);
-    const existing = await parts.read(id);
-    // Check before writing the manifest, so that a failed precondition leaves the upload open.
-    if (existing === null && write.condition.kind !== 'none') await this.#checkCondition(authz, write);
-    const manifest = existing ?? (await this.#writeManifest(upload, requested, expected));
-    if (manifest.state === 'aborted') throw noSuchUpload();
-    const attributes = completedAttributes(upload, manifest);
-    const meta = [...upload.meta, ...encodeAttributes(attributes)];
-    // A previous or concurrent request may have written the manifest.
-    verifyCompletion({ meta }, manifest, requested, expected);
-    const outcome = await objects.put(authz, {
-      ...write,
-      body: Buffer.alloc(0),
-      cipher: null,
-      contentType: upload.contentType,
-      meta,
-      opId: hash('sha256', `complete ${id}`, 'hex').slice(0, ID_HEX_LENGTH) as OpId,
-      firstSentMs: Math.min(manifest.decidedMs, clock.wallNow()),
-    });
-    if (outcome.kind !== 'stored') throw toS3WriteError(outcome, write.isIfMatch);
-    // Delete the upload last, so that a retry can finish the cleanup.
-    await this.#deleteUnlistedParts(id, manifest);
-    await this.#deleteUpload(upload);
-    const { etag = '', checksum = null } = attributes;
-    return { etag: etag ?? '', checksum, versionId: outcome.versionId ?? null, meta };
-  }
-
-  /** @throws S3Error NoSuchUpload, or OperationAborted while the upload is being completed. */
-  async abort(authz: Authorization, id: string): Promise<void> {
-    const upload = await this.get(authz, id);
-    await this.discard(upload);
-  }
-
-  /**
-   * Aborts a multipart upload without authorization, for lifecycle rules and the garbage collector.
-   *
-   * @throws S3Error OperationAborted while a CompleteMultipartUpload may be in flight.
-   */
-  async discard(upload: Upload): Promise<void> {
-    const { parts, clock } = this.#deps;
-    const { id, bucket, key } = upload;
-    const aborted: Manifest = { state: 'aborted', bucket, key, parts: [], decidedMs: clock.wallNow() };
-    const manifest = (await parts.decide(id, aborted)) ? aborted : ((await parts.read(id)) ?? aborted);
-    if (manifest.state === 'complete' && clock.wallNow() - manifest.decidedMs < MAX_COMPLETION_MS)
-      throw new S3Error('OperationAborted', 'The multipart upload is being completed. Try again later.');
-    // An object may reference the parts in the manifest, even after an earlier abort marked the manifest as aborted.
-    // Only the garbage collector deletes those.
-    await this.#deleteUnlistedParts(id, manifest);
-    if (manifest.state === 'complete') await parts.abandon(id);
-    await this.#deleteUpload(upload);
-  }
-
-  /** Deletes the parts that match `isUnused`. Returns the number of bytes freed. */
-  async deleteParts(id: string, isUnused: (part: Pick<Part, 'number' | 'unique'>) => boolean): Promise<number> {
-    const { registers } = this.#deps;
-    let bytes = 0;
-    const prefix = partsPrefix(id);
-    let cursor: string | null = null;
-    do {
-      const page = await registers.list({ prefix, delimiter: null, limit: MAX_LIST_PAGE_SIZE, cursor });
-      if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-      const unused = page.objects.filter(({ name }) => isUnused(parsePartName(name, prefix)));
-      const deletePart = async ({ name, size }: ListedObject): Promise<void> => {
-        const outcome = await registers.delete({ name, condition: { kind: 'none' }, opId: null });
-        if (outcome.kind !== 'deleted' && outcome.kind !== 'precondition-failed')
-          throw new DhtError(outcome.code, outcome.detail);
-        // Do not count a part that a concurrent request deleted.
-        if (outcome.kind === 'deleted' && outcome.wasPresent) bytes += size;
+    if (bucket?.id !== upload.bucketId) throw createNoSuchUploadError();
+    const rows = new UploadRegisters(registers, upload);
+    if (isSpreadPart(number) && !upload.isSpread) await allowSpreading(rows);
+    const name = formatPartName(upload, { number, unique: random.hex(8) });
+    const amount = measureVersion(name, getDeclaredSize(input) ?? 0, null);
+    return await withReservation(quotas, bucket, amount, async (reservation) => {
+      const body = await stageBody(this.#deps, name, input, cipher, reservation, getSaltPrefix(number));
+      const { etag, checksum, salt } = body.stored;
+      const content = {
+        size: body.digests.size,
+        etag,
+        checksum: toChecksumValue(checksum),
+        ...(salt !== null && { salt }),
       };
-      await pMap(unused, deletePart, { concurrency: DELETE_CONCURRENCY });
-      cursor = page.cursor;
-    } while (cursor !== null);
-    return bytes;
-  }
-
-  async #checkCondition(
-    authz: Authorization,
-    { condition, isIfMatch }: Omit<CompleteWrite, 'checksum'>,
-  ): Promise<void> {
-    const found = await this.#deps.objects.find(authz, null);
-    if (found.kind === 'unavailable') throw toS3Error(found.code, found.detail);
-    const record = found.kind === 'found' ? found.record : null;
-    if (!isConditionMet(condition, record))
-      throw toS3WriteError({ kind: 'precondition-failed', current: record?.version ?? null }, isIfMatch);
-  }
-
-  /** Reads an upload by its register name. Returns null if it does not exist. */
-  async read(name: string): Promise<Upload | null> {
-    const document = await this.#deps.documents.read(name);
-    return document === null ? null : (document.value as Upload);
-  }
-
-  /**
-   * Yields a bucket's in-progress multipart uploads, ordered by key and initiation time.
-   *
-   * @param from - The first key to include.
-   * @param runBatch - Runs each batch of concurrent reads, so that the caller can bound their memory.
-   */
-  async *list(
-    bucket: string,
-    prefix: string,
-    from: string,
-    runBatch = (read: () => Promise<Upload[]>): Promise<Upload[]> => read(),
-  ): AsyncGenerator<Upload> {
-    const start = `${UPLOAD_PREFIX}${bucket}/`;
-    let cursor: string | null = null;
-    do {
-      const page: ListOutcome = await this.#deps.registers.list({
-        prefix: start + prefix,
-        delimiter: null,
-        limit: UPLOADS_PAGE_SIZE,
-        cursor,
-        from: { name: start + from, isInclusive: true },
-      });
-      if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-      for (let at = 0; at < page.objects.length; at += READ_CONCURRENCY) {
-        const batch = page.objects.slice(at, at + READ_CONCURRENCY);
-        yield* await runBatch(async () =>
-          (await Promise.all(batch.map(({ name }) => this.read(name)))).filter((upload) => upload !== null),
-        );
-      }
-      cursor = page.cursor;
-    } while (cursor !== null);
-  }
-
-  /** Returns the in-progress upload, or null if it was completed or aborted, or never existed. */
-  async find({ bucket, key }: Pick<Authorization, 'bucket' | 'key'>, id: string): Promise<Upload | null> {
-    const name = uploadName({ bucket: bucket ?? '', key: key ?? '', id });
-    const upload = ID.test(id) ? await this.read(name) : null;
-    if (upload?.bucketMs === undefined) return upload;
-    const { buckets } = this.#deps;
-    // The cached bucket may be stale.
-    const isInCurrentBucket =
-      (await buckets.find(upload.bucket))?.createdMs === upload.bucketMs ||
-      (await buckets.findUncached(upload.bucket))?.createdMs === upload.bucketMs;
-    return isInCurrentBucket ? upload : null;
-  }
-
-  async #storedParts(id: string, after: number, limit: number, numbers?: ReadonlySet<number>): Promise<StoredPart[]> {
-    const { registers } = this.#deps;
-    const prefix = partsPrefix(id);
-    const parts: StoredPart[] = [];
-    let cursor: string | null = null;
-    const from = { name: partName(id, { number: after + 1, unique: '' }), isInclusive: true };
-    do {
-      const page = await registers.list({
-        prefix,
-        delimiter: null,
-        limit: MAX_LIST_PAGE_SIZE,
-        cursor,
-        from,
-        records: 'all',
-      });
-      if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-      for (const object of page.objects) {
-        const part = storedPart(object, prefix);
-        const last = parts.at(-1);
-        if (part === null || numbers?.has(part.number) === false) continue;
-        if (last?.number !== part.number) parts.push(part);
-        else if (last.hlc < part.hlc) parts[parts.length - 1] = part;
-      }
-      cursor = page.cursor;
-    } while (cursor !== null && parts.length <= limit);
-    return parts;
-  }
-
-  /** Writes the manifest, or returns the one that a concurrent request wrote. */
-  async #writeManifest(
-    upload: Upload,
-    requested: readonly RequestedPart[],
-    expected: Required<ExpectedObject>,
-  ): Promise<Manifest> {
-    const { parts, clock } = this.#deps;
-    const numbers = new Set(requested.map(({ number }) => number));
-    const resolvedParts = resolveParts(requested, await this.#storedParts(upload.id, 0, MAX_PARTS, numbers), upload);
-    const { id, bucket, key } = upload;
-    const manifest: Manifest = { state: 'complete', bucket, key, parts: resolvedParts, decidedMs: clock.wallNow() };
-    // Verify before writing the manifest, so that the client can correct a rejected request.
-    verifyCompletion(
-      { meta: [...upload.meta, ...encodeAttributes(completedAttributes(upload, manifest))] },
-      manifest,
-      requested,
-      expected,
-    );
-    if (await parts.decide(id, manifest)) return manifest;
-    const other = await parts.read(id);
-    if (other?.state !== 'complete') throw noSuchUpload();
-    return other;
-  }
-
-  async #replayCompletion(
-    authz: Authorization,
-    id: string,
-    requested: readonly RequestedPart[],
-    expected: Required<ExpectedObject>,
-  ): Promise<CompletionResult> {
-    const found = await this.#deps.registers.get({ name: authz.name, consistency: 'linearizable', wantBody: false });
-    if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
-    if (found.kind === 'absent' || getAttribute(found.record, 'parts') !== id) throw noSuchUpload();
-    const { record } = found;
-    const manifest = await this.#deps.parts.read(id);
-    if (manifest === null) throw noSuchUpload();
-    verifyCompletion(record, manifest, requested, expected);
-    const versionId = getVersionId(record);
-    return {
-      meta: record.meta,
-      etag: getEtag(record),
-      checksum: getAttribute(record, 'checksum'),
-      versionId: versionId === NULL_VERSION ? null : versionId,
-    };
-  }
-
-  /** Deletes the parts that are not in the manifest. */
-  async #deleteUnlistedParts(id: string, { bucket, parts }: Manifest): Promise<void> {
-    const used = new Set(parts.map(({ unique }) => unique));
-    const bytes = await this.deleteParts(id, ({ unique }) => !used.has(unique));
-    this.#deps.quotas.release(bucket, { bytes, objects: 0 });
-  }
-
-  async #deleteUpload(upload: Upload): Promise<void> {
-    await this.#deps.documents.remove(uploadName(upload), { kind: 'none' });
-  }
-}
-
-export function noSuchUpload(): S3Error {
-  return new S3Error(
-    'NoSuchUpload',
-    'The specified multipart upload does not exist. It may have been completed or aborted.',
-  );
-}
-
-export function uploadName({ bucket, key, id }: Pick<Upload, 'bucket' | 'key' | 'id'>): string {
-  return `${UPLOAD_PREFIX}${bucket}/${key}${KEY_END}${id}`;
-}
-
-function storedPart({ name, record }: ListedObject, prefix: string): StoredPart | null {
-  if (record === undefined) return null;
-  const checksum = parseChecksum(getAttribute(record, 'checksum'));
-  const { size } = record.body;
-  return {
-    ...parsePartName(name, prefix),
-    size,
-    etag: getEtag(record),
-    checksum: checksum?.value ?? null,
-    algorithm: checksum?.algorithm ?? null,
-    modifiedMs: getLastModifiedMs(record),
-    hlc: record.version.hlc,
-  };
-}
-
-/** Resolves the requested parts to stored parts. @throws S3Error InvalidPart, EntityTooSmall, InvalidRequest */
-function resolveParts(
-  requested: readonly RequestedPart[],
-  stored: readonly StoredPart[],
-  { checksum }: Upload,
-): readonly Part[] {
-  const byNumber = new Map(stored.map((part) => [part.number, part]));
-  return requested.map((request, i) => {
-    const part = byNumber.get(request.number);
-    if (
-      part === undefined ||
-      !isSamePart(part, request) ||
-      (request.checksum?.algorithm ?? part.algorithm) !== part.algorithm
-    )
-      throw new S3Error('InvalidPart', `Part ${request.number} was not uploaded, or its ETag or checksum differs.`);
-    if (part.size < MIN_PART_BYTES && i < requested.length - 1)
-      throw new S3Error(
-        'EntityTooSmall',
-        `Part ${part.number} has ${part.size} bytes. Every part except the last must be at least 5 MiB.`,
+      await rows.insert(
+        name,
+        (ballot) => encodePartRow({ ...content, seq: toSeq(ballot), modifiedMs: getBallotWallMs(ballot) }),
         {
-          details: { PartNumber: String(part.number), ETag: part.etag },
+          body: body.staged,
+          ...(isClientWaiting && { isClientWaiting }),
         },
       );
-    if (checksum !== null && part.algorithm !== checksum.algorithm)
-      throw new S3Error(
-        'InvalidRequest',
-        `Part ${part.number} has no ${checksum.algorithm} checksum; upload it again.`,
-      );
-    const { number, unique, size, etag } = part;
-    return { number, unique, size, etag, checksum: part.checksum };
-  });
-}
-
-function isSamePart(part: Part, { number, etag, checksum }: RequestedPart): boolean {
-  return (
-    part.number === number &&
-    (etag === null || etag === part.etag) &&
-    (checksum === null || checksum.value === part.checksum)
-  );
-}
-
-/**
- * Verifies a CompleteMultipartUpload request against the object that it creates or, on a retry, has created.
- *
- * @throws S3Error InvalidPart, InvalidRequest, BadDigest
- */
-function verifyCompletion(
-  object: { readonly meta: Meta },
-  { parts }: Manifest,
-  requested: readonly RequestedPart[],
-  expected: Required<ExpectedObject>,
-): void {
-  const isSame =
-    parts.length === requested.length && requested.every((request, i) => parts[i] && isSamePart(parts[i], request));
-  if (!isSame) throw new S3Error('InvalidPart', 'The multipart upload was completed with different parts.');
-  // As on AWS, the SSE-C key is optional unless checksums of the plaintext are involved.
-  if (expected.customerKey !== null || parts.some(({ checksum }) => checksum !== null))
-    verifyCustomerKey(object, expected.customerKey);
-  const size = Number(getAttribute(object, 'size'));
-  if (expected.size !== null && expected.size !== size)
-    throw new S3Error('InvalidRequest', `x-amz-mp-object-size is ${expected.size}, but the parts total ${size} bytes.`);
-  verifyObjectChecksum(parseChecksum(getAttribute(object, 'checksum')), parts, expected);
-}
-
-function verifyObjectChecksum(
-  actual: Checksum | null,
-  parts: readonly Part[],
-  expected: Required<ExpectedObject>,
-): void {
-  const { checksum, checksumType } = expected;
-  if (actual !== null && checksumType !== null && checksumType !== actual.type)
-    throw new S3Error('BadDigest', `The multipart upload has the checksum type ${actual.type}, not ${checksumType}.`);
-  if (checksum === null) {
-    if (actual === null && checksumType === 'COMPOSITE')
-      throw new S3Error('BadDigest', 'The multipart upload was created without a composite checksum.');
-    return;
+      return { etag: body.etag, checksum: body.digests.checksum };
+    });
   }
-  const { algorithm, value } = checksum;
-  const sums = parts.map((part) => ({ checksum: part.checksum ?? '', size: part.size }));
-  if ((actual?.algorithm ?? algorithm) !== algorithm || !sums.every((sum) => isChecksum(algorithm, sum.checksum)))
-    throw new S3Error('InvalidRequest', `The multipart upload was not created with the ${algorithm} algorithm.`);
-  // An upload without an algorithm stores no object checksum, but its part checksums can still verify one.
-  const types = checksumType === null ? (['COMPOSITE', 'FULL_OBJECT'] as const) : [checksumType];
-  const candidates = actual === null ? types.map((type) => combineChecksums(algorithm, type, sums)) : [actual];
-  if (!candidates.some((candidate) => [value, `${value}-${parts.length}`].includes(candidate.value)))
-    throw new S3Error('BadDigest', `The ${algorithm} you specified did not match the calculated checksum.`);
+
+  /**
+   * Lists the latest upload of each part number above `after`, in order, with digests in plaintext. Checksums are null
+   * if the upload has no checksum algorithm, or uses SSE-C and `customerKey` is null.
+   *
+   * @see S3 API Reference, ListParts
+   */
+  async listParts(
+    upload: Upload,
+    {
+      after,
+      limit,
+      customerKey,
+    }: { readonly after: number; readonly limit: number; readonly customerKey: CustomerKey | null },
+  ): Promise<{ readonly parts: readonly StoredPart[]; readonly isTruncated: boolean }> {
+    const hasChecksums = upload.checksum !== null && (upload.encryption?.kind !== 'sse-c' || customerKey !== null);
+    const needsCipher = hasChecksums || customerKey !== null;
+    const cipher = needsCipher ? await this.#deps.ciphers.open(upload.name, upload.encryption, customerKey) : null;
+    const rows = new UploadRegisters(this.#deps.registers, upload);
+    const stored = await rows.listParts(upload.isSpread, Math.min(after, MAX_PARTS), limit + 1);
+    const page = stored.slice(0, limit).map((part) => (hasChecksums ? part : { ...part, checksum: null }));
+    return { parts: await this.#revealParts(upload, page, cipher), isTruncated: stored.length > limit };
+  }
+
+  /**
+   * Completes a multipart upload, and returns the new version with its digests in plaintext. A rejected request leaves
+   * the upload open. A repeated one changes nothing and has the same result, until the upload is garbage collected.
+   *
+   * @throws ModelError NoSuchUpload, InvalidPart, EntityTooSmall, BadDigest, InvalidRequest, or any error of a write.
+   * @see S3 API Reference, CompleteMultipartUpload
+   */
+  async complete(authz: Authorization, id: string, request: CompleteUpload): Promise<ObjectVersion> {
+    const found = await this.#read(authz, id);
+    if (found?.row.state !== 'open') return await this.#replayCompletion(found, request);
+    try {
+      return await this.#commitCompletion(authz, found.upload, request);
+    } catch (error) {
+      if (!(error instanceof ModelError)) throw error;
+      // A concurrent duplicate may be why the upload is closed, a part is gone, or the precondition or quota fails.
+      const latest = await this.#read(authz, id);
+      if (latest?.row.state === 'open') throw error;
+      return await this.#replayCompletion(latest, request);
+    }
+  }
+
+  /**
+   * Aborts an open upload, even that of a deleted bucket. The collector deletes its parts. A full disk accepts this.
+   *
+   * @throws ModelError NoSuchUpload if it has been completed or aborted meanwhile.
+   * @see S3 API Reference, AbortMultipartUpload
+   */
+  async abort(upload: Upload): Promise<void> {
+    const { buckets, transactions, quotas } = this.#deps;
+    // The head belongs to whichever bucket has the name now.
+    const cached = await buckets.find(upload.bucket);
+    const bucket = cached?.id === upload.bucketId ? cached : await buckets.findUncached(upload.bucket);
+    const stored = await this.#measureForQuota(upload, bucket);
+    await transactions.run({
+      name: upload.name,
+      bucket,
+      plan: () => planAbort(upload.id),
+      event: null,
+      freesSpace: true,
+    });
+    if (bucket !== null && stored !== null) quotas.release(bucket, stored);
+  }
+
+  /** @see S3 API Reference, ListMultipartUploads */
+  list(bucket: Pick<Bucket, 'name' | 'id'>, query: UploadQuery): Promise<UploadPage> {
+    return listUploads(this.#deps.registers, bucket, query);
+  }
+
+  /** Returns what an open upload counts toward its bucket's usage, including superseded parts. */
+  async measure(upload: Upload): Promise<StorageAmount> {
+    const rows = new UploadRegisters(this.#deps.registers, upload);
+    let { bytes, metadataBytes } = measureUploadRow(upload);
+    for await (const { name, record } of rows.scanParts(upload.isSpread)) {
+      bytes += decodeRow<PartRow>(record).size;
+      metadataBytes += measureVersion(name, 0, null).metadataBytes;
+    }
+    for await (const { record } of rows.scanManifests()) metadataBytes += record.body.size;
+    return { bytes, objects: 0, metadataBytes };
+  }
+
+  async #read({ bucket, key, bucketId }: UploadTarget, id: string): Promise<FoundUpload | null> {
+    if (bucket === null || key === null || !UPLOAD_ID.test(id)) return null;
+    const ref = { name: `${bucket}/${key}`, id };
+    const row = await new UploadRegisters(this.#deps.registers, ref).readCommittedRow();
+    const upload = row && toUpload(ref, row);
+    if (row === null || upload === null) return null;
+    return upload.bucketId === (bucketId ?? (await this.#deps.buckets.find(bucket))?.id) ? { upload, row } : null;
+  }
+
+  async #commitCompletion(authz: Authorization, upload: Upload, request: CompleteUpload): Promise<ObjectVersion> {
+    const { transactions, quotas } = this.#deps;
+    const { name } = upload;
+    const { precondition = null, imported = null } = request;
+    const { draft, digests, manifest } = await this.#prepareCompletion(upload, request);
+    const bucket = await this.#getBucket(authz);
+    const guard = createGuard(authz, precondition, 'key');
+    // The manifest of a rejected request stays until the upload is closed.
+    if (precondition !== null) await transactions.check({ name, bucket }, guard);
+    // The parts already count toward the quota.
+    const { objects, metadataBytes } = measureVersion(name, 0, draft);
+    const amount = { bytes: 0, objects, metadataBytes: metadataBytes + manifest.bytes.length };
+    return await withReservation(quotas, bucket, amount, async () => {
+      await this.#writeManifest(upload, manifest);
+      const stored = await this.#measureForQuota(upload, bucket);
+      const commit = await transactions.run({
+        name,
+        bucket: await this.#getBucket(authz),
+        plan: (context) => planAdd(context, { draft, guard, imported }),
+        event: { type: 'ObjectCreated:CompleteMultipartUpload', principal: getCanonicalId(authz.principal) },
+        isClientWaiting: request.isClientWaiting,
+      });
+      if (commit === null) throw new Error('A plan that adds a version always changes the key.');
+      releaseDestroyed(quotas, name, commit);
+      if (stored !== null) quotas.release(bucket, { ...stored, bytes: Math.max(stored.bytes - digests.size, 0) });
+      return {
+        ...(getAddedVersion(commit, draft, imported) as ObjectVersion),
+        content: { ...draft.content, ...digests },
+      };
+    });
+  }
+
+  async #prepareCompletion(upload: Upload, request: CompleteUpload): Promise<PreparedCompletion> {
+    const numbers = new Set(request.parts.map(({ number }) => number));
+    const stored = await new UploadRegisters(this.#deps.registers, upload).findParts(numbers);
+    const parts = request.parts.flatMap(({ number }) => toManifestPart(stored.get(number)) ?? []);
+    const cipher = await this.#openForCompletion(upload, parts, request);
+    const revealed = await this.#revealParts(upload, parts, cipher);
+    checkParts(upload, request.parts, revealed, Boolean(request.imported));
+    const digests = digestObject(upload, revealed, request);
+    const manifest = encodeManifest({ parts });
+    const draft = toDraft(upload, { ...digests, ...protectDigests(digests, cipher) }, manifest.id, parts.length);
+    return { draft, digests, manifest };
+  }
+
+  async #writeManifest(upload: UploadRef, { id, bytes }: PreparedCompletion['manifest']): Promise<void> {
+    const name = formatManifestName(upload, id);
+    // It is not encrypted, because completing an SSE-C upload needs no key. The digests in it are protected.
+    const { staged } = await stageBody(this.#deps, name, { data: bytes, checksumAlgorithm: null }, null, null);
+    await new UploadRegisters(this.#deps.registers, upload).insert(name, () => MANIFEST_RECORD, { body: staged });
+  }
+
+  async #replayCompletion(found: FoundUpload | null, request: CompleteUpload): Promise<ObjectVersion> {
+    const { completion = null, manifestId = null } = found?.row ?? {};
+    if (found === null || completion === null || manifestId === null) throw createNoSuchUploadError();
+    const { upload } = found;
+    const manifest = await this.#deps.uploadData.readManifest(upload, manifestId);
+    if (manifest === null) throw createNoSuchUploadError();
+    const cipher = await this.#openForCompletion(upload, manifest.parts, request);
+    const parts = await this.#revealParts(upload, manifest.parts, cipher);
+    checkSameParts(request.parts, parts);
+    const draft = toDraft(upload, digestObject(upload, parts, request), manifestId, parts.length);
+    // The request that committed may have lost a race with DeleteBucket, and stopped before it found that out.
+    if (!(await this.#deps.buckets.confirmExists({ name: upload.bucket, id: upload.bucketId })))
+      throw createNoSuchBucketError(upload.bucket);
+    return { ...draft, ...completion };
+  }
+
+  async #openForCompletion(
+    { name, encryption }: Upload,
+    parts: readonly ManifestPart[],
+    { customerKey = null }: CompleteUpload,
+  ): Promise<ObjectCipher | null> {
+    const isKeyOptional = encryption?.kind === 'sse-c' && parts.every(({ checksum }) => checksum === null);
+    return isKeyOptional && customerKey === null ? null : await this.#deps.ciphers.open(name, encryption, customerKey);
+  }
+
+  /** @param cipher - Required if any part has an encrypted checksum. */
+  async #revealParts<Part extends ManifestPart>(
+    { name, encryption }: Upload,
+    parts: readonly Part[],
+    cipher: ObjectCipher | null,
+  ): Promise<readonly Part[]> {
+    if (encryption === null) return parts;
+    const { ciphers, clock } = this.#deps;
+    const revealed: Part[] = [];
+    for (const part of parts) {
+      const etag = isProtectedEtag(part.etag) ? await ciphers.revealEtag(name, part.etag) : part.etag;
+      const checksum = part.checksum &&
+        cipher && { ...part.checksum, value: cipher.revealChecksum(part.checksum.value) };
+      if (revealed.push({ ...part, etag, checksum }) % REVEAL_SLICE_PARTS === 0)
+        await new Promise<void>((resolve) => void clock.after(0, resolve));
+    }
+    return revealed;
+  }
+
+  /** Returns null if the bucket has no quota, or if some parts are unavailable. The next usage scan then catches up. */
+  async #measureForQuota(upload: Upload, bucket: Bucket | null): Promise<StorageAmount | null> {
+    if (bucket?.id !== upload.bucketId || bucket.quota === null) return null;
+    return await this.measure(upload).catch((error: unknown) => {
+      if (error instanceof DhtError) return null;
+      throw error;
+    });
+  }
+
+  async #getBucket(authz: Authorization): Promise<Bucket> {
+    const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
+    if (bucket === null) throw new ModelError('InvalidRequest', 'A multipart upload must be in a bucket.');
+    return bucket;
+  }
 }
 
-/**
- * Verifies that a request has the SSE-C key of its multipart upload, and none if the upload does not use SSE-C.
- *
- * @throws S3Error InvalidRequest
- */
-export function verifyCustomerKey(upload: { readonly meta: Meta }, key: CustomerKey | null): void {
-  const md5 = getEncryption(upload)?.customerMd5 ?? null;
-  if (md5 === (key?.md5 ?? null)) return;
-  throw new S3Error(
-    'InvalidRequest',
-    md5 === null
-      ? 'The multipart upload was not created with SSE-C.'
-      : 'The request must include the SSE-C key that the multipart upload was created with.',
+interface FoundUpload {
+  readonly upload: Upload;
+  readonly row: StoredUpload;
+}
+
+interface PreparedCompletion {
+  /** Its digests are in their stored form. */
+  readonly draft: ObjectDraft;
+  /** In plaintext. */
+  readonly digests: ObjectDigests;
+  readonly manifest: ReturnType<typeof encodeManifest>;
+}
+
+/** The flag cannot be set once the upload is closed, so the collector knows which partitions to sweep. */
+async function allowSpreading(rows: UploadRegisters): Promise<void> {
+  const row = await rows.updateRow(({ state, isSpread }) =>
+    state === 'open' && !isSpread ? { isSpread: true } : null,
   );
+  if (row?.state !== 'open') throw createNoSuchUploadError();
 }
 
-function completedAttributes({ id, checksum }: Upload, { parts }: Manifest): Attributes {
-  const sums = parts.map((part) => ({ checksum: part.checksum ?? '', size: part.size }));
-  return {
-    etag: combineEtags(parts.map(({ etag }) => etag)),
-    parts: id,
-    size: String(parts.reduce((bytes, { size }) => bytes + size, 0)),
-    checksum: checksum === null ? null : encodeChecksum(combineChecksums(checksum.algorithm, checksum.type, sums)),
-  };
+/** Once its row exists, the collector finishes creating an upload. */
+function rethrowAsUnknown(error: unknown): never {
+  throw error instanceof DhtError ? new DhtError('DHT_ERR_OUTCOME_UNKNOWN', error.message) : error;
+}
+
+function measureUploadRow(upload: Upload): StorageAmount {
+  return { bytes: 0, objects: 0, metadataBytes: measureVersion(upload.name, 0, upload).metadataBytes };
+}
+
+function toChecksumValue(checksum: Checksum | null): PartRow['checksum'] {
+  return checksum && { algorithm: checksum.algorithm, value: checksum.value };
+}
+
+function toManifestPart(part: StoredPart | undefined): ManifestPart | null {
+  if (part === undefined) return null;
+  const { seq: _seq, modifiedMs: _modifiedMs, ...listed } = part;
+  return listed;
+}
+
+function digestObject(upload: Upload, parts: readonly ManifestPart[], request: CompleteUpload): ObjectDigests {
+  const digests = combineParts(upload, parts, request);
+  return { ...digests, etag: request.imported?.etag ?? digests.etag };
+}
+
+function toDraft(upload: Upload, digests: ObjectDigests, manifestId: string, partCount: number): ObjectDraft {
+  const { id: uploadId, encryption, metadata, protection } = upload;
+  const data = { kind: 'upload', uploadId, manifestId, partCount } as const;
+  return { kind: 'object', content: { ...digests, encryption, data }, metadata, protection };
 }

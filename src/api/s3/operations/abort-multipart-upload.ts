@@ -7,15 +7,13 @@ import type { S3Request } from '../s3-request.ts';
 export async function abortMultipartUpload(request: S3Request, authz: Authorization): Promise<void> {
   const { uploads } = request.store;
   const initiatedHeader = request.header('x-amz-if-match-initiated-time');
-  if (initiatedHeader !== null) {
-    const initiatedMs = parseHttpDate(initiatedHeader);
-    if (initiatedMs === null)
-      throw new S3Error('InvalidArgument', 'x-amz-if-match-initiated-time must be an HTTP date.');
-    // `begunMs` is the stored name of the initiation time. It never changes, so this check cannot race with the abort.
-    const { begunMs } = await uploads.get(authz, getUploadId(request));
-    if (Math.floor(begunMs / 1000) * 1000 !== initiatedMs)
-      throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');
-  }
-  await request.exchange.runBulkWrite('parts', () => uploads.abort(authz, getUploadId(request)));
+  const expectedMs = initiatedHeader === null ? null : parseHttpDate(initiatedHeader);
+  if (initiatedHeader !== null && expectedMs === null)
+    throw new S3Error('InvalidArgument', 'x-amz-if-match-initiated-time must be an HTTP date.');
+  const upload = await uploads.get(authz, getUploadId(request));
+  // The initiation time never changes, so this check cannot race with the abort.
+  if (expectedMs !== null && Math.floor(upload.initiatedMs / 1000) * 1000 !== expectedMs)
+    throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');
+  await request.exchange.runBulkWrite('parts', () => uploads.abort(upload));
   request.respond(204);
 }

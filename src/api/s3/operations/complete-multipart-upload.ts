@@ -1,8 +1,9 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { getAttribute } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
+import type { Encryption } from '../../../model/encryption/object-cipher.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { MAX_PARTS, type RequestedPart } from '../../../model/uploads/uploads.ts';
+import type { RequestedPart } from '../../../model/uploads/completion.ts';
+import { MAX_PARTS } from '../../../model/uploads/uploads.ts';
 import { authorizeCompletion } from '../authorization.ts';
 import {
   buildChecksumNodes,
@@ -11,10 +12,10 @@ import {
   requireAlgorithm,
   parseChecksumTrailer,
 } from '../checksum-headers.ts';
-import { parseWriteCondition } from '../conditions.ts';
+import { parseWritePrecondition } from '../conditions.ts';
 import { parseCustomerKey, buildEncryptionHeaders } from '../encryption-headers.ts';
-import { getUploadId, isCustomerKeyMissing } from '../multipart-request.ts';
-import { buildExpirationHeader, buildVersionHeader } from '../object-headers.ts';
+import { getUploadId } from '../multipart-request.ts';
+import { buildNewVersionHeaders } from '../object-headers.ts';
 import { buildObjectUrl } from '../object-url.ts';
 import type { S3Request } from '../s3-request.ts';
 import { parseXmlBody } from '../upload-body.ts';
@@ -23,52 +24,48 @@ import { malformedXml, type XmlElement } from '../xml.ts';
 /** Large enough for 10,000 parts, each with a checksum. */
 const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
 
-export async function completeMultipartUpload(
-  request: S3Request,
-  authz: Authorization,
-  bucketSettings: Bucket,
-): Promise<void> {
+export async function completeMultipartUpload(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
-  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, authz, bucketSettings, document));
+  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, authz, bucket, document));
 }
 
 async function completeFromDocument(
   request: S3Request,
   authz: Authorization,
-  bucketSettings: Bucket,
+  bucket: Bucket,
   document: Buffer,
 ): Promise<void> {
-  const parts = parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload'));
-  const expected = {
+  const { uploads } = request.store;
+  const completion = {
+    parts: parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload')),
     size: parseObjectSize(request),
     checksum: parseChecksumHeader(request),
     checksumType: parseChecksumType(request),
     customerKey: parseCustomerKey(request),
-  };
-  const upload = await request.store.uploads.find(authz, getUploadId(request));
-  if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucketSettings), upload);
-  const completedObject = await request.store.uploads.complete(authz, getUploadId(request), parts, {
-    ...parseWriteCondition(request, upload?.precondition),
-    ...expected,
     isClientWaiting: request.exchange.isClientWaiting,
-  });
-  const { bucket, key } = request;
+  };
+  const upload = await uploads.find(authz, getUploadId(request));
+  if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucket), upload);
+  const precondition = parseWritePrecondition(request, upload?.precondition);
+  // The digest of an SSE-C key is disclosed only to a client that has the key.
+  const disclose = (encryption: Encryption | null): Encryption | null =>
+    encryption?.kind === 'sse-c' && encryption.customerKeyMd5 !== completion.customerKey?.md5 ? null : encryption;
+  const createsVersion = bucket.versioning === 'enabled';
+  request.keepAlive(buildEncryptionHeaders(disclose(upload?.encryption ?? null)), { createsVersion });
+  const version = await uploads.complete(authz, getUploadId(request), { ...completion, precondition });
+  const content = { ...version.content, encryption: disclose(version.content.encryption) };
   request.respondXml(
     [
       'CompleteMultipartUploadResult',
       [
-        ['Location', buildObjectUrl(request, key)],
-        ['Bucket', bucket],
-        ['Key', key],
-        ['ETag', `"${completedObject.etag}"`],
-        ...buildChecksumNodes(completedObject.checksum),
+        ['Location', buildObjectUrl(request, request.key)],
+        ['Bucket', bucket.name],
+        ['Key', request.key],
+        ['ETag', `"${content.etag}"`],
+        ...buildChecksumNodes(content.checksum),
       ],
     ],
-    [
-      ...buildVersionHeader(completedObject.versionId),
-      ...buildExpirationHeader(request, bucketSettings, completedObject, Number(getAttribute(completedObject, 'size'))),
-      ...(isCustomerKeyMissing(request, completedObject) ? [] : buildEncryptionHeaders(completedObject)),
-    ],
+    buildNewVersionHeaders(request, bucket, { ...version, content }),
   );
 }
 

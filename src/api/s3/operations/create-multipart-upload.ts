@@ -1,31 +1,24 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { getAttribute, encodeAttributes } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { isCrc, type ChecksumAlgorithm, type ChecksumType } from '../../../model/records/checksums.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { pickConditionHeaders } from '../authorization.ts';
 import { parseAlgorithm, parseChecksumType } from '../checksum-headers.ts';
-import { parsePrecondition } from '../conditions.ts';
-import { buildCipherHeaders, createObjectCipher } from '../encryption-headers.ts';
-import { buildAbortHeaders, parseObjectHeaders, parseStorageClass } from '../object-headers.ts';
+import { parseEtagCondition } from '../conditions.ts';
+import { buildEncryptionHeaders, parseEncryptionRequest } from '../encryption-headers.ts';
+import { buildAbortHeaders, parseObjectHeaders } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 
 export async function createMultipartUpload(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const headers = await parseObjectHeaders(request, authz, bucket);
-  const precondition = parsePrecondition(request);
+  const { metadata, protection } = await parseObjectHeaders(request, authz, bucket);
+  const precondition = parseEtagCondition(request);
   const algorithm = parseAlgorithm(request.header('x-amz-checksum-algorithm'));
   const type = resolveChecksumType(parseChecksumType(request), algorithm);
-  const cipher = await createObjectCipher(request, authz, bucket);
-  const encryption = cipher === null ? null : JSON.stringify(cipher.encryption);
-  const upload = await request.store.uploads.create({
-    bucket: bucket.name,
-    // `bucketMs` is the stored name for the bucket's creation time, which distinguishes a re-created bucket.
-    bucketMs: bucket.createdMs,
-    key: authz.key ?? '',
-    owner: getAttribute(headers, 'owner') ?? request.user,
-    contentType: headers.contentType,
-    meta: [...headers.meta, ...encodeAttributes({ encryption })],
-    storageClass: parseStorageClass(request),
+  const upload = await request.store.uploads.create(authz, {
+    owner: protection.owner ?? bucket.owner,
+    metadata,
+    protection,
+    encryption: parseEncryptionRequest(request),
     conditionHeaders: pickConditionHeaders(request),
     checksum: algorithm === null ? null : { algorithm, type },
     ...(precondition !== null && { precondition }),
@@ -37,11 +30,11 @@ export async function createMultipartUpload(request: S3Request, authz: Authoriza
       'InitiateMultipartUploadResult',
       [
         ['Bucket', bucket.name],
-        ['Key', authz.key ?? ''],
+        ['Key', upload.key],
         ['UploadId', upload.id],
       ],
     ],
-    [...checksumHeaders, ...buildCipherHeaders(cipher), ...buildAbortHeaders(request, bucket, upload)],
+    [...checksumHeaders, ...buildEncryptionHeaders(upload.encryption), ...buildAbortHeaders(request, bucket, upload)],
   );
 }
 

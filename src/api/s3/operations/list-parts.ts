@@ -1,13 +1,13 @@
 import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { MAX_PARTS, verifyCustomerKey } from '../../../model/uploads/uploads.ts';
 import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import { parseCustomerKey } from '../encryption-headers.ts';
-import { getUploadId, isCustomerKeyMissing } from '../multipart-request.ts';
+import { getUploadId } from '../multipart-request.ts';
 import { buildAbortHeaders } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
+import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
 
 export async function listParts(request: S3Request, authz: Authorization, bucketSettings: Bucket): Promise<void> {
@@ -17,11 +17,9 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
   const limit = Math.min(request.parseIntegerParameter('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
   // Reserve memory for a full page, because the store reads a full page regardless of `max-parts`.
   const { parts, isTruncated } = await request.exchange.runListing(MAX_LIST_PAGE_SIZE, () =>
-    store.uploads.listParts(upload.id, Math.min(marker, MAX_PARTS), limit),
+    store.uploads.listParts(upload, { after: marker, limit, customerKey: parseCustomerKey(request) }),
   );
-  // Part checksums describe the plaintext, so they are listed only for a client that has the SSE-C key.
-  const shouldHideChecksums = isCustomerKeyMissing(request, upload);
-  if (!shouldHideChecksums) verifyCustomerKey(upload, parseCustomerKey(request));
+  const names = await loadDisplayNames(request, [upload.owner]);
   const nextMarker = parts.at(-1)?.number;
   request.respondXml(
     [
@@ -30,9 +28,9 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
         ['Bucket', bucket],
         ['Key', key],
         ['UploadId', upload.id],
-        buildOwnerNode(upload.owner ?? '', 'Initiator'),
-        buildOwnerNode(upload.owner ?? ''),
-        ['StorageClass', upload.storageClass ?? 'STANDARD'],
+        buildOwnerNode(names, upload.owner, 'Initiator'),
+        buildOwnerNode(names, upload.owner),
+        ['StorageClass', upload.metadata.headers['storage-class'] ?? 'STANDARD'],
         ['PartNumberMarker', marker],
         // The SDK's paginator ignores IsTruncated and follows this marker until it is absent.
         nextMarker === undefined ? null : ['NextPartNumberMarker', nextMarker],
@@ -47,9 +45,7 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
             ['LastModified', formatIsoDate(part.modifiedMs)],
             ['ETag', `"${part.etag}"`],
             ['Size', part.size],
-            part.checksum === null || part.algorithm === null || upload.checksum === null || shouldHideChecksums
-              ? null
-              : [`Checksum${part.algorithm}`, part.checksum],
+            part.checksum && [`Checksum${part.checksum.algorithm}`, part.checksum.value],
           ],
         ]),
       ],

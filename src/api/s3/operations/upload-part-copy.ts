@@ -1,11 +1,9 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { parseChecksum } from '../../../model/records/checksums.ts';
-import { toS3WriteError } from '../../../model/objects/failures.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { openCopySource, rejectCopyPayload, buildSourceVersionHeader, storeCopy } from '../copy-source.ts';
+import { buildSourceVersionHeader, openCopySource, rejectCopyPayload } from '../copy-source.ts';
 import { formatIsoDate } from '../dates.ts';
-import { buildCipherHeaders } from '../encryption-headers.ts';
-import { getUploadId, parsePartNumber, resolvePartCipher } from '../multipart-request.ts';
+import { buildEncryptionHeaders, parseCustomerKey } from '../encryption-headers.ts';
+import { getUploadId, parsePartNumber } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
 
 export async function uploadPartCopy(request: S3Request, authz: Authorization): Promise<void> {
@@ -14,42 +12,28 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
   const upload = await uploads.get(authz, getUploadId(request));
   await rejectCopyPayload(request);
   const source = await openCopySource(request);
-  const { object: sourceObject } = source;
-  const range = parseCopyRange(request.header('x-amz-copy-source-range'), sourceObject.size);
-  const cipher = await resolvePartCipher(request, authz, upload);
-  const headers = { contentType: '', meta: [] };
-  const { outcome, etag, checksum } = await storeCopy(
-    sourceObject,
-    upload.checksum?.algorithm ?? null,
-    headers,
-    (body) =>
-      uploads.putPart(
-        upload,
-        partNumber,
-        body.kind === 'stream'
-          ? { ...body.write, cipher }
-          : { ...body.write, cipher, source: toBodySource(body.bytes), expectedSize: null, verify: () => null },
-      ),
-    range,
-  );
-  if (outcome.kind !== 'stored') throw toS3WriteError(outcome);
-  const partChecksum = parseChecksum(checksum);
+  const range = parseCopyRange(request.header('x-amz-copy-source-range'), source.object.version.content.size);
+  const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.exchange.isClientWaiting };
+  const headers = [...buildSourceVersionHeader(source), ...buildEncryptionHeaders(upload.encryption)];
+  request.keepAlive(headers);
+  const reader = source.object.open(range);
+  const data = { next: () => reader.next(), free: (chunk: Buffer) => reader.free?.(chunk), size: range.length };
+  const body = { data, checksumAlgorithm: upload.checksum?.algorithm ?? null };
+  // A rejected write does not finish the reader, which would keep its share of the node's read-ahead memory.
+  const { etag, checksum } = await uploads
+    .putPart(upload, partNumber, { ...options, body })
+    .finally(() => reader.cancel());
   request.respondXml(
     [
       'CopyPartResult',
       [
         ['ETag', `"${etag}"`],
         ['LastModified', formatIsoDate(request.exchange.wallNow())],
-        partChecksum === null ? null : [`Checksum${partChecksum.algorithm}`, partChecksum.value],
+        checksum && [`Checksum${checksum.algorithm}`, checksum.value],
       ],
     ],
-    [...buildSourceVersionHeader(source), ...buildCipherHeaders(cipher)],
+    headers,
   );
-}
-
-function toBodySource(bytes: Buffer): { next(): Promise<Buffer | null> } {
-  const chunks = bytes.length === 0 ? [] : [bytes];
-  return { next: () => Promise.resolve(chunks.shift() ?? null) };
 }
 
 /**

@@ -1,37 +1,21 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { encodeAttributes } from '../../../model/objects/attributes.ts';
-import { toS3WriteError } from '../../../model/objects/failures.ts';
 import { MAX_PART_BYTES } from '../../../model/uploads/uploads.ts';
-import { parseExpectedChecksum } from '../checksum-headers.ts';
-import { buildCipherHeaders } from '../encryption-headers.ts';
-import { getUploadId, parsePartNumber, resolvePartCipher } from '../multipart-request.ts';
+import { buildChecksumHeaders, parseExpectedChecksum } from '../checksum-headers.ts';
+import { buildEncryptionHeaders, parseCustomerKey } from '../encryption-headers.ts';
+import { getUploadId, parsePartNumber } from '../multipart-request.ts';
 import type { S3Request } from '../s3-request.ts';
-import { UploadBody } from '../upload-body.ts';
-import { buildStoredBodyHeaders } from './put-object.ts';
+import { withUploadBody } from '../upload-body.ts';
 
 export async function uploadPart(request: S3Request, authz: Authorization): Promise<void> {
   const partNumber = parsePartNumber(request);
-  const upload = await request.store.uploads.get(authz, getUploadId(request));
-  const cipher = await resolvePartCipher(request, authz, upload);
-  const body = UploadBody.forObject(
-    request,
-    MAX_PART_BYTES,
-    parseExpectedChecksum(request, upload.checksum?.algorithm ?? null),
+  const { uploads } = request.store;
+  const upload = await uploads.get(authz, getUploadId(request));
+  const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.exchange.isClientWaiting };
+  const expected = parseExpectedChecksum(request, upload.checksum?.algorithm ?? null);
+  const part = await withUploadBody(request, MAX_PART_BYTES, expected, (body) =>
+    uploads.putPart(upload, partNumber, { ...options, body }),
   );
-  try {
-    const outcome = await request.store.uploads.putPart(upload, partNumber, {
-      contentType: '',
-      meta: [],
-      cipher,
-      isClientWaiting: request.exchange.isClientWaiting,
-      source: body,
-      expectedSize: null,
-      verify: body.verify,
-      deriveMeta: () => encodeAttributes(body.attributes()),
-    });
-    if (outcome.kind !== 'stored') throw body.error ?? toS3WriteError(outcome);
-  } finally {
-    body.release();
-  }
-  request.respond(200, [...buildStoredBodyHeaders(body), ...buildCipherHeaders(cipher)]);
+  if (part === null) return;
+  const headers = [...buildChecksumHeaders(part.checksum), ...buildEncryptionHeaders(upload.encryption)];
+  request.respond(200, ['etag', `"${part.etag}"`, ...headers]);
 }

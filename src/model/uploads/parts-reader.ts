@@ -1,0 +1,85 @@
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import type { ManifestPart } from './upload-records.ts';
+
+export interface PartSlice {
+  readonly part: ManifestPart;
+  /** Relative to the start of the part. */
+  readonly range: ByteRange;
+}
+
+export interface PartSource {
+  /** Returns the first few slices of a range of the object. */
+  readonly locate: (range: ByteRange) => Promise<PartSlice[]>;
+  readonly open: (slice: PartSlice) => Promise<BodyReader>;
+  /** Called whenever the consumer asks for a chunk. */
+  readonly onRead: () => void;
+}
+
+/** Reads a byte range part by part, opening the next part while the current one is read. */
+export class PartsReader implements BodyReader {
+  readonly #source: PartSource;
+  #unopened: ByteRange;
+  /** The first parts of `#unopened`. */
+  #window: PartSlice[] = [];
+  readonly #readers = new Map<Buffer, BodyReader>();
+  #current: BodyReader | null = null;
+  #next: Promise<BodyReader> | null = null;
+  #isCancelled = false;
+
+  constructor(source: PartSource, range: ByteRange) {
+    this.#source = source;
+    this.#unopened = range;
+  }
+
+  async next(): Promise<Buffer | null> {
+    this.#source.onRead();
+    for (;;) {
+      if (this.#current === null) {
+        const next = this.#next ?? this.#openNext();
+        if (next === null) return null;
+        this.#current = await next;
+        this.#next = this.#openNext();
+        // A rejection is handled when this part is awaited.
+        this.#next?.catch(() => undefined);
+      }
+      if (this.#isCancelled) {
+        this.cancel();
+        return null;
+      }
+      const chunk = await this.#current.next();
+      if (chunk !== null) {
+        this.#readers.set(chunk, this.#current);
+        return chunk;
+      }
+      this.#current = null;
+    }
+  }
+
+  free(chunk: Buffer): void {
+    this.#readers.get(chunk)?.free?.(chunk);
+    this.#readers.delete(chunk);
+  }
+
+  cancel(): void {
+    this.#isCancelled = true;
+    this.#current?.cancel();
+    void this.#next?.then(
+      (reader) => reader.cancel(),
+      () => undefined,
+    );
+  }
+
+  #openNext(): Promise<BodyReader> | null {
+    return this.#isCancelled || this.#unopened.length === 0 ? null : this.#open();
+  }
+
+  async #open(): Promise<BodyReader> {
+    if (this.#window.length === 0) this.#window = await this.#source.locate(this.#unopened);
+    const slice = this.#window.shift();
+    if (slice === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The parts are shorter than the object.');
+    const { length } = slice.range;
+    this.#unopened = { offset: this.#unopened.offset + length, length: this.#unopened.length - length };
+    return await this.#source.open(slice);
+  }
+}
