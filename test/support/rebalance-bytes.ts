@@ -2,7 +2,7 @@
 import type { NodeId } from '../../src/common/domain/ids.ts';
 import type { Position } from '../../src/common/domain/ring-position.ts';
 import type { RingView } from '../../src/node/status/node-service.ts';
-import { hasher } from '../../src/common/domain/hasher.ts';
+import { getNamePosition } from '../../src/common/domain/hasher.ts';
 import { buildPreferenceList } from '../../src/cluster/ring/preference-list.ts';
 import { buildTokenRing } from '../../src/cluster/ring/token-ring.ts';
 
@@ -19,7 +19,7 @@ export function findFinalReplicas(cluster: RingView, name: string): NodeId[] {
       .map((m) => ({ nodeId: m.nodeId as NodeId, tokens: m.tokens as Position[], zone: m.zone })),
   );
   // `M` is the admin API's (Chord) name for the number of key bits.
-  return buildPreferenceList(tokens, hasher(name, cluster.M), cluster.replicationFactor);
+  return buildPreferenceList(tokens, getNamePosition(name, cluster.M), cluster.replicationFactor);
 }
 
 export function computeMinMovedBytes(before: RingView, after: RingView, objects: readonly SizedObject[]): number {

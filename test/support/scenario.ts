@@ -10,7 +10,7 @@ import { getWriteId } from '../simulation/harness/workload.ts';
 import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
-import { hasher } from '../../src/common/domain/hasher.ts';
+import { getNamePosition } from '../../src/common/domain/hasher.ts';
 import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../simulation/harness/checkers/bodies.ts';
 import { checkLinearizability } from '../simulation/harness/checkers/linearizability.ts';
@@ -134,7 +134,7 @@ export class Scenario {
   /** Returns the names of the object's replicas in preference order, according to this node's layout. */
   findReplicas(name: string, node: SimNode): readonly string[] {
     const layout = assertDefined(this.getProgram(node).layout(), 'a layout');
-    const { new: replicas } = findReplicaSets(layout, hasher(name, layout.keyBits));
+    const { new: replicas } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
     return replicas.map(
       (nodeId) =>
         assertDefined(

@@ -1,12 +1,15 @@
 /**
  * Hashes strings to positions on the ring. A position is the SHA-256 as a big-endian integer mod 2^keyBits, so it can
  * be checked with `sha256sum`. Two object names can share a position, so the storage index key (ObjectKey) appends 112
- * more bits of the same hash. `hasher` is the name that the Chord API uses for the hash function.
+ * bits of the hash of the full name. `hasher` is the name that the Chord API uses for the hash function.
  *
- * Cost: one SHA-256 of a short string, about 1 microsecond. Source: [Chord] "Consistent Hashing".
+ * A name in a partition (partition.ts) has the position of that partition, so use `getNamePosition` for register names.
+ *
+ * Cost: one SHA-256 of a short string, about 1 microsecond, or two for a row. Source: [Chord] "Consistent Hashing".
  */
 import { hash } from 'node:crypto';
 import type { NodeAddress } from './node-address.ts';
+import { findPartitionKey, isSystemName, SYSTEM_POSITION } from './partition.ts';
 import { MAX_KEY_BITS, alignPosition, getKeyPosition, type ObjectKey, type Position } from './ring-position.ts';
 
 /** Length of an ObjectKey's position prefix (48 bits), in hex digits. */
@@ -19,9 +22,16 @@ export function hasher(text: string, keyBits: number): Position {
   return digestToPosition(hash('sha256', text, 'hex'), keyBits);
 }
 
-/** Returns the ring position of an object name. Cached equivalent of `hasher`. */
+/** Returns the ring position of a register: that of its partition, or else `hasher(name)`. Cached. */
 export function getNamePosition(name: string, keyBits: number): Position {
   return getCacheEntry(name, keyBits).position;
+}
+
+/** Returns the position that all names with this prefix share, or null if they can lie anywhere on the ring. */
+export function findPartitionPosition(prefix: string, keyBits: number): Position | null {
+  if (isSystemName(prefix)) return SYSTEM_POSITION;
+  const partitionKey = findPartitionKey(prefix);
+  return partitionKey === null ? null : hasher(partitionKey, keyBits);
 }
 
 /** Returns the ring position of the node's first token, which Chord calls the node's key. */
@@ -58,11 +68,16 @@ export function objectKey(name: string, keyBits: number): ObjectKey {
 /** Computes an ObjectKey without the cache. Use it for bulk work. */
 export function computeObjectKey(name: string, keyBits: number): ObjectKey {
   const digest = hash('sha256', name, 'hex');
+  const partitionPosition = findPartitionPosition(name, keyBits);
   const prefix =
-    keyBits === MAX_KEY_BITS
+    keyBits === MAX_KEY_BITS && partitionPosition === null
       ? digest.slice(-POSITION_DIGITS)
-      : alignPosition(digestToPosition(digest, keyBits), keyBits).toString(16).padStart(POSITION_DIGITS, '0');
+      : formatPosition(partitionPosition ?? digestToPosition(digest, keyBits), keyBits);
   return (prefix + digest.slice(0, SUFFIX_DIGITS)) as ObjectKey;
+}
+
+function formatPosition(position: Position, keyBits: number): string {
+  return alignPosition(position, keyBits).toString(16).padStart(POSITION_DIGITS, '0');
 }
 
 /** 2^keyBits divides 2^48, so the last 48 bits of the hash give the same remainder as the full hash. */

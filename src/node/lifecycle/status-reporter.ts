@@ -4,7 +4,7 @@ import { findOwner } from '../../cluster/ring/owner.ts';
 import { getEffectiveReplicas, findMember } from '../../cluster/ring/placement.ts';
 import { computeNeighbors } from '../../cluster/ring/neighbors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { hasher, computeNodeKey } from '../../common/domain/hasher.ts';
+import { getNamePosition, computeNodeKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import { getRingSize } from '../../common/domain/ring-position.ts';
@@ -145,7 +145,7 @@ export class StatusReporter {
   async explain(name: string): Promise<ExplainView> {
     const view = this.requireClusterView();
     const { caller } = this.#components;
-    const position = hasher(name, view.layout.keyBits);
+    const position = getNamePosition(name, view.layout.keyBits);
     return explain(
       { caller, view, liveness: (nodeId) => this.liveness(nodeId), hash: hash('sha256', name, 'hex'), position },
       { callTimeoutMs: OPERATION_DEADLINE_MS },
@@ -177,7 +177,7 @@ export class StatusReporter {
 
   ownsKey(name: string): boolean {
     const view = this.#components.member.driver.current();
-    return view !== null && findOwner(view, hasher(name, view.layout.keyBits)) === view.self;
+    return view !== null && findOwner(view, getNamePosition(name, view.layout.keyBits)) === view.self;
   }
 
   readiness(): HealthView {

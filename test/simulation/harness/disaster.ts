@@ -16,7 +16,7 @@ import { getOperationPrefix, type NodeId, type OpId } from '../../../src/common/
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import { hasher, objectKey } from '../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
 import { getAllReplicaSets, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { checkDurability } from './checkers/durability.ts';
 import { generateBody } from './client-body.ts';
@@ -176,7 +176,7 @@ export class DisasterRun {
   /** Returns the newest record on the key's surviving replicas, or on any survivor if no replica survived. */
   async #findSurvivingValue(name: string, layout: Layout, survivors: readonly SimNode[]): Promise<SurvivingValue> {
     const key = objectKey(name, layout.keyBits);
-    const replicas = findReplicaSets(layout, hasher(name, layout.keyBits)).all;
+    const replicas = findReplicaSets(layout, getNamePosition(name, layout.keyBits)).all;
     const isReplica = (node: SimNode): boolean => replicas.some((nodeId) => nodeId === node.currentId());
     const sourceNodes = survivors.some(isReplica) ? survivors.filter(isReplica) : survivors;
     const candidates = sourceNodes.flatMap((node) => {
@@ -214,7 +214,7 @@ export class DisasterRun {
           `"${name}" holds ${formatWriteId(writeId)} ${phase} after a recovery, ` +
             `a survivor held ${formatWriteId(survivingWriteId)}`,
         );
-      const { old: replicaSet } = findReplicaSets(layoutBeforeLoss, hasher(name, layoutBeforeLoss.keyBits));
+      const { old: replicaSet } = findReplicaSets(layoutBeforeLoss, getNamePosition(name, layoutBeforeLoss.keyBits));
       if (writeId === undefined || !isMajority(replicaSet, survivorIds)) continue;
       const violation = checkDurability(name, history.entries(), writeId);
       if (violation !== null) sim.fail(`${violation}, though a majority of its replicas survived`);

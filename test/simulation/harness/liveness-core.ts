@@ -9,7 +9,7 @@
  */
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
-import { hasher } from '../../../src/common/domain/hasher.ts';
+import { getNamePosition } from '../../../src/common/domain/hasher.ts';
 import { getAllReplicaSets, findReplicaSets, type ReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import type { PermanentFault, LivenessPlan } from './fault-plan.ts';
 import type { SimCluster } from './sim-cluster.ts';
@@ -96,7 +96,7 @@ export class LivenessCore {
     const layout = this.#deps.cluster.newestLayout();
     if (layout === null) return false;
     const coreIds = this.#getCoreNodeIds();
-    const { old, new: newSet } = findReplicaSets(layout, hasher(name, layout.keyBits));
+    const { old, new: newSet } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
     return [old, newSet].every((set) => isMajority(set.filter((id) => coreIds.has(id)).length, set.length));
   }
 

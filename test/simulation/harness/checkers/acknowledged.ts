@@ -5,7 +5,7 @@
  */
 import { compareBallots, parseBallot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
@@ -29,7 +29,7 @@ export function checkAcknowledged(
   const version = parseBallot(versionText);
   if (version === null) return `"${name}" was acknowledged with invalid version ${versionText}`;
   const key = objectKey(name, layout.keyBits);
-  const replicaSets = findReplicaSets(layout, hasher(name, layout.keyBits));
+  const replicaSets = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
   const replicas = replicaSets.isMoving ? replicaSets.old : replicaSets.new;
   const missingReplicas = replicas.filter((id) => {
     const node = nodes.find(({ nodeId }) => nodeId === id);

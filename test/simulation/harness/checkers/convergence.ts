@@ -7,7 +7,7 @@
  * ballot.
  */
 import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { NodeProgram } from '../sim-node.ts';
 
@@ -33,7 +33,7 @@ export function checkConvergence(
   if (layout === null) return 'no layout';
   for (const name of names) {
     const key = objectKey(name, layout.keyBits);
-    const replicas = findReplicaSets(layout, hasher(name, layout.keyBits)).new.map(String);
+    const replicas = findReplicaSets(layout, getNamePosition(name, layout.keyBits)).new.map(String);
     const states = nodes
       .filter((node) => replicas.includes(node.status().nodeId))
       .map(({ service, store }): ReplicaState => {

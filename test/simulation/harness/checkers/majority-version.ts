@@ -5,7 +5,7 @@
  * tombstone counts as storing that tombstone.
  */
 import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import type { NodeProgram } from '../sim-node.ts';
 
@@ -17,7 +17,7 @@ export async function checkMajorityVersion(name: string, nodes: readonly NodePro
   const layout = nodes[0]?.layout() ?? null;
   if (layout === null) return 'no layout';
   const key = objectKey(name, layout.keyBits);
-  const replicas = findReplicaSets(layout, hasher(name, layout.keyBits)).new.map(String);
+  const replicas = findReplicaSets(layout, getNamePosition(name, layout.keyBits)).new.map(String);
   const states: { readonly version: string; readonly tombstone: Ballot | null; readonly watermark: Ballot }[] = [];
   for (const node of nodes) {
     const { store } = node;

@@ -10,7 +10,7 @@ import type { Layout, LayoutRange } from '../../../../src/common/domain/layout.t
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { buildRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
 import { getRebalanceProgress } from '../../../../src/cluster/layout/next-layout.ts';
-import { hasher } from '../../../../src/common/domain/hasher.ts';
+import { getNamePosition } from '../../../../src/common/domain/hasher.ts';
 import { getAllReplicaSets, findReplicaSets, type ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import type { MemoryNode } from './memory-node.ts';
@@ -34,7 +34,7 @@ export class LayoutOracle {
   constructor(random: SimRandom, nodes: readonly MemoryNode[], names: readonly string[]) {
     this.#random = random;
     this.#nodes = nodes;
-    this.#rangeEnds = names.map((name) => hasher(name, KEY_BITS)).sort((a, b) => a - b);
+    this.#rangeEnds = names.map((name) => getNamePosition(name, KEY_BITS)).sort((a, b) => a - b);
     const ranges = this.#rangeEnds.map((end): LayoutRange => {
       const replicas = this.#fillReplicas([]);
       return { end, old: replicas, new: replicas, replicaStartEpochs: new Map() };

@@ -11,7 +11,7 @@ import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../checkers/bodies.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
@@ -272,7 +272,7 @@ class RegisterRun {
   /** Returns the keys that still have a tombstone on some replica. */
   #findTombstones(): readonly string[] {
     return OBJECT_KEYS.filter((name) => {
-      const replicas = findReplicaSets(this.#oracle.newestLayout, hasher(name, KEY_BITS)).old;
+      const replicas = findReplicaSets(this.#oracle.newestLayout, getNamePosition(name, KEY_BITS)).old;
       return this.#nodes.some(
         ({ process, log }) =>
           replicas.includes(log.nodeId) && process?.store.getSummary(objectKey(name, KEY_BITS))?.kind === 'tombstone',
