@@ -8,9 +8,14 @@ import type { GetOutcome, ListOutcome, ListRequest } from '../../src/common/doma
 import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import type { CallOutcome, PeerCaller } from '../../src/rpc/peer/peer-caller.ts';
-import type { ListRequest as ListMessage, PeerReply, RequestKind } from '../../src/rpc/protocol/message.ts';
+import type {
+  ListedEntry,
+  ListRequest as ListMessage,
+  PeerReply,
+  RequestKind,
+} from '../../src/rpc/protocol/message.ts';
 import { HybridClock } from '../../src/kv/register/hybrid-clock.ts';
-import { listNames } from '../../src/kv/replication/list-run.ts';
+import { Lister } from '../../src/kv/replication/list-run.ts';
 import { ListSource, type ListSourceOptions } from '../../src/kv/replication/list-source.ts';
 import type { OperationContext } from '../../src/kv/replication/operation-context.ts';
 import { OperationTimers } from '../../src/kv/replication/operation-timers.ts';
@@ -25,9 +30,9 @@ import { createLiveRecord } from './register-replica.ts';
 import { FakeViews, ManualClock, OPTIONS } from './replica-cluster.ts';
 
 /** Builds the result of a linearizable read that finds this version. */
-export const toFoundOutcome = (version: Ballot): GetOutcome => ({
+export const toFoundOutcome = (version: Ballot, isHidden = false): GetOutcome => ({
   kind: 'found',
-  record: createLiveRecord(version) as LiveRecord,
+  record: { ...(createLiveRecord(version) as LiveRecord), isHidden },
   body: null,
   open: () => {
     throw new Error('Unexpected body read.');
@@ -135,8 +140,10 @@ export class ListingCluster {
   }
 
   /** Writes a key on one replica only. */
-  write(id: NodeId, name: string, accepted: Ballot, kind: 'object' | 'tombstone', size = 0): void {
-    this.node(id).names.set({ name, key: objectKey(name, this.#keyBits), accepted, version: accepted, kind, size });
+  write(id: NodeId, name: string, accepted: Ballot, kind: ListedEntry['recordKind'], size = 0): void {
+    const isHidden = kind === 'hidden';
+    const state = { accepted, version: accepted, kind: isHidden ? 'object' : kind, size, hasWork: false } as const;
+    this.node(id).names.set({ name, key: objectKey(name, this.#keyBits), ...state, isHidden });
   }
 
   list(coordinator: ListingNode, request: Partial<ListRequest>): Promise<ListOutcome> {
@@ -158,13 +165,9 @@ export class ListingCluster {
       repair: { onMissedWrite: () => undefined, onReadRepair: () => undefined },
     };
     const deadline = plusMs(clock.monotonicNow(), OPTIONS.operationTimeoutMs);
+    const lister = new Lister(context, (name) => this.#read(name), OPTIONS.listingsMax);
     return clock.runUntilSettled(
-      listNames(
-        context,
-        (name) => this.#read(name),
-        { prefix: '', delimiter: null, limit: 1000, cursor: null, ...request },
-        deadline,
-      ),
+      lister.list({ prefix: '', delimiter: null, limit: 1000, cursor: null, ...request }, deadline),
     );
   }
 

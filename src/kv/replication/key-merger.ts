@@ -1,6 +1,7 @@
 /**
- * Merges the sorted key streams of several nodes into one sorted listing of the cluster, within one layout epoch. The
- * merge proceeds once a quorum of every token range has replied; it does not wait for the remaining nodes.
+ * Merges the sorted key streams of several nodes into one sorted listing, within one layout epoch. The merge proceeds
+ * once a quorum of every token range has replied; it does not wait for the remaining nodes. If the prefix lies within
+ * one partition, the listing is a range read, which involves only the token range of that partition.
  *
  * For each key, the record with the highest Paxos ballot wins, so no acknowledged write is missed. If no quorum holds
  * that record, the key is marked as unresolved, because the write may still fail.
@@ -9,9 +10,9 @@ import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
-import { majoritySize, getVotingSets, type ReplicaSets } from '../register/joint-quorum.ts';
+import { majoritySize, getVotingSets, listAllReplicas, type ReplicaSets } from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
+import { findPartitionPosition, getNamePosition } from '../../common/domain/hasher.ts';
 import { getAllReplicaSets, findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
 import { computeRingShares } from '../../cluster/ring/shares.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
@@ -24,6 +25,8 @@ export interface MergedKey {
   readonly name: string;
   /** The highest accepted record, or null if only nodes outside the replica set reported the key. */
   readonly entry: ListedEntry | null;
+  /** The replicas that reported `entry`. */
+  readonly holders: readonly NodeId[];
   /** Whether a quorum is known to have accepted `entry`. If not, the key needs a linearizable read. */
   readonly isResolved: boolean;
 }
@@ -35,6 +38,7 @@ export type FillOutcome =
 export class KeyMerger {
   readonly #context: OperationContext;
   readonly #view: ClusterView;
+  readonly #ranges: readonly ReplicaSets[];
   readonly #quorum: RingQuorum;
   /** Streams of the nodes that still take part in the merge. */
   #streams: readonly NameStream[];
@@ -42,10 +46,17 @@ export class KeyMerger {
   constructor(context: OperationContext, view: ClusterView, selection: NameSelection, from: ListLowerBound) {
     this.#context = context;
     this.#view = view;
-    this.#quorum = new RingQuorum(view.layout, context.rules);
-    this.#streams = [...computeRingShares(view.layout)]
-      .filter(([, { heldShare }]) => heldShare > 0)
-      .map(([nodeId, { heldShare }]) => new NameStream(nodeId, heldShare, selection, from));
+    const { layout } = view;
+    const position = findPartitionPosition(selection.prefix, layout.keyBits);
+    const partition = position === null ? null : findReplicaSets(layout, position);
+    this.#ranges = partition === null ? getAllReplicaSets(layout) : [partition];
+    this.#quorum = new RingQuorum(this.#ranges, context.rules);
+    this.#streams =
+      partition === null
+        ? [...computeRingShares(layout)]
+            .filter(([, { heldShare }]) => heldShare > 0)
+            .map(([nodeId, { heldShare }]) => new NameStream(nodeId, heldShare, selection, from))
+        : partition.all.map((nodeId) => new NameStream(nodeId, 1, selection, from));
   }
 
   /** Whether `fill` must be called before `next`. */
@@ -77,6 +88,7 @@ export class KeyMerger {
     return {
       name,
       entry: highest,
+      holders,
       isResolved: highest === null || this.#isResolved(replicaSets, highest.accepted, holders),
     };
   }
@@ -87,7 +99,8 @@ export class KeyMerger {
   }
 
   /**
-   * Refills the exhausted streams with about `keyCount` more keys. Resolves as soon as every token range has a quorum.
+   * Refills the exhausted streams with about `keyCount` more visible keys. Resolves as soon as every token range has a
+   * quorum.
    */
   fill(keyCount: number, callTimeoutMs: number): Promise<FillOutcome> {
     return new Promise((resolve) => {
@@ -163,9 +176,12 @@ export class KeyMerger {
 
   #describeMissingQuorum(readyNodes: ReadonlySet<NodeId>): string {
     const { layout } = this.#view;
-    const unresponsive = layout.members.filter((member) => !readyNodes.has(member.nodeId)).map((member) => member.name);
+    const replicas = new Set(this.#ranges.flatMap(listAllReplicas));
+    const unresponsive = layout.members
+      .filter(({ nodeId }) => replicas.has(nodeId) && !readyNodes.has(nodeId))
+      .map((member) => member.name);
     return (
-      `${this.#quorum.countRangesWithoutQuorum(readyNodes)} of ${getAllReplicaSets(layout).length} token ranges ` +
+      `${this.#quorum.countRangesWithoutQuorum(readyNodes)} of ${this.#ranges.length} token ranges ` +
       `have no quorum; no reply from ${unresponsive.slice(0, MAX_REPORTED_NODES).join(', ')}`
     );
   }

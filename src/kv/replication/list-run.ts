@@ -1,29 +1,35 @@
 /**
- * Produces one page of a listing. Reads keys in order until the page is full, returning each live object or its common
+ * Produces one page of a listing. Reads keys in order until the page is full, returning each visible object or its common
  * prefix. Keys on which the replicas disagree are resolved with linearizable reads, in batches.
  *
  * If the cluster layout changes or a quorum is temporarily unavailable, the scan resumes after the last resolved key.
  * At the deadline, it returns a partial page with a cursor, or fails if no key was resolved.
  */
-import { formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
+import { equalBallots, formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import { findPartitionPosition } from '../../common/domain/hasher.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
+import { MAX_LIST_PAGE_SIZE, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { ListedObject, ListOutcome, ListRequest } from '../../common/domain/object-operation.ts';
+import { isPartitionPrefix } from '../../common/domain/partition.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
+import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { JointQuorum } from '../register/joint-quorum.ts';
 import {
   getResumeBound,
   findCommonPrefix,
   encodeCursor,
   parseCursor,
+  type ListLowerBound,
   type ListPosition,
 } from '../../common/domain/list-cursor.ts';
 import { takeBackoffDelayMs, getRemainingMs, type OperationContext } from './operation-context.ts';
-import { loadListedRecords, type ReadRecordByName } from './listed-records.ts';
+import { loadListedRecords, type ReadRecordByName, type RecordRef } from './listed-records.ts';
+import { ListQueue } from './list-queue.ts';
 import { KeyMerger, type MergedKey } from './key-merger.ts';
 
 /**
@@ -39,102 +45,151 @@ type ScanResult =
 /** Maximum concurrent linearizable reads for keys on which the replicas disagree. */
 const READ_CONCURRENCY = 32;
 
-/** Limit on records being loaded by all listings on a node. With user metadata, each takes up to 100 KiB of heap. */
-const MAX_LOADING_RECORDS = 2000;
-const recordLoadSemaphores = new WeakMap<OperationContext, FairSemaphore>();
+/** The queue's client for range reads that are expected to fail. No valid prefix equals a lone surrogate. */
+const UNREACHABLE_CLIENT = '\ud800';
 
-/** Returns one page. Never rejects. Failure codes: DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_READY, DHT_ERR_NO_QUORUM. */
-export async function listNames(
-  context: OperationContext,
-  read: ReadRecordByName,
-  request: ListRequest,
-  deadline: MonotonicMs,
-): Promise<ListOutcome> {
-  const { prefix, delimiter, cursor } = request;
-  if (!isValidKeyPart(prefix))
-    return toFailure('DHT_ERR_REQUEST_INVALID', `the prefix must be valid UTF-8 of at most ${MAX_NAME_BYTES} bytes`);
-  if (delimiter !== null && (delimiter === '' || !isValidKeyPart(delimiter)))
-    return toFailure('DHT_ERR_REQUEST_INVALID', `the delimiter must be valid UTF-8 of 1 to ${MAX_NAME_BYTES} bytes`);
-  const startPosition = cursor === null ? null : parseCursor(cursor);
-  if (cursor !== null && startPosition === null) return toFailure('DHT_ERR_REQUEST_INVALID', 'the cursor is invalid');
-  return await new PageLister(context, read, request, startPosition, deadline).run();
+export class Lister {
+  readonly #context: OperationContext;
+  readonly #readName: ReadRecordByName;
+  readonly #clusterWideQueue: ListQueue;
+  /** Single-object operations use range reads, so these must not wait behind cluster-wide listings. */
+  readonly #rangeReadQueue: ListQueue;
+
+  /** @param listingsMax - Maximum running cluster-wide listings, and also maximum running range reads. */
+  constructor(context: OperationContext, readName: ReadRecordByName, listingsMax: number) {
+    this.#context = context;
+    this.#readName = readName;
+    this.#clusterWideQueue = new ListQueue(context, listingsMax);
+    this.#rangeReadQueue = new ListQueue(context, listingsMax);
+  }
+
+  /**
+   * Returns one page. Never rejects. Failure codes: DHT_ERR_REQUEST_INVALID, DHT_ERR_OVERLOADED, DHT_ERR_NOT_READY,
+   * DHT_ERR_NO_QUORUM.
+   */
+  async list(request: ListRequest, deadline: MonotonicMs): Promise<ListOutcome> {
+    const { prefix, delimiter, cursor } = request;
+    if (!isValidKeyPart(prefix))
+      return toFailure('DHT_ERR_REQUEST_INVALID', `the prefix must be valid UTF-8 of at most ${MAX_NAME_BYTES} bytes`);
+    if (delimiter !== null && (delimiter === '' || !isValidKeyPart(delimiter)))
+      return toFailure('DHT_ERR_REQUEST_INVALID', `the delimiter must be valid UTF-8 of 1 to ${MAX_NAME_BYTES} bytes`);
+    const start = cursor === null ? null : parseCursor(cursor);
+    if (cursor !== null && start === null) return toFailure('DHT_ERR_REQUEST_INVALID', 'the cursor is invalid');
+    const queue = isPartitionPrefix(prefix) ? this.#rangeReadQueue : this.#clusterWideQueue;
+    return await new PageLister(this.#context, this.#readName, queue, request, start, deadline).run();
+  }
 }
 
 class PageLister {
   readonly #context: OperationContext;
   readonly #readName: ReadRecordByName;
+  readonly #queue: ListQueue;
   readonly #request: ListRequest;
   readonly #deadline: MonotonicMs;
   readonly #start: ListPosition | null;
   /** The last resolved key or common prefix, even if it was not added to the page. */
   #position: ListPosition | null;
-  readonly #objects: ListedEntry[] = [];
+  #hasSkippedKeys = false;
+  readonly #objects: (ListedEntry & RecordRef)[] = [];
   readonly #commonPrefixes: string[] = [];
 
   constructor(
     context: OperationContext,
     readName: ReadRecordByName,
+    queue: ListQueue,
     request: ListRequest,
     start: ListPosition | null,
     deadline: MonotonicMs,
   ) {
     this.#context = context;
     this.#readName = readName;
+    this.#queue = queue;
     this.#request = request;
     this.#start = start;
     this.#position = start;
     this.#deadline = deadline;
   }
 
+  /** Each attempt queues separately, so a listing that waits for a quorum does not occupy a slot. */
   async run(): Promise<ListOutcome> {
-    const { clock, options, views } = this.#context;
+    const { clock, options } = this.#context;
     const retryDeadline = plusMs(clock.monotonicNow(), options.unreachableTimeoutMs);
     for (let attempt = 1; ; attempt++) {
-      const view = views.current();
-      if (view === null) return toFailure('DHT_ERR_NOT_READY', 'this node has not joined a cluster yet');
-      const scan = await this.#scan(view);
-      if (scan.kind === 'more' || scan.kind === 'end') return await this.#buildPage(scan.kind);
-      if (this.#remainingMs === 0 || (scan.kind === 'failed' && isAtOrAfter(clock.monotonicNow(), retryDeadline))) {
-        if (this.#position !== this.#start) return await this.#buildPage('more');
-        return toFailure(
-          'DHT_ERR_NO_QUORUM',
-          scan.kind === 'failed' ? scan.detail : 'the cluster layout changed repeatedly during the listing',
-        );
-      }
-      if (scan.kind === 'failed') await this.#backOff(attempt);
-    }
-  }
-
-  async #scan(view: ClusterView): Promise<ScanResult> {
-    const { prefix, delimiter, limit } = this.#request;
-    const from = this.#position === null ? (this.#request.from ?? null) : getResumeBound(this.#position);
-    const isBeforePrefix = from !== null && compareNames(from.name, prefix) < 0;
-    const isPastPrefix = from === null ? this.#position !== null : !isBeforePrefix && !from.name.startsWith(prefix);
-    if (isPastPrefix) return { kind: 'end' };
-    const merger = new KeyMerger(this.#context, view, { prefix, delimiter }, isBeforePrefix ? null : from);
-    for (;;) {
-      while (!merger.needsRefill) {
-        const { batch, isLast } = this.#takeBatch(merger);
-        const readError = batch.every(({ isResolved }) => isResolved) ? '' : await this.#resolveBatch(batch);
-        for (const next of batch) {
-          if (!next.isResolved) return { kind: 'failed', detail: readError };
-          if (this.#addToPage(merger, next) === 'page-full') return { kind: 'more' };
-        }
-        if (isLast) return { kind: 'end' };
-      }
-      if (this.#entryCount === limit) return { kind: 'more' };
-      if (this.#remainingMs === 0) return { kind: 'failed', detail: 'too few nodes replied before the deadline' };
-      const fillOutcome = await merger.fill(
-        limit - this.#entryCount + 1,
-        Math.min(this.#context.options.callTimeoutMs, this.#remainingMs),
-      );
-      if (fillOutcome.kind !== 'filled') return fillOutcome;
+      const result = await this.#queue.run(this.#getClient(), this.#remainingMs, () => this.#attempt(retryDeadline));
+      if (result === null) return toFailure('DHT_ERR_OVERLOADED', 'too many concurrent listings');
+      if (result === 'back-off') await this.#backOff(attempt);
+      else if (result !== 'retry') return result;
     }
   }
 
   /**
-   * Takes the next batch of keys. A batch ends at a key with a common prefix: if that key is live, the remaining keys
-   * with that prefix are skipped.
+   * Listings share the queue fairly by prefix. Range reads whose replicas are unreachable count as one client, so their
+   * timeouts cannot delay the reads of other partitions.
+   */
+  #getClient(): string {
+    const { prefix } = this.#request;
+    const view = this.#context.views.current();
+    if (view === null || view.unreachable.size === 0) return prefix;
+    const position = findPartitionPosition(prefix, view.layout.keyBits);
+    const isUnreachable =
+      position !== null && new JointQuorum(findReplicaSets(view.layout, position)).isImpossible(view.unreachable);
+    return isUnreachable ? UNREACHABLE_CLIENT : prefix;
+  }
+
+  async #attempt(retryDeadline: MonotonicMs): Promise<ListOutcome | 'retry' | 'back-off'> {
+    const { clock, views } = this.#context;
+    const view = views.current();
+    if (view === null) return toFailure('DHT_ERR_NOT_READY', 'this node has not joined a cluster yet');
+    const scan = await this.#scan(view);
+    if (scan.kind === 'more' || scan.kind === 'end') return await this.#buildPage(scan.kind);
+    if (this.#remainingMs > 0 && scan.kind === 'superseded') return 'retry';
+    if (this.#remainingMs > 0 && !isAtOrAfter(clock.monotonicNow(), retryDeadline)) return 'back-off';
+    if (this.#position !== this.#start) return await this.#buildPage('more');
+    return toFailure(
+      'DHT_ERR_NO_QUORUM',
+      scan.kind === 'failed' ? scan.detail : 'the cluster layout changed repeatedly during the listing',
+    );
+  }
+
+  async #scan(view: ClusterView): Promise<ScanResult> {
+    const { prefix, delimiter, limit, includesHidden = false } = this.#request;
+    const from = this.#position === null ? truncateBound(this.#request.from ?? null) : getResumeBound(this.#position);
+    const isBeforePrefix = from !== null && compareNames(from.name, prefix) < 0;
+    const isPastPrefix = from === null ? this.#position !== null : !isBeforePrefix && !from.name.startsWith(prefix);
+    if (isPastPrefix) return { kind: 'end' };
+    const selection = { prefix, delimiter, includesHidden };
+    const merger = new KeyMerger(this.#context, view, selection, isBeforePrefix ? null : from);
+    for (;;) {
+      const result = await this.#consumeBuffered(merger);
+      if (result !== null) return result;
+      if (this.#entryCount === limit) return { kind: 'more' };
+      if (this.#remainingMs === 0) return { kind: 'failed', detail: 'too few nodes replied before the deadline' };
+      // A stale replica counts deleted keys against the limit. A short page must skip them as fast as a full one.
+      const keyCount = (this.#hasSkippedKeys ? Math.max(limit, MAX_LIST_PAGE_SIZE) : limit) - this.#entryCount + 1;
+      const fillOutcome = await merger.fill(keyCount, Math.min(this.#context.options.callTimeoutMs, this.#remainingMs));
+      if (fillOutcome.kind !== 'filled') return fillOutcome;
+    }
+  }
+
+  /** Adds the merger's buffered keys to the page. Returns null if the merger needs a refill. */
+  async #consumeBuffered(merger: KeyMerger): Promise<ScanResult | null> {
+    while (!merger.needsRefill) {
+      const { batch, isLast } = this.#takeBatch(merger);
+      const needsReads = batch.some(({ isResolved }) => !isResolved);
+      if (needsReads && this.#entryCount === this.#request.limit) return { kind: 'more' };
+      const readError = needsReads ? await this.#resolveBatch(batch) : '';
+      for (const next of batch) {
+        if (!next.isResolved) return { kind: 'failed', detail: readError };
+        if (this.#addToPage(merger, next) === 'page-full') return { kind: 'more' };
+      }
+      if (isLast) return { kind: 'end' };
+    }
+    return null;
+  }
+
+  /**
+   * Takes the next batch of keys. A batch ends at a key with a common prefix: if that key is visible, the remaining
+   * keys with that prefix are skipped.
    */
   #takeBatch(merger: KeyMerger): { readonly batch: MergedKey[]; readonly isLast: boolean } {
     const { prefix, delimiter, limit } = this.#request;
@@ -146,7 +201,7 @@ class PageLister {
       if (next === null) return { batch, isLast: true };
       batch.push(next);
       if (!next.isResolved) readCount += 1;
-      if (!next.isResolved || next.entry?.recordKind === 'object') projectedCount += 1;
+      if (next.entry !== null && this.#isVisible(next.entry)) projectedCount += 1;
       if (findCommonPrefix(next.name, prefix, delimiter) !== null) break;
     }
     return { batch, isLast: false };
@@ -156,32 +211,32 @@ class PageLister {
   async #resolveBatch(batch: MergedKey[]): Promise<string> {
     let readError = '';
     await Promise.all(
-      batch.map(async ({ name, isResolved }, i) => {
+      batch.map(async ({ name, entry: listed, holders, isResolved }, i) => {
         if (isResolved) return;
         const outcome = await this.#readName(name, this.#deadline);
         if (outcome.kind === 'unavailable') readError = `cannot read "${name}": ${outcome.detail}`;
-        else
-          batch[i] = {
-            name,
-            entry: outcome.kind === 'found' ? toListedEntry(name, outcome.record) : null,
-            isResolved: true,
-          };
+        else {
+          const entry = outcome.kind === 'found' ? toListedEntry(name, outcome.record) : null;
+          const isAsListed = entry !== null && listed !== null && equalBallots(entry.version, listed.version);
+          batch[i] = { name, entry, holders: isAsListed ? holders : [], isResolved: true };
+        }
       }),
     );
     return readError;
   }
 
-  /** Adds the key or its common prefix to the page, or skips the key if it is not a live object. */
-  #addToPage(merger: KeyMerger, { name, entry }: MergedKey): 'processed' | 'page-full' {
+  /** Adds the key or its common prefix to the page, or skips the key if it is not visible. */
+  #addToPage(merger: KeyMerger, { name, entry, holders }: MergedKey): 'processed' | 'page-full' {
     const { prefix, delimiter, limit } = this.#request;
-    if (entry?.recordKind !== 'object') {
+    if (entry === null || !this.#isVisible(entry)) {
+      this.#hasSkippedKeys = true;
       this.#position = { kind: 'name', text: name };
       return 'processed';
     }
     if (this.#entryCount === limit) return 'page-full';
     const commonPrefix = findCommonPrefix(name, prefix, delimiter);
     if (commonPrefix === null) {
-      this.#objects.push(entry);
+      this.#objects.push({ ...entry, holders });
       this.#position = { kind: 'name', text: name };
     } else {
       this.#commonPrefixes.push(commonPrefix);
@@ -189,6 +244,10 @@ class PageLister {
       merger.skipPrefix(commonPrefix);
     }
     return 'processed';
+  }
+
+  #isVisible(entry: ListedEntry): boolean {
+    return isVisibleEntry(entry, this.#request.includesHidden ?? false);
   }
 
   get #entryCount(): number {
@@ -201,27 +260,21 @@ class PageLister {
 
   async #buildPage(kind: 'more' | 'end'): Promise<ListOutcome> {
     const cursor = kind === 'end' || this.#position === null ? null : encodeCursor(this.#position);
-    const { records = 'none' } = this.#request;
-    const entriesToLoad = this.#objects.filter(({ size }) => records === 'all' || (records === 'empty' && size === 0));
-    const loadedRecords = entriesToLoad.length === 0 ? new Map<string, null>() : await this.#loadRecords(entriesToLoad);
-    if (typeof loadedRecords === 'string') return toFailure('DHT_ERR_NO_QUORUM', loadedRecords);
-    const objects = this.#objects.flatMap((entry) => {
-      const record = loadedRecords.get(entry.name);
-      if (record === undefined) return [toListedObject(entry)];
-      // Null means that the object was deleted after the scan.
-      return record === null ? [] : [{ ...toListedObject(toListedEntry(entry.name, record)), record }];
-    });
-    return { kind: 'page', objects, commonPrefixes: this.#commonPrefixes, cursor };
-  }
-
-  #loadRecords(entries: readonly ListedEntry[]): ReturnType<typeof loadListedRecords> {
-    const semaphore =
-      recordLoadSemaphores.get(this.#context) ?? new FairSemaphore(this.#context.clock, MAX_LOADING_RECORDS);
-    recordLoadSemaphores.set(this.#context, semaphore);
-    // Queue fairly by prefix, so that many listings of one prefix cannot starve the listings of others.
-    return semaphore.run(this.#request.prefix, entries.length, () =>
-      loadListedRecords(this.#context, this.#readName, entries, this.#deadline),
+    const page = { kind: 'page', commonPrefixes: this.#commonPrefixes, cursor } as const;
+    if (this.#request.records !== 'all' || this.#objects.length === 0)
+      return { ...page, objects: this.#objects.map(toListedObject) };
+    const records = await this.#queue.recordLoads.run(this.#request.prefix, this.#objects.length, () =>
+      loadListedRecords(this.#context, this.#readName, this.#objects, this.#deadline),
     );
+    if (typeof records === 'string') return toFailure('DHT_ERR_NO_QUORUM', records);
+    // An object may have been deleted or hidden after the scan.
+    const objects = this.#objects.flatMap(({ name }) => {
+      const record = records.get(name) ?? null;
+      if (record === null) return [];
+      const entry = toListedEntry(name, record);
+      return this.#isVisible(entry) ? [{ ...toListedObject(entry), record }] : [];
+    });
+    return { ...page, objects };
   }
 
   #backOff(attempt: number): Promise<void> {
@@ -238,8 +291,15 @@ function isValidKeyPart(text: string): boolean {
   return text.isWellFormed() && Buffer.byteLength(text) <= MAX_NAME_BYTES;
 }
 
-function toListedEntry(name: string, { version, body }: LiveRecord): ListedEntry {
-  return { name, accepted: version, version, recordKind: 'object', size: body.size };
+/** A client's marker can be longer than any name, and replicas reject a message that contains such a bound. */
+function truncateBound(from: ListLowerBound): ListLowerBound {
+  if (from === null || Buffer.byteLength(from.name) <= MAX_NAME_BYTES) return from;
+  const { read } = new TextEncoder().encodeInto(from.name, new Uint8Array(MAX_NAME_BYTES));
+  return { name: from.name.slice(0, read), isInclusive: false };
+}
+
+function toListedEntry(name: string, { version, body, isHidden }: LiveRecord): ListedEntry {
+  return { name, accepted: version, version, recordKind: isHidden === true ? 'hidden' : 'object', size: body.size };
 }
 
 function toListedObject({ name, size, version }: ListedEntry): ListedObject {

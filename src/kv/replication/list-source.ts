@@ -1,11 +1,13 @@
 /**
- * Replica side of a listing: returns this replica's keys in order, including tombstones. The coordinator counts each
- * reply toward a quorum, so a replica replies only if the request has its layout epoch, and only after all earlier
- * writes are durable.
+ * Replica side of a listing: returns this replica's keys in order. The coordinator counts each reply toward a quorum, so
+ * a replica replies only if the request has its layout epoch, and only after all earlier writes are durable.
+ *
+ * Tombstones and hidden records do not count against the limit, so a short page skips them as fast as a full one. They
+ * are never omitted: only the coordinator can tell whether they are chosen, and whether they supersede another record.
  *
  * Keys that this node no longer replicates are omitted, except that the last scanned key is returned to mark the scan
- * position. With a delimiter, only the first few keys of each common prefix are returned and the rest are skipped by a
- * seek. Source: protocol R1, R3.
+ * position. With a delimiter, the keys after the first visible one of each common prefix are skipped by a seek.
+ * Source: protocol R1, R3.
  */
 import { equalBallots } from '../../common/domain/ballot.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
@@ -13,6 +15,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { getKeyPosition } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import {
+  isVisibleEntry,
   MAX_DESCRIBE_REPLY_BYTES,
   measureDescribedRecord,
   MAX_LIST_REPLY_BYTES,
@@ -40,15 +43,16 @@ export interface ListSourceDeps {
 }
 
 export interface ListSourceOptions {
+  /** Maximum entries per reply, visible or not. */
   readonly entriesMax: number;
   /** Maximum keys scanned per reply. Higher values need fewer replies but block the event loop longer. */
   readonly scanLimit: number;
 }
 
 /**
- * Bounds on the read-ahead: extra keys scanned per batch to reach the next common prefix without a seek. A scanned key
- * costs about 1 µs and a seek 3 µs. The read-ahead doubles after each batch that needed no seek, and resets after a
- * seek.
+ * Bounds on the read-ahead: extra keys scanned per batch to pass invisible keys, or to reach the next common prefix,
+ * without a seek. A scanned key costs about 1 µs and a seek 3 µs. The read-ahead doubles after each batch that did not
+ * end in a skipped common prefix, and otherwise resets.
  */
 const MIN_READ_AHEAD = 1;
 const MAX_READ_AHEAD = 64;
@@ -79,18 +83,18 @@ export class ListSource {
   }
 
   /**
-   * Returns the records accepted at the given Paxos ballots, without their operation histories. No epoch check is
-   * needed, because a ballot identifies one value. A replaced or unreadable record is returned as null, and the caller
-   * falls back to a quorum read.
+   * Returns the given versions of records, without their operation histories. No epoch check is needed, because a
+   * version identifies one value. A replaced or unreadable record is returned as null, and the caller falls back to a
+   * quorum read.
    */
   async describe({ entries }: DescribeRequest): Promise<DescribeReply> {
     const { store, views } = this.#deps;
     const layout = views.current()?.layout;
     if (layout === undefined) return { kind: 'describe-reply', records: [] };
-    const load = async ({ name, accepted }: DescribeRequest['entries'][number]): Promise<ObjectRecord | null> => {
+    const load = async ({ name, version }: DescribeRequest['entries'][number]): Promise<ObjectRecord | null> => {
       const key = objectKey(name, layout.keyBits);
       const metadata = store.getSummary(key);
-      if (metadata === null || !equalBallots(metadata.accepted, accepted)) return null;
+      if (metadata === null || !equalBallots(metadata.version, version)) return null;
       return (await store.load(key, metadata).catch(() => null))?.record ?? null;
     };
     const records: (ObjectRecord | null)[] = [];
@@ -107,51 +111,44 @@ export class ListSource {
   }
 
   #collectPage(
-    { prefix, from, limit, grouping }: ListRequest,
+    { prefix, from, limit, delimiter, includesHidden }: ListRequest,
     isReplicatedHere: (entry: NamedEntry) => boolean,
   ): Pick<ListReply, 'entries' | 'isLast'> {
-    const entriesMax = Math.min(Math.max(limit, 1), this.#options.entriesMax);
     const entries: ListedEntry[] = [];
-    const commonPrefix: { text: string | null; count: number } = { text: null, count: 0 };
+    let visibleLeft = Math.max(limit, 1);
     let bytesLeft = MAX_LIST_REPLY_BYTES;
     let scanBudget = this.#options.scanLimit;
+    /** The common prefix of the last visible entry, if it has one. */
+    let skippedPrefix: string | null = null;
     /** The last omitted entry, or null if an entry was returned after it. */
     let lastOmitted: NamedEntry | null = null;
     let nextBound: ListLowerBound = from;
     let readAhead = MIN_READ_AHEAD;
     for (;;) {
-      const batch = this.#deps.store.scanNames(
-        prefix,
-        nextBound,
-        Math.min(scanBudget, grouping === null ? entriesMax - entries.length : grouping.namesMax + readAhead),
-      );
+      const batchSize = Math.min(scanBudget, (delimiter === null ? visibleLeft : 1) + readAhead);
+      const batch = this.#deps.store.scanNames(prefix, nextBound, batchSize);
       let isSkippingPrefix = false;
       for (const entry of batch.entries) {
         scanBudget -= 1;
         nextBound = { name: entry.name, isInclusive: false };
-        isSkippingPrefix =
-          grouping !== null &&
-          commonPrefix.text !== null &&
-          commonPrefix.count >= grouping.namesMax &&
-          entry.name.startsWith(commonPrefix.text);
+        isSkippingPrefix = skippedPrefix !== null && entry.name.startsWith(skippedPrefix);
         if (isSkippingPrefix) continue;
-        if (!isReplicatedHere(entry)) {
-          lastOmitted = entry;
-          continue;
-        }
+        lastOmitted = isReplicatedHere(entry) ? null : entry;
+        if (lastOmitted !== null) continue;
         const listEntry = toListedEntry(entry);
         bytesLeft -= measureListedEntry(listEntry);
         if (bytesLeft < 0) return { entries, isLast: false };
         entries.push(listEntry);
-        lastOmitted = null;
-        if (entries.length === entriesMax) return { entries, isLast: batch.isLast && entry === batch.entries.at(-1) };
-        const entryPrefix = findCommonPrefix(entry.name, prefix, grouping?.delimiter ?? null);
-        commonPrefix.count = entryPrefix !== null && entryPrefix === commonPrefix.text ? commonPrefix.count + 1 : 1;
-        commonPrefix.text = entryPrefix;
+        if (isVisibleEntry(listEntry, includesHidden)) {
+          visibleLeft -= 1;
+          skippedPrefix = findCommonPrefix(entry.name, prefix, delimiter);
+        }
+        if (visibleLeft === 0 || entries.length === this.#options.entriesMax)
+          return { entries, isLast: batch.isLast && entry === batch.entries.at(-1) };
       }
       readAhead = isSkippingPrefix ? MIN_READ_AHEAD : Math.min(2 * readAhead, MAX_READ_AHEAD);
-      if (isSkippingPrefix && commonPrefix.text !== null && !batch.isLast)
-        nextBound = getResumeBound({ kind: 'prefix', text: commonPrefix.text });
+      if (isSkippingPrefix && skippedPrefix !== null && !batch.isLast)
+        nextBound = getResumeBound({ kind: 'prefix', text: skippedPrefix });
       if (batch.isLast || nextBound === null) return { entries, isLast: true };
       if (scanBudget <= 0) break;
     }
@@ -166,8 +163,8 @@ function withoutHistory(record: ObjectRecord): ObjectRecord {
     : { ...record, ops: [] };
 }
 
-function toListedEntry({ name, accepted, version, kind, size }: NamedEntry): ListedEntry {
-  return { name, accepted, version, recordKind: kind, size };
+function toListedEntry({ name, accepted, version, kind, size, isHidden }: NamedEntry): ListedEntry {
+  return { name, accepted, version, recordKind: isHidden ? 'hidden' : kind, size };
 }
 
 function buildStaleEpochReply(layout: Layout | null, epoch: Epoch): StaleEpochReply {

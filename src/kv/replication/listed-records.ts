@@ -1,7 +1,7 @@
 /**
- * Loads the full records of listed objects in batches, using the `describe` RPC. Each batch goes to one replica,
- * preferably this node. Falls back to a linearizable read if a record has been replaced or the replica does not support
- * the RPC.
+ * Loads the full records of listed objects in one round of concurrent `describe` RPCs. Each record is requested from a
+ * replica that listed it, preferably this node. Falls back to a linearizable read if the record has been replaced since
+ * or the replica does not reply.
  */
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -10,11 +10,14 @@ import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { MAX_DESCRIBE_ENTRIES } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
-import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
 import { getRemainingMs, type OperationContext } from './operation-context.ts';
 
-type RecordRef = Pick<ListedEntry, 'name' | 'accepted'>;
+export interface RecordRef extends Pick<ListedEntry, 'name' | 'version'> {
+  /** The replicas that are known to store this version. May be empty. */
+  readonly holders: readonly NodeId[];
+}
+
 /** Records by name. Null if the object was deleted after it was listed. */
 type Records = Map<string, LiveRecord | null>;
 
@@ -33,10 +36,14 @@ export async function loadListedRecords(
   const recordsByName: Records = new Map();
   const view = context.views.current();
   if (entries.length === 0 || view === null) return recordsByName;
-  const byNode = Map.groupBy(entries, ({ name }) => findNearestReplica(view, name));
-  await Promise.all(
-    [...byNode].map(([nodeId, refs]) => fetchFromReplica(context, view, nodeId, refs, recordsByName, deadline)),
-  );
+  const fetches: Promise<void>[] = [];
+  for (const [nodeId, refs] of Map.groupBy(entries, ({ holders }) => findNearest(view, holders))) {
+    for (let offset = 0; nodeId !== undefined && offset < refs.length; offset += MAX_DESCRIBE_ENTRIES) {
+      const batch = refs.slice(offset, offset + MAX_DESCRIBE_ENTRIES);
+      fetches.push(fetchFromReplica(context, view, nodeId, batch, recordsByName, deadline));
+    }
+  }
+  await Promise.all(fetches);
   const remaining = entries.filter(({ name }) => !recordsByName.has(name));
   let readError = '';
   const readRemaining = async (): Promise<void> => {
@@ -50,7 +57,7 @@ export async function loadListedRecords(
   return readError === '' ? recordsByName : readError;
 }
 
-/** Fetches records from one replica in batches, stopping at the first failed or empty reply. */
+/** Fetches a batch, which takes several requests if its records exceed a frame. Stops at a failed or empty reply. */
 async function fetchFromReplica(
   context: OperationContext,
   { layout }: ClusterView,
@@ -61,7 +68,7 @@ async function fetchFromReplica(
 ): Promise<void> {
   const target = { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
   for (let offset = 0; offset < refs.length;) {
-    const entries = refs.slice(offset, offset + MAX_DESCRIBE_ENTRIES).map(({ name, accepted }) => ({ name, accepted }));
+    const entries = refs.slice(offset).map(({ name, version }) => ({ name, version }));
     const timeoutMs = Math.max(1, Math.min(context.options.callTimeoutMs, getRemainingMs(context, deadline)));
     const outcome = await context.caller.call<'describe'>(target, { kind: 'describe', entries }, timeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'describe-reply') return;
@@ -75,8 +82,6 @@ async function fetchFromReplica(
   }
 }
 
-function findNearestReplica(view: ClusterView, name: string): NodeId {
-  const { all } = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
-  const isHealthy = (id: NodeId): boolean => !view.unreachable.has(id) && !view.overload.slow.has(id);
-  return all.find((id) => id === view.self) ?? all.find(isHealthy) ?? all[0] ?? view.self;
+function findNearest({ self, overload }: ClusterView, holders: readonly NodeId[]): NodeId | undefined {
+  return holders.includes(self) ? self : (holders.find((id) => !overload.slow.has(id)) ?? holders[0]);
 }

@@ -1,21 +1,21 @@
 /**
  * An ordered stream of one node's object keys for a listing. It buffers one reply at a time.
  *
- * With a delimiter, the node returns only a sample of the keys under each common prefix. Once the sample is consumed,
- * the caller must either skip the prefix or refill the stream.
+ * With a delimiter, the node returns only a sample of each common prefix: its keys up to the first visible one. Once the
+ * sample is consumed, the caller must either skip the prefix or refill the stream.
  */
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
 import type { ListedEntry, ListReply, ListRequest } from '../../rpc/protocol/message.ts';
 import { getResumeBound, findCommonPrefix, type ListLowerBound } from '../../common/domain/list-cursor.ts';
 
 export interface NameSelection {
   readonly prefix: string;
   readonly delimiter: string | null;
+  readonly includesHidden: boolean;
 }
 
-/** Keys sampled per common prefix. One live key would suffice, but the first key may be a tombstone. */
-const KEYS_PER_PREFIX = 2;
 /** Margin over the node's expected share of the keys, so that random variation rarely costs another round trip. */
 const OVERFETCH_KEYS = 16;
 const OVERFETCH_FACTOR = 1.2;
@@ -23,7 +23,7 @@ const OVERFETCH_FACTOR = 1.2;
 export class NameStream {
   readonly nodeId: NodeId;
   readonly #selection: NameSelection;
-  /** Fraction of the cluster's keys that the node holds, from 0 to 1. */
+  /** Fraction of the listed keys that the node holds, from 0 to 1. */
   readonly #keyFraction: number;
   #entries: readonly ListedEntry[] = [];
   #index = 0;
@@ -31,9 +31,6 @@ export class NameStream {
   /** Start position of the next request. */
   #from: ListLowerBound;
   #isSampling: boolean;
-  /** The common prefix of the last consumed key, and the number of its keys consumed from this reply. */
-  #commonPrefix: string | null = null;
-  #commonPrefixKeyCount = 0;
   /** Whether the reply may omit further keys of the current common prefix. */
   #isPrefixTruncated = false;
 
@@ -54,21 +51,14 @@ export class NameStream {
     return this.#isPrefixTruncated ? null : (this.#entries[this.#index] ?? null);
   }
 
-  /** Builds a request sized for this node's share of the next `keyCount` keys in the cluster. */
+  /** Builds a request sized for this node's share of the next `keyCount` visible keys. */
   buildRequest(epoch: number, keyCount: number): ListRequest {
     // If the sampled keys did not prove that the prefix exists, read it without sampling.
     this.#isSampling = this.#selection.delimiter !== null && !this.#isPrefixTruncated;
-    const { prefix, delimiter } = this.#selection;
-    const grouping = this.#isSampling && delimiter !== null ? { delimiter, namesMax: KEYS_PER_PREFIX } : null;
+    const { prefix, includesHidden } = this.#selection;
+    const delimiter = this.#isSampling ? this.#selection.delimiter : null;
     const limit = Math.ceil(Math.min(1, this.#keyFraction * OVERFETCH_FACTOR) * keyCount) + OVERFETCH_KEYS;
-    return {
-      kind: 'list',
-      epoch,
-      prefix,
-      from: this.#from,
-      limit: grouping === null ? limit : limit * KEYS_PER_PREFIX,
-      grouping,
-    };
+    return { kind: 'list', epoch, prefix, from: this.#from, limit, includesHidden, delimiter };
   }
 
   /** Buffers a reply. Returns false if the reply is invalid, in which case the node must be dropped. */
@@ -84,8 +74,6 @@ export class NameStream {
     this.#entries = entries;
     this.#index = 0;
     this.#isLastPage = isLast;
-    this.#commonPrefix = null;
-    this.#commonPrefixKeyCount = 0;
     this.#isPrefixTruncated = false;
     return true;
   }
@@ -95,11 +83,11 @@ export class NameStream {
     if (entry === null) return;
     this.#index += 1;
     this.#from = { name: entry.name, isInclusive: false };
-    if (!this.#isSampling) return;
-    const commonPrefix = findCommonPrefix(entry.name, this.#selection.prefix, this.#selection.delimiter);
-    this.#commonPrefixKeyCount = commonPrefix === this.#commonPrefix ? this.#commonPrefixKeyCount + 1 : 1;
-    this.#commonPrefix = commonPrefix;
-    this.#isPrefixTruncated = commonPrefix !== null && this.#commonPrefixKeyCount >= KEYS_PER_PREFIX;
+    const { prefix, delimiter, includesHidden } = this.#selection;
+    this.#isPrefixTruncated =
+      this.#isSampling &&
+      isVisibleEntry(entry, includesHidden) &&
+      findCommonPrefix(entry.name, prefix, delimiter) !== null;
   }
 
   /** Skips all keys with the common prefix. The next entry must be within or after that prefix. */

@@ -1,12 +1,10 @@
 /**
- * Checks whether a set of nodes includes a quorum of every token range and therefore covers every key. A range that is
- * being rebalanced needs a majority of both its old and its new replica set. Source: protocol R4.
+ * Checks whether a set of nodes includes a quorum of each of the given token ranges and therefore covers their keys. A
+ * range that is being rebalanced needs a majority of both its old and its new replica set. Source: protocol R4.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { majoritySize, getVotingSets, type ReplicaSets } from '../register/joint-quorum.ts';
-import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 
 /** Token ranges that have the same replica sets. */
 interface RangeGroup {
@@ -17,9 +15,9 @@ interface RangeGroup {
 export class RingQuorum {
   readonly #groups: readonly RangeGroup[];
 
-  constructor(layout: Layout, rules: Rules) {
+  constructor(ranges: readonly ReplicaSets[], rules: Rules) {
     const groups = new Map<string, RangeGroup>();
-    for (const sets of getAllReplicaSets(layout)) {
+    for (const sets of ranges) {
       const key = `${sets.old.toSorted().join()};${sets.new.toSorted().join()}`;
       const group = groups.get(key);
       if (group === undefined) groups.set(key, { sets: getVotingSets(sets, rules), rangeCount: 1 });

@@ -12,12 +12,12 @@ const listedEntry = field.struct({
   accepted: field.ballot,
   /** The ballot of the write that created this version of the object. */
   version: field.ballot,
-  recordKind: field.oneOf(['object', 'tombstone']),
+  recordKind: field.oneOf(['object', 'tombstone', 'hidden']),
   size: field.u64,
 });
 export type ListedEntry = field.ValueOf<typeof listedEntry>;
 
-const describeEntry = field.struct({ name: field.name, accepted: field.ballot });
+const describeEntry = field.struct({ name: field.name, version: field.ballot });
 const describedRecord = field.optional(field.record);
 
 /** Size of an entry without its key: length prefix, two ballots, record kind and object size. */
@@ -27,10 +27,15 @@ const TYPICAL_NAME_BYTES = 64;
 export const MAX_LIST_REPLY_BYTES = MAX_FRAME_BODY_BYTES - field.COUNT_BYTES;
 const MAX_ENTRIES = Math.floor(MAX_LIST_REPLY_BYTES / MIN_ENTRY_BYTES);
 
-/** Maximum entries per `describe` request, assuming maximum-length keys. */
-export const MAX_DESCRIBE_ENTRIES = Math.floor(MAX_LIST_REPLY_BYTES / (2 + MAX_NAME_BYTES + field.BALLOT_BYTES));
+/** Maximum entries per `describe` request. Their records fit in one reply unless they average more than 8 KiB. */
+export const MAX_DESCRIBE_ENTRIES = 128;
 /** Maximum total size of the records in a `describe-reply`. */
 export const MAX_DESCRIBE_REPLY_BYTES = MAX_FRAME_BODY_BYTES - field.COUNT_BYTES;
+
+/** Whether a listing shows this entry, provided that no other replica has a newer one. */
+export function isVisibleEntry({ recordKind }: ListedEntry, includesHidden: boolean): boolean {
+  return recordKind === 'object' || (recordKind === 'hidden' && includesHidden);
+}
 
 /** Returns the encoded size of an entry in a `list-reply`. */
 export function measureListedEntry({ name }: Pick<ListedEntry, 'name'>): number {
@@ -43,10 +48,12 @@ export function measureDescribedRecord(record: ObjectRecord | null): number {
 }
 
 export const LIST_MESSAGES = defineMessages({
-  /** Lists the object keys that the receiver replicates in this epoch, including tombstones, in UTF-8 byte order. */
+  /**
+   * Lists the object keys that the receiver replicates in this epoch, in UTF-8 byte order. Tombstones and hidden records
+   * are always included, because they may supersede a visible record on another replica.
+   */
   list: {
     type: 0x66,
-    minVersion: 3,
     channel: 'data',
     replies: ['list-reply', 'stale-epoch'],
     fields: {
@@ -54,36 +61,33 @@ export const LIST_MESSAGES = defineMessages({
       prefix: field.name,
       /** Start position. Null starts at the prefix. */
       from: field.optional(field.struct({ name: field.name, isInclusive: field.bool })),
+      /** Counts only visible entries. */
       limit: field.u32,
-      /**
-       * Returns at most `namesMax` keys per common prefix, as defined by the delimiter, and skips the rest of that
-       * common prefix. Null returns every key.
-       */
-      grouping: field.optional(field.struct({ delimiter: field.text(MAX_NAME_BYTES), namesMax: field.u32 })),
+      /** Whether hidden records are visible. */
+      includesHidden: field.bool,
+      /** Skips the rest of each common prefix after its first visible entry. Null returns every key. */
+      delimiter: field.optional(field.text(MAX_NAME_BYTES)),
     },
   },
   'list-reply': {
     type: 0x67,
-    minVersion: 3,
     fields: {
       epoch: field.u64,
-      /** May be fewer than `limit` if the frame body is full. */
+      /** May end before `limit` is reached, if the reply is full. */
       entries: field.bodyList(listedEntry, MAX_ENTRIES, MIN_ENTRY_BYTES, MIN_ENTRY_BYTES + TYPICAL_NAME_BYTES),
       /** Whether the replica has no further keys with this prefix. */
       isLast: field.bool,
     },
   },
-  /** Requests the records that were accepted for these object keys at these ballots. */
+  /** Requests these versions of the records of these object keys. */
   describe: {
     type: 0x68,
-    minVersion: 4,
     channel: 'data',
     replies: ['describe-reply'],
     fields: { entries: field.bodyList(describeEntry, MAX_DESCRIBE_ENTRIES, 2 + field.BALLOT_BYTES, 64) },
   },
   'describe-reply': {
     type: 0x69,
-    minVersion: 4,
     fields: {
       /** Records for as many leading entries as fit in the frame. Null if the record was replaced or is missing. */
       records: field.bodyList(describedRecord, MAX_DESCRIBE_ENTRIES, 1, 256),

@@ -60,7 +60,7 @@ function drawLayout(
   return { ...base, phase: 'moving', ranges };
 }
 
-type Kind = 'object' | 'tombstone';
+type Kind = 'object' | 'tombstone' | 'hidden';
 const toggleKind = (kind: Kind): Kind => (kind === 'object' ? 'tombstone' : 'object');
 
 /** Picks lagging replicas such that the rest still form a quorum of both the previous and the next replica set. */
@@ -176,7 +176,7 @@ test('lists every committed object once and in order, even if replicas are laggi
         committedKinds.get(name) === 'object' ? toFoundOutcome(ballot(10)) : { kind: 'absent' };
       for (const name of draw(generator, arbitraryKeys)) {
         const sets = findReplicaSets(layout, hasher(name, KEY_BITS));
-        const kind = draw(generator, fc.constantFrom<Kind>('object', 'object', 'tombstone'));
+        const kind = draw(generator, fc.constantFrom<Kind>('object', 'object', 'object', 'tombstone', 'hidden'));
         committedKinds.set(name, kind);
         const laggingReplicas = drawLaggingReplicas(generator, sets);
         for (const node of cluster.nodes) {

@@ -5,10 +5,19 @@ import type { ListOutcome } from '../../../../src/common/domain/object-operation
 import { getResumeBound, encodeCursor, parseCursor } from '../../../../src/common/domain/list-cursor.ts';
 import { toFoundOutcome, ListingCluster, type ListingNode } from '../../../support/listing-cluster.ts';
 import { ballot, nodeId } from '../../../support/register-replica.ts';
-import { createSingleRangeLayout, OPTIONS, ReplicaCluster } from '../../../support/replica-cluster.ts';
+import { createSingleRangeLayout, OPTIONS } from '../../../support/replica-cluster.ts';
 import { buildStableLayout, buildMember } from '../../cluster/ring/ring-fixture.ts';
 
 const LIST_LIMITS = { entriesMax: 100, scanLimit: 200 };
+const LIST_MESSAGE = {
+  kind: 'list',
+  epoch: 1,
+  prefix: '',
+  from: null,
+  limit: 5,
+  includesHidden: false,
+  delimiter: null,
+} as const;
 
 /** Creates three nodes that each hold all of the given keys. */
 function createCluster(
@@ -275,23 +284,58 @@ describe('a listing', () => {
     }
   });
 
-  test('is rejected above the concurrency limit', async () => {
-    const cluster = new ReplicaCluster(1, (ids) => createSingleRangeLayout(1, ids, ids));
-    cluster.injectFault = () => 'hang';
-    const request = { prefix: '', delimiter: null, limit: 1, cursor: null };
-    const { coordinator } = cluster.node(0);
-    const running = Array.from({ length: OPTIONS.listingsMax }, () => coordinator.list(request));
-    expect(await coordinator.list(request)).toMatchObject({ kind: 'failed', code: 'DHT_ERR_OVERLOADED' });
-    coordinator.stop();
-    await cluster.clock.runUntilSettled(Promise.all(running));
-    expect(await cluster.clock.runUntilSettled(coordinator.list(request))).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
+  test('accepts a lower bound that is longer than any name', async () => {
+    const { cluster, firstNode } = createCluster(['a', 'ä', 'ö']);
+    const page = expectPage(await cluster.list(firstNode, { from: { name: 'ä'.repeat(5000), isInclusive: true } }));
+    expect(page.objects.map(({ name }) => name)).toEqual(['ö']);
+    expect(cluster.listCalls[0]?.from).toEqual({ name: 'ä'.repeat(MAX_NAME_BYTES / 2), isInclusive: false });
+  });
+});
+
+describe('a hidden record', () => {
+  test('is listed, and forms a common prefix, only on request', async () => {
+    const { cluster, firstNode } = createCluster(['b', 'y/2']);
+    for (const name of ['a', 'x/1', 'y/1'])
+      for (const { id } of cluster.nodes) cluster.write(id, name, ballot(9), 'hidden');
+    expect(await cluster.list(firstNode, { delimiter: '/' })).toMatchObject({
+      objects: [{ name: 'b' }],
+      commonPrefixes: ['y/'],
+    });
+    expect(await cluster.list(firstNode, { delimiter: '/', includesHidden: true })).toMatchObject({
+      objects: [{ name: 'a' }, { name: 'b' }],
+      commonPrefixes: ['x/', 'y/'],
+    });
+  });
+
+  test.each([
+    [true, []],
+    [false, [{ name: 'a' }]],
+  ])('on one replica hides the object only if it is chosen (%s)', async (isHidden, objects) => {
+    const { cluster, firstNode } = createCluster(['a']);
+    cluster.write(firstNode.id, 'a', ballot(2048_000_000), 'hidden');
+    cluster.injectFault = (to) => (to === cluster.nodes[2]?.id ? 'lose' : undefined);
+    cluster.stubRead = () => toFoundOutcome(ballot(3), isHidden);
+    expect(await cluster.list(firstNode, {})).toMatchObject({ objects });
+    expect(cluster.reads).toEqual(['a']);
+  });
+
+  test('counts against the limit of a reply only if it is listed', async () => {
+    const { cluster, firstNode } = createCluster(['c', 'd']);
+    cluster.write(firstNode.id, 'a', ballot(9), 'tombstone');
+    cluster.write(firstNode.id, 'b', ballot(9), 'hidden');
+    expect(await firstNode.source.list({ ...LIST_MESSAGE, limit: 1 })).toMatchObject({
+      entries: [{ recordKind: 'tombstone' }, { recordKind: 'hidden' }, { name: 'c' }],
+    });
+    expect(await firstNode.source.list({ ...LIST_MESSAGE, limit: 1, includesHidden: true })).toMatchObject({
+      entries: [{ name: 'a' }, { name: 'b' }],
+    });
   });
 });
 
 describe('ListSource', () => {
   test('replies only if the epochs match, and only after the layout and the log are durable', async () => {
     const { cluster, firstNode } = createCluster(['a']);
-    const request = { kind: 'list' as const, epoch: 2, prefix: '', from: null, limit: 5, grouping: null };
+    const request = { ...LIST_MESSAGE, epoch: 2 };
     expect(await firstNode.source.list(request)).toEqual({ kind: 'stale-epoch', epoch: 1, layout: null });
     expect(await firstNode.source.list({ ...request, epoch: 0 })).toMatchObject({
       kind: 'stale-epoch',
@@ -317,14 +361,7 @@ describe('ListSource', () => {
       Array.from({ length: 1000 }, (_, i) => `${i}`.padStart(1024, '0')),
       { entriesMax: 5000, scanLimit: 5000 },
     );
-    const reply = await firstNode.source.list({
-      kind: 'list',
-      epoch: 1,
-      prefix: '',
-      from: null,
-      limit: 5000,
-      grouping: null,
-    });
+    const reply = await firstNode.source.list({ ...LIST_MESSAGE, limit: 5000 });
     if (reply.kind !== 'list-reply') throw new Error(reply.kind);
     expect(reply.isLast).toBe(false);
     expect(reply.entries.length).toBeGreaterThan(900);
