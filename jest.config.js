@@ -35,6 +35,8 @@ const SLOW_TESTS = [
   'test/simulation/swarm/full-node.test.ts',
   'test/unit/chaos/cluster-nemesis.test.ts',
   'test/unit/cli/commands/tool-arguments.test.ts',
+  'test/unit/kv/replication/listing-costs.test.ts',
+  'test/unit/model/objects/listing-costs.test.ts',
 ];
 
 const SUITES = {

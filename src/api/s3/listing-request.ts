@@ -1,20 +1,17 @@
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { getAttribute, getEtag, getLastModifiedMs, getObjectSize } from '../../model/objects/attributes.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
-import { parseChecksum } from '../../model/records/checksums.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
+import type { PageRequest } from '../../model/objects/listings.ts';
+import type { Version } from '../../model/records/object-version.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { buildOwnerNode } from './acl-document.ts';
 import { formatIsoDate } from './dates.ts';
 import type { S3Request } from './s3-request.ts';
+import { loadDisplayNames } from './user-lookup.ts';
 import type { XmlNode } from './xml.ts';
 
 const MAX_KEYS = 1000;
 
-export interface ListingRequest {
-  readonly prefix: string;
-  readonly delimiter: string | null;
-  readonly limit: number;
+export interface ListingRequest extends PageRequest {
   readonly encode: (text: string) => string;
   readonly isEncoded: boolean;
 }
@@ -71,18 +68,32 @@ export function buildPageNodes(
   ];
 }
 
-export function buildObjectNodes(record: LiveRecord): readonly XmlNode[] {
-  const checksum = parseChecksum(getAttribute(record, 'checksum'));
+/** Builds the elements that describe an object version or a delete marker. */
+export function buildVersionNodes(version: Version): readonly XmlNode[] {
+  const lastModified: XmlNode = ['LastModified', formatIsoDate(version.modifiedMs)];
+  if (version.kind !== 'object') return [lastModified];
+  const { etag, checksum, size } = version.content;
   return [
-    ['LastModified', formatIsoDate(getLastModifiedMs(record))],
-    ['ETag', `"${getEtag(record)}"`],
+    lastModified,
+    ['ETag', `"${etag}"`],
     checksum === null ? null : ['ChecksumAlgorithm', checksum.algorithm],
     checksum === null ? null : ['ChecksumType', checksum.type],
-    ['Size', getObjectSize(record)],
-    ['StorageClass', getAttribute(record, 'storage-class') ?? 'STANDARD'],
+    ['Size', size],
+    ['StorageClass', version.metadata.headers['storage-class'] ?? 'STANDARD'],
   ];
 }
 
-export function buildObjectOwnerNode(record: LiveRecord, bucket: Bucket): XmlNode {
-  return buildOwnerNode(getObjectOwner(record, bucket));
+/** Looks up the owners of the listed versions, and returns a function that builds the Owner element of each. */
+export async function loadOwnerNodes(
+  request: S3Request,
+  bucket: Bucket,
+  entries: readonly { readonly version: Version }[],
+): Promise<(version: Version) => XmlNode> {
+  const getOwner = (version: Version): string =>
+    version.kind === 'object' ? getObjectOwner(version, bucket) : bucket.owner;
+  const names = await loadDisplayNames(
+    request,
+    entries.map(({ version }) => getOwner(version)),
+  );
+  return (version) => buildOwnerNode(names, getOwner(version));
 }

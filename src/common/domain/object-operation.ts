@@ -90,14 +90,14 @@ export interface ListRequest {
   readonly prefix: string;
   /** Names that contain the delimiter after the prefix are rolled up into common prefixes. Null disables grouping. */
   readonly delimiter: string | null;
-  /** Maximum objects and common prefixes combined, from 1 to MAX_LIST_PAGE_SIZE. */
+  /** Maximum objects and common prefixes combined: from 1 to MAX_LIST_PAGE_SIZE, plus a few to look ahead. */
   readonly limit: number;
   /** The cursor from the previous page, or null for the first page. */
   readonly cursor: string | null;
   /** Lower bound of the listing. Ignored if there is a cursor. */
   readonly from?: { readonly name: string; readonly isInclusive: boolean } | null;
-  /** Which entries include their record: none (the default), zero-byte objects, or all. */
-  readonly records?: 'none' | 'empty' | 'all';
+  /** With `all`, each object includes its record, which costs one more round trip. */
+  readonly records?: 'none' | 'all';
   /** Whether hidden records are listed like any other. By default they are skipped, like tombstones. */
   readonly includesHidden?: boolean;
 }
@@ -184,7 +184,7 @@ export type GetOutcome =
 export interface ObjectService {
   put(request: PutRequest): Promise<PutOutcome>;
   putStream(request: PutStreamRequest): Promise<PutOutcome>;
-  /** Lists names across the whole cluster. */
+  /** Lists names. Needs a quorum of every token range, unless the prefix lies within one partition. */
   list(request: ListRequest): Promise<ListOutcome>;
   get(request: GetRequest): Promise<GetOutcome>;
   delete(request: DeleteRequest): Promise<DeleteOutcome>;

@@ -1,321 +1,370 @@
 /**
- * Lists the objects or versions of one bucket. Each page reads one extra entry so that IsTruncated is exact. The next
- * page resumes after the last entry by name, regardless of concurrent writes.
+ * Lists objects and versions. A page of an S3 listing reads one extra entry so that IsTruncated is exact. The next page
+ * resumes after the last entry by name and sequence number, regardless of concurrent writes.
  */
-import { DhtError } from '../../common/domain/error-catalog.ts';
-import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { getPrefixUpperBound, compareNames } from '../../common/domain/name-order.ts';
-import type { ListedObject, ListOutcome, ListRequest, ObjectService } from '../../common/domain/object-operation.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { KEY_END, VERSION_PREFIX } from '../documents/reserved-names.ts';
-import { isAttributeName } from './attributes.ts';
-import { getVersionHlc, formatVersionId, isDeleteMarker, NULL_VERSION, getVersionId } from './versions.ts';
+import pMap from 'p-map';
+import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
+import {
+  findCommonPrefix,
+  getResumeBound,
+  parseCursor,
+  type ListLowerBound,
+  type ListPosition,
+} from '../../common/domain/list-cursor.ts';
+import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
+import { compareNames } from '../../common/domain/name-order.ts';
+import type { ListOutcome, ListRequest, ObjectService } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
+import { isReservedName } from '../../common/domain/reserved-name.ts';
+import type { Authorization } from '../access/decision.ts';
+import { splitName, type Bucket } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import { FIRST_CLIENT_NAME } from '../documents/reserved-names.ts';
+import type { Ciphers } from '../encryption/object-cipher.ts';
+import type { ObjectVersion, Version } from '../records/object-version.ts';
+import { decodeHead } from '../records/record-codec.ts';
+import { EMPTY_HEAD, type Head } from '../records/records.ts';
+import { readPage } from '../records/scan.ts';
+import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
+import { KeyRegisters } from '../transaction/key-registers.ts';
+import { checkMissingVersionId } from '../transaction/plans.ts';
+import { VersionRowScanner, type KeySelection } from './noncurrent-versions.ts';
+import { revealDigests } from './object-reader.ts';
 
-export interface ListedKey {
-  readonly key: string;
-  readonly record: LiveRecord;
+export interface ListingsDeps {
+  readonly registers: Registers;
+  readonly buckets: Pick<Buckets, 'find' | 'getIdState'>;
+  readonly ciphers: Ciphers;
 }
 
-/** The last entry of a page: a key or a common prefix. */
-export type ListPosition =
-  { readonly kind: 'key'; readonly text: string } | { readonly kind: 'common-prefix'; readonly text: string };
+export interface PageRequest {
+  readonly prefix: string;
+  readonly delimiter: string | null;
+  /** Maximum entries and common prefixes combined, at most MAX_LIST_PAGE_SIZE. */
+  readonly limit: number;
+}
+
+interface ListedEntry<V extends Version> {
+  /** Its ETag is in plaintext. It has no user metadata and, if it is encrypted, an empty checksum value. */
+  readonly version: V;
+  /** The `x-dht-version` token of the key's current version. */
+  readonly revision: string;
+}
+
+export interface KeysRequest extends PageRequest {
+  /** Exclusive start position: a key or a common prefix. */
+  readonly after: ListPosition | null;
+}
+
+export interface ListedKey extends ListedEntry<ObjectVersion> {
+  readonly key: string;
+}
 
 export interface KeysPage {
   readonly objects: readonly ListedKey[];
   readonly commonPrefixes: readonly string[];
-  /** Null on the last page. */
+  /** The last entry, if the page is truncated. */
   readonly next: ListPosition | null;
 }
 
-export interface KeysRequest {
-  readonly bucket: string;
-  readonly prefix: string;
-  readonly delimiter: string | null;
-  readonly limit: number;
-  /** Exclusive start position. */
-  readonly after: ListPosition | null;
+/** A version or, if the ID is null, a common prefix or all versions of a key. */
+export interface VersionMarker {
+  readonly key: string;
+  readonly versionId: string | null;
 }
 
-type List = (request: ListRequest) => Promise<ListOutcome>;
-type From = ListRequest['from'];
-
-/** Lists one page and drops the user metadata, which no listing shows and which can take 100 KiB of heap per record. */
-export async function listWithoutUserMeta(
-  registers: Pick<ObjectService, 'list'>,
-  request: ListRequest,
-): Promise<ListOutcome> {
-  const page = await registers.list(request);
-  if (page.kind === 'failed') return page;
-  const objects = page.objects.map((object) => {
-    const { record } = object;
-    if (record === undefined) return object;
-    return { ...object, record: { ...record, meta: record.meta.filter(([name]) => isAttributeName(name)) } };
-  });
-  return { ...page, objects };
+export interface VersionsRequest extends PageRequest {
+  /** Exclusive start position. It need not exist. */
+  readonly after: VersionMarker | null;
 }
 
-/**
- * Lists one page of current objects and common prefixes.
- *
- * @throws DhtError
- */
-export async function listKeys(list: List, request: KeysRequest): Promise<KeysPage> {
-  const { bucket, prefix, delimiter, limit } = request;
-  const start = `${bucket}/`;
-  const items: (ListedKey | string)[] = [];
-  let from = request.after === null ? null : positionAfter(start, request.after);
-  if (limit === 0 || from === undefined) return { objects: [], commonPrefixes: [], next: null };
-  let cursor: string | null = null;
-  do {
-    const pageLimit = Math.min(limit + 1 - items.length, MAX_LIST_PAGE_SIZE);
-    const page = await list({ prefix: start + prefix, delimiter, limit: pageLimit, cursor, from, records: 'all' });
-    if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-    const found = [
-      ...page.objects.flatMap(({ name, record }) =>
-        record === undefined ? [] : [{ key: name.slice(start.length), record }],
-      ),
-      ...page.commonPrefixes.map((name) => name.slice(start.length)),
-    ];
-    items.push(...found.sort((a, b) => compareNames(getItemKey(a), getItemKey(b))));
-    cursor = page.cursor;
-    from = null;
-  } while (cursor !== null && items.length <= limit);
-  const pageItems = items.slice(0, limit);
-  const last = pageItems.at(-1);
-  return {
-    objects: pageItems.filter((item) => typeof item !== 'string'),
-    commonPrefixes: pageItems.filter((item) => typeof item === 'string'),
-    next: items.length <= limit || last === undefined ? null : toPosition(last),
-  };
+export interface ListedVersion extends ListedEntry<Version> {
+  readonly key: string;
+  readonly isLatest: boolean;
+}
+
+export interface VersionsPage {
+  readonly versions: readonly ListedVersion[];
+  readonly commonPrefixes: readonly string[];
+  /** The last entry, if the page is truncated. */
+  readonly next: VersionMarker | null;
+}
+
+export interface NamesRequest extends PageRequest {
+  /** The cursor of the previous page (list-cursor.ts), or null for the first page. */
+  readonly cursor: string | null;
+}
+
+export interface ListedName extends ListedEntry<ObjectVersion> {
+  /** The full name, including any bucket. */
+  readonly name: string;
+}
+
+export interface NamesPage {
+  readonly objects: readonly ListedName[];
+  readonly commonPrefixes: readonly string[];
+  /** Null on the last page. Any other page can be short or even empty. */
+  readonly cursor: string | null;
+}
+
+/** A key with at least one version, or a common prefix if `head` is null. */
+interface HeadEntry {
+  /** Includes the bucket. */
+  readonly name: string;
+  readonly head: Head | null;
+}
+
+/** Selects heads of one bucket. With `includesHidden`, also those whose current version is a delete marker. */
+interface HeadQuery extends KeySelection, Required<Pick<ListRequest, 'from' | 'limit' | 'includesHidden'>> {
+  readonly bucket: Bucket;
+}
+
+const LOOKUP_CONCURRENCY = 16;
+
+/** Every method throws DhtError if a token range has no quorum or the request is invalid. */
+export class Listings {
+  readonly #deps: ListingsDeps;
+  readonly #lister: Pick<ObjectService, 'list'>;
+
+  constructor(deps: ListingsDeps) {
+    this.#deps = deps;
+    this.#lister = { list: async (request) => dropUserMetadata(await deps.registers.list(request)) };
+  }
+
+  /** Lists one page of the current objects in the authorized bucket. @throws ModelError NoSuchBucket. */
+  async listKeys(authz: Authorization, request: KeysRequest): Promise<KeysPage> {
+    const { delimiter, limit, after } = request;
+    const bucket = await this.#getBucket(authz);
+    const root = `${bucket.name}/`;
+    const from = after && getResumeBound({ ...after, text: root + after.text });
+    const query = { bucket, prefix: root + request.prefix, delimiter, from, limit: limit + 1, includesHidden: false };
+    const entries: HeadEntry[] = [];
+    if (limit > 0) for await (const page of this.#scanVisible(query)) if (entries.push(...page) > limit) break;
+    const listed = entries.slice(0, limit);
+    const last = entries.length > limit ? listed.at(-1) : undefined;
+    const objects = await this.#toListedNames(listed);
+    return {
+      objects: objects.map(({ name, ...entry }) => ({ key: name.slice(root.length), ...entry })),
+      commonPrefixes: listed.flatMap(({ name, head }) => (head === null ? [name.slice(root.length)] : [])),
+      next: last ? { kind: last.head === null ? 'prefix' : 'name', text: last.name.slice(root.length) } : null,
+    };
+  }
+
+  /**
+   * Lists one page of the versions and delete markers in the authorized bucket, by key and then newest first.
+   *
+   * @throws ModelError NoSuchBucket, or InvalidArgument for a malformed version ID in the marker.
+   */
+  async listVersions(authz: Authorization, request: VersionsRequest): Promise<VersionsPage> {
+    const bucket = await this.#getBucket(authz);
+    await this.#checkMarker(bucket, request.after);
+    const versions: ListedVersion[] = [];
+    const commonPrefixes: string[] = [];
+    const countFree = (): number => request.limit - versions.length - commonPrefixes.length;
+    let last: VersionMarker | null = null;
+    if (request.limit === 0) return { versions, commonPrefixes, next: null };
+    for await (const entry of this.#scanVersions(bucket, request, countFree)) {
+      if (countFree() === 0) return { versions, commonPrefixes, next: last };
+      if (typeof entry === 'string') {
+        commonPrefixes.push(entry);
+        last = { key: entry, versionId: null };
+      } else {
+        versions.push({ ...entry, version: await this.#reveal(`${bucket.name}/${entry.key}`, entry.version) });
+        last = { key: entry.key, versionId: entry.version.id };
+      }
+    }
+    return { versions, commonPrefixes, next: null };
+  }
+
+  /**
+   * Lists one page of current objects by full name, inside and outside buckets. If the prefix spans buckets, the caller
+   * must remove the entries of those that the client may not list.
+   */
+  async listNames(authz: Authorization, { prefix, delimiter, limit, cursor }: NamesRequest): Promise<NamesPage> {
+    if (isReservedName(prefix)) return { objects: [], commonPrefixes: [], cursor: null };
+    // A forged cursor could start among the reserved names, and the returned cursor would then disclose one.
+    const start = cursor === null ? '' : parseCursor(cursor)?.text;
+    const isFromStart = start !== undefined && (start === '' || isReservedName(start));
+    const position = isFromStart ? { cursor: null, from: FIRST_CLIENT_NAME } : { cursor };
+    const page = await this.#readHeads({ prefix, delimiter, limit, ...position });
+    const verdicts = new Map<string, Promise<boolean>>();
+    const entries = await filterConcurrently(page.entries, ({ name, head }) => {
+      const bucketName = splitName(name)?.bucket;
+      if (bucketName === undefined || head?.bucket === null) return true;
+      if (head === null) return this.#isNamePrefixVisible(bucketName, name);
+      const { id } = head.bucket;
+      const verdict = verdicts.get(bucketName + id) ?? this.#isBucketIdVisible(authz, bucketName, id);
+      verdicts.set(bucketName + id, verdict);
+      return verdict;
+    });
+    const commonPrefixes = entries.flatMap(({ name, head }) => (head === null ? [name] : []));
+    return { objects: await this.#toListedNames(entries), commonPrefixes, cursor: page.cursor };
+  }
+
+  async #getBucket({ bucket: name, bucketId }: Authorization): Promise<Bucket> {
+    const bucket = await this.#deps.buckets.find(name ?? '');
+    if (bucket === null || bucket.id !== (bucketId ?? bucket.id)) throw createNoSuchBucketError(name ?? '');
+    return bucket;
+  }
+
+  /** Yields the versions and common prefixes after the marker. @param countFree - Entries that still fit the page. */
+  async *#scanVersions(
+    bucket: Bucket,
+    request: VersionsRequest,
+    countFree: () => number,
+  ): AsyncGenerator<ListedVersion | string, void> {
+    const { delimiter, after } = request;
+    const root = `${bucket.name}/`;
+    const selection = { prefix: root + request.prefix, delimiter };
+    // One entry proves truncation. Another makes up for the marker's key, or for a row whose deletion is pending.
+    const getLimit = (): number => countFree() + 2;
+    const from = after && getVersionsBound(root, after, request);
+    const query = { ...selection, bucket, from, limit: getLimit(), includesHidden: true };
+    for await (const entries of this.#scanVisible(query)) {
+      // Rows that were read before these heads could lack a version that has become noncurrent since.
+      const rows = new VersionRowScanner(this.#lister);
+      const lastWithRows = entries.findLast(({ head }) => (head?.current?.prev ?? null) !== null);
+      for (const entry of entries) {
+        const { name, head } = entry;
+        const key = name.slice(root.length);
+        if (head === null) {
+          yield key;
+          continue;
+        }
+        const { current, revision } = head;
+        const below = key === after?.key ? await this.#findMarkerSeq(name, head, after.versionId) : null;
+        if (current !== null && (below === null || current.seq < below))
+          yield { key, version: current, revision, isLatest: true };
+        const readAhead = entry === lastWithRows ? null : selection;
+        for await (const version of rows.scan(name, head, { below, getLimit, readAhead }))
+          yield { key, version, revision, isLatest: false };
+      }
+    }
+  }
+
+  /** Only a key with imported versions can have a version ID of an unknown form. */
+  async #checkMarker(bucket: Bucket, marker: VersionMarker | null): Promise<void> {
+    if (marker === null || marker.versionId === null || isWellFormedVersionId(marker.versionId)) return;
+    const key = new KeyRegisters(this.#deps.registers, `${bucket.name}/${marker.key}`);
+    const canExist = Buffer.byteLength(marker.key) <= MAX_OBJECT_KEY_BYTES;
+    checkMissingVersionId(canExist ? (await key.readHead()).head : EMPTY_HEAD, marker.versionId);
+  }
+
+  /**
+   * Returns the sequence number of a version that may have been deleted. Returns null if it cannot be determined; the
+   * key is then listed from its start, because repeating versions is safer than omitting them.
+   */
+  async #findMarkerSeq(name: string, head: Head, id: string | null): Promise<Seq | null> {
+    if (id === null) return null;
+    if (id === head.current?.id) return head.current.seq;
+    if (id === NULL_VERSION_ID) return head.nullSeq;
+    const seq = parseVersionId(id);
+    if (!head.hasAliases) return seq;
+    const key = new KeyRegisters(this.#deps.registers, name);
+    // An alias is deleted with its version, and an ID imported from another cluster looks like a sequence number.
+    return (await key.readAlias(id)) ?? (seq !== null && (await key.readVersion(seq))?.id === id ? seq : null);
+  }
+
+  /** Like `#scanHeads`, but omits the common prefixes that contain no visible key. */
+  async *#scanVisible(query: HeadQuery): AsyncGenerator<readonly HeadEntry[], void> {
+    const { bucket, includesHidden } = query;
+    // A head outlives its last version for as long as its events are undelivered.
+    const needsProbes = hasPredecessors(bucket) || (includesHidden && bucket.subscriptions.length > 0);
+    const isVisible = ({ name, head }: HeadEntry): Promise<boolean> | boolean =>
+      head !== null || this.#hasVisibleKey(bucket, name, includesHidden);
+    for await (const entries of this.#scanHeads(query))
+      yield needsProbes ? await filterConcurrently(entries, isVisible) : entries;
+  }
+
+  /** Yields pages of the bucket's keys and common prefixes, without the keys of other buckets that had its name. */
+  async *#scanHeads({ bucket, ...request }: HeadQuery): AsyncGenerator<readonly HeadEntry[], void> {
+    let cursor: string | null = null;
+    do {
+      // A further page is needed only behind invisible keys. Skipping those must not take longer with a low limit.
+      const limit: number = cursor === null ? request.limit : MAX_LIST_PAGE_SIZE;
+      const page = await this.#readHeads({ ...request, limit, cursor });
+      yield page.entries.filter(({ head }) => (head?.bucket?.id ?? bucket.id) === bucket.id);
+      ({ cursor } = page);
+    } while (cursor !== null);
+  }
+
+  async #readHeads(request: ListRequest): Promise<{ readonly entries: HeadEntry[]; readonly cursor: string | null }> {
+    const { objects, commonPrefixes, cursor } = await readPage(this.#lister, { ...request, records: 'all' });
+    const entries: HeadEntry[] = commonPrefixes.map((name) => ({ name, head: null }));
+    for (const { name, record } of objects) {
+      const head = record === undefined ? EMPTY_HEAD : decodeHead(record);
+      if (head.current !== null) entries.push({ name, head });
+    }
+    return { entries: entries.sort((a, b) => compareNames(a.name, b.name)), cursor };
+  }
+
+  async #hasVisibleKey(bucket: Bucket, prefix: string, includesHidden: boolean): Promise<boolean> {
+    for await (const page of this.#scanHeads({ bucket, prefix, delimiter: null, from: null, limit: 1, includesHidden }))
+      if (page.length > 0) return true;
+    return false;
+  }
+
+  async #isNamePrefixVisible(bucketName: string, prefix: string): Promise<boolean> {
+    const bucket = await this.#deps.buckets.find(bucketName);
+    return bucket === null || !hasPredecessors(bucket) || (await this.#hasVisibleKey(bucket, prefix, false));
+  }
+
+  async #isBucketIdVisible({ bucketId }: Authorization, name: string, id: Seq): Promise<boolean> {
+    if (bucketId !== undefined) return id === bucketId;
+    const { buckets } = this.#deps;
+    // The cache may predate the bucket.
+    return (await buckets.find(name))?.id === id || (await buckets.getIdState(name, id)) === 'live';
+  }
+
+  async #toListedNames(entries: readonly HeadEntry[]): Promise<ListedName[]> {
+    const objects: ListedName[] = [];
+    for (const { name, head } of entries) {
+      if (head?.current?.kind !== 'object') continue;
+      const version = await revealDigests(this.#deps.ciphers, name, head.current, null);
+      objects.push({ name, version, revision: head.revision });
+    }
+    return objects;
+  }
+
+  async #reveal(name: string, version: Version): Promise<Version> {
+    return version.kind === 'object' ? await revealDigests(this.#deps.ciphers, name, version, null) : version;
+  }
 }
 
 /**
  * Returns the position after which a listing resumes. A marker inside a common prefix skips that whole prefix, which
  * does not sort after the marker. Source: [S3] "ListObjects".
  */
-export function resolveMarker(
-  marker: string,
-  { prefix, delimiter }: Pick<KeysRequest, 'prefix' | 'delimiter'>,
-): ListPosition {
-  const at = delimiter === null || !marker.startsWith(prefix) ? -1 : marker.indexOf(delimiter, prefix.length);
-  return at < 0
-    ? { kind: 'key', text: marker }
-    : { kind: 'common-prefix', text: marker.slice(0, at + (delimiter?.length ?? 0)) };
+export function resolveMarker(marker: string, { prefix, delimiter }: Omit<PageRequest, 'limit'>): ListPosition {
+  const commonPrefix = marker.startsWith(prefix) ? findCommonPrefix(marker, prefix, delimiter) : null;
+  return commonPrefix === null ? { kind: 'name', text: marker } : { kind: 'prefix', text: commonPrefix };
 }
 
-function getItemKey(item: ListedKey | string): string {
-  return typeof item === 'string' ? item : item.key;
+/** Returns the lower bound of the heads after a marker. It includes the marker's key if older versions can follow. */
+function getVersionsBound(root: string, { key, versionId }: VersionMarker, request: PageRequest): ListLowerBound {
+  const { kind, text } = resolveMarker(key, request);
+  if (kind === 'name' && versionId !== null) return { name: root + key, isInclusive: true };
+  return getResumeBound({ kind, text: root + text });
 }
 
-function toPosition(item: ListedKey | string): ListPosition {
-  return typeof item === 'string' ? { kind: 'common-prefix', text: item } : { kind: 'key', text: item.key };
+/** Whether the name had an earlier bucket. A write that lost to its deletion can have left a head behind. */
+function hasPredecessors({ id, firstId }: Bucket): boolean {
+  return firstId !== id;
 }
 
-/** Returns the start position that follows an entry, or undefined if no name can follow it. */
-function positionAfter(start: string, { kind, text }: ListPosition): From | undefined {
-  if (kind === 'key') return { name: start + text, isInclusive: false };
-  const next = getPrefixUpperBound(start + text);
-  return next === null ? undefined : { name: next, isInclusive: true };
+/** No listing shows user metadata, and it can take 100 KiB of heap per record. */
+function dropUserMetadata(page: ListOutcome): ListOutcome {
+  if (page.kind === 'failed') return page;
+  const objects = page.objects.map(({ record, ...object }) =>
+    record === undefined ? object : { ...object, record: { ...record, meta: [] } },
+  );
+  return { ...page, objects };
 }
 
-export interface ListedVersion {
-  readonly key: string;
-  readonly versionId: string;
-  readonly isLatest: boolean;
-  readonly isMarker: boolean;
-  readonly record: LiveRecord;
-}
-
-export interface VersionsPage {
-  readonly versions: readonly ListedVersion[];
-  readonly commonPrefixes: readonly string[];
-  /** The last entry, if the page is truncated. A common prefix has no version ID. */
-  readonly next: { readonly key: string; readonly versionId: string | null } | null;
-}
-
-export interface VersionsRequest extends Omit<KeysRequest, 'after'> {
-  /** Exclusive start position: after that version or, if the ID is null, after all versions of the key. */
-  readonly after: { readonly key: string; readonly versionId: string | null } | null;
-}
-
-/**
- * Lists one page of current and noncurrent versions, ordered by key and then newest first.
- *
- * @throws DhtError
- */
-export async function listVersions(
-  registers: Pick<ObjectService, 'list'>,
-  { bucket, prefix, delimiter, limit, after }: VersionsRequest,
-): Promise<VersionsPage> {
-  const versions: ListedVersion[] = [];
-  const commonPrefixes: string[] = [];
-  const finalPage: VersionsPage = { versions, commonPrefixes, next: null };
-  if (limit === 0) return finalPage;
-  const pageLimit = Math.min(limit + 1, MAX_LIST_PAGE_SIZE);
-  const current = new KeyScanner(registers, { start: `${bucket}/`, prefix, keyEnd: null, pageLimit });
-  const noncurrent = new KeyScanner(registers, {
-    start: `${VERSION_PREFIX}${bucket}/`,
-    prefix,
-    keyEnd: KEY_END,
-    pageLimit,
-  });
-  const resumed = after !== null && after.versionId !== null ? after : null;
-  if (after !== null) {
-    const position = resolveMarker(after.key, { prefix, delimiter });
-    const next =
-      position.kind === 'common-prefix'
-        ? getPrefixUpperBound(position.text)
-        : resumed === null
-          ? `${after.key}\x01`
-          : after.key;
-    if (next === null) return finalPage;
-    current.skipTo(next);
-    noncurrent.skipTo(next);
-  }
-  let last: VersionsPage['next'] = null;
-  let currentKey: string | null = null;
-  let seenIds = new Set<string>();
-  let newestClock = 0;
-  let isResumed = resumed === null;
-  for (;;) {
-    // A write copies the current version to the noncurrent range and then replaces it. Reading that range after each
-    // page of current versions finds the version in at least one of the two.
-    const pagesBefore = current.pagesRead;
-    const currentHead = await current.head();
-    if (current.pagesRead > pagesBefore) noncurrent.discardPage();
-    const noncurrentHead = await noncurrent.head();
-    const isNoncurrentNext =
-      noncurrentHead !== null && (currentHead === null || compareNames(noncurrentHead.key, currentHead.key) < 0);
-    const item = isNoncurrentNext ? noncurrentHead : currentHead;
-    // A deleted null version has no position to resume from. Like MinIO, list the key again rather than omit its older
-    // versions.
-    if (!isResumed && resumed?.versionId === NULL_VERSION && item?.key !== resumed.key) {
-      const keyStart = { key: resumed.key, versionId: formatVersionId(Number.MAX_SAFE_INTEGER) };
-      return await listVersions(registers, { bucket, prefix, delimiter, limit, after: keyStart });
-    }
-    if (item === null) return finalPage;
-    const { key, record } = item;
-    const at = delimiter === null ? -1 : key.indexOf(delimiter, prefix.length);
-    const commonPrefix = at < 0 || delimiter === null ? null : key.slice(0, at + delimiter.length);
-    if (versions.length + commonPrefixes.length === limit) {
-      const isDuplicate = commonPrefix === null && currentKey === key && seenIds.has(getVersionId(record));
-      if (!isDuplicate) return { versions, commonPrefixes, next: last };
-    }
-    if (commonPrefix !== null) {
-      commonPrefixes.push(commonPrefix);
-      last = { key: commonPrefix, versionId: null };
-      const next = getPrefixUpperBound(commonPrefix);
-      if (next === null) return finalPage;
-      current.skipTo(next);
-      noncurrent.skipTo(next);
-      continue;
-    }
-    (isNoncurrentNext ? noncurrent : current).take();
-    const isFirst = currentKey !== key;
-    if (isFirst) {
-      seenIds = new Set();
-      newestClock = getVersionHlc(record);
-    }
-    currentKey = key;
-    const versionId = getVersionId(record);
-    // The version is stored as both current and noncurrent, for example after a crash.
-    if (seenIds.has(versionId)) continue;
-    // Written after the current version was read; it would be listed out of order.
-    if (getVersionHlc(record) > newestClock) continue;
-    seenIds.add(versionId);
-    if (!isResumed && resumed?.key === key) {
-      const { versionId: markerId } = resumed;
-      isResumed = versionId === markerId;
-      // The marker's version may have been deleted, but IDs are timestamps and can still be compared.
-      if (isResumed || markerId === NULL_VERSION || formatVersionId(getVersionHlc(record)) > (markerId ?? '')) continue;
-    }
-    versions.push({ key, versionId, isLatest: isFirst, isMarker: isDeleteMarker(record), record });
-    last = { key, versionId };
-  }
-}
-
-interface ScannerOptions {
-  /** The name prefix that precedes the key. */
-  readonly start: string;
-  readonly prefix: string;
-  /** The separator that follows the key in a name, or null if the name ends with the key. */
-  readonly keyEnd: string | null;
-  readonly pageLimit: number;
-}
-
-/** Iterates over the registers under a prefix in key order, one page at a time. */
-class KeyScanner {
-  readonly #registers: Pick<ObjectService, 'list'>;
-  readonly #options: ScannerOptions;
-  #objects: readonly ListedObject[] = [];
-  #at = 0;
-  #cursor: string | null = null;
-  #from: NonNullable<From> | null = null;
-  #isRead = false;
-  /** The start of the entries that have been neither consumed nor skipped. */
-  #position: NonNullable<From> | null = null;
-  pagesRead = 0;
-
-  constructor(registers: Pick<ObjectService, 'list'>, options: ScannerOptions) {
-    this.#registers = registers;
-    this.#options = options;
-  }
-
-  /** Returns the next entry without consuming it, or null at the end. */
-  async head(): Promise<ListedKey | null> {
-    for (;;) {
-      const object = this.#objects[this.#at];
-      if (object?.record !== undefined) return { key: this.#extractKey(object.name), record: object.record };
-      if (object !== undefined) this.#at++;
-      else if (this.#isRead && this.#cursor === null) return null;
-      else await this.#read();
-    }
-  }
-
-  take(): void {
-    const taken = this.#objects[this.#at++];
-    if (taken !== undefined) this.#position = { name: taken.name, isInclusive: false };
-  }
-
-  /** Makes the next `head` read the remaining entries again. */
-  discardPage(): void {
-    this.#objects = [];
-    this.#from = this.#position;
-    this.#cursor = null;
-    this.#isRead = false;
-  }
-
-  /** Advances to the first key that is not less than `key`. */
-  skipTo(key: string): void {
-    this.#position = { name: this.#options.start + key, isInclusive: true };
-    const isBefore = ({ name }: ListedObject): boolean => compareNames(this.#extractKey(name), key) < 0;
-    const offset = this.#objects.slice(this.#at).findIndex((object) => !isBefore(object));
-    this.#at = offset < 0 ? this.#objects.length : this.#at + offset;
-    if (offset >= 0 || (this.#isRead && this.#cursor === null)) return;
-    this.discardPage();
-  }
-
-  async #read(): Promise<void> {
-    const { start, prefix, pageLimit } = this.#options;
-    const page = await this.#registers.list({
-      prefix: start + prefix,
-      delimiter: null,
-      limit: pageLimit,
-      cursor: this.#cursor,
-      from: this.#from,
-      records: 'all',
-    });
-    if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
-    this.#objects = page.objects;
-    this.#at = 0;
-    this.#cursor = page.cursor;
-    this.#isRead = true;
-    this.pagesRead++;
-  }
-
-  #extractKey(name: string): string {
-    const { start, keyEnd } = this.#options;
-    const key = name.slice(start.length);
-    return keyEnd === null ? key : key.slice(0, key.lastIndexOf(keyEnd));
-  }
+async function filterConcurrently<T>(
+  items: readonly T[],
+  predicate: (item: T) => Promise<boolean> | boolean,
+): Promise<T[]> {
+  const isKept = await pMap(items, predicate, { concurrency: LOOKUP_CONCURRENCY });
+  return items.filter((_, i) => isKept[i]);
 }

@@ -1,15 +1,11 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { getLastModifiedMs } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { listVersions, listWithoutUserMeta } from '../../../model/objects/listings.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { isVersionId } from '../../../model/objects/versions.ts';
-import { formatIsoDate } from '../dates.ts';
-import { buildObjectNodes, buildObjectOwnerNode, buildPageNodes, parseListing } from '../listing-request.ts';
+import { buildPageNodes, buildVersionNodes, loadOwnerNodes, parseListing } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
-export async function listObjectVersions(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
+export async function listObjectVersions(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const { store, query } = request;
   const listing = parseListing(request);
   const { prefix, delimiter, limit, encode } = listing;
@@ -17,14 +13,12 @@ export async function listObjectVersions(request: S3Request, _authz: Authorizati
   const versionMarker = query.get('version-id-marker') ?? '';
   if (keyMarker === '' && versionMarker !== '')
     throw new S3Error('InvalidArgument', 'A version-id marker cannot be specified without a key marker.');
-  if (versionMarker !== '' && !isVersionId(versionMarker))
-    throw new S3Error('InvalidArgument', 'Invalid version id specified');
   const after = keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker };
-  const options = { bucket: bucket.name, prefix, delimiter, limit, after };
   // Reserve memory for two pages: one of current versions and one of noncurrent versions.
-  const page = await request.exchange.runListing(2 * limit, () =>
-    listVersions({ list: (listRequest) => listWithoutUserMeta(store.registers, listRequest) }, options),
-  );
+  const { page, buildOwner } = await request.exchange.runListing(2 * limit, async () => {
+    const found = await store.listings.listVersions(authz, { prefix, delimiter, limit, after });
+    return { page: found, buildOwner: await loadOwnerNodes(request, bucket, found.versions) };
+  });
   const { next } = page;
   const extraNodes: readonly XmlNode[] = [
     ['Prefix', encode(prefix)],
@@ -33,14 +27,14 @@ export async function listObjectVersions(request: S3Request, _authz: Authorizati
     next === null ? null : ['NextKeyMarker', encode(next.key)],
     next === null || next.versionId === null ? null : ['NextVersionIdMarker', next.versionId],
   ];
-  const versions = page.versions.map(({ key, versionId, isLatest, isMarker, record }): XmlNode => [
-    isMarker ? 'DeleteMarker' : 'Version',
+  const versions = page.versions.map(({ key, version, isLatest }): XmlNode => [
+    version.kind === 'object' ? 'Version' : 'DeleteMarker',
     [
       ['Key', encode(key)],
-      ['VersionId', versionId],
+      ['VersionId', version.id],
       ['IsLatest', isLatest],
-      ...(isMarker ? [['LastModified', formatIsoDate(getLastModifiedMs(record))] as const] : buildObjectNodes(record)),
-      buildObjectOwnerNode(record, bucket),
+      ...buildVersionNodes(version),
+      buildOwner(version),
     ],
   ]);
   request.respondXml(['ListVersionsResult', buildPageNodes(bucket, listing, page, extraNodes, versions)]);

@@ -1,22 +1,23 @@
+import type { ListPosition } from '../../../common/domain/list-cursor.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { listKeys, resolveMarker, type KeysPage, type ListPosition } from '../../../model/objects/listings.ts';
+import { resolveMarker, type KeysPage } from '../../../model/objects/listings.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import {
-  buildObjectNodes,
-  buildObjectOwnerNode,
+  buildVersionNodes,
   buildPageNodes,
+  loadOwnerNodes,
   parseListing,
   type ListingRequest,
 } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
-export async function listObjects(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
+export async function listObjects(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const listing = parseListing(request);
   const { prefix, encode } = listing;
   const marker = request.query.get('marker') ?? '';
-  await respondWithKeys(request, bucket, listing, {
+  await respondWithKeys(request, authz, bucket, listing, {
     after: marker === '' ? null : resolveMarker(marker, listing),
     hasOwner: true,
     extraNodes: ({ next }) => [
@@ -28,7 +29,7 @@ export async function listObjects(request: S3Request, _authz: Authorization, buc
   });
 }
 
-export async function listObjectsV2(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
+export async function listObjectsV2(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const { query } = request;
   const listing = parseListing(request);
   const { prefix, encode } = listing;
@@ -36,7 +37,7 @@ export async function listObjectsV2(request: S3Request, _authz: Authorization, b
     throw new S3Error('InvalidArgument', 'Invalid List Type specified in Request');
   const token = query.get('continuation-token');
   const startAfter = query.get('start-after') ?? '';
-  await respondWithKeys(request, bucket, listing, {
+  await respondWithKeys(request, authz, bucket, listing, {
     after:
       token !== undefined && token !== ''
         ? parseToken(token)
@@ -63,31 +64,31 @@ interface KeyListingOptions {
 
 async function respondWithKeys(
   request: S3Request,
+  authz: Authorization,
   bucket: Bucket,
   listing: ListingRequest,
   { after, hasOwner, extraNodes }: KeyListingOptions,
 ): Promise<void> {
-  const { objects } = request.store;
   const { prefix, delimiter, limit, encode } = listing;
-  const options = { bucket: bucket.name, prefix, delimiter, limit, after };
-  const page = await request.exchange.runListing(limit, () =>
-    listKeys((listRequest) => objects.list(listRequest), options),
-  );
-  const contents = page.objects.map(({ key, record }): XmlNode => [
+  const { page, buildOwner } = await request.exchange.runListing(limit, async () => {
+    const keys = await request.store.listings.listKeys(authz, { prefix, delimiter, limit, after });
+    return { page: keys, buildOwner: hasOwner ? await loadOwnerNodes(request, bucket, keys.objects) : null };
+  });
+  const contents = page.objects.map(({ key, version }): XmlNode => [
     'Contents',
-    [['Key', encode(key)], ...buildObjectNodes(record), hasOwner ? buildObjectOwnerNode(record, bucket) : null],
+    [['Key', encode(key)], ...buildVersionNodes(version), buildOwner?.(version) ?? null],
   ]);
   request.respondXml(['ListBucketResult', buildPageNodes(bucket, listing, page, extraNodes(page), contents)]);
 }
 
 /** Encodes a continuation token. The first character marks the last entry as a key (k) or a common prefix (g). */
 function encodeToken({ kind, text }: ListPosition): string {
-  return Buffer.from(`${kind === 'key' ? 'k' : 'g'}${text}`).toString('base64url');
+  return Buffer.from(`${kind === 'name' ? 'k' : 'g'}${text}`).toString('base64url');
 }
 
 function parseToken(token: string): ListPosition {
   const text = Buffer.from(token, 'base64url').toString('utf8');
-  const kind = text.startsWith('k') ? 'key' : text.startsWith('g') ? 'common-prefix' : null;
+  const kind = text.startsWith('k') ? 'name' : text.startsWith('g') ? 'prefix' : null;
   if (kind === null) throw new S3Error('InvalidArgument', 'The continuation token provided is incorrect');
   return { kind, text: text.slice(1) };
 }

@@ -1,0 +1,37 @@
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { ListOutcome, ListRequest, ObjectService } from '../../common/domain/object-operation.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+
+export interface NamedRecord {
+  readonly name: string;
+  /** Lacks the operation history and chunk checksums, so it cannot be used to read or copy the body. */
+  readonly record: LiveRecord;
+}
+
+/** @throws DhtError if the page cannot be read. */
+export async function readPage(
+  registers: Pick<ObjectService, 'list'>,
+  request: ListRequest,
+): Promise<Extract<ListOutcome, { kind: 'page' }>> {
+  const page = await registers.list(request);
+  if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
+  return page;
+}
+
+/**
+ * Yields the records under a prefix in name order, reading `limit` of them at a time.
+ *
+ * @throws DhtError if a page cannot be read.
+ */
+export async function* scanRecords(
+  registers: Pick<ObjectService, 'list'>,
+  request: Pick<ListRequest, 'prefix' | 'from' | 'limit' | 'includesHidden'>,
+): AsyncGenerator<NamedRecord, void> {
+  let cursor: string | null = null;
+  do {
+    // A page that reaches its deadline can be short or empty. Only a null cursor proves that nothing follows.
+    const page = await readPage(registers, { ...request, delimiter: null, cursor, records: 'all' });
+    for (const { name, record } of page.objects) if (record !== undefined) yield { name, record };
+    cursor = page.cursor;
+  } while (cursor !== null);
+}
