@@ -1,6 +1,6 @@
 /**
- * Produces one page of a listing. Reads keys in order until the page is full, returning each visible object or its common
- * prefix. Keys on which the replicas disagree are resolved with linearizable reads, in batches.
+ * Produces one page of a listing. Reads keys in order until the page is full, returning each visible object or its
+ * common prefix. Keys on which the replicas disagree are resolved with linearizable reads, in batches.
  *
  * If the cluster layout changes or a quorum is temporarily unavailable, the scan resumes after the last resolved key.
  * At the deadline, it returns a partial page with a cursor, or fails if no key was resolved.

@@ -1,6 +1,6 @@
 /**
- * Replica side of a listing: returns this replica's keys in order. The coordinator counts each reply toward a quorum, so
- * a replica replies only if the request has its layout epoch, and only after all earlier writes are durable.
+ * Replica side of a listing: returns this replica's keys in order. The coordinator counts each reply toward a quorum,
+ * so a replica replies only if the request has its layout epoch, and only after all earlier writes are durable.
  *
  * Tombstones and hidden records do not count against the limit, so a short page skips them as fast as a full one. They
  * are never omitted: only the coordinator can tell whether they are chosen, and whether they supersede another record.

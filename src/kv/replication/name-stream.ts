@@ -1,8 +1,8 @@
 /**
  * An ordered stream of one node's object keys for a listing. It buffers one reply at a time.
  *
- * With a delimiter, the node returns only a sample of each common prefix: its keys up to the first visible one. Once the
- * sample is consumed, the caller must either skip the prefix or refill the stream.
+ * With a delimiter, the node returns only a sample of each common prefix: its keys up to the first visible one. Once
+ * the sample is consumed, the caller must either skip the prefix or refill the stream.
  */
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { NodeId } from '../../common/domain/ids.ts';

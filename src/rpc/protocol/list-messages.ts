@@ -49,8 +49,8 @@ export function measureDescribedRecord(record: ObjectRecord | null): number {
 
 export const LIST_MESSAGES = defineMessages({
   /**
-   * Lists the object keys that the receiver replicates in this epoch, in UTF-8 byte order. Tombstones and hidden records
-   * are always included, because they may supersede a visible record on another replica.
+   * Lists the object keys that the receiver replicates in this epoch, in UTF-8 byte order. Tombstones and hidden
+   * records are always included, because they may supersede a visible record on another replica.
    */
   list: {
     type: 0x66,
