@@ -5,7 +5,7 @@ import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
-import type { BodyCheck, BodyWriter } from '../../src/storage/register-store.ts';
+import type { BodyCheck, BodyWriter, WriteOrigin } from '../../src/storage/register-store.ts';
 import { MemoryLog, MemoryStore } from '../simulation/harness/memory/memory-store.ts';
 
 /**
@@ -68,8 +68,8 @@ export class FaultyStore extends MemoryStore {
     this.#recoveredPromiseCeiling = ceiling;
   }
 
-  override checkCapacity(key: ObjectKey): DhtError | null {
-    return this.isIndexFull && this.getSummary(key) === null
+  override checkCapacity(key: ObjectKey, origin?: WriteOrigin): DhtError | null {
+    return this.isIndexFull && origin !== 'frees-space' && this.getSummary(key) === null
       ? new DhtError('DHT_ERR_INDEX_FULL', 'Index is full.')
       : null;
   }

@@ -255,7 +255,7 @@ export class MemoryObjects implements Registers {
           size,
           etag: `"${formatBallot(record.version)}"`,
           modified: new Date(getBallotWallMs(record.version)).toISOString(),
-          ...((records === 'all' || (records === 'empty' && size === 0)) && { record }),
+          ...(records === 'all' && { record }),
         });
       }
     }

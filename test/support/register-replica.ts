@@ -1,8 +1,11 @@
 import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
-import type { NodeId, OpId } from '../../src/common/domain/ids.ts';
+import type { BodyId, NodeId, OpId } from '../../src/common/domain/ids.ts';
+import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import type { ObjectRecord } from '../../src/common/domain/stored-object.ts';
 import { decideAccept, decidePrepare } from '../../src/kv/register/acceptor.ts';
+import { decideDelete, decidePut } from '../../src/kv/register/conditional-writes.ts';
+import type { UpdateIntent } from '../../src/kv/register/proposal.ts';
 import type { AcceptedValue } from '../../src/kv/register/read-decision.ts';
 import type { PromiseReport } from '../../src/kv/register/write-operation.ts';
 
@@ -32,6 +35,27 @@ export const createLiveRecord = (version: Ballot, ops: readonly OpId[] = []): Ob
   contentType: 'text/plain',
   meta: [],
   createdMs: 0,
+});
+
+/** Builds a put whose body has `content` as both its ID and its digest. */
+export const buildPutIntent = (
+  id: OpId,
+  condition: WriteCondition = { kind: 'none' },
+  content: string = id,
+): UpdateIntent => ({
+  kind: 'update',
+  opId: id,
+  change: ({ record }) => decidePut({ condition, contentType: '', meta: [] }, record),
+  body: { bodyId: content as BodyId, size: 1, sha256: content, where: 'inline', chunkCrcs: [] },
+  above: ZERO_BALLOT,
+});
+
+export const buildDeleteIntent = (id: OpId, condition: WriteCondition = { kind: 'none' }): UpdateIntent => ({
+  kind: 'update',
+  opId: id,
+  change: ({ record }) => decideDelete(condition, record),
+  body: null,
+  above: ZERO_BALLOT,
 });
 
 /**

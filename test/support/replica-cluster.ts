@@ -12,6 +12,7 @@ import type { PeerReply, PeerRequest, ReplyOf, RequestKind, RequestOf } from '..
 import { UploadSessions } from '../../src/kv/bodies/upload-sessions.ts';
 import { Coordinator, type CoordinatorOptions } from '../../src/kv/replication/coordinator.ts';
 import type { RepairListener } from '../../src/kv/replication/operation-context.ts';
+import { ListSource } from '../../src/kv/replication/list-source.ts';
 import { Replica } from '../../src/kv/replication/replica.ts';
 import { NO_OVERLOAD } from '../../src/cluster/ring/cluster-view.ts';
 import type { ClusterView, ViewSource } from '../../src/cluster/ring/cluster-view.ts';
@@ -162,6 +163,7 @@ export interface ReplicaNode {
   readonly store: FaultyStore;
   readonly views: FakeViews;
   readonly replica: Replica;
+  readonly listSource: ListSource;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
   readonly sleeper: Sleeper;
@@ -251,6 +253,10 @@ export class ReplicaCluster {
           hotKeys: { entriesPerKeyMax: 20, totalEntriesMax: 1_000 },
         },
       );
+      const listSource = new ListSource(
+        { store, views, operations: new StoreOperationMetrics(SIM_METER, this.clock) },
+        { entriesMax: 4_096, scanLimit: 8_192 },
+      );
       const repair: RepairListener = {
         onMissedWrite: (missedBy, name, accepted, cause) => {
           this.missed.push({ seenBy: id, missedBy, name, accepted, cause });
@@ -274,7 +280,7 @@ export class ReplicaCluster {
         },
         { ...OPTIONS, bodies, streams },
       );
-      return { id, store, views, replica, staging, downloads, sleeper, queuedRepairs, coordinator };
+      return { id, store, views, replica, listSource, staging, downloads, sleeper, queuedRepairs, coordinator };
     });
   }
 
@@ -335,6 +341,18 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
       return node.staging.stageEnd(request);
     case 'stage-abort':
       return node.staging.stageAbort(request);
+    case 'list':
+      return node.listSource.list(request);
+    case 'describe':
+      return node.listSource.describe(request);
+    case 'link':
+      return node.staging.link(request);
+    case 'history':
+      return node.replica.readHistory(request);
+    case 'turn':
+      return node.replica.grantTurn(request, 2_000);
+    case 'turn-release':
+      return node.replica.releaseTurn(request);
     case 'layout-announce':
       await node.views.adopt(request.layout);
       return { kind: 'layout-reply', layout: node.views.view.layout };

@@ -8,7 +8,7 @@
  * a lagging replica that still makes progress.
  *
  * The upload succeeds once a quorum holds the verified body; slower replicas finish in the background. It is aborted on
- * all replicas if the source fails, verification fails, or no quorum remains.
+ * all replicas if the source fails or no quorum remains.
  *
  * The replica set is fixed at the start. A replica that is added later downloads the body when it receives the ACCEPT
  * (R6). Source: protocol#large-bodies, R4.
@@ -99,15 +99,8 @@ export class UploadFanOut {
     });
   }
 
-  /**
-   * Stages the body on a quorum. Never rejects.
-   *
-   * @param check - Validates size and SHA-256 after the last byte; returns null if they are valid.
-   */
-  async run(
-    source: BodySource,
-    check: (size: number, sha256: () => string) => WriteRejection | null,
-  ): Promise<FanOutResult> {
+  /** Stages the body on a quorum. Never rejects. */
+  async run(source: BodySource): Promise<FanOutResult> {
     const { chunkBytes } = this.#options;
     const splitter = new ChunkSplitter(chunkBytes);
     const digest = createHash('sha256');
@@ -133,8 +126,6 @@ export class UploadFanOut {
     if (finalChunk !== null) push(finalChunk);
     const size = this.#readBytes;
     const sha256 = digest.digest('hex');
-    const rejection = check(size, () => sha256);
-    if (rejection !== null) return this.#reject(rejection);
     for (const { sender } of this.#replicas) sender.end(size, sha256);
     if (!(await this.#waitForQuorum(({ state }) => state === 'stored'))) return this.#rejectWithoutQuorum();
     return {

@@ -9,11 +9,13 @@
  * object record references it. Source: protocol#large-bodies, protocol#connections, R3, R6.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { BodyId } from '../../common/domain/ids.ts';
+import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type {
   FaultReply,
+  LinkReply,
+  LinkRequest,
   StageAbortReply,
   StageAbortRequest,
   StageEndReply,
@@ -69,6 +71,8 @@ export class UploadSessions {
   readonly #deps: UploadSessionsDeps;
   readonly #options: UploadSessionsOptions;
   readonly #sessions = new Map<BodyId, Session>();
+  /** Links in progress. The promises never reject. */
+  readonly #links = new Map<BodyId, Promise<void>>();
   #idleTimer: Timer | null = null;
 
   constructor(deps: UploadSessionsDeps, options: UploadSessionsOptions) {
@@ -118,10 +122,31 @@ export class UploadSessions {
     });
   }
 
-  stageAbort({ bodyId }: StageAbortRequest): Promise<StageAbortReply> {
+  /** Drops a body that no record references, in whichever state it is. */
+  async stageAbort({ name, bodyId }: StageAbortRequest): Promise<StageAbortReply> {
     const session = this.#sessions.get(bodyId);
     if (session !== undefined) this.#close(bodyId, session, 'drop');
-    return Promise.resolve({ kind: 'stage-abort-reply' });
+    await (session?.tail ?? this.#links.get(bodyId));
+    const layout = this.#deps.views.current()?.layout;
+    if (layout !== undefined && !this.#deps.sleeper.isStopped)
+      await this.#deps.store.discardBody(objectKey(name, layout.keyBits), bodyId);
+    return { kind: 'stage-abort-reply' };
+  }
+
+  /** Stages a body as a hard link to another one. Replies once the link is durable (R1). */
+  async link({ name, bodyId, sourceName, sourceBodyId, freesSpace }: LinkRequest): Promise<LinkReply | FaultReply> {
+    const { store, views, sleeper } = this.#deps;
+    const keyBits = views.current()?.layout.keyBits;
+    const isValid = getLinkPrefix(bodyId) === getLinkPrefix(sourceBodyId) && !this.#links.has(bodyId);
+    if (keyBits === undefined || sleeper.isStopped || !isValid) return { kind: 'link-reply', isStored: false };
+    const key = objectKey(name, keyBits);
+    const origin = freesSpace ? 'frees-space' : 'client';
+    const rejection = store.checkCapacity(key, origin);
+    if (rejection !== null) return toFaultReply(rejection);
+    const outcome = store.linkBody(key, objectKey(sourceName, keyBits), sourceBodyId, bodyId, origin);
+    const forget = (): void => void this.#links.delete(bodyId);
+    this.#links.set(bodyId, outcome.then(forget, forget));
+    return { kind: 'link-reply', isStored: (await outcome) === 'stored' };
   }
 
   /** Returns the bytes received so far, or null if the body has no session. */
@@ -130,12 +155,12 @@ export class UploadSessions {
   }
 
   /**
-   * Returns a promise that resolves when the body's session closes, or null if it has none. Also switches the session
-   * to the shorter idle timeout.
+   * Returns a promise that resolves when the body's session closes or its link is made, or null if it has neither. Also
+   * switches the session to the shorter idle timeout.
    */
   waitForClose(bodyId: BodyId): Promise<void> | null {
     const session = this.#sessions.get(bodyId);
-    if (session === undefined) return null;
+    if (session === undefined) return this.#links.get(bodyId) ?? null;
     session.hasWaitingDownload = true;
     return session.whenClosed;
   }
@@ -146,7 +171,7 @@ export class UploadSessions {
     this.#idleTimer = null;
     const sessions = [...this.#sessions];
     for (const [bodyId, session] of sessions) this.#close(bodyId, session, 'keep');
-    await Promise.all(sessions.map(([, session]) => session.tail));
+    await Promise.all([...sessions.map(([, session]) => session.tail), ...this.#links.values()]);
   }
 
   /**

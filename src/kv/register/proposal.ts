@@ -11,7 +11,7 @@
 import { hash } from 'node:crypto';
 import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { ID_HEX_LENGTH, type BodyId, type OpId } from '../../common/domain/ids.ts';
-import { MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
 import type {
   NotApplied,
   RegisterChange,
@@ -48,7 +48,7 @@ export type RecordChange = Exclude<RegisterChange, { kind: 'keep' }>;
 
 const EMPTY_SHA256 = hash('sha256', '', 'hex');
 
-/** Describes the body of a record that has none. A replica creates it locally, so it is never staged or fetched. */
+/** Describes the body of a record that has none. An empty body is never staged or fetched. */
 export function describeEmptyBody({ hlc, nodeId }: Ballot): RecordBody {
   const bodyId = (hlc.toString(16) + nodeId).slice(0, ID_HEX_LENGTH) as BodyId;
   return { bodyId, size: 0, sha256: EMPTY_SHA256, where: 'inline', chunkCrcs: [] };
@@ -58,13 +58,16 @@ export function describeEmptyBody({ hlc, nodeId }: Ballot): RecordBody {
 export function validateWrite(write: RegisterWrite, stagedBody: RecordBody | null): NotApplied | null {
   if (write.body === 'staged' && stagedBody === null)
     return { kind: 'not-applied', code: 'DHT_ERR_INTERNAL', detail: 'the update has no staged body' };
-  let bytes = Buffer.byteLength(write.value) + Buffer.byteLength(write.contentType);
-  for (const [name, value] of write.meta) bytes += Buffer.byteLength(name) + Buffer.byteLength(value);
-  if (bytes > MAX_RECORD_VALUE_BYTES) {
-    const detail = `the metadata is ${bytes} bytes (limit ${MAX_RECORD_VALUE_BYTES})`;
-    return { kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE', detail };
-  }
-  return null;
+  const typeBytes = Buffer.byteLength(write.contentType);
+  const metaSizes = write.meta.flat().map((text) => Buffer.byteLength(text));
+  const bytes = metaSizes.reduce((sum, size) => sum + size, Buffer.byteLength(write.value) + typeBytes);
+  // A record beyond the decoder's limits could be stored, but never read again.
+  const isDecodable =
+    typeBytes <= 2 * MAX_CONTENT_TYPE_BYTES &&
+    write.meta.length <= MAX_META_BYTES &&
+    metaSizes.every((size) => size <= MAX_META_BYTES);
+  if (isDecodable && bytes <= MAX_RECORD_VALUE_BYTES) return null;
+  return { kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE', detail: `the metadata is too large (${bytes} bytes)` };
 }
 
 /** Returns what a change does to `base`. A hidden record counts as absent. */

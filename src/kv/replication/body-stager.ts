@@ -1,14 +1,22 @@
 /**
- * Stages large object bodies: streams each body to its replicas (a fan-out) before the write is committed. All uploads
- * share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped sooner.
+ * Prepares bodies for the updates that commit them. An inline body stays in memory and travels with PREPARE. A large one
+ * is streamed to its replicas (a fan-out), or hard-linked there from another register's body.
+ *
+ * All uploads share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped
+ * sooner. Source: protocol#large-bodies, R6.
  */
-import type { BodyId } from '../../common/domain/ids.ts';
-import type { PutStreamRequest } from '../../common/domain/object-operation.ts';
+import { hash } from 'node:crypto';
 import { getNamePosition } from '../../common/domain/hasher.ts';
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
-import { UploadFanOut, type FanOutResult } from '../bodies/upload-fan-out.ts';
-import type { OperationContext } from './operation-context.ts';
-import type { WriteRejection } from '../bodies/rejection.ts';
+import { deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { readInline } from '../bodies/inline-body.ts';
+import { LinkFanOut } from '../bodies/link-fan-out.ts';
+import { fetchBody } from '../bodies/small-body-source.ts';
+import { UploadFanOut, type UploadFanOutOptions } from '../bodies/upload-fan-out.ts';
+import { checkCapacity, getBodySourceDeps, rankReplicas, type OperationContext } from './operation-context.ts';
 
 export interface BodyStagerOptions {
   /** Maximum concurrent uploads. Further ones are rejected with DHT_ERR_OVERLOADED. */
@@ -21,64 +29,141 @@ export interface BodyStagerOptions {
   readonly senderRetryMs: number;
 }
 
+/** The `location` of a StagedBody. */
+export type BodyLocation =
+  /** `isSent` is true once a PREPARE may have staged the bytes on the replicas. */
+  | { readonly kind: 'inline'; readonly bytes: Buffer; isSent: boolean }
+  /** `holders` grows as slower replicas finish. */
+  | { readonly kind: 'replicas'; readonly holders: readonly NodeId[]; readonly discard: () => void };
+
+const NOT_READY: NotApplied = {
+  kind: 'not-applied',
+  code: 'DHT_ERR_NOT_READY',
+  detail: 'this node has not joined a cluster yet',
+};
+
+export function getBodyLocation({ location }: StagedBody): BodyLocation {
+  return location as BodyLocation;
+}
+
 export class BodyStager {
   readonly #context: OperationContext;
   readonly #options: BodyStagerOptions;
-  #inFlight = 0;
+  #uploadCount = 0;
 
   constructor(context: OperationContext, options: BodyStagerOptions) {
     this.#context = context;
     this.#options = options;
   }
 
-  /** Stages the body on a quorum of the key's replicas, or resolves to a rejection. */
-  async stage(request: PutStreamRequest): Promise<FanOutResult> {
-    const { name, source } = request;
-    const {
-      views,
-      caller,
-      largeBodies,
-      random,
-      options: { bodies },
-    } = this.#context;
-    const { fanOutsMax, fanOutBytesMax, senderRetryTimeoutMs, senderRetryMs } = this.#options;
+  /** See `Registers.stage`. */
+  async stage(name: string, data: Buffer | BodySource): Promise<StageOutcome> {
+    const { inlineBytesMax } = this.#context.options.bodies;
+    // The update checks the capacity for these bytes, because only it knows whether the write frees space.
+    if (Buffer.isBuffer(data) && data.length <= inlineBytesMax) return this.#stageInline(name, data);
+    const rejection = checkCapacity(this.#context, name);
+    if (rejection !== null) return rejection;
+    if (Buffer.isBuffer(data)) return await this.#upload(name, toSource(data));
+    const collected = await readInline(data, inlineBytesMax);
+    if (collected.kind === 'aborted')
+      return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' };
+    if (collected.kind === 'small') return this.#stageInline(name, collected.bytes);
+    return await this.#upload(name, collected.source);
+  }
+
+  /** See `Registers.copyBody`. */
+  async copy(request: CopyBodyRequest): Promise<StageOutcome> {
+    const { sourceName, name } = request;
+    const { body } = request.source;
+    const view = this.#context.views.current();
+    if (view === null) return NOT_READY;
+    const sets = findSets(view, sourceName);
+    if (body.where === 'file') return await this.#link(request, view, sets);
+    const deps = getBodySourceDeps(this.#context);
+    const { callTimeoutMs } = this.#context.options;
+    const bytes =
+      request.bytes ?? (await fetchBody(deps, view.layout, sourceName, body, rankReplicas(view, sets), callTimeoutMs));
+    if (bytes !== null) return this.#stageInline(name, bytes, body.sha256);
+    return { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'no replica returned the data to be copied' };
+  }
+
+  /** See `Registers.discardBody`. A replica that misses the message drops the body after STAGING_TTL_MS. */
+  discard(body: StagedBody): void {
+    const { views, caller, options } = this.#context;
+    const location = getBodyLocation(body);
     const view = views.current();
-    if (view === null)
-      return { kind: 'rejected', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
-    if (this.#inFlight >= fanOutsMax)
-      return { kind: 'rejected', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
-    this.#inFlight++;
-    const lagBytes = Math.max(
-      2 * bodies.chunkBytes,
-      Math.min(bodies.lagBytesMax, Math.floor(fanOutBytesMax / this.#inFlight)),
-    );
-    const fanOut = new UploadFanOut(
+    if (location.kind === 'replicas') location.discard();
+    else if (location.isSent && location.bytes.length > 0 && view !== null) {
+      const request = { kind: 'stage-abort', name: body.name, bodyId: body.descriptor.bodyId } as const;
+      for (const nodeId of findSets(view, body.name).all) {
+        const target = { nodeId, advertise: findMember(view.layout, nodeId)?.advertise ?? '' };
+        void caller.call<'stage-abort'>(target, request, options.callTimeoutMs);
+      }
+    }
+  }
+
+  #stageInline(name: string, bytes: Buffer, sha256 = hash('sha256', bytes, 'hex')): StageOutcome {
+    const bodyId = this.#context.random.hex(16) as BodyId;
+    const descriptor = { bodyId, size: bytes.length, sha256, where: 'inline', chunkCrcs: [] } as const;
+    const location: BodyLocation = { kind: 'inline', bytes, isSent: false };
+    return { kind: 'staged', body: { name, descriptor, location } };
+  }
+
+  async #upload(name: string, source: BodySource): Promise<StageOutcome> {
+    const { views, caller, largeBodies, random } = this.#context;
+    const view = views.current();
+    if (view === null) return NOT_READY;
+    if (this.#uploadCount >= this.#options.fanOutsMax)
+      return { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
+    this.#uploadCount++;
+    const deps = { caller, sleeper: largeBodies.sleeper };
+    const bodyId = random.hex(16) as BodyId;
+    const fanOut = new UploadFanOut(deps, this.#getUploadOptions(), view, findSets(view, name), name, bodyId);
+    const result = await fanOut.run(source);
+    this.#uploadCount--;
+    if (result.kind === 'rejected') return { ...result, kind: 'not-applied' };
+    const location: BodyLocation = { kind: 'replicas', holders: result.holders, discard: () => fanOut.abort() };
+    return { kind: 'staged', body: { name, descriptor: result.body, location } };
+  }
+
+  #getUploadOptions(): UploadFanOutOptions {
+    const { chunkBytes, lagBytesMax, progressTimeoutMs } = this.#context.options.bodies;
+    const { fanOutBytesMax, senderRetryTimeoutMs, senderRetryMs } = this.#options;
+    const lagBytes = Math.max(2 * chunkBytes, Math.min(lagBytesMax, Math.floor(fanOutBytesMax / this.#uploadCount)));
+    return {
+      chunkBytes,
+      lagBytes,
+      windowBytes: Math.max(chunkBytes, lagBytes / 2),
+      callTimeoutMs: progressTimeoutMs,
+      retryTimeoutMs: senderRetryTimeoutMs,
+      retryMs: senderRetryMs,
+    };
+  }
+
+  async #link(request: CopyBodyRequest, view: ClusterView, sets: ReplicaSets): Promise<StageOutcome> {
+    const { sourceName, source, name, freesSpace } = request;
+    const { caller, largeBodies, random, options } = this.#context;
+    const sourceBodyId = source.body.bodyId;
+    const bodyId = deriveLinkId(sourceBodyId, random.hex(8));
+    const fanOut = new LinkFanOut(
       { caller, sleeper: largeBodies.sleeper },
-      {
-        chunkBytes: bodies.chunkBytes,
-        lagBytes,
-        windowBytes: Math.max(bodies.chunkBytes, lagBytes / 2),
-        callTimeoutMs: bodies.progressTimeoutMs,
-        retryTimeoutMs: senderRetryTimeoutMs,
-        retryMs: senderRetryMs,
-      },
-      view,
-      findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits)),
-      name,
-      random.hex(16) as BodyId,
+      { callTimeoutMs: options.bodies.progressTimeoutMs, graceMs: options.callTimeoutMs },
+      view.layout,
+      sets,
+      { kind: 'link', name, bodyId, sourceName, sourceBodyId, freesSpace },
     );
-    const result = await fanOut.run(source, (size, sha256) => validateBody(request, size, sha256));
-    this.#inFlight--;
-    return result;
+    const rejection = await fanOut.run();
+    if (rejection !== null) return { kind: 'not-applied', ...rejection };
+    const location: BodyLocation = { kind: 'replicas', holders: fanOut.holders, discard: () => fanOut.abort() };
+    return { kind: 'staged', body: { name, descriptor: { ...source.body, bodyId }, location } };
   }
 }
 
-/** Validates the size and checksums of a complete body before it is committed. Returns null if they are valid. */
-export function validateBody(
-  { expectedSize, verify }: PutStreamRequest,
-  size: number,
-  sha256: () => string,
-): WriteRejection | null {
-  if (expectedSize === null || expectedSize === size) return verify(sha256);
-  return { code: 'DHT_ERR_REQUEST_INVALID', detail: `expected ${expectedSize} bytes but received ${size}` };
+function findSets({ layout }: ClusterView, name: string): ReplicaSets {
+  return findReplicaSets(layout, getNamePosition(name, layout.keyBits));
+}
+
+function toSource(bytes: Buffer): BodySource {
+  const chunks = [bytes];
+  return { next: () => Promise.resolve(chunks.shift() ?? null) };
 }

@@ -1,6 +1,6 @@
 /**
- * Serializes the writes to each key on one coordinator, so that they do not preempt each other's Paxos ballots.
- * Contention between coordinators is resolved by randomized backoff. Source: protocol#writes.
+ * Serializes the Paxos rounds of each key on one coordinator, so that they do not preempt each other's ballots.
+ * Source: protocol#writes.
  */
 export class KeyQueue {
   readonly #maxQueueLength: number;

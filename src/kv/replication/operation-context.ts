@@ -6,15 +6,18 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import type { NotApplied } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { HybridClock } from '../register/hybrid-clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
-import type { ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { ReadAheadBudget, RemoteBodyReaderOptions } from '../bodies/body-reader.ts';
+import { buildOutOfSpaceRejection } from '../bodies/rejection.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { BodySourceDeps } from '../bodies/small-body-source.ts';
 import type { AcceptedBallots } from './accepted-ballots.ts';
@@ -45,16 +48,16 @@ export interface OperationOptions {
 /**
  * The `op` label of the retry metric. `identity` is the label for a write-back, which re-proposes the current value.
  */
-export type RetriedOp = 'put' | 'delete' | 'identity' | 'get' | 'list';
+export type RetriedOp = 'update' | 'identity' | 'get' | 'list';
 /**
  * The `result` label of the write metric. `full`: applied and acknowledged by all replicas. `quorum`: applied, but not
  * acknowledged by all replicas. `not_applied`: definitely changed nothing, including failed preconditions. `unknown`:
- * may have been applied. Deletes of absent keys are not counted.
+ * may have been applied. Deletes of absent keys and idempotent updates are not counted.
  */
 export const WRITE_RESULT_LABELS = ['full', 'quorum', 'not_applied', 'unknown'] as const;
 export type WriteResultLabel = (typeof WRITE_RESULT_LABELS)[number];
 
-export const RETRIED_OPS: readonly RetriedOp[] = ['put', 'delete', 'identity', 'get', 'list'];
+export const RETRIED_OPS: readonly RetriedOp[] = ['update', 'identity', 'get', 'list'];
 
 /** State shared by all client transfers of large bodies. */
 export interface LargeBodies {
@@ -112,6 +115,19 @@ export function isQuorumOutOfSpace(
   return quorum.isImpossible();
 }
 
+/** Returns a rejection if so many of the key's replicas are nearly full that no quorum could store a client's write. */
+export function checkCapacity({ views }: OperationContext, name: string): NotApplied | null {
+  const view = views.current();
+  if (view === null || view.overload.full.size === 0) return null;
+  const sets = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
+  if (!isQuorumOutOfSpace(view, sets, [])) return null;
+  const names = sets.all
+    .filter((id) => view.overload.full.has(id))
+    .map((id) => findMember(view.layout, id)?.name ?? id);
+  const cause = { code: 'DHT_ERR_DISK_FULL', detail: 'the volume is nearly out of space or inodes' } as const;
+  return { kind: 'not-applied', ...buildOutOfSpaceRejection(names.join(', '), cause) };
+}
+
 /**
  * Returns the delay in milliseconds after the given attempt (starting at 1): exponential backoff with full jitter, plus
  * any wait for the retry budget. Consumes a retry token, so call it once per retry. Source: [Backoff].
@@ -121,6 +137,10 @@ export function takeBackoffDelayMs(context: OperationContext, attempt: number, o
   context.onRetry(op);
   const bound = Math.min(backOffMaxMs, backOffMinMs * 2 ** Math.min(attempt - 1, 20));
   return bound * context.random.float() + context.retries.take(context.clock.monotonicNow());
+}
+
+export function createDeadline({ clock, options }: OperationContext): MonotonicMs {
+  return plusMs(clock.monotonicNow(), options.operationTimeoutMs);
 }
 
 /** Returns the milliseconds until the deadline, or 0 if it has passed or the node is shutting down. */

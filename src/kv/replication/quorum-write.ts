@@ -1,7 +1,7 @@
 /**
  * Drives the Paxos state machine of one write (register/write-operation.ts) over the network. It sends each request to
  * all of the key's replicas, feeds their replies to the state machine, and retries with a higher ballot after a
- * randomized backoff.
+ * randomized backoff. An update that another coordinator preempted first waits for its turn (write-scheduler.ts).
  *
  * A round proceeds as soon as it has a quorum, and replies from earlier rounds are ignored. Every RPC has a timeout, so
  * the write meets its deadline without a timer of its own.
@@ -16,11 +16,12 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
-import type { ObjectRecord, OpResult } from '../../common/domain/stored-object.ts';
+import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
-import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { AcceptRequest, PrepareRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
+import type { WriteOrigin } from '../../storage/register-store.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import type { WriteIntent } from '../register/proposal.ts';
 import {
@@ -47,12 +48,23 @@ export interface FinalRound {
   readonly sets: ReplicaSets;
   readonly position: Position;
   readonly chosenBy: readonly NodeId[];
+  /** The body of the last record that this write built, if any. */
+  readonly body: RecordBody | null;
 }
 
-export interface WriteRequester {
-  readonly isClientWaiting: IsClientWaiting;
+export interface WriteTask {
+  readonly name: string;
+  readonly intent: WriteIntent;
+  readonly body: WriteBody;
+  readonly origin: WriteOrigin;
+  readonly deadline: MonotonicMs;
   /** The earliest time at which the client may have sent the write to another node. Null without an idempotency key. */
   readonly firstSent: FirstAttemptTime | null;
+  readonly isClientWaiting: IsClientWaiting;
+  /** Awaited before retrying a round that a replica rejected for its ballot. Must not reject. */
+  readonly onConflict: (() => Promise<void>) | null;
+  /** Called when the key's owner reports that other nodes are taking turns. */
+  readonly onContended: () => void;
 }
 
 export type QuorumWriteResult =
@@ -87,6 +99,8 @@ interface Round {
   unreachableReplicas: NodeId[] | null;
   /** Replicas whose ACCEPT failed. Hints are stored for them once the value is chosen. */
   missed: NodeId[] | null;
+  /** Whether a replica has promised a higher ballot. */
+  isPreempted: boolean;
   isChosen: boolean;
   acceptsInFlight: number;
   ackCount: number;
@@ -100,7 +114,7 @@ export class QuorumWrite {
   readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
   readonly #operation: WriteOperation;
-  readonly #requester: WriteRequester;
+  readonly #task: WriteTask;
   readonly #onComplete: (outcome: QuorumWriteResult) => void;
   #round: Round | null = null;
   /** Null until a replica reports the body missing. */
@@ -110,22 +124,14 @@ export class QuorumWrite {
   #isApplied = false;
 
   /** @param done - Called exactly once. */
-  constructor(
-    context: OperationContext,
-    name: string,
-    intent: WriteIntent,
-    body: WriteBody,
-    deadline: MonotonicMs,
-    requester: WriteRequester,
-    done: (outcome: QuorumWriteResult) => void,
-  ) {
+  constructor(context: OperationContext, task: WriteTask, done: (outcome: QuorumWriteResult) => void) {
     this.#context = context;
-    this.#name = name;
-    this.#body = body;
+    this.#name = task.name;
+    this.#body = task.body;
     this.#startedAt = context.clock.monotonicNow();
-    this.#deadline = deadline;
-    this.#operation = new WriteOperation(intent, context.rules);
-    this.#requester = requester;
+    this.#deadline = task.deadline;
+    this.#operation = new WriteOperation(task.intent, context.rules);
+    this.#task = task;
     this.#onComplete = done;
   }
 
@@ -148,7 +154,7 @@ export class QuorumWrite {
     const { layout } = view;
     const position = getNamePosition(this.#name, layout.keyBits);
     const sets = findReplicaSets(layout, position);
-    const hlc = Math.max(ballots.next(clock.wallNow(), conflictingBallot.hlc), this.#requester.firstSent?.hlc ?? 0);
+    const hlc = Math.max(ballots.next(clock.wallNow(), conflictingBallot.hlc), this.#task.firstSent?.hlc ?? 0);
     const ballot = { epoch: layout.epoch, hlc, nodeId: view.self };
     const round: Round = {
       isFirstProposal,
@@ -160,18 +166,19 @@ export class QuorumWrite {
       unreachableReplicas: null,
       outOfSpaceReplicas: null,
       missed: null,
+      isPreempted: false,
       isChosen: false,
       acceptsInFlight: 0,
       ackCount: 0,
     };
     this.#round = round;
     this.#attempt++;
-    this.#operation.begin(ballot, sets, view.unreachable, this.#requester.firstSent);
-    const { intent } = this.#operation;
-    const body = Buffer.isBuffer(this.#body) ? this.#body : null;
-    const staged =
-      intent.kind === 'put' && body !== null ? { bodyId: intent.body.bodyId, sha256: intent.body.sha256 } : null;
-    const request: PrepareRequest = { kind: 'prepare', epoch: layout.epoch, name: this.#name, ballot, staged, body };
+    this.#operation.begin(ballot, sets, view.unreachable, this.#task.firstSent);
+    const { name, intent, origin } = this.#task;
+    const body = Buffer.isBuffer(this.#body) && this.#body.length > 0 ? this.#body : null;
+    const descriptor = intent.kind === 'update' && body !== null ? intent.body : null;
+    const staged = descriptor && { bodyId: descriptor.bodyId, sha256: descriptor.sha256 };
+    const request: PrepareRequest = { kind: 'prepare', epoch: layout.epoch, name, ballot, origin, staged, body };
     for (const id of rankReplicas(view, sets)) this.#prepare(round, id, request);
   }
 
@@ -181,10 +188,14 @@ export class QuorumWrite {
       this.#executeStep(round, this.#operation.onPrepareFailure(id));
     };
     void this.#context.caller.call<'prepare'>(target, request, this.#getCallTimeoutMs()).then((outcome) => {
-      if (round !== this.#round) return;
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
-      if (reply?.kind === 'prepare-reply') this.#executeStep(round, this.#operation.onPrepareReply(id, reply));
-      else if (reply?.kind === 'stale-epoch')
+      // The owner may reply after the round has ended.
+      if (reply?.kind === 'prepare-reply' && reply.isContended) this.#task.onContended();
+      if (round !== this.#round) return;
+      if (reply?.kind === 'prepare-reply') {
+        round.isPreempted ||= reply.state === 'rejected';
+        this.#executeStep(round, this.#operation.onPrepareReply(id, reply));
+      } else if (reply?.kind === 'stale-epoch')
         this.#onStaleEpoch(
           round,
           id,
@@ -222,6 +233,7 @@ export class QuorumWrite {
       if (!willStoreValue && (reply?.kind !== 'stale-epoch' || round !== this.#round)) this.#hintMissedWrite(round, id);
       if (round !== this.#round) return;
       if (reply?.kind === 'accept-reply') {
+        round.isPreempted ||= reply.state === 'rejected';
         if (reply.state === 'body-downloading')
           this.#onDownloading(
             round,
@@ -264,6 +276,7 @@ export class QuorumWrite {
           ballot: round.ballot,
           record: step.record,
           holders: this.#listHolders(step.record, step.holders),
+          freesSpace: this.#task.origin === 'frees-space',
         };
         for (const id of rankReplicas(round.view, round.sets)) this.#accept(round, id, request);
         return;
@@ -271,63 +284,54 @@ export class QuorumWrite {
       case 'fetch-history':
         this.#fetchHistories(round);
         return;
-      case 'retry': {
-        this.#round = null;
-        // Retrying cannot help if too many replicas are out of space.
-        const [fullReplica] = round.outOfSpaceReplicas ?? [];
-        if (
-          fullReplica !== undefined &&
-          !this.#operation.hasProposed &&
-          isQuorumOutOfSpace(
-            round.view,
-            round.sets,
-            (round.outOfSpaceReplicas ?? []).map(({ id }) => id),
-          )
-        ) {
-          this.#finish({
-            kind: 'rejected',
-            rejection: buildOutOfSpaceRejection(
-              findMember(round.view.layout, fullReplica.id)?.name ?? fullReplica.id,
-              fullReplica.rejection,
-            ),
-          });
-          return;
-        }
-        if (round.unreachableReplicas !== null && !this.#operation.hasProposed) {
-          this.#deadline = shortenDeadlineIfUnreachable(
-            this.#context,
-            round.unreachableReplicas,
-            round.sets,
-            this.#startedAt,
-            this.#deadline,
-          );
-        }
-        const delayMs = Math.min(
-          takeBackoffDelayMs(this.#context, this.#attempt, this.#operation.intent.kind),
-          getRemainingMs(this.#context, this.#deadline),
-        );
-        this.#context.timers.after(delayMs, () => {
-          this.begin(step.conflictingBallot);
-        });
+      case 'retry':
+        this.#retry(round, step.conflictingBallot);
         return;
-      }
       case 'finished': {
         const { view, sets, position } = round;
+        const { intent, chosenBy, proposedBody } = this.#operation;
         round.isChosen = true;
-        this.#isApplied = this.#operation.intent.kind !== 'identity' && step.result.kind === 'applied';
+        this.#isApplied = intent.kind === 'update' && intent.opId !== null && step.result.kind === 'applied';
         this.#context.retries.recordSuccess();
         this.#recordWriteMetric(round);
         for (const id of round.missed ?? []) this.#hintMissedWrite(round, id);
         this.#finish({
           kind: 'completed',
           result: step.result,
-          round: { view, sets, position, chosenBy: this.#operation.chosenBy },
+          round: { view, sets, position, chosenBy, body: proposedBody },
         });
         return;
       }
       default:
         assertNever(step);
     }
+  }
+
+  #retry(round: Round, conflictingBallot: Ballot): void {
+    this.#round = null;
+    const rejection = this.#operation.hasProposed ? null : findOutOfSpaceRejection(round, this.#task.origin);
+    if (rejection !== null) {
+      this.#finish({ kind: 'rejected', rejection });
+      return;
+    }
+    if (round.unreachableReplicas !== null && !this.#operation.hasProposed) {
+      this.#deadline = shortenDeadlineIfUnreachable(
+        this.#context,
+        round.unreachableReplicas,
+        round.sets,
+        this.#startedAt,
+        this.#deadline,
+      );
+    }
+    const backOff = (): void => {
+      const delayMs = Math.min(
+        takeBackoffDelayMs(this.#context, this.#attempt, this.#operation.intent.kind),
+        getRemainingMs(this.#context, this.#deadline),
+      );
+      this.#context.timers.after(delayMs, () => this.begin(conflictingBallot));
+    };
+    if (round.isPreempted && this.#task.onConflict !== null) void this.#task.onConflict().then(backOff);
+    else backOff();
   }
 
   /**
@@ -361,7 +365,7 @@ export class QuorumWrite {
   #listHolders(record: ObjectRecord, reportedHolders: readonly NodeId[]): readonly NodeId[] {
     const { intent } = this.#operation;
     const isBodyFromThisWrite =
-      intent.kind === 'put' && record.kind === 'object' && record.body.bodyId === intent.body.bodyId;
+      intent.kind === 'update' && record.kind === 'object' && record.body.bodyId === intent.body?.bodyId;
     if (!isBodyFromThisWrite || this.#body === null || Buffer.isBuffer(this.#body)) return reportedHolders;
     return [...this.#body, ...reportedHolders];
   }
@@ -420,7 +424,7 @@ export class QuorumWrite {
    * another node, and this write must not overwrite it.
    */
   #abortIfClientDisconnected(isFirstProposal: boolean): boolean {
-    if (!isFirstProposal || this.#requester.isClientWaiting()) return false;
+    if (!isFirstProposal || this.#task.isClientWaiting()) return false;
     this.#finish({ kind: 'aborted', isProposed: false, reason: 'client-disconnected' });
     return true;
   }
@@ -460,4 +464,17 @@ export class QuorumWrite {
   #getCallTimeoutMs(): number {
     return Math.max(1, Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
   }
+}
+
+/** Returns a rejection if so many replicas are out of space that retrying cannot help. */
+function findOutOfSpaceRejection(
+  { view, sets, outOfSpaceReplicas }: Round,
+  origin: WriteOrigin,
+): WriteRejection | null {
+  const [first] = outOfSpaceReplicas ?? [];
+  const ids = outOfSpaceReplicas?.map(({ id }) => id) ?? [];
+  // Nodes that report a full disk still accept writes that free space, so only actual rejections count against those.
+  const known = origin === 'frees-space' ? { ...view, overload: NO_OVERLOAD } : view;
+  if (first === undefined || !isQuorumOutOfSpace(known, sets, ids)) return null;
+  return buildOutOfSpaceRejection(findMember(view.layout, first.id)?.name ?? first.id, first.rejection);
 }

@@ -6,8 +6,8 @@
  * once the reported state is durable. After any other await, such as fetching a missing body, the handler starts over
  * from the epoch check. While a large body is downloading, the replica replies `body-downloading`.
  *
- * As the volume fills up, the replica first rejects bodies from clients and then also bodies from other replicas.
- * Requests without a body are never rejected for lack of space. Source: protocol#overload, R1, R3, R5, R6, R14;
+ * As the volume fills up, the replica first rejects writes from clients and then also bodies from other replicas.
+ * Writes that free space are exempt. Source: protocol#overload, R1, R3, R5, R6, R14;
  * [CASPaxos] "Acceptor".
  */
 import { createHash } from 'node:crypto';
@@ -39,19 +39,29 @@ import type {
   ReadReply,
   ReadRequest,
   StaleEpochReply,
+  TurnReleaseReply,
+  TurnReleaseRequest,
+  TurnReply,
+  TurnRequest,
 } from '../../rpc/protocol/message.ts';
 import { getBallotToExceed, decideAccept, decidePrepare, type AcceptorState } from '../register/acceptor.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
-import type { RegisterSummary, RegisterStore } from '../../storage/register-store.ts';
+import {
+  isBodyStored,
+  type RegisterSummary,
+  type RegisterStore,
+  type WriteOrigin,
+} from '../../storage/register-store.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { BodyDownloads } from '../bodies/download.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
 import type { UploadSessions } from '../bodies/upload-sessions.ts';
 import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
+import { TurnQueues } from './turn-queues.ts';
 import { PendingDownloads, type PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
 import { toFaultReply } from '../bodies/rejection.ts';
 
@@ -99,11 +109,13 @@ export class Replica {
   readonly #options: ReplicaOptions;
   readonly #pendingDownloads: PendingDownloads;
   readonly #hotKeyHistory: HotKeyHistory;
+  readonly #turns: TurnQueues;
 
   constructor(deps: ReplicaDeps, options: ReplicaOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#hotKeyHistory = new HotKeyHistory(options.hotKeys);
+    this.#turns = new TurnQueues(deps.sleeper);
     this.#pendingDownloads = new PendingDownloads(
       { ...deps, retryAccept: (request) => this.accept(request, NO_DEADLINE) },
       options.pendingDownloads,
@@ -122,18 +134,18 @@ export class Replica {
     while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
     const register = this.#resolveRegister(request.epoch, request.name);
     if (register.kind !== 'admitted') return register;
-    // Only client writes carry a body in PREPARE. If this replica is full but the others accept the write, this replica
-    // can still fetch the body on ACCEPT.
-    const rejection = stagedBody === null ? null : store.checkCapacity(register.key, 'client');
+    // If this replica is full but the others accept the write, this replica can still fetch the body on ACCEPT.
+    const rejection = request.origin === 'client' ? store.checkCapacity(register.key, 'client') : null;
+    const origin = request.origin === 'frees-space' ? 'frees-space' : 'replica';
     if (rejection !== null) return toFaultReply(rejection);
     const { key, summary, state } = register;
     const isPromised = decidePrepare(state, request.ballot, rules) === 'promise';
     // Stage the body even if the PREPARE is rejected, because the retry will need it (R5).
     const logWrite = isPromised
-      ? store.promise(key, request.name, request.ballot, stagedBody)
+      ? store.promise(key, request.name, request.ballot, stagedBody, origin)
       : stagedBody === null
         ? store.whenDurable(key)
-        : store.stage(key, stagedBody.bodyId, stagedBody.bytes);
+        : store.stage(key, stagedBody.bodyId, stagedBody.bytes, origin);
     const accepted = await this.#loadAccepted(key, request.name, summary, logWrite);
     if (accepted === 'unreadable') return buildUnreadableFault();
     return {
@@ -144,6 +156,7 @@ export class Replica {
       accepted,
       watermark: state.watermark,
       isStaged: stagedBody !== null,
+      isContended: this.#turns.isContended(request.name, request.ballot.nodeId),
     };
   }
 
@@ -151,13 +164,14 @@ export class Replica {
   async accept(request: AcceptRequest, remainingMs: number): Promise<AcceptReply | StaleEpochReply | FaultReply> {
     const { store, views, rules } = this.#deps;
     const body = request.record.kind === 'object' ? request.record.body : null;
+    const origin = getAcceptOrigin(request);
     let wasFetched = false;
     for (;;) {
       while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
       const register = this.#resolveRegister(request.epoch, request.name);
       if (register.kind !== 'admitted') return register;
       const { key, layout, state } = register;
-      const hasBody = body === null || !rules.acceptNeedsBody || store.hasBody(key, body.bodyId);
+      const hasBody = body === null || !rules.acceptNeedsBody || isBodyStored(store, key, body);
       const decision = decideAccept(state, request.ballot, hasBody, rules);
       switch (decision) {
         case 'reject':
@@ -167,14 +181,16 @@ export class Replica {
           // If the body had to be fetched again, rewrite the record to reference the new
           // copy, which would otherwise be garbage-collected.
           await this.#waitDurable(
-            wasFetched ? store.accept(key, request.name, request.ballot, request.record) : store.whenDurable(key),
+            wasFetched
+              ? store.accept(key, request.name, request.ballot, request.record, origin)
+              : store.whenDurable(key),
           );
           return buildAcceptReply(request.epoch, 'accepted', state.promised);
         case 'accept':
           await this.#storeAccepted(key, request);
           return buildAcceptReply(request.epoch, 'accepted', request.ballot);
         case 'fetch-body': {
-          const rejection = store.checkCapacity(key, 'replica');
+          const rejection = store.checkCapacity(key, origin);
           if (rejection !== null) return toFaultReply(rejection);
           if (body?.where === 'file') {
             if (wasFetched) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
@@ -195,7 +211,7 @@ export class Replica {
           if (body === null || bytes === null) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
           wasFetched = true;
           // The log is ordered, so the body becomes durable before the record that references it.
-          await store.stage(key, body.bodyId, bytes);
+          await store.stage(key, body.bodyId, bytes, origin);
           break;
         }
         default:
@@ -258,6 +274,20 @@ export class Replica {
   /** Returns the recent write operations on a hot key, which are used to deduplicate retries. */
   readHistory(request: HistoryRequest): HistoryReply {
     return { kind: 'history-reply', ops: this.#hotKeyHistory.getHistory(request.name) };
+  }
+
+  /** Waits for the node's turn to write a contended key, but replies in time for the node to ask again. */
+  async grantTurn({ name, nodeId }: TurnRequest, remainingMs: number): Promise<TurnReply> {
+    const { store, views } = this.#deps;
+    const isGranted = await this.#turns.acquire(name, nodeId, remainingMs / 2);
+    const layout = views.current()?.layout;
+    const summary = layout === undefined ? null : store.getSummary(objectKey(name, layout.keyBits));
+    return { kind: 'turn-reply', isGranted, promised: summary?.promised ?? ZERO_BALLOT };
+  }
+
+  releaseTurn({ name, nodeId }: TurnReleaseRequest): TurnReleaseReply {
+    this.#turns.release(name, nodeId);
+    return { kind: 'turn-release-reply' };
   }
 
   /** Reads part of a body. Needs no epoch check, because a body is immutable and addressed by ID. */
@@ -379,12 +409,13 @@ export class Replica {
     return { ballot: summary.accepted, record: loaded.record };
   }
 
-  async #storeAccepted(key: ObjectKey, { name, ballot, record }: AcceptRequest): Promise<void> {
+  async #storeAccepted(key: ObjectKey, request: AcceptRequest): Promise<void> {
+    const { name, ballot, record } = request;
     const { store, operations } = this.#deps;
     const startedAt = operations.begin();
     let isOk = false;
     try {
-      await this.#waitDurable(store.accept(key, name, ballot, record));
+      await this.#waitDurable(store.accept(key, name, ballot, record, getAcceptOrigin(request)));
       this.#hotKeyHistory.add(name, record.ops);
       isOk = true;
     } finally {
@@ -426,6 +457,10 @@ export class Replica {
     const self = this.#deps.views.current()?.self;
     return [...holders, ...replicas.filter((id) => !holders.includes(id))].filter((id) => id !== self);
   }
+}
+
+function getAcceptOrigin({ freesSpace }: AcceptRequest): WriteOrigin {
+  return freesSpace ? 'frees-space' : 'replica';
 }
 
 function buildAcceptReply(epoch: Epoch, state: AcceptReply['state'], promised: Ballot): AcceptReply {

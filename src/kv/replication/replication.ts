@@ -61,6 +61,9 @@ export type ReplicationRequest = RequestOf<
   | 'stage'
   | 'stage-end'
   | 'stage-abort'
+  | 'link'
+  | 'turn'
+  | 'turn-release'
   | 'inspect'
   | 'list'
   | 'describe'
@@ -162,6 +165,12 @@ export class Replication {
         return this.#uploadSessions.stageEnd(request);
       case 'stage-abort':
         return this.#uploadSessions.stageAbort(request);
+      case 'link':
+        return this.#uploadSessions.link(request);
+      case 'turn':
+        return this.#replica.grantTurn(request, remainingMs);
+      case 'turn-release':
+        return this.#replica.releaseTurn(request);
       case 'list':
         return this.#listSource.list(request);
       case 'describe':

@@ -1,6 +1,7 @@
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import type { GetOutcome, GetRequest, ObjectService } from '../../common/domain/object-operation.ts';
+import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
+import type { Registers, UpdateOutcome, UpdateRequest } from '../../common/domain/register-update.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import type { ClientOperation } from '../../common/pacing/background-throttle.ts';
 import type { NodeContext } from './node-context.ts';
@@ -13,7 +14,7 @@ type NotReady<K extends string> = Promise<{ kind: K; code: ErrorCode; detail: st
  * cluster and after it has terminated. Operation latency is recorded so that background transfers can be throttled when
  * clients slow down.
  */
-export function createClientOperations(node: NodeContext, status: StatusReporter): ObjectService {
+export function createClientOperations(node: NodeContext, status: StatusReporter): Registers {
   const { getComponents } = node;
   const { clock } = node.deps;
 
@@ -41,11 +42,23 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
     return isReservedName(request.name) ? outcome : recordLatency('read', outcome);
   }
 
+  function update(request: UpdateRequest): Promise<UpdateOutcome> {
+    const outcome = getComponents().coordinator.update(request);
+    // Idempotent updates are mostly background work, and the commit of a large body may wait for a download.
+    const indicatesLoad = request.isIdempotent !== true && request.body?.descriptor.where !== 'file';
+    return indicatesLoad ? recordLatency('write', outcome) : outcome;
+  }
+
   return {
+    update: (request) => rejectIfNotReady() ?? update(request),
+    stage: (name, data) => rejectIfNotReady() ?? getComponents().coordinator.stage(name, data),
+    copyBody: (request) => rejectIfNotReady() ?? getComponents().coordinator.copyBody(request),
+    discardBody: (body) => {
+      if (node.getTermination() === null) getComponents().coordinator.discardBody(body);
+    },
+    serialize: (name, work) => getComponents().coordinator.serialize(name, work),
     put: (request) => rejectIfNotReady() ?? recordLatency('write', getComponents().coordinator.put(request)),
     putStream: (request) => rejectIfNotReady() ?? getComponents().coordinator.putStream(request),
-    updateMetadata: (request) =>
-      rejectIfNotReady() ?? recordLatency('write', getComponents().coordinator.updateMetadata(request)),
     get: (request) => rejectReadIfNotReady() ?? get(request),
     delete: (request) => rejectIfNotReady() ?? recordLatency('write', getComponents().coordinator.delete(request)),
     list: async (request) => {

@@ -15,7 +15,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import type {
@@ -51,7 +51,7 @@ import { StatusReporter } from './status-reporter.ts';
 import { registerMaintenanceMetrics } from './maintenance-metrics.ts';
 
 export class DhtNode implements NodeService {
-  readonly objects: ObjectService;
+  readonly objects: Registers;
   /** Resolves when the node terminates. */
   readonly whenTerminated: Promise<NodeTermination>;
   readonly #deps: NodeDeps;
@@ -194,9 +194,10 @@ export class DhtNode implements NodeService {
   }
 
   #startComponents(): void {
-    const { member, scrub, store, repair } = this.#components;
+    const { member, scrub, systemRecords, store, repair } = this.#components;
     member.start();
     scrub.start();
+    systemRecords.start();
     const layout = store.layout();
     this.#commands.joinAtStartup(layout);
     if (layout !== null) repair.resume(layout);
@@ -357,6 +358,7 @@ export class DhtNode implements NodeService {
       voters: layout.voters.length,
     });
     this.#components.repair.onLayout(layout);
+    this.#components.systemRecords.onLayout();
   }
 
   #terminate(termination: NodeTermination): void {
@@ -366,6 +368,7 @@ export class DhtNode implements NodeService {
     this.#commands.settleJoin({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
     this.#commands.settleRecover({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
     this.#componentsOrNull?.halt();
+    this.#componentsOrNull?.systemRecords.stop();
     this.#resolveTermination(termination);
   }
 }

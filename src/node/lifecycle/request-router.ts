@@ -6,6 +6,7 @@
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
+import { isSystemName, SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type {
@@ -18,12 +19,15 @@ import type {
 } from '../../rpc/protocol/message.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import type { Repair } from '../../kv/repair/repair.ts';
-import type { Replication } from '../../kv/replication/replication.ts';
+import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
+import { createRestorePendingError } from '../../kv/repair/system/system-source.ts';
+import type { Replication, ReplicationRequest } from '../../kv/replication/replication.ts';
 
 export interface RequestRouterDeps {
   readonly member: RingMember;
   readonly replication: Replication;
   readonly repair: Repair;
+  readonly getSystemRecords: () => SystemRecordService;
   readonly capacity: () => Promise<CapacityReply>;
 }
 
@@ -67,7 +71,7 @@ export class RequestRouter implements RequestHandler {
     remainingMs: number,
     epoch: Epoch,
   ): PeerReply | Promise<PeerReply> {
-    const { member, replication, repair, capacity } = this.#deps;
+    const { member, replication, repair, getSystemRecords, capacity } = this.#deps;
     switch (request.kind) {
       case 'ping':
       case 'probe':
@@ -94,10 +98,15 @@ export class RequestRouter implements RequestHandler {
       case 'stage':
       case 'stage-end':
       case 'stage-abort':
+      case 'link':
+      case 'turn':
+      case 'turn-release':
       case 'inspect':
       case 'list':
       case 'describe':
-        return replication.handle(request, remainingMs);
+        return accessesSystemRecords(request)
+          ? this.#handleOnceRestored(request, remainingMs)
+          : replication.handle(request, remainingMs);
       case 'page':
       case 'records':
       case 'receipts':
@@ -106,10 +115,31 @@ export class RequestRouter implements RequestHandler {
       case 'tombstones':
       case 'erase':
         return repair.handle(from.nodeId, request);
+      case 'system-digests':
+      case 'system-slice':
+      case 'system-records':
+        return getSystemRecords().handle(request);
       case 'capacity':
         return capacity();
       default:
         return assertNever(request);
     }
   }
+
+  /** A replica that has not restored the system records after a recovery would report them as absent. */
+  async #handleOnceRestored(request: ReplicationRequest, remainingMs: number): Promise<PeerReply> {
+    const { member, replication, getSystemRecords } = this.#deps;
+    const views = member.driver;
+    // The layout that is being adopted may be the one that orders the restore.
+    for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
+    if (getSystemRecords().isRestorePending()) throw createRestorePendingError();
+    return await replication.handle(request, remainingMs);
+  }
+}
+
+/** `ballots` is exempt, because a read also needs a `read` reply that agrees with it. */
+function accessesSystemRecords(request: ReplicationRequest): boolean {
+  if (request.kind === 'list') return isSystemName(request.prefix) || SYSTEM_PREFIX.startsWith(request.prefix);
+  const isRegisterAccess = request.kind === 'prepare' || request.kind === 'accept' || request.kind === 'read';
+  return isRegisterAccess && isSystemName(request.name);
 }

@@ -7,7 +7,7 @@
  */
 import type { ExplanationJson, NodeJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 
 export type NodeView = Omit<NodeJson, keyof FilesPage>;
 export type NodeState = NodeView['state'];
@@ -121,7 +121,7 @@ export interface RingEventSource {
 }
 
 export interface NodeService {
-  readonly objects: ObjectService;
+  readonly objects: Registers;
   readonly events: RingEventSource;
   view(): NodeView;
   files(cursor: string | null, limit: number): Promise<FilesPage>;

@@ -15,6 +15,8 @@ import { REGISTER_MESSAGES } from './register-messages.ts';
 import { REPAIR_MESSAGES } from './repair-messages.ts';
 import { MEMBERSHIP_MESSAGES } from './membership-messages.ts';
 import { STAGE_MESSAGES } from './stage-messages.ts';
+import { SYSTEM_MESSAGES } from './system-messages.ts';
+import { TURN_MESSAGES } from './turn-messages.ts';
 
 export type * from './capacity-messages.ts';
 export type * from './transfer-messages.ts';
@@ -34,7 +36,9 @@ export const MESSAGES = {
   ...REPAIR_MESSAGES,
   ...TOMBSTONE_GC_MESSAGES,
   ...HISTORY_MESSAGES,
+  ...TURN_MESSAGES,
   ...CAPACITY_MESSAGES,
+  ...SYSTEM_MESSAGES,
 };
 
 type Entries = typeof MESSAGES;
@@ -88,6 +92,12 @@ export type StageEndRequest = MessageByKind['stage-end'];
 export type StageEndReply = MessageByKind['stage-end-reply'];
 export type StageAbortRequest = MessageByKind['stage-abort'];
 export type StageAbortReply = MessageByKind['stage-abort-reply'];
+export type LinkRequest = MessageByKind['link'];
+export type LinkReply = MessageByKind['link-reply'];
+export type TurnRequest = MessageByKind['turn'];
+export type TurnReply = MessageByKind['turn-reply'];
+export type TurnReleaseRequest = MessageByKind['turn-release'];
+export type TurnReleaseReply = MessageByKind['turn-release-reply'];
 export type TombstonesRequest = MessageByKind['tombstones'];
 export type TombstonesReply = MessageByKind['tombstones-reply'];
 export type PurgeRequest = MessageByKind['erase'];

@@ -25,6 +25,8 @@ export interface PrepareRequest {
   readonly epoch: Epoch;
   readonly name: string;
   readonly ballot: Ballot;
+  /** Selects the capacity limits that apply (see WriteOrigin in register-store.ts). */
+  readonly origin: 'client' | 'replica' | 'frees-space';
   /** Describes `body`. Null if the request has no body, as in a delete. */
   readonly staged: StagedBody | null;
   readonly body: Buffer | null;
@@ -39,6 +41,8 @@ export interface PrepareReply {
   readonly watermark: Ballot;
   /** Whether the request's staged body is durable on the replica. */
   readonly isStaged: boolean;
+  /** Other nodes are taking turns on this key, and the coordinator should join them. Only the owner reports this. */
+  readonly isContended: boolean;
 }
 
 export interface AcceptRequest {
@@ -49,6 +53,8 @@ export interface AcceptRequest {
   readonly record: ObjectRecord;
   /** Nodes last known to hold the record's body (R6). */
   readonly holders: readonly NodeId[];
+  /** The write frees space or revokes access, so it may use the replica's reserved capacity. */
+  readonly freesSpace: boolean;
 }
 
 export interface AcceptReply {
@@ -83,6 +89,7 @@ export interface ReadReply {
 /** Maximum keys per `ballots` request, chosen so that the reply fits in `MAX_FRAME_HEAD_BYTES`. */
 export const MAX_BALLOT_KEYS = 1024;
 
+const writeOrigin = field.oneOf(['client', 'replica', 'frees-space']);
 const prepareState = field.oneOf(['promised', 'rejected']);
 const acceptState = field.oneOf(['accepted', 'rejected', 'body-missing', 'body-downloading']);
 
@@ -90,13 +97,13 @@ export const REGISTER_MESSAGES = defineMessages({
   prepare: {
     type: 0x40,
     channel: 'data',
-    minVersion: 3,
     replies: ['prepare-reply', 'stale-epoch'],
     bodyBytesMax: MAX_INLINE_BODY_BYTES,
     write: (writer, message: PrepareRequest) => {
       writer.u64(message.epoch);
       writer.text(message.name);
       writer.ballot(message.ballot);
+      writeOrigin.write(writer, message.origin);
       writer.bool(message.staged !== null);
       if (message.staged === null) return field.NO_BODY;
       writer.hex(message.staged.bodyId, 16);
@@ -107,22 +114,23 @@ export const REGISTER_MESSAGES = defineMessages({
       const epoch = reader.u64();
       const name = field.name.read(reader);
       const ballot = reader.ballot();
+      const origin = writeOrigin.read(reader);
       if (reader.bool())
         return {
           kind: 'prepare',
           epoch,
           name,
           ballot,
+          origin,
           staged: { bodyId: reader.hex(16) as BodyId, sha256: reader.hex(32) },
           body,
         };
       if (body.length > 0) throw new DecodeError('PREPARE has a body but no staging information');
-      return { kind: 'prepare', epoch, name, ballot, staged: null, body: null };
+      return { kind: 'prepare', epoch, name, ballot, origin, staged: null, body: null };
     },
   },
   'prepare-reply': {
     type: 0x41,
-    minVersion: 3,
     write: (writer, message: PrepareReply) => {
       writer.u64(message.epoch);
       prepareState.write(writer, message.state);
@@ -130,6 +138,7 @@ export const REGISTER_MESSAGES = defineMessages({
       writer.optional(message.accepted, field.accepted.write);
       writer.ballot(message.watermark);
       writer.bool(message.isStaged);
+      writer.bool(message.isContended);
       return field.NO_BODY;
     },
     read: (reader): PrepareReply => ({
@@ -140,12 +149,12 @@ export const REGISTER_MESSAGES = defineMessages({
       accepted: reader.optional(field.accepted.read),
       watermark: reader.ballot(),
       isStaged: reader.bool(),
+      isContended: reader.bool(),
     }),
   },
   accept: {
     type: 0x42,
     channel: 'data',
-    minVersion: 3,
     replies: ['accept-reply', 'stale-epoch'],
     write: (writer, message: AcceptRequest) => {
       writer.u64(message.epoch);
@@ -153,6 +162,7 @@ export const REGISTER_MESSAGES = defineMessages({
       writer.ballot(message.ballot);
       writeRecord(writer, message.record);
       writer.list(message.holders, field.nodeId.write);
+      writer.bool(message.freesSpace);
       return field.NO_BODY;
     },
     read: (reader): AcceptRequest => ({
@@ -162,11 +172,11 @@ export const REGISTER_MESSAGES = defineMessages({
       ballot: reader.ballot(),
       record: readRecord(reader),
       holders: reader.list(MAX_MEMBERS, 16, field.nodeId.read),
+      freesSpace: reader.bool(),
     }),
   },
   'accept-reply': {
     type: 0x43,
-    minVersion: 3,
     write: (writer, message: AcceptReply) => {
       writer.u64(message.epoch);
       acceptState.write(writer, message.state);
@@ -190,7 +200,6 @@ export const REGISTER_MESSAGES = defineMessages({
   read: {
     type: 0x44,
     channel: 'data',
-    minVersion: 3,
     replies: ['read-reply', 'stale-epoch'],
     write: (writer, message: ReadRequest) => {
       writer.u64(message.epoch);
@@ -207,7 +216,6 @@ export const REGISTER_MESSAGES = defineMessages({
   },
   'read-reply': {
     type: 0x45,
-    minVersion: 3,
     bodyBytesMax: MAX_INLINE_BODY_BYTES,
     write: (writer, message: ReadReply) => {
       writer.u64(message.epoch);
@@ -228,14 +236,12 @@ export const REGISTER_MESSAGES = defineMessages({
   /** Requests the accepted ballots for a batch of keys. Most reads need the full record from only one replica. */
   ballots: {
     type: 0x47,
-    minVersion: 6,
     channel: 'data',
     replies: ['ballots-reply', 'stale-epoch'],
     fields: { epoch: field.u64, keys: field.list(field.key, MAX_BALLOT_KEYS, field.KEY_BYTES) },
   },
   'ballots-reply': {
     type: 0x48,
-    minVersion: 6,
     fields: {
       epoch: field.u64,
       /**
@@ -250,7 +256,6 @@ export const REGISTER_MESSAGES = defineMessages({
    */
   'stale-epoch': {
     type: 0x46,
-    minVersion: 3,
     headBytesMax: 1024,
     fields: { epoch: field.u64, layout: field.optionalLayout },
   },

@@ -9,7 +9,6 @@ export const STAGE_MESSAGES = defineMessages({
   /** One chunk of a large body. An upload starts at offset 0 or resumes where an earlier attempt ended. */
   stage: {
     type: 0x60,
-    minVersion: 3,
     ...ORDERED_BY_BODY,
     replies: ['stage-reply'],
     freesBody: true,
@@ -17,7 +16,6 @@ export const STAGE_MESSAGES = defineMessages({
   },
   'stage-reply': {
     type: 0x61,
-    minVersion: 3,
     fields: {
       /**
        * On `out-of-order`, resume from `length`. On `rejected`, abort the upload to this replica. `full` is reserved:
@@ -31,19 +29,32 @@ export const STAGE_MESSAGES = defineMessages({
   /** Completes an upload with the total size and digest. Success is reported only once the body is durable. */
   'stage-end': {
     type: 0x62,
-    minVersion: 3,
     ...ORDERED_BY_BODY,
     replies: ['stage-end-reply'],
     fields: { name: field.name, bodyId: field.bodyId, size: field.u64, sha256: field.sha256 },
   },
-  'stage-end-reply': { type: 0x63, minVersion: 3, fields: { state: field.oneOf(['stored', 'mismatch', 'rejected']) } },
-  /** Discards the staging file after a client disconnect or a digest mismatch. */
+  'stage-end-reply': { type: 0x63, fields: { state: field.oneOf(['stored', 'mismatch', 'rejected']) } },
+  /** Discards a body that will not be committed, whether it is partial, complete, inline or a link. */
   'stage-abort': {
     type: 0x64,
-    minVersion: 3,
     ...ORDERED_BY_BODY,
     replies: ['stage-abort-reply'],
     fields: { name: field.name, bodyId: field.bodyId },
   },
-  'stage-abort-reply': { type: 0x65, minVersion: 3, fields: {} },
+  'stage-abort-reply': { type: 0x65, fields: {} },
+  /** Stages `bodyId` for the key `name` as a hard link to a large body of another key. */
+  link: {
+    type: 0x6a,
+    channel: 'data',
+    replies: ['link-reply'],
+    fields: {
+      name: field.name,
+      bodyId: field.bodyId,
+      sourceName: field.name,
+      sourceBodyId: field.bodyId,
+      freesSpace: field.bool,
+    },
+  },
+  /** `isStored` is true once the link is durable, and false if the replica lacks the source. */
+  'link-reply': { type: 0x6b, fields: { isStored: field.bool } },
 });

@@ -13,6 +13,7 @@ import type {
   ByteRange,
   ListOutcome,
   ListRequest,
+  ObjectService,
   PutOutcome,
   PutStreamRequest,
   WriteCondition,
@@ -20,7 +21,7 @@ import type {
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import type { LiveRecord, OpResult } from '../../../src/common/domain/stored-object.ts';
 import type { NodeService, NodeState, NodeView, RepairView, RingView } from '../../../src/node/status/node-service.ts';
-import { isConditionMet } from '../../../src/kv/register/proposal.ts';
+import { isConditionMet } from '../../../src/kv/register/conditional-writes.ts';
 import { computeNodeKey } from '../../../src/common/domain/hasher.ts';
 import type { NodeAdapters, SimNodeConfig, NodeProgram, StartProgram } from '../harness/sim-node.ts';
 import type { RegisterStore } from '../../../src/storage/register-store.ts';
@@ -116,7 +117,7 @@ export class FakeCluster {
     } as unknown as RegisterStore;
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     const repair = { underReplicatedObjects: 0, comparisonsLeft: 0, hintsQueued: 0, summary: '' } as RepairView;
-    const service: Pick<NodeService, 'objects' | 'view' | 'leave' | 'ring'> = {
+    const service: Pick<NodeService, 'view' | 'leave' | 'ring'> & { objects: ObjectService } = {
       ring: () => ({ repair }) as RingView,
       objects: {
         put: async (request) => {
@@ -144,7 +145,6 @@ export class FakeCluster {
           await sleep(adapters, adapters.random.intBelow(20));
           return this.#list(request);
         },
-        updateMetadata: () => Promise.reject(new Error('simulated clients never update metadata')),
         delete: async (request) => {
           await sleep(adapters, adapters.random.intBelow(20));
           const stored = this.objects.get(request.name);

@@ -8,12 +8,14 @@
  */
 import { assert, assertDefined } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
+import { isConditionMet } from '../../../../src/kv/register/conditional-writes.ts';
 import { listAllReplicas, type ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { WriteIntent } from '../../../../src/kv/register/proposal.ts';
 import { ReadTally, type AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import { WriteOperation, type WriteResult, type WriteStep } from '../../../../src/kv/register/write-operation.ts';
+import { buildDeleteIntent, buildPutIntent } from '../../../support/register-replica.ts';
 import type { ModelResult } from '../checkers/object-model.ts';
 import { formatReplyState, formatValue, type AcceptorSnapshot } from './acceptor-model.ts';
 import { Interner } from './interner.ts';
@@ -282,39 +284,34 @@ export class ActorModel {
     return assertDefined(this.#scope.layouts[layout], 'the layout');
   }
 
-  #buildIntent({ actor }: ActorSnapshot): WriteIntent {
-    const { kind, condition: plannedCondition } = assertDefined(this.#scope.actors[actor], 'the plan');
+  #getCondition(snapshot: ActorSnapshot): WriteCondition {
+    const { condition } = this.getPlan(snapshot);
+    if (condition === 'none' || condition === 'absent') return { kind: condition };
+    return { kind: 'version', versions: getMatchingVersions(this.#scope, condition) };
+  }
+
+  #buildIntent(snapshot: ActorSnapshot): WriteIntent {
+    const { kind } = this.getPlan(snapshot);
     if (kind === 'get') return { kind: 'identity' };
-    const condition: WriteCondition =
-      plannedCondition === 'none' || plannedCondition === 'absent'
-        ? { kind: plannedCondition }
-        : { kind: 'version', versions: getMatchingVersions(this.#scope, plannedCondition) };
-    const opId = toActorOpId(actor);
-    if (kind === 'delete') return { kind: 'delete', opId, condition };
-    const body = {
-      bodyId: toActorWriteId(actor) as BodyId,
-      size: 1,
-      sha256: toActorWriteId(actor),
-      where: 'inline',
-      chunkCrcs: [],
-    } as const;
-    return { kind: 'put', opId, condition, body, contentType: '', meta: [] };
+    const opId = toActorOpId(snapshot.actor);
+    const condition = this.#getCondition(snapshot);
+    if (kind === 'delete') return buildDeleteIntent(opId, condition);
+    return buildPutIntent(opId, condition, toActorWriteId(snapshot.actor));
   }
 
   /** Returns null for an unknown outcome. */
-  #toModelResult({ actor }: ActorSnapshot, result: WriteResult): ModelResult | null {
-    const isGet = this.#scope.actors[actor]?.kind === 'get';
+  #toModelResult(snapshot: ActorSnapshot, result: WriteResult): ModelResult | null {
     switch (result.kind) {
       case 'applied':
         return result.op.kind === 'deleted'
           ? { kind: 'deleted', wasPresent: true }
           : { kind: 'stored', isCreated: result.op.kind === 'created' };
       case 'unchanged':
-        return isGet
-          ? { kind: 'value', writeId: getVisibleWriteId(result.current) }
-          : { kind: 'deleted', wasPresent: false };
-      case 'precondition-failed':
-        return { kind: 'precondition-failed' };
+        if (this.getPlan(snapshot).kind === 'get') return { kind: 'value', writeId: getVisibleWriteId(result.current) };
+        return isConditionMet(this.#getCondition(snapshot), result.current?.record ?? null)
+          ? { kind: 'deleted', wasPresent: false }
+          : { kind: 'precondition-failed' };
+      case 'invalid':
       case 'key-reused':
       case 'earlier-attempt-unknown':
       case 'unknown':

@@ -1,11 +1,15 @@
 import { describe, expect, test } from '@jest/globals';
 import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
+import type { OpId } from '../../../../src/common/domain/ids.ts';
+import { MAX_META_BYTES, MAX_RECORD_VALUE_BYTES } from '../../../../src/common/domain/limits.ts';
+import type { RegisterWrite } from '../../../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { MAX_OP_HISTORY, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import { MAX_OP_HISTORY, type LiveRecord, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
 import { decideAccept, decidePrepare } from '../../../../src/kv/register/acceptor.ts';
 import { HybridClock } from '../../../../src/kv/register/hybrid-clock.ts';
-import { buildRecord, findOp, isConditionMet, type PutIntent } from '../../../../src/kv/register/proposal.ts';
+import { isConditionMet } from '../../../../src/kv/register/conditional-writes.ts';
+import { buildRecord, validateWrite, type RecordChange } from '../../../../src/kv/register/proposal.ts';
 import { ReadTally } from '../../../../src/kv/register/read-decision.ts';
 import { decideRetry } from '../../../../src/kv/register/retry-decision.ts';
 import { decideCopy } from '../../../../src/kv/register/copy-decision.ts';
@@ -67,6 +71,7 @@ describe('conditions', () => {
     [{ kind: 'absent' }, null, true],
     [{ kind: 'absent' }, existing, false],
     [{ kind: 'absent' }, createTombstone(ballot(5)), true],
+    [{ kind: 'absent' }, { ...(existing as LiveRecord), isHidden: true }, true],
     [{ kind: 'present' }, existing, true],
     [{ kind: 'present' }, createTombstone(ballot(5)), false],
     [{ kind: 'version', versions: [ballot(4), ballot(5)] }, existing, true],
@@ -79,40 +84,55 @@ describe('conditions', () => {
 });
 
 describe('records', () => {
-  const intent: PutIntent = {
-    kind: 'put',
-    opId: opId('9'),
-    condition: { kind: 'none' },
-    body: { bodyId: 'b'.repeat(32) as never, size: 1, sha256: '', where: 'inline', chunkCrcs: [] },
+  const body = { bodyId: 'b'.repeat(32) as never, size: 1, sha256: '', where: 'inline', chunkCrcs: [] } as const;
+  const write: RegisterWrite = {
+    kind: 'write',
+    value: '',
     contentType: '',
     meta: [],
+    body: 'staged',
+    hasWork: false,
+    isHidden: false,
   };
+  const build = (
+    change: RecordChange,
+    record: ObjectRecord | null,
+    hlc: number,
+    { id = opId('9') as OpId | null, watermark = ZERO_BALLOT } = {},
+  ): ObjectRecord => buildRecord({ opId: id, body }, change, { record, watermark }, ballot(hlc));
+
   test('keeps the most recent operations in its history, even across deletes', () => {
     let record: ObjectRecord | null = null;
-    for (let i = 1; i <= 12; i++) {
-      const op = opId(i.toString(16));
-      record = buildRecord(
-        i % 2 === 0 ? { kind: 'delete', opId: op, condition: { kind: 'none' } } : { ...intent, opId: op },
-        record,
-        ballot(i),
-        ballot(77),
-      );
-    }
+    for (let i = 1; i <= 12; i++)
+      record = build(i % 2 === 0 ? { kind: 'delete' } : write, record, i, { id: opId(i.toString(16)) });
     expect(record?.ops).toHaveLength(MAX_OP_HISTORY);
-    expect(findOp(record, opId('5'))).toMatchObject({ kind: 'created', version: ballot(5) });
-    expect(findOp(record, opId('4'))).toBeNull();
+    expect(record?.ops[0]).toEqual({ opId: opId('5'), kind: 'created', version: ballot(5) });
+  });
+  test('leaves the history unchanged for an idempotent change', () => {
+    const first = build(write, null, 5);
+    expect(build(write, first, 6, { id: null })).toMatchObject({ version: ballot(6), ops: first.ops });
   });
   test('records the tombstone GC watermark when the key is created and keeps it on overwrite', () => {
-    const first = buildRecord(intent, null, ballot(5), ballot(3));
+    const first = build(write, null, 5, { watermark: ballot(3) });
     expect(first.historyWatermark).toEqual(ballot(3));
-    expect(buildRecord(intent, first, ballot(8), ballot(7)).historyWatermark).toEqual(ballot(3));
+    expect(build(write, first, 8, { watermark: ballot(7) }).historyWatermark).toEqual(ballot(3));
   });
   test("uses the write's ballot as the version and preserves the creation time", () => {
-    const first = buildRecord(intent, null, ballot(5 * HLC_STEPS_PER_MS), ZERO_BALLOT);
-    const second = buildRecord(intent, first, ballot(9 * HLC_STEPS_PER_MS), ZERO_BALLOT);
+    const second = build(write, build(write, null, 5 * HLC_STEPS_PER_MS), 9 * HLC_STEPS_PER_MS);
     expect(second).toMatchObject({ version: ballot(9 * HLC_STEPS_PER_MS), createdMs: 5 });
-    const recreated = buildRecord(intent, createTombstone(ballot(9)), ballot(20 * HLC_STEPS_PER_MS), ZERO_BALLOT);
+    const recreated = build(write, createTombstone(ballot(9)), 20 * HLC_STEPS_PER_MS);
     expect(recreated).toMatchObject({ createdMs: 20, ops: [{ kind: 'created' }] });
+  });
+  test.each<[string, Partial<RegisterWrite>]>([
+    ['a long value', { value: 'é'.repeat(MAX_RECORD_VALUE_BYTES / 2 + 1) }],
+    [
+      'a value and metadata that are too long together',
+      { value: 'x'.repeat(MAX_RECORD_VALUE_BYTES), meta: [['a', '']] },
+    ],
+    ['a metadata entry that could not be decoded', { meta: [['a', 'x'.repeat(MAX_META_BYTES + 1)]] }],
+    ['a content type that could not be decoded', { contentType: 'x'.repeat(1000) }],
+  ])('rejects %s', (_, fields) => {
+    expect(validateWrite({ ...write, ...fields }, body)).toMatchObject({ code: 'DHT_ERR_TOO_LARGE' });
   });
 });
 

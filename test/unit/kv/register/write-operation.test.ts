@@ -4,7 +4,7 @@ import { withFingerprint } from '../../../../src/common/domain/ids.ts';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { MAX_OP_HISTORY, type ObjectRecord, type OpResult } from '../../../../src/common/domain/stored-object.ts';
-import type { WriteIntent } from '../../../../src/kv/register/proposal.ts';
+import type { UpdateIntent, WriteIntent } from '../../../../src/kv/register/proposal.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import {
   WriteOperation,
@@ -12,21 +12,21 @@ import {
   type PromiseReport,
   type WriteStep,
 } from '../../../../src/kv/register/write-operation.ts';
-import { ballot, createLiveRecord, nodeId, opId } from '../../../support/register-replica.ts';
+import {
+  ballot,
+  buildDeleteIntent,
+  buildPutIntent,
+  createLiveRecord,
+  nodeId,
+  opId,
+} from '../../../support/register-replica.ts';
 
 const [A, B, C] = [nodeId('a'), nodeId('b'), nodeId('c')];
 // `old` is the current replica set. `new` applies only during a rebalance.
 const REPLICA_SETS = { old: [A, B, C], new: [], isMoving: false };
 const NO_NODES = new Set<typeof A>();
 
-const buildIntent = (condition: WriteCondition = { kind: 'none' }): WriteIntent => ({
-  kind: 'put',
-  opId: opId('1'),
-  condition,
-  contentType: '',
-  meta: [],
-  body: { bodyId: 'd'.repeat(32) as never, size: 1, sha256: '', where: 'inline', chunkCrcs: [] },
-});
+const buildIntent = (condition?: WriteCondition): UpdateIntent => buildPutIntent(opId('1'), condition);
 const buildAcceptedValue = (
   timestamp: number,
   record: ObjectRecord = createLiveRecord(ballot(timestamp)),
@@ -201,7 +201,7 @@ describe('a write that the client may have sent through another node', () => {
     expect(step).toEqual({ kind: 'finished', result: { kind: 'key-reused' } });
   });
   test('needs no history if it deletes an absent key', () => {
-    const deleteIntent: WriteIntent = { kind: 'delete', opId: opId('1'), condition: { kind: 'none' } };
+    const deleteIntent = buildDeleteIntent(opId('1'));
     expect(runPrepare(null, sentAt(30), deleteIntent, ballot(40))[1]).toMatchObject({ result: { kind: 'unchanged' } });
   });
 });
@@ -218,6 +218,15 @@ test('version timestamps never decrease, even across epochs', () => {
   });
 });
 
+test.each([
+  ['`above`', { above: ballot(10, 1, '0') }, ZERO_BALLOT],
+  ['a purged version', {}, ballot(10, 1, '0')],
+])('a version does not share its timestamp with %s, even if its node ID is higher', (_, fields, watermark) => {
+  const operation = startOperation({ ...buildIntent(), ...fields });
+  operation.onPrepareReply(A, { ...buildPromise(), watermark });
+  expect(operation.onPrepareReply(B, buildPromise())).toEqual({ kind: 'retry', conflictingBallot: ballot(10, 1, '0') });
+});
+
 describe('a failed precondition', () => {
   const ifAbsent: WriteCondition = { kind: 'absent' };
   test('is reported immediately if a quorum holds the value at the same ballot', () => {
@@ -225,7 +234,7 @@ describe('a failed precondition', () => {
     operation.onPrepareReply(A, buildPromise(buildAcceptedValue(5)));
     expect(operation.onPrepareReply(B, buildPromise(buildAcceptedValue(5)))).toEqual({
       kind: 'finished',
-      result: { kind: 'precondition-failed', current: ballot(5) },
+      result: { kind: 'unchanged', current: buildAcceptedValue(5), holders: [] },
     });
   });
   test('is reported only after the value is written back to a quorum, if the ballots differ', () => {
@@ -235,7 +244,7 @@ describe('a failed precondition', () => {
     expect(step).toMatchObject({ kind: 'accept', record: { version: ballot(5) }, holders: [A] });
     operation.onAcceptReply(A, 'accepted', ballot(10));
     expect(operation.onAcceptReply(B, 'accepted', ballot(10))).toMatchObject({
-      result: { kind: 'precondition-failed', current: ballot(5) },
+      result: { kind: 'unchanged', current: { record: { version: ballot(5) } } },
     });
     expect(operation.hasProposed).toBe(false);
   });
@@ -278,9 +287,30 @@ describe('a retry after an ACCEPT was sent', () => {
     );
     operation.onPrepareReply(A, buildPromise(buildAcceptedValue(15, otherOps)));
     expect(operation.onPrepareReply(B, buildPromise(buildAcceptedValue(15, otherOps)))).toEqual({
-      kind: 'finished',
-      result: { kind: 'unknown' },
+      kind: 'fetch-history',
     });
+    expect(operation.onHistories([[]])).toEqual({ kind: 'finished', result: { kind: 'unknown' } });
+  });
+  test.each([
+    ['reports the original result', { opId: opId('1'), version: ballot(10) }, { result: { kind: 'applied' } }],
+    ['proposes again', { opId: opId('0'), version: ballot(9) }, { kind: 'accept', record: { version: ballot(20) } }],
+  ])('%s if the extended history of a replica decides the outcome', (_, oldest, step) => {
+    const operation = startRetry();
+    const ops = Array.from({ length: MAX_OP_HISTORY }, (_, i) => ({
+      opId: opId((i + 2).toString(16)),
+      version: ballot(11 + i),
+      kind: 'replaced' as const,
+    }));
+    const current = buildAcceptedValue(18, { ...createLiveRecord(ballot(18)), ops });
+    operation.onPrepareReply(A, buildPromise(current));
+    operation.onPrepareReply(B, buildPromise(current));
+    expect(operation.onHistories([[{ ...oldest, kind: 'created' }, ...ops]])).toMatchObject(step);
+  });
+  test('has an unknown outcome if it keeps an empty register, because its first attempt may still be chosen', () => {
+    const changes = [{ kind: 'delete' } as const];
+    const operation = startRetry({ ...buildIntent(), opId: null, change: () => changes.pop() ?? { kind: 'keep' } });
+    operation.onPrepareReply(A, buildPromise());
+    expect(operation.onPrepareReply(B, buildPromise())).toEqual({ kind: 'finished', result: { kind: 'unknown' } });
   });
   test('supersedes its first attempt before reporting a failed precondition', () => {
     const operation = startRetry(buildIntent({ kind: 'version', versions: [ballot(5)] }), buildAcceptedValue(5));

@@ -149,7 +149,7 @@ describe('put and get', () => {
   });
   test.each([
     [6, 'stored'],
-    [8, 'unknown'],
+    [8, 'stored'],
     [30, 'unknown'],
   ] as const)(
     'a delayed write is not reapplied after its retry succeeded and %i more writes followed',
@@ -201,11 +201,11 @@ describe('put and get', () => {
     await put(cluster, cluster.node(0), '');
     expect(getBodyText(await get(cluster, cluster.node(3)))).toBe('');
   });
-  test('rejects a body above the inline limit before sending anything', async () => {
+  test('uploads a body above the inline limit before the Paxos round', async () => {
     const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
     const outcome = await cluster.node(0).coordinator.put(buildPut('n', body));
-    expect(outcome).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_TOO_LARGE' });
-    expect(cluster.calls).toEqual([]);
+    expect(outcome).toMatchObject({ kind: 'stored', receipt: { size: body.length } });
+    expect(cluster.calls.filter(({ request }) => request.kind === 'prepare' && request.body !== null)).toEqual([]);
   });
 });
 
@@ -289,7 +289,7 @@ describe('retries', () => {
     isolateMajority(cluster);
     await put(cluster, cluster.node(0), 'b');
     await get(cluster, cluster.node(0));
-    expect(new Set(cluster.retriedOperations)).toEqual(new Set(['put', 'get']));
+    expect(new Set(cluster.retriedOperations)).toEqual(new Set(['update', 'get']));
   });
   test('are delayed by the retry budget without failing the operations', async () => {
     isolateMajority(cluster);

@@ -28,6 +28,7 @@ const buildPrepare = (hlc: number, epoch = 2, body: Buffer | null = BODY): Prepa
   epoch,
   name: 'n',
   ballot: ballot(hlc, epoch),
+  origin: body === null ? 'replica' : 'client',
   staged: body === null ? null : { bodyId: BODY_ID, sha256: SHA },
   body,
 });
@@ -39,6 +40,7 @@ const buildAccept = (cluster: ReplicaCluster, hlc: number, epoch = 2): AcceptReq
   ballot: ballot(hlc, epoch),
   record: buildRecord(hlc),
   holders: cluster.nodes.map((node) => node.id),
+  freesSpace: false,
 });
 
 const isSettled = async (promise: Promise<unknown>): Promise<boolean> => {

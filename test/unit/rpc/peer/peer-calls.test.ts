@@ -38,6 +38,7 @@ function buildPrepareRequest(bytes: number): PrepareRequest {
     epoch: 1,
     name: 'x',
     ballot: ZERO_BALLOT,
+    origin: 'client',
     staged: { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) },
     body: Buffer.alloc(bytes, 3),
   };

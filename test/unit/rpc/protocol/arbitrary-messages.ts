@@ -73,24 +73,27 @@ const ops = list(
   }),
 );
 
+const liveRecordFields = {
+  kind: fc.constant('object' as const),
+  version: ballot,
+  historyWatermark: ballot,
+  ops,
+  body: fc.record({
+    bodyId,
+    size: fc.nat({ max: MAX_OBJECT_BYTES }),
+    sha256,
+    where: fc.constantFrom('inline' as const, 'file' as const),
+    chunkCrcs: list(count),
+  }),
+  contentType: text,
+  meta: list(fc.tuple(text, text)),
+  createdMs: u64,
+};
 const record: fc.Arbitrary<ObjectRecord> = fc.oneof(
   fc.record({ kind: fc.constant('tombstone' as const), version: ballot, historyWatermark: ballot, ops }),
-  fc.record({
-    kind: fc.constant('object' as const),
-    version: ballot,
-    historyWatermark: ballot,
-    ops,
-    body: fc.record({
-      bodyId,
-      size: fc.nat({ max: MAX_OBJECT_BYTES }),
-      sha256,
-      where: fc.constantFrom('inline' as const, 'file' as const),
-      chunkCrcs: list(count),
-    }),
-    contentType: text,
-    meta: list(fc.tuple(text, text)),
-    createdMs: u64,
-  }),
+  fc.record(liveRecordFields),
+  fc.record({ ...liveRecordFields, hasWork: fc.boolean(), isHidden: fc.boolean() }),
+  fc.record({ ...liveRecordFields, hasWork: fc.boolean(), isHidden: fc.boolean(), value: text }),
 );
 const accepted = fc.record({ ballot, record });
 
@@ -157,6 +160,10 @@ const records: fc.Arbitrary<PeerMessage> = fc
 
 const literal = <K extends string>(kind: K) => fc.constant(kind);
 const orNull = <T>(item: fc.Arbitrary<T>) => fc.option(item, { nil: null });
+
+const origin = fc.constantFrom('client' as const, 'replica' as const, 'frees-space' as const);
+
+const systemOrigin = fc.constantFrom('replica' as const, 'registers' as const, 'copy' as const);
 
 export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<PeerMessage> } = {
   ping: fc.record({ kind: literal('ping'), from: node, bootPosition, health, gossip }),
@@ -241,8 +248,16 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     lastReportedPosition: bootPosition,
   }),
   prepare: fc.oneof(
-    fc.record({ kind: literal('prepare'), epoch, name, ballot, staged: fc.record({ bodyId, sha256 }), body }),
-    fc.record({ kind: literal('prepare'), epoch, name, ballot, staged: fc.constant(null), body: fc.constant(null) }),
+    fc.record({ kind: literal('prepare'), epoch, name, ballot, origin, staged: fc.record({ bodyId, sha256 }), body }),
+    fc.record({
+      kind: literal('prepare'),
+      epoch,
+      name,
+      ballot,
+      origin,
+      staged: fc.constant(null),
+      body: fc.constant(null),
+    }),
   ),
   'prepare-reply': fc.record({
     kind: literal('prepare-reply'),
@@ -252,8 +267,17 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     accepted: orNull(accepted),
     watermark: ballot,
     isStaged: fc.boolean(),
+    isContended: fc.boolean(),
   }),
-  accept: fc.record({ kind: literal('accept'), epoch, name, ballot, record, holders: list(nodeId) }),
+  accept: fc.record({
+    kind: literal('accept'),
+    epoch,
+    name,
+    ballot,
+    record,
+    holders: list(nodeId),
+    freesSpace: fc.boolean(),
+  }),
   'accept-reply': fc.oneof(
     fc.record({
       kind: literal('accept-reply'),
@@ -337,7 +361,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     prefix: text,
     from: orNull(fc.record({ name, isInclusive: fc.boolean() })),
     limit: count,
-    grouping: orNull(fc.record({ delimiter: text, namesMax: count })),
+    includesHidden: fc.boolean(),
+    delimiter: orNull(text),
   }),
   'list-reply': fc.record({
     kind: literal('list-reply'),
@@ -348,7 +373,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
         name,
         accepted: ballot,
         version: ballot,
-        recordKind: fc.constantFrom('object' as const, 'tombstone' as const),
+        recordKind: fc.constantFrom('object' as const, 'tombstone' as const, 'hidden' as const),
         size: u64,
       }),
     ),
@@ -360,14 +385,50 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     cause: fc.constantFrom('write' as const, 'read' as const),
     entries: list(fc.record({ key, accepted: ballot })),
   }),
-  describe: fc.record({ kind: literal('describe'), entries: list(fc.record({ name, accepted: ballot })) }),
+  describe: fc.record({ kind: literal('describe'), entries: list(fc.record({ name, version: ballot })) }),
   'describe-reply': fc.record({
     kind: literal('describe-reply'),
     records: list(fc.option(record, { nil: null })),
   }),
   'missed-reply': fc.record({ kind: literal('missed-reply'), queued: count }),
+  link: fc.record({
+    kind: literal('link'),
+    name,
+    bodyId,
+    sourceName: name,
+    sourceBodyId: bodyId,
+    freesSpace: fc.boolean(),
+  }),
+  'link-reply': fc.record({ kind: literal('link-reply'), isStored: fc.boolean() }),
+  turn: fc.record({ kind: literal('turn'), name, nodeId }),
+  'turn-reply': fc.record({ kind: literal('turn-reply'), isGranted: fc.boolean(), promised: ballot }),
+  'turn-release': fc.record({ kind: literal('turn-release'), name, nodeId }),
+  'turn-release-reply': fc.record({ kind: literal('turn-release-reply') }),
   history: fc.record({ kind: literal('history'), name }),
   'history-reply': fc.record({ kind: literal('history-reply'), ops }),
+  'system-digests': fc.record({ kind: literal('system-digests'), epoch, origin: systemOrigin, root: hex(8) }),
+  'system-digests-reply': fc.record({
+    kind: literal('system-digests-reply'),
+    watermark: ballot,
+    digests: orNull(list(fc.record({ slice: fc.nat({ max: 255 }), digest: hex(8) }))),
+  }),
+  'system-slice': fc.record({
+    kind: literal('system-slice'),
+    epoch,
+    origin: systemOrigin,
+    slice: fc.nat({ max: 255 }),
+  }),
+  'system-slice-reply': fc.record({
+    kind: literal('system-slice-reply'),
+    state: fc.constantFrom('intact' as const, 'missing' as const, 'corrupt' as const),
+    watermark: ballot,
+    entries: list(fc.record({ key, accepted: ballot })),
+  }),
+  'system-records': fc.record({ kind: literal('system-records'), epoch, origin: systemOrigin, keys: list(key) }),
+  'system-records-reply': fc.record({
+    kind: literal('system-records-reply'),
+    records: list(fc.record({ key, accepted: ballot, name, record, body })),
+  }),
   capacity: fc.record({ kind: literal('capacity') }),
   'capacity-reply': fc.record({
     kind: literal('capacity-reply'),

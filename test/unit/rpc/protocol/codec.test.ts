@@ -111,11 +111,31 @@ describe('message codec', () => {
   test('distinguishes an empty body from an absent one', () => {
     const staged = { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) };
     const empty = decodeMessage(
-      parseFrame(encode({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged, body: Buffer.alloc(0) })),
+      parseFrame(
+        encode({
+          kind: 'prepare',
+          epoch: 1,
+          name: 'a',
+          ballot: ZERO_BALLOT,
+          origin: 'client',
+          staged,
+          body: Buffer.alloc(0),
+        }),
+      ),
     );
     expect(empty).toMatchObject({ message: { staged, body: Buffer.alloc(0) } });
     const absent = decodeMessage(
-      parseFrame(encode({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged: null, body: null })),
+      parseFrame(
+        encode({
+          kind: 'prepare',
+          epoch: 1,
+          name: 'a',
+          ballot: ZERO_BALLOT,
+          origin: 'client',
+          staged: null,
+          body: null,
+        }),
+      ),
     );
     expect(absent).toMatchObject({ message: { staged: null, body: null } });
   });
@@ -124,11 +144,14 @@ describe('message codec', () => {
     const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
     const staged = { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) };
     expect(
-      encodeMessage({ kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged, body }, ENVELOPE).kind,
+      encodeMessage(
+        { kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, origin: 'client', staged, body },
+        ENVELOPE,
+      ).kind,
     ).toBe('too-large');
     expect(
       encodeMessage(
-        { kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, staged, body: body.subarray(1) },
+        { kind: 'prepare', epoch: 1, name: 'a', ballot: ZERO_BALLOT, origin: 'client', staged, body: body.subarray(1) },
         ENVELOPE,
       ).kind,
     ).toBe('encoded');

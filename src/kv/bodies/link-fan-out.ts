@@ -1,0 +1,92 @@
+/**
+ * Asks every replica to stage a hard link to a large body that it already stores. One link is enough to proceed, because
+ * the other replicas can download the body from that node when they receive the ACCEPT (R6).
+ * Source: protocol#large-bodies.
+ */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import { findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { LinkRequest } from '../../rpc/protocol/message.ts';
+import { JointQuorum } from '../register/joint-quorum.ts';
+import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from './rejection.ts';
+import type { UploadFanOutDeps } from './upload-fan-out.ts';
+
+export interface LinkFanOutOptions {
+  readonly callTimeoutMs: number;
+  /** How long to wait for a quorum after the first link. */
+  readonly graceMs: number;
+}
+
+export class LinkFanOut {
+  /** The replicas that store the link. Grows as slower replicas reply. */
+  readonly holders: NodeId[] = [];
+  readonly #deps: UploadFanOutDeps;
+  readonly #options: LinkFanOutOptions;
+  readonly #layout: Layout;
+  readonly #sets: ReplicaSets;
+  readonly #request: LinkRequest;
+  readonly #calls = new Map<NodeId, Promise<void>>();
+  readonly #linked: JointQuorum;
+  readonly #withSpace: JointQuorum;
+  readonly #firstLink = Promise.withResolvers<void>();
+  readonly #quorumLinked = Promise.withResolvers<void>();
+  #outOfSpace: WriteRejection | null = null;
+
+  constructor(
+    deps: UploadFanOutDeps,
+    options: LinkFanOutOptions,
+    layout: Layout,
+    sets: ReplicaSets,
+    request: LinkRequest,
+  ) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#layout = layout;
+    this.#sets = sets;
+    this.#request = request;
+    this.#linked = new JointQuorum(sets);
+    this.#withSpace = new JointQuorum(sets);
+  }
+
+  /** Resolves to null if the body can be committed. Otherwise, removes the links that were made. Never rejects. */
+  async run(): Promise<WriteRejection | null> {
+    for (const nodeId of this.#sets.all) this.#calls.set(nodeId, this.#link(nodeId));
+    const allReplied = Promise.all(this.#calls.values());
+    await Promise.race([this.#firstLink.promise, allReplied]);
+    await this.#deps.sleeper.withTimeout(Promise.race([this.#quorumLinked.promise, allReplied]), this.#options.graceMs);
+    if (this.holders.length > 0 && !this.#withSpace.isImpossible()) return null;
+    this.abort();
+    return this.#outOfSpace ?? { code: 'DHT_ERR_NO_QUORUM', detail: 'no reachable replica has the data to be copied' };
+  }
+
+  /** Removes the links. Each request waits for the replica's reply to the link, so that it cannot overtake it. */
+  abort(): void {
+    const { name, bodyId } = this.#request;
+    const request = { kind: 'stage-abort', name, bodyId } as const;
+    for (const [nodeId, call] of this.#calls)
+      void call.then(() =>
+        this.#deps.caller.call<'stage-abort'>(this.#toTarget(nodeId), request, this.#options.callTimeoutMs),
+      );
+  }
+
+  async #link(nodeId: NodeId): Promise<void> {
+    const { callTimeoutMs } = this.#options;
+    const outcome = await this.#deps.caller.call<'link'>(this.#toTarget(nodeId), this.#request, callTimeoutMs);
+    const reply = outcome.kind === 'reply' ? outcome.reply : null;
+    const outOfSpace = parseOutOfSpace(reply);
+    if (outOfSpace !== null) {
+      this.#withSpace.recordFailure(nodeId);
+      this.#outOfSpace = buildOutOfSpaceRejection(findMember(this.#layout, nodeId)?.name ?? nodeId, outOfSpace);
+    }
+    if (reply?.kind !== 'link-reply' || !reply.isStored) return;
+    this.holders.push(nodeId);
+    this.#linked.recordVote(nodeId);
+    this.#firstLink.resolve();
+    if (this.#linked.isReached) this.#quorumLinked.resolve();
+  }
+
+  #toTarget(nodeId: NodeId): PeerTarget {
+    return { nodeId, advertise: findMember(this.#layout, nodeId)?.advertise ?? '' };
+  }
+}
