@@ -46,6 +46,24 @@ describe.each(disks)('%s', (_name, open) => {
     await expect(file.writeDurably(0, [Buffer.from('x')])).rejects.toThrow();
   });
 
+  test('a hard link shares the file, never replaces another, and outlives its source', async () => {
+    const [source, link, other] = [`${directory}/a`, `${directory}/b`, `${directory}/c`];
+    for (const file of [source, other]) {
+      const handle = await disk.open(file, 'create');
+      await handle.write(0, [Buffer.from(file)]);
+      await handle.close();
+    }
+    await disk.link(source, link);
+    expect(await disk.getFileId(link)).toBe(await disk.getFileId(source));
+    expect(await disk.getFileId(other)).not.toBe(await disk.getFileId(source));
+    await expect(disk.link(other, link)).rejects.toMatchObject({ code: 'EEXIST' });
+    await disk.remove(source);
+    await expect(disk.link(source, `${directory}/d`)).rejects.toMatchObject({ code: 'ENOENT' });
+    const handle = await disk.open(link, 'read');
+    expect((await handle.read(0, 1000)).toString()).toBe(source);
+    await handle.close();
+  });
+
   test('fills a gap with zeros and truncates', async () => {
     const file = await disk.open(`${directory}/a`, 'create');
     await file.write(4, [Buffer.from('xy')]);

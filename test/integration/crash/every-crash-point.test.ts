@@ -30,6 +30,8 @@ function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk:
       };
     },
     rename: (from, to) => disk.rename(from, to),
+    link: (from, to) => disk.link(from, to),
+    getFileId: (path) => disk.getFileId(path),
     remove: (path) => disk.remove(path),
     syncDirectory: (path) =>
       skippedFsync === 'directory fsync' && path.endsWith('/log') ? Promise.resolve() : disk.syncDirectory(path),

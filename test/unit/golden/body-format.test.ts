@@ -11,7 +11,7 @@ import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { ballot, bodyId, DIRECTORY, buildKeyAt, buildLiveRecord, openStoreOrThrow } from '../storage/store-fixture.ts';
-import { convertToVersion2 } from './directory-version.ts';
+import { convertToCurrentVersion } from './directory-version.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
 
 const GOLDEN_PATH = path.join(import.meta.dirname, 'body-v1.json');
@@ -73,7 +73,7 @@ describe('body file format version 1', () => {
           file.includes('/log/') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
-    // `convertToVersion2` updates only the data directory's version number in `node.json`.
-    expect(written).toEqual(convertToVersion2(loadGolden()));
+    // `convertToCurrentVersion` updates only the data directory's version number in `node.json`.
+    expect(written).toEqual(convertToCurrentVersion(loadGolden()));
   });
 });

@@ -33,19 +33,18 @@ import {
   makeSingleNodeLayout,
 } from '../storage/store-fixture.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
-import { convertToVersion2 } from './directory-version.ts';
 
 interface GoldenFixture {
   /** Maps relative file paths to hex contents, without trailing zeros. */
   readonly files: Readonly<Record<string, string>>;
-  /** An encoded block of prefix-compressed object keys. Present since version 2. */
+  /** An encoded block of prefix-compressed object keys. Only the version 2 fixture has it. */
   readonly names?: string;
   /** Encoded compaction records. Only the version 1 fixture has them, because their format has not changed. */
   readonly records: Readonly<Record<string, string>>;
 }
 const loadGolden = (version: number): GoldenFixture =>
   JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as GoldenFixture;
-const VERSION = 2;
+const VERSION = 3;
 /** The checkpoint interval is so large that a checkpoint is written only at shutdown. */
 const OPTIONS: Partial<LocalStoreOptions> = {
   recordCacheBytes: 0,
@@ -56,7 +55,7 @@ const OPTIONS: Partial<LocalStoreOptions> = {
 const layout = makeSingleNodeLayout(3, 2, 'z1');
 
 /** Writes every kind of state that a checkpoint stores: cluster metadata, Paxos state, objects and tombstones. */
-async function populateStore(store: LocalStore): Promise<void> {
+async function populateStore(store: LocalStore, version: number): Promise<void> {
   await store.savePromisedBootstrapNode(node(1));
   await store.adoptLayout(layout, []);
   await store.saveLayoutPaxosState({ promised: ballot(3), accepted: null });
@@ -68,6 +67,11 @@ async function populateStore(store: LocalStore): Promise<void> {
   await store.promise(buildKeyAt(2 ** 40, 1), 'promised', ballot(12), null);
   await store.stage(buildKeyAt(3), bodyId(3), Buffer.from('staged'));
   await store.raiseWatermark(tokenRange(2 ** 33, 2 ** 40), ballot(9));
+  if (version < 3) return;
+  const record = { ...buildLiveRecord(ballot(13), bodyId(4), 0), value: '{"é":1}', hasWork: true, isHidden: true };
+  await store.accept(buildKeyAt(4), 'marker', ballot(13), record);
+  await store.stage(buildKeyAt(5), bodyId(5), Buffer.from('discarded'));
+  await store.discardBody(buildKeyAt(5), bodyId(5));
 }
 
 const COMPACTION_RECORDS: readonly LogRecord[] = [
@@ -106,21 +110,38 @@ async function createGoldenDisk(version = VERSION): Promise<SimDisk> {
 const findCheckpoint = (disk: SimDisk): string =>
   [...disk.snapshot().keys()].find((file) => file.endsWith('.ckpt')) ?? '';
 
-async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
+async function createPopulatedDisk(version = VERSION): Promise<{ disk: SimDisk; dump: unknown }> {
   const disk = createTestDisk('golden checkpoint');
   const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-  await populateStore(store);
+  await populateStore(store, version);
   const dump = await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }]);
   await store.close();
   return { disk, dump };
 }
 
 describe('checkpoint format', () => {
-  test.each([1, 2])('loads a version %i checkpoint with no log left to replay', async (version) => {
-    const { dump } = await createPopulatedDisk();
+  test.each([1, 2, 3])('loads a version %i checkpoint with no log left to replay', async (version) => {
+    const { dump } = await createPopulatedDisk(version);
     const store = await openStoreOrThrow((await createGoldenDisk(version)).boot(), OPTIONS);
     expect(await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
     expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
+  });
+
+  test.each([1, 2])('marks a version %i directory as legacy until the mark is cleared', async (version) => {
+    const disk = await createGoldenDisk(version);
+    const readIdentityText = (): string => String(disk.snapshot().get(`${DIRECTORY}/node.json`));
+    const { format } = JSON.parse(readIdentityText().split('\n')[0] ?? '') as { format: number };
+    await openStoreOrThrow(disk.boot(), OPTIONS);
+    disk.crash();
+    expect(readIdentityText()).toContain('"format":3');
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect(store.legacyFormat).toBe(format);
+    disk.failNext('rename', 'EIO');
+    await expect(store.clearLegacyFormat()).rejects.toThrow();
+    expect(store.legacyFormat).toBe(format);
+    await store.clearLegacyFormat();
+    expect(store.legacyFormat).toBe(null);
+    expect((await openStoreOrThrow(disk.boot(), OPTIONS)).legacyFormat).toBe(null);
   });
 
   test('writes bytes identical to the golden files', async () => {
@@ -133,7 +154,7 @@ describe('checkpoint format', () => {
           file.endsWith('.seg') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
-    expect(files).toEqual(convertToVersion2(loadGolden(VERSION).files));
+    expect(files).toEqual(loadGolden(VERSION).files);
     expect(Object.keys(files).some((name) => name.endsWith('.ckpt'))).toBe(true);
   });
 
@@ -141,7 +162,7 @@ describe('checkpoint format', () => {
     const builder = new NameBlockBuilder(1000);
     for (const name of ['a', 'a/1', 'a/2', 'a/2'.padEnd(200, 'x'), 'a/2'.padEnd(201, 'x'), 'b'])
       builder.add(Buffer.from(name), name === 'a/2' ? Buffer.alloc(20, 7) : null);
-    expect(builder.take().toString('hex')).toBe(loadGolden(VERSION).names);
+    expect(builder.take().toString('hex')).toBe(loadGolden(2).names);
   });
 
   test('encodes compaction records as in the golden file and decodes them', () => {

@@ -1,14 +1,14 @@
 import { crc32 } from 'node:zlib';
 
 /**
- * Converts a version 1 data directory (a map from path to hex contents) to version 2. For these fixtures, only the
+ * Converts an older data directory (a map from path to hex contents) to version 3. For these fixtures, only the
  * version number in `node.json` differs.
  */
-export function convertToVersion2(files: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
+export function convertToCurrentVersion(files: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
   const [line = ''] = Buffer.from(files['node.json'] ?? '', 'hex')
     .toString()
     .split('\n');
-  const identity = line.replace('"format":1', '"format":2');
+  const identity = line.replace(/"format":\d+/, '"format":3');
   const checksum = crc32(identity).toString(16).padStart(8, '0');
   return { ...files, 'node.json': Buffer.from(`${identity}\ncrc32 ${checksum}\n`).toString('hex') };
 }

@@ -24,7 +24,7 @@ import {
   openStoreOrThrow,
   tombstone,
 } from '../storage/store-fixture.ts';
-import { convertToVersion2 } from './directory-version.ts';
+import { convertToCurrentVersion } from './directory-version.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
 
 const GOLDEN = path.join(import.meta.dirname, 'store-v1.json');
@@ -136,7 +136,7 @@ describe('storage format version 1', () => {
     );
     expect(written).toEqual(
       Object.fromEntries(
-        Object.entries(convertToVersion2(loadGolden())).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')]),
+        Object.entries(convertToCurrentVersion(loadGolden())).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')]),
       ),
     );
   });

@@ -22,7 +22,7 @@ import {
   openStoreOrThrow,
   tombstone,
 } from './store-fixture.ts';
-import { createTestRandom, createTestDisk } from './test-disk.ts';
+import { createTestRandom, createTestDisk, tick } from './test-disk.ts';
 
 const CHUNK_BYTES = 300;
 const OPTIONS: Partial<LocalStoreOptions> = {
@@ -205,22 +205,15 @@ describe('crashes with large bodies', () => {
 
   test('detects data loss if files are unlinked before their replacement is durable', async () => {
     let lostCount = 0;
-    for (let seed = 0; seed < 60; seed++) {
-      let operationsUntilCrash = Infinity;
-      let hasCrashed = false;
-      const disk = createTestDisk(`early ${seed}`, () => {
-        if (--operationsUntilCrash > 0) return;
-        operationsUntilCrash = Infinity;
-        hasCrashed = true;
-        disk.crash();
-      });
+    for (let seed = 0; seed < 20; seed++) {
+      const disk = createTestDisk(`early ${seed}`);
       const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, unlinkBeforeSync: true });
       await stage(store, makeKey(1), 1);
       await store.accept(makeKey(1), 'n', ballot(1), makeRecord(1));
-      operationsUntilCrash = 1 + (seed % 4);
+      // Blocks the log until the crash.
+      disk.failNext('write', 'ENOSPC', 0, '.seg');
       void store.accept(makeKey(1), 'n', ballot(2), tombstone(ballot(2)));
-      for (let i = 0; i < 20 && !hasCrashed; i++) await new Promise((resolve) => setImmediate(resolve));
-      operationsUntilCrash = Infinity;
+      await tick();
       const reopened = await openStoreOrThrow(disk.boot(), OPTIONS);
       if (reopened.getSummary(makeKey(1))?.kind === 'object' && !reopened.hasBody(makeKey(1), bodyId(1))) lostCount++;
     }

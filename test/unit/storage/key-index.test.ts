@@ -24,6 +24,8 @@ const compactEntry: fc.Arbitrary<AcceptedEntry> = fc.integer({ min: 1, max: 2 **
   bodyAt: [0, BODY_IN_FILE, 1000 * n][n % 3] ?? 0,
   bodyId: bodyId(n % 1000),
   size: n % 2 ** 32,
+  hasWork: n % 2 === 0,
+  isHidden: n % 5 === 0,
 }));
 /** Any encodable entry. */
 const arbitraryEntry: fc.Arbitrary<AcceptedEntry> = fc.record({
@@ -37,6 +39,8 @@ const arbitraryEntry: fc.Arbitrary<AcceptedEntry> = fc.record({
   bodyAt: fc.oneof(fc.integer({ min: 0, max: 2 ** 48 - 1 }), fc.constant(BODY_IN_FILE)),
   bodyId: fc.option(fc.nat(1000).map(bodyId)),
   size: fc.integer({ min: 0, max: 2 ** 48 - 1 }),
+  hasWork: fc.boolean(),
+  isHidden: fc.boolean(),
 });
 const arbitraryChange = fc.oneof(
   fc.record({ kind: fc.constant('promise' as const), key: arbitraryKey, hlc: fc.integer({ min: 1, max: 2 ** 50 }) }),
@@ -82,7 +86,11 @@ describe('the key index', () => {
         const [middle] = sorted[sorted.length >> 1] ?? [];
         if (middle !== undefined) expect(scanAll(index, middle)).toEqual(sorted.filter(([key]) => key > middle));
         const objects = sorted.filter(([, entry]) => entry.kind === 'object');
-        expect([index.registers, index.objects]).toEqual([sorted.length, objects.length]);
+        expect([index.registers, index.objects, index.registersWithWork]).toEqual([
+          sorted.length,
+          objects.filter(([, entry]) => !entry.isHidden).length,
+          objects.filter(([, entry]) => entry.hasWork).length,
+        ]);
         expect(index.bodyBytes).toBe(objects.reduce((sum, [, entry]) => sum + entry.size, 0));
         expect(index.fileBytes).toBe(
           objects.reduce((sum, [, entry]) => sum + (entry.bodyAt === BODY_IN_FILE ? entry.size : 0), 0),

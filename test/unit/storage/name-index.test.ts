@@ -182,6 +182,8 @@ describe('store listings', () => {
         version: ballot(6),
         kind: 'object',
         size: 5,
+        hasWork: false,
+        isHidden: false,
       });
       expect(entries[2]).toEqual({
         name: 'a/2',
@@ -190,6 +192,8 @@ describe('store listings', () => {
         version: ballot(30),
         kind: 'tombstone',
         size: 0,
+        hasWork: false,
+        isHidden: false,
       });
     }
     const first = store.scanNames('a', null, 2);

@@ -30,6 +30,7 @@ export async function dumpStore(store: LocalStore, staged: readonly StagedBody[]
     bodies,
     totals,
     names: store.scanNames('', null, 1e6).entries,
+    work: store.scanWork(null, 1e6).entries,
     watermarks: Array.from({ length: 64 }, (_, i) => store.watermark(buildKeyAt(i * 2 ** 42))),
     layout: store.layout(),
     slot: store.getLayoutSlot(),

@@ -1,0 +1,262 @@
+/** Hard-linked bodies, discarded bodies, and how soon the space of a large body is freed. */
+import { describe, expect, test } from '@jest/globals';
+import { hash } from 'node:crypto';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { deriveLinkId, type BodyId } from '../../../src/common/domain/ids.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import { getBodyPath } from '../../../src/storage/bodies/body-format.ts';
+import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../src/storage/local-store.ts';
+import type { WriteOrigin } from '../../../src/storage/register-store.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import {
+  ballot,
+  bodyId,
+  buildKeyAt,
+  buildLiveRecord,
+  DIRECTORY,
+  openStoreOrThrow,
+  storeOptions,
+  tombstone,
+} from './store-fixture.ts';
+import { createTestClock, createTestDisk, tick } from './test-disk.ts';
+
+const CHUNK_BYTES = 1024;
+const OPTIONS = { bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES } };
+const DATA = Buffer.from(Array.from({ length: 3000 }, (_, i) => i + (i >> 8)));
+const SHA256 = hash('sha256', DATA);
+const [HEAD, ROW] = [buildKeyAt(1, 1), buildKeyAt(1, 2)];
+const SOURCE = 'ab'.repeat(16) as BodyId;
+const LINK = deriveLinkId(SOURCE, '1'.repeat(16));
+const UNUSED_LINK = deriveLinkId(SOURCE, '2'.repeat(16));
+
+const listFiles = (disk: SimDisk): string[] =>
+  disk.files().flatMap(([path]) => (path.includes('/bodies/') ? [path.slice(-32)] : []));
+const sumFileBytes = (store: LocalStore): number =>
+  store.diskBytes() - store.totals().logBytes - store.maintenanceStats().checkpointBytes;
+const canRead = async (store: LocalStore, key: ObjectKey, id: BodyId): Promise<boolean> =>
+  (await store.readBody(key, id, 0, DATA.length))?.bytes.equals(DATA) === true;
+const remove = (store: LocalStore, key: ObjectKey): Promise<void> =>
+  store.accept(key, key, ballot(9), tombstone(ballot(9)));
+
+function accept(store: LocalStore, key: ObjectKey, id: BodyId, origin?: WriteOrigin): Promise<void> {
+  const record = buildLiveRecord(ballot(1), id, DATA.length);
+  const body = { ...record.body, sha256: SHA256, where: 'file' } as const;
+  return store.accept(key, key, ballot(1), { ...record, body }, origin);
+}
+
+async function putFile(store: LocalStore, key: ObjectKey, id: BodyId): Promise<void> {
+  const writer = await store.openBody(key, id, 'sha256');
+  if (writer === 'busy') throw new Error(writer);
+  for (let at = 0; at < DATA.length; at += CHUNK_BYTES) await writer.append(DATA.subarray(at, at + CHUNK_BYTES));
+  await writer.finish({ size: DATA.length, sha256: SHA256 });
+  await accept(store, key, id);
+}
+
+/** Opens a store in which HEAD references the body SOURCE. */
+async function createStore(
+  disk: SimDisk,
+  deps: Partial<LocalStoreDeps> = {},
+  options: Partial<LocalStoreOptions> = {},
+): Promise<LocalStore> {
+  const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, ...options }, deps);
+  await putFile(store, HEAD, SOURCE);
+  await tick();
+  return store;
+}
+
+describe('linkBody', () => {
+  test('stages a body without copying it, and the file counts once until its last link is gone', async () => {
+    const disk = createTestDisk('1');
+    let store = await createStore(disk);
+    const usedBytes = disk.usedBytes();
+    const link = (): Promise<string> => store.linkBody(ROW, HEAD, SOURCE, LINK);
+    expect([...(await Promise.all([link(), link()])), await link()]).toEqual(['stored', 'stored', 'stored']);
+    await store.linkBody(ROW, HEAD, SOURCE, UNUSED_LINK);
+    await accept(store, ROW, LINK);
+    expect(disk.usedBytes() - usedBytes).toBeLessThan(DATA.length);
+    expect([sumFileBytes(store), store.totals().bodyBytes]).toEqual([DATA.length, 2 * DATA.length]);
+    store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect(sumFileBytes(store)).toBe(DATA.length);
+    await remove(store, HEAD);
+    await store.discardBody(ROW, UNUSED_LINK);
+    await tick();
+    expect([listFiles(disk), sumFileBytes(store), await canRead(store, ROW, LINK)]).toEqual([
+      [LINK],
+      DATA.length,
+      true,
+    ]);
+    await remove(store, ROW);
+    await tick();
+    expect([listFiles(disk), sumFileBytes(store)]).toEqual([[], 0]);
+  });
+
+  test('reports a source that is unknown, replaced or has lost its file as missing', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    expect(await store.linkBody(ROW, HEAD, UNUSED_LINK, LINK)).toBe('missing');
+    disk.failNext('link', 'ENOENT');
+    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
+    await remove(store, HEAD);
+    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
+    expect(store.hasBody(ROW, LINK)).toBe(false);
+  });
+
+  test.each(['EMLINK', 'EPERM'])('copies the data if the link fails with %s', async (code) => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    disk.failNext('link', code);
+    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
+    expect([await canRead(store, ROW, LINK), sumFileBytes(store)]).toEqual([true, 2 * DATA.length]);
+    expect(sumFileBytes(await openStoreOrThrow(disk.boot(), OPTIONS))).toBe(2 * DATA.length);
+  });
+
+  test('the footer check still rejects the file of an unrelated body', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    await putFile(store, ROW, bodyId(1));
+    disk.rename(getBodyPath(DIRECTORY, SOURCE), getBodyPath(DIRECTORY, bodyId(1)));
+    expect(await canRead(store, ROW, bodyId(1))).toBe(false);
+  });
+
+  test('each link to a corrupt file is quarantined and repaired on its own', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    const isIntact = async (key: ObjectKey): Promise<boolean> => (await store.verify(key, tick)).isIntact;
+    await store.linkBody(ROW, HEAD, SOURCE, LINK);
+    await accept(store, ROW, LINK);
+    expect(await isIntact(ROW)).toBe(true);
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
+    for (const [key, id, otherId] of [
+      [HEAD, SOURCE, LINK],
+      [ROW, LINK, SOURCE],
+    ] as const) {
+      expect([await isIntact(key), store.hasBody(key, id)]).toEqual([false, false]);
+      await tick();
+      expect([listFiles(disk), sumFileBytes(store)]).toEqual([[otherId], DATA.length]);
+      await putFile(store, key, id);
+      expect([await isIntact(key), sumFileBytes(store)]).toEqual([true, 2 * DATA.length]);
+    }
+  });
+});
+
+describe('discardBody', () => {
+  test('drops a staged body but never a referenced one', async () => {
+    const disk = createTestDisk('1');
+    let store = await createStore(disk);
+    await store.stage(ROW, bodyId(1), Buffer.from('inline'));
+    await store.discardBody(ROW, bodyId(1));
+    // The record is accepted before its body arrives, so the body is both staged and referenced.
+    await store.accept(ROW, ROW, ballot(1), buildLiveRecord(ballot(1), bodyId(2), 6));
+    await store.stage(ROW, bodyId(2), Buffer.from('inline'));
+    await store.discardBody(ROW, bodyId(2));
+    for (const key of [HEAD, ROW]) await store.discardBody(key, SOURCE);
+    store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect([store.hasBody(ROW, bodyId(1)), store.hasBody(ROW, bodyId(2))]).toEqual([false, true]);
+    expect(await canRead(store, HEAD, SOURCE)).toBe(true);
+  });
+
+  test('drops a link that is still being created', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    await Promise.all([store.linkBody(ROW, HEAD, SOURCE, LINK), store.discardBody(ROW, LINK)]);
+    await tick();
+    expect([store.hasBody(ROW, LINK), listFiles(disk)]).toEqual([false, [SOURCE]]);
+  });
+});
+
+test('a crash at any step of link, discard, delete and checkpoint loses no body and keeps no deleted one', async () => {
+  const steps: readonly ((store: LocalStore) => Promise<unknown>)[] = [
+    (store) => store.linkBody(ROW, HEAD, SOURCE, UNUSED_LINK),
+    (store) => store.discardBody(ROW, UNUSED_LINK),
+    (store) => store.linkBody(ROW, HEAD, SOURCE, LINK),
+    (store) => accept(store, ROW, LINK),
+    (store) => remove(store, HEAD),
+    (store) => Promise.resolve(store.requestCheckpoint()),
+  ];
+  for (let run = 0, hasCrashed = true; hasCrashed; run++) {
+    let operationsLeft = Infinity;
+    // Each crash point runs with several seeds, which decide the fate of unsynced changes.
+    const disk = createTestDisk(`crash ${run}`, () => {
+      if (operationsLeft-- === 0) disk.crash();
+    });
+    const crashing = await createStore(disk);
+    operationsLeft = Math.floor(run / 6);
+    let doneSteps = 0;
+    void (async () => {
+      for (const step of steps) await step(crashing).then(() => doneSteps++);
+    })();
+    await tick();
+    hasCrashed = operationsLeft < 0;
+    operationsLeft = Infinity;
+    const corruptions: string[] = [];
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (detail) => corruptions.push(detail) });
+    await tick();
+    const isSourceLive = store.getSummary(HEAD)?.kind === 'object';
+    expect([await canRead(store, HEAD, SOURCE), listFiles(disk).includes(SOURCE)]).toEqual([
+      isSourceLive,
+      isSourceLive,
+    ]);
+    if (doneSteps >= 2) expect(listFiles(disk)).not.toContain(UNUSED_LINK);
+    if (doneSteps < 3) expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
+    if (doneSteps >= 5) expect(isSourceLive).toBe(false);
+    expect([await canRead(store, ROW, LINK), sumFileBytes(store), corruptions]).toEqual([true, DATA.length, []]);
+    if (!hasCrashed) expect([doneSteps, store.maintenanceStats().sinceCheckpointBytes]).toEqual([steps.length, 0]);
+  }
+});
+
+test('200 downloads of deleted bodies finish, and their files close once idle', async () => {
+  const [disk, clock] = [createTestDisk('1'), createTestClock()];
+  const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
+  const bodies = Array.from({ length: 200 }, (_, n) => [buildKeyAt(n), bodyId(n)] as const);
+  for (const [key, id] of bodies) await putFile(store, key, id);
+  for (const [key, id] of bodies) await store.readBody(key, id, 0, CHUNK_BYTES);
+  for (const [key] of bodies) await remove(store, key);
+  await tick();
+  expect(listFiles(disk)).toEqual([]);
+  const countReadable = async (): Promise<number> =>
+    (await Promise.all(bodies.map(([key, id]) => canRead(store, key, id)))).filter(Boolean).length;
+  for (let i = 0; i < 2; i++) {
+    clock.advance(BODY_LIMITS.lingerMs - 1);
+    expect(await countReadable()).toBe(bodies.length);
+  }
+  clock.advance(BODY_LIMITS.lingerMs);
+  expect(await countReadable()).toBe(0);
+});
+
+describe('writes that free space', () => {
+  test.each(['DHT_ERR_DISK_FULL', 'DHT_ERR_INDEX_FULL'])('are accepted where others get %s', async (code) => {
+    const disk = createTestDisk('1');
+    await createStore(disk);
+    const isDiskFull = code === 'DHT_ERR_DISK_FULL';
+    disk.write(disk.open('/data/other', 'create'), 0, Buffer.alloc(2 ** 20));
+    if (isDiskFull) disk.setUsedFraction(0.98);
+    disk.kill();
+    const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, indexBytesMax: isDiskFull ? Infinity : 1 });
+    const bytes = Buffer.from('inline');
+    const writes: readonly ((origin?: WriteOrigin) => Promise<unknown>)[] = [
+      (origin) => store.stage(buildKeyAt(2), bodyId(2), bytes, origin),
+      (origin) => store.promise(buildKeyAt(3), 'n', ballot(1), { bodyId: bodyId(3), bytes }, origin),
+      (origin) => store.linkBody(ROW, HEAD, SOURCE, LINK, origin),
+    ];
+    for (const write of writes) {
+      await expect(write()).rejects.toMatchObject({ code });
+      await write('frees-space');
+    }
+    expect(store.checkCapacity(ROW, 'frees-space')).toBe(null);
+    await accept(store, ROW, LINK, 'frees-space');
+    expect(await canRead(store, ROW, LINK)).toBe(true);
+  });
+
+  test('release the ballast if a link is out of space', async () => {
+    const disk = createTestDisk('1');
+    const clock = createTestClock();
+    const store = await createStore(disk, { clock }, { space: { ...storeOptions.space, ballastBytes: 1 } });
+    clock.advance(storeOptions.space.ballastPauseMs);
+    disk.failNext('link', 'ENOSPC');
+    await expect(store.linkBody(ROW, HEAD, SOURCE, LINK)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    expect(store.spaceView().ballastBytes).toBe(1);
+    disk.failNext('link', 'ENOSPC');
+    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK, 'frees-space')).toBe('stored');
+    expect(store.spaceView().ballastBytes).toBe(0);
+  });
+});

@@ -1,0 +1,123 @@
+import { describe, expect, jest, test } from '@jest/globals';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
+import { KeyIndex } from '../../../src/storage/index/key-index.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import { isBodyStored } from '../../../src/storage/register-store.ts';
+import { dumpStore } from './store-dump.ts';
+import {
+  ballot,
+  bodyId,
+  buildLiveRecord,
+  createSmallLogOptions,
+  makeSingleNodeLayout,
+  openStoreOrThrow,
+  tokenRange,
+  tombstone,
+} from './store-fixture.ts';
+import { createTestDisk, createTestRandom, tick } from './test-disk.ts';
+
+const toKey = (name: string): ObjectKey => objectKey(name, 48);
+const listWork = (store: LocalStore): string[] => store.scanWork(null, Infinity).entries.map(({ name }) => name);
+
+function put(store: LocalStore, name: string, hlc: number, fields: Partial<LiveRecord> = {}): Promise<void> {
+  return store.accept(toKey(name), name, ballot(hlc), { ...buildLiveRecord(ballot(hlc), bodyId(hlc), 0), ...fields });
+}
+
+describe('scanWork', () => {
+  test('pages through the registers with work in name order', async () => {
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
+    for (const name of ['d', 'b', 'c', 'a']) await put(store, name, 1, { hasWork: name !== 'c' });
+    await store.promise(toKey('b'), 'b', ballot(2), null);
+    expect(store.scanWork(null, 2)).toMatchObject({
+      entries: [{ name: 'a', key: toKey('a'), version: ballot(1), hasWork: true }, { name: 'b' }],
+      isLast: false,
+    });
+    expect(store.scanWork('b', 2)).toMatchObject({ entries: [{ name: 'd' }], isLast: true });
+    expect(store.totals().registersWithWork).toBe(3);
+  });
+
+  test('omits registers that were rewritten, deleted, dropped or handed off', async () => {
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
+    for (const name of ['rewritten', 'deleted', 'dropped', 'kept']) await put(store, name, 1, { hasWork: true });
+    await put(store, 'rewritten', 2);
+    await store.accept(toKey('deleted'), 'deleted', ballot(2), tombstone(ballot(2)));
+    await store.dropRegisters([{ key: toKey('dropped'), accepted: ballot(1) }]);
+    expect(listWork(store)).toEqual(['kept']);
+    await store.adoptLayout(makeSingleNodeLayout(1), [tokenRange(0, 0)]);
+    expect([listWork(store), store.totals().registersWithWork]).toEqual([[], 0]);
+  });
+
+  test('does not pay for other registers or for finished work', async () => {
+    const store = await openStoreOrThrow(createTestDisk('1').boot());
+    const names = Array.from({ length: 3000 }, (_, n) => `name ${n}`);
+    await Promise.all(names.map((name) => put(store, name, 1, { hasWork: true })));
+    await Promise.all(names.slice(3).map((name) => put(store, name, 2)));
+    const hasWork = jest.spyOn(KeyIndex.prototype, 'hasWork');
+    expect(listWork(store)).toEqual(names.slice(0, 3));
+    expect(hasWork.mock.calls.length).toBeLessThan(150);
+    hasWork.mockRestore();
+  });
+
+  test('agrees with the accepted records across crashes, checkpoints and compaction', async () => {
+    const disk = createTestDisk('1');
+    const random = createTestRandom('work');
+    const options = createSmallLogOptions(8000);
+    let store = await openStoreOrThrow(disk.boot(), options);
+    for (let hlc = 1; hlc <= 1500; hlc++) {
+      const flags = { value: `value ${hlc}`, hasWork: random.intBelow(2) === 0, isHidden: random.intBelow(2) === 0 };
+      await put(store, `name ${random.intBelow(100)}`, hlc, flags);
+      if (hlc % 300 !== 0) continue;
+      const dump = await dumpStore(store);
+      store = await openStoreOrThrow(disk.boot(), options);
+      expect(await dumpStore(store)).toEqual(dump);
+      const { entries } = store.scanNames('', null, Infinity);
+      expect(store.scanWork(null, Infinity).entries).toEqual(entries.filter(({ hasWork }) => hasWork));
+    }
+    expect(store.maintenanceStats().checkpointBytes).toBeGreaterThan(0);
+  });
+
+  test('a checkpoint does not omit work that only an undurable change has cleared', async () => {
+    const disk = createTestDisk('1');
+    const names = Array.from({ length: 64 }, (_, n) => `name ${n}`);
+    const store = await openStoreOrThrow(disk.boot());
+    await Promise.all(names.map((name) => put(store, name, 1, { hasWork: true })));
+    await tick();
+    const clearWork = (): void => {
+      // Blocks the log until the crash.
+      disk.failNext('write', 'ENOSPC', 0, '.seg');
+      for (const name of names) void put(store, name, 2);
+    };
+    disk.watchNext({ operation: 'write', pathFilter: '.ckpt', run: clearWork });
+    store.requestCheckpoint();
+    await tick();
+    expect(listWork(store)).toEqual([]);
+    expect(listWork(await openStoreOrThrow(disk.boot()))).toEqual(names.sort());
+  });
+});
+
+test('a hidden record is listed with its flag but is not counted as an object', async () => {
+  const store = await openStoreOrThrow(createTestDisk('1').boot());
+  await put(store, 'a', 1);
+  await put(store, 'b', 1);
+  await put(store, 'b', 2, { isHidden: true });
+  const position = parseInt(toKey('b').slice(0, 12), 16);
+  expect(store.getSummary(toKey('b'))).toMatchObject({ kind: 'object', isHidden: true, hasWork: false });
+  expect(store.scanNames('', null, 10).entries.map(({ isHidden }) => isHidden)).toEqual([false, true]);
+  expect(store.totals()).toMatchObject({ registers: 2, objects: 1, tombstones: 0 });
+  expect(store.countObjects([tokenRange(0, 0)])).toBe(1);
+  expect(store.countObjects([tokenRange(position - 1, position)])).toBe(0);
+});
+
+test('an empty body counts as stored without staging', async () => {
+  const disk = createTestDisk('1');
+  const first = await openStoreOrThrow(disk.boot());
+  expect(isBodyStored(first, toKey('a'), buildLiveRecord(ballot(1), bodyId(1), 0).body)).toBe(true);
+  expect(isBodyStored(first, toKey('a'), buildLiveRecord(ballot(1), bodyId(1), 1).body)).toBe(false);
+  await put(first, 'a', 1);
+  const store = await openStoreOrThrow(disk.boot());
+  expect([store.hasBody(toKey('a'), bodyId(1)), store.hasBody(toKey('a'), bodyId(2))]).toEqual([true, false]);
+  expect(await store.readBody(toKey('a'), bodyId(1), 0, 10)).toEqual({ bytes: Buffer.alloc(0), size: 0 });
+  expect(await store.verify(toKey('a'), () => Promise.resolve())).toMatchObject({ isIntact: true });
+});
