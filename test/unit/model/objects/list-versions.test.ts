@@ -36,6 +36,7 @@ async function listAllPages(fixture: StoreFixture, limit: number, deletes: boole
     const page: VersionsPage = await listVersions(fixture, { limit, after });
     if (deletes) for (const { key, version } of page.versions) await fixture.deleteVersion(version.id, key);
     listed.push(...page.versions.map(({ key, version }) => `${key} ${version.id}`));
+    expect(new Set(listed).size).toBe(listed.length);
     after = page.next;
   } while (after !== null);
   return listed;
