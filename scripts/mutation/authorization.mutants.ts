@@ -167,8 +167,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['s3: BucketOwnerEnforced is ignored', "if (ownership === 'BucketOwnerEnforced') return owner;", ''],
     [
       's3: tags and lock settings are returned without permission',
-      'key, record) !== null',
-      'key, record) !== undefined',
+      'key, version) !== null',
+      'key, version) !== undefined',
     ],
   ]),
   ...createMutants('src/api/s3/acl-document.ts', API_TESTS, [
@@ -231,7 +231,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['s3: the copy source is not normalized', 'splitCopySource(value).path', 'value'],
   ]),
   ...createMutants('src/model/identity/identities.ts', API_TESTS, [
-    ['users: a re-created user gets the old ID', 'formatCanonicalId(name, await this.#countDeletions(name))', 'name'],
+    ['users: a re-created user gets the old ID', 'id: random.hex(USER_ID_BYTES)', 'id: name'],
   ]),
   ...createMutants(
     'src/api/admin/admin-app.ts',

@@ -48,6 +48,7 @@ const SCHEMAS = {
     requestId: z.string(),
     outcome: z.enum(['not-applied', 'unknown']).optional().describe('Whether a failed write may have been applied.'),
     currentEtag: z.string().nullish(),
+    currentVersion: z.string().nullish(),
     name: z.string().nullish().describe('For form uploads, the file that failed.'),
     parts: z.array(z.looseObject({})).optional().describe('For form uploads, the result of each part.'),
   }),
@@ -90,6 +91,8 @@ const SCHEMAS = {
   UserList: api.userListSchema,
   KeyList: api.keyListSchema,
   NewKey: api.newKeySchema,
+  KmsKey: api.kmsKeySchema,
+  KmsKeyList: api.kmsKeyListSchema,
   BucketList: api.bucketListSchema,
   Permissions: api.permissionsSchema,
   Quota: api.quotaSchema,
@@ -315,9 +318,45 @@ const OBJECT_PATHS: Paths = {
   },
 };
 
+const changeKmsKey = (summary: string): OpenApiOperation => ({
+  summary,
+  parameters: [pathParameter('The name of the KMS key, percent-encoded.')],
+  responses: {
+    200: jsonResponse('The key after the change.', 'KmsKey'),
+    404: problemResponse('The KMS key does not exist.'),
+    409: problemResponse('The key to create already exists, or the key to rotate has too many versions.'),
+    501: problemResponse('No secret is configured for encrypting keys.'),
+  },
+});
+
+const KMS_PATHS: Paths = {
+  '/v1/kms/keys': {
+    get: {
+      summary: 'List KMS keys',
+      parameters: queryParameters(requests.pageQuery),
+      responses: { 200: jsonResponse('The keys, in no particular order.', 'KmsKeyList') },
+    },
+  },
+  '/v1/kms/keys/{name}': { put: changeKmsKey('Create a KMS key') },
+  '/v1/kms/keys/{name}/rotate': { post: changeKmsKey('Add a key version for new writes') },
+  '/v1/kms/keys/{name}/disable': { post: changeKmsKey('Disable a KMS key (effective on all nodes within seconds)') },
+  '/v1/kms/keys/{name}/enable': { post: changeKmsKey('Enable a KMS key') },
+};
+
 const USER_AND_BUCKET_PATHS: Paths = {
-  '/v1/users': { get: { summary: 'List users', responses: { 200: jsonResponse('All users.', 'UserList') } } },
+  '/v1/users': {
+    get: {
+      summary: 'List users',
+      parameters: queryParameters(requests.pageQuery),
+      responses: { 200: jsonResponse('The users, in name order.', 'UserList') },
+    },
+  },
   '/v1/users/{name}': {
+    get: {
+      summary: 'Get a user',
+      parameters: [USER_NAME],
+      responses: { 200: jsonResponse('The user.', 'User'), ...USER_NOT_FOUND },
+    },
     put: {
       summary: 'Create a user or replace its permissions',
       parameters: [USER_NAME],
@@ -343,7 +382,13 @@ const USER_AND_BUCKET_PATHS: Paths = {
       },
     },
   },
-  '/v1/keys': { get: { summary: 'List access keys', responses: { 200: jsonResponse('All keys.', 'KeyList') } } },
+  '/v1/keys': {
+    get: {
+      summary: 'List access keys',
+      parameters: queryParameters(requests.keysQuery),
+      responses: { 200: jsonResponse('The keys, without their secrets.', 'KeyList') },
+    },
+  },
   '/v1/keys/{name}': {
     delete: {
       summary: 'Delete an access key (effective on all nodes within seconds)',
@@ -522,7 +567,7 @@ const healthCheck = (summary: string, failure?: string): OpenApiOperation => ({
 
 const PATHS: Readonly<Record<ApiPort, Paths>> = {
   gateway: {
-    ...withDefaults({ ...OBJECT_PATHS, ...USER_AND_BUCKET_PATHS }, UNAVAILABLE, 'gatewayToken'),
+    ...withDefaults({ ...OBJECT_PATHS, ...USER_AND_BUCKET_PATHS, ...KMS_PATHS }, UNAVAILABLE, 'gatewayToken'),
     '/v1/openapi.json': { get: OPEN_API },
   },
   admin: {

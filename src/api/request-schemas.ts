@@ -3,13 +3,15 @@
  * permissions are named `rights` and the admin role is named "own".
  */
 import { z } from 'zod';
-import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../common/domain/limits.ts';
+import { MAX_FILES_PAGE_SIZE, MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../common/domain/limits.ts';
 import { parseAddress } from '../common/domain/node-address.ts';
 import { USER_PERMISSIONS } from '../model/access/actions.ts';
 import { ROLES } from '../model/access/principal.ts';
 import { parseQueryText } from './v1/objects/object-name.ts';
 
 const MAX_GRANTS = 1000;
+/** The longest user name, access key ID or hash of a KMS key name. */
+const MAX_CURSOR_BYTES = 128;
 const MAX_SEEDS = 100;
 const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;
 export const MAX_MEMBER_BYTES = 4096;
@@ -26,6 +28,13 @@ const percentEncoded = (maxBytes: number) =>
     .string()
     .transform((encoded) => parseQueryText(encoded, maxBytes))
     .pipe(z.string(`Expected at most ${maxBytes} bytes of UTF-8 without NUL`));
+
+const pageSize = (max: number) =>
+  z
+    .string()
+    .regex(/^\d{1,6}$/, 'Expected an integer')
+    .transform(Number)
+    .pipe(z.int().min(1).max(max));
 
 /** Any JSON object, or an empty body. */
 export const anyObject = z.looseObject({}).prefault({});
@@ -83,14 +92,17 @@ export const nodeQuery = z.object({
     ),
 });
 
+export const pageQuery = z.object({
+  limit: pageSize(MAX_LIST_PAGE_SIZE).optional().describe('Maximum number of entries. If omitted, all are returned.'),
+  cursor: percentEncoded(MAX_CURSOR_BYTES).optional().describe('The cursor of the previous page.'),
+});
+
+export const keysQuery = pageQuery.extend({
+  user: percentEncoded(MAX_CURSOR_BYTES).optional().describe("Returns only this user's keys, in a single page."),
+});
+
 export const filesPageQuery = z.object({
-  limit: z
-    .string()
-    .regex(/^\d{1,6}$/, 'Expected an integer')
-    .transform(Number)
-    .pipe(z.int().min(1).max(MAX_FILES_PAGE_SIZE))
-    .default(MAX_FILES_PAGE_SIZE)
-    .describe('Maximum number of keys per page.'),
+  limit: pageSize(MAX_FILES_PAGE_SIZE).default(MAX_FILES_PAGE_SIZE).describe('Maximum number of keys per page.'),
   cursor: z
     .string()
     .regex(/^[A-Za-z0-9_.~=-]{1,200}$/, 'Expected the cursor of a previous page')

@@ -140,6 +140,8 @@ describe('cross-site request protection', () => {
     ['gateway', 'POST', '/v1/users/:name/keys'],
     ['gateway', 'GET', '/v1/keys'],
     ['gateway', 'DELETE', '/v1/keys/:name'],
+    ['gateway', 'GET', '/v1/kms/keys'],
+    ['gateway', 'POST', '/v1/kms/keys/:name/disable'],
     ['gateway', 'GET', '/v1/buckets'],
     ['gateway', 'GET', '/v1/buckets/:name/rights'],
     ['gateway', 'PUT', '/v1/buckets/:name/quota'],

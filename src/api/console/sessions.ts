@@ -112,7 +112,8 @@ export class Sessions {
       const updated = await documents.update(name, ({ value }) =>
         addRevocation(value as RevocationList, session, clock.wallNow()),
       );
-      if (updated !== null || (await documents.write(name, initialList, { kind: 'absent' }))) return key;
+      if (updated !== null) return key;
+      if (await documents.write(name, initialList, { kind: 'absent' }, { freesSpace: true })) return key;
     }
   }
 

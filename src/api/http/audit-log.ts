@@ -9,7 +9,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { Action } from '../../model/access/actions.ts';
 import type { WallMs } from '../../common/domain/instant.ts';
-import type { LifecycleAction } from '../../model/objects/lifecycle-worker.ts';
+import type { LifecycleAction } from '../../model/jobs/lifecycle.ts';
 import { describeApiRequest } from './api-operations.ts';
 import { isConsoleRequest } from './console-request.ts';
 import { getRemoteClient } from './remote-client.ts';
@@ -54,6 +54,7 @@ const TEXT_FIELDS = [
   'sourceVersionId',
   'targetUser',
   'targetAccessKeyId',
+  'targetKmsKey',
   'member',
 ] as const;
 

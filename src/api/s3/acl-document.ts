@@ -13,10 +13,9 @@ import {
   type Grantee,
   type Permission,
 } from '../../model/access/acl.ts';
-import { toUserName } from '../../model/access/principal.ts';
 import type { Bucket, ObjectOwnership } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/s3-error.ts';
-import { findUser } from './user-lookup.ts';
+import { findUser, loadDisplayNames, type DisplayNames } from './user-lookup.ts';
 import { accessDenied, type S3Request } from './s3-request.ts';
 import { parseXmlBody } from './upload-body.ts';
 import type { XmlContent, XmlElement, XmlNode } from './xml.ts';
@@ -89,9 +88,12 @@ export async function parseAclRequest(
   }
   const root = await parseXmlBody(request, body, 'AccessControlPolicy');
   if ((root.requireChild('Owner').childText('ID') ?? owner) !== owner) throw accessDenied();
-  const grantees = (acl ?? []).flatMap(({ grantee }) => ('user' in grantee ? [grantee.user] : []));
   const grants = root.requireChild('AccessControlList').childrenNamed('Grant').map(parseGrantElement);
-  return await resolveGrants(request, grants, [request.user, owner, ...grantees]);
+  return await resolveGrants(request, grants, [request.user, owner, ...listGranteeIds(acl)]);
+}
+
+function listGranteeIds(acl: Acl | null): readonly string[] {
+  return (acl ?? []).flatMap(({ grantee }) => ('user' in grantee ? [grantee.user] : []));
 }
 
 function parseGrantHeaders(request: S3Request): readonly RequestedGrant[] {
@@ -182,35 +184,35 @@ export function checkBucketAcl(request: S3Request, { access, owner }: Bucket, ac
 }
 
 /** Serializes an AccessControlPolicy. A null `acl` grants FULL_CONTROL to the owner only. */
-export function buildAclDocument(owner: string, acl: Acl | null): XmlNode {
+export async function buildAclDocument(request: S3Request, owner: string, acl: Acl | null): Promise<XmlNode> {
+  const names = await loadDisplayNames(request, [owner, ...listGranteeIds(acl)]);
   const ownerOnly: Acl = [{ grantee: { user: owner }, permission: 'FULL_CONTROL' }];
   const isGroup = ({ grantee }: AclGrant): boolean => 'group' in grantee;
   const sorted = (acl ?? ownerOnly).toSorted((a, b) => Number(isGroup(b)) - Number(isGroup(a)));
   const grants = sorted.map(({ grantee, permission }): XmlNode => [
     'Grant',
-    [buildGranteeNode(grantee), ['Permission', permission]],
+    [buildGranteeNode(names, grantee), ['Permission', permission]],
   ]);
-  return ['AccessControlPolicy', [buildOwnerNode(owner), ['AccessControlList', grants]]];
+  return ['AccessControlPolicy', [buildOwnerNode(names, owner), ['AccessControlList', grants]]];
 }
 
-export function buildOwnerNode(owner: string, name = 'Owner'): XmlNode {
+/** @param names - The result of `loadDisplayNames`. */
+export function buildOwnerNode(names: DisplayNames, owner: string, element = 'Owner'): XmlNode {
+  return [element, describeUser(names, owner)];
+}
+
+function describeUser(names: DisplayNames, id: string): XmlContent {
   return [
-    name,
-    [
-      ['ID', owner],
-      ['DisplayName', toUserName(owner)],
-    ],
+    ['ID', id],
+    ['DisplayName', names.get(id) ?? id],
   ];
 }
 
-function buildGranteeNode(grantee: Grantee): XmlNode {
+function buildGranteeNode(names: DisplayNames, grantee: Grantee): XmlNode {
   const type = 'user' in grantee ? 'CanonicalUser' : 'Group';
   const content: XmlContent =
     'user' in grantee
-      ? [
-          ['ID', grantee.user],
-          ['DisplayName', toUserName(grantee.user)],
-        ]
+      ? describeUser(names, grantee.user)
       : [['URI', grantee.group === 'all' ? ALL_USERS : AUTHENTICATED_USERS]];
   return [`Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="${type}"`, content];
 }

@@ -1,15 +1,12 @@
 /** Request and response headers for server-side encryption: SSE-S3, SSE-KMS and SSE-C. */
 import { createHash } from 'node:crypto';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import type { Authorization } from '../../model/access/decision.ts';
-import type { Bucket } from '../../model/buckets/bucket.ts';
+import { DEFAULT_KMS_KEY_ID } from '../../model/encryption/kms-keys.ts';
 import {
-  getEncryption,
   KEY_BYTES,
-  type BodyCipher,
   type CustomerKey,
   type Encryption,
-} from '../../model/objects/encryption.ts';
+  type EncryptionRequest,
+} from '../../model/encryption/object-cipher.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
@@ -17,10 +14,8 @@ const SSE_HEADER = 'x-amz-server-side-encryption';
 const SSE_C_PREFIX = `${SSE_HEADER}-customer`;
 const COPY_SOURCE_SSE_C_PREFIX = 'x-amz-copy-source-server-side-encryption-customer';
 const ALGORITHM = 'AES256';
-/** There is no external KMS. Any key ID is accepted, and the encryption key is derived from the cluster secret. */
 export const KMS_ALGORITHM = 'aws:kms';
 const KMS_KEY_ID_HEADER = `${SSE_HEADER}-aws-kms-key-id`;
-const DEFAULT_KMS_KEY_ID = 'aws/s3';
 
 /**
  * Returns a KMS key ID, or the default ID if `text` is empty.
@@ -65,15 +60,11 @@ export function parseCustomerKey(request: S3Request, target: 'object' | 'copy-so
 }
 
 /**
- * Creates the cipher for a new object from the request headers or the bucket default. Returns null for no encryption.
+ * Returns the encryption that a write requests, or null if it leaves the choice to the bucket's default.
  *
- * @throws S3Error InvalidArgument or NotImplemented.
+ * @throws S3Error InvalidArgument or InvalidEncryptionAlgorithmError.
  */
-export async function createObjectCipher(
-  request: S3Request,
-  authz: Authorization,
-  bucket: Bucket,
-): Promise<BodyCipher | null> {
+export function parseEncryptionRequest(request: S3Request): EncryptionRequest | null {
   const customerKey = parseCustomerKey(request);
   const sseAlgorithm = request.header(SSE_HEADER);
   if (customerKey !== null && sseAlgorithm !== null)
@@ -81,27 +72,14 @@ export async function createObjectCipher(
       'InvalidArgument',
       'Server Side Encryption with Customer provided key is incompatible with the encryption method specified',
     );
-  const keyName = request.header(KMS_KEY_ID_HEADER);
+  const keyId = request.header(KMS_KEY_ID_HEADER) ?? '';
   if (sseAlgorithm !== null && sseAlgorithm !== ALGORITHM && sseAlgorithm !== KMS_ALGORITHM)
     throw new S3Error('InvalidArgument', 'The encryption method specified is not supported');
-  if (sseAlgorithm !== KMS_ALGORITHM && keyName !== null && keyName !== '')
+  if (sseAlgorithm !== KMS_ALGORITHM && keyId !== '')
     throw new S3Error('InvalidArgument', 'A KMS key ID requires x-amz-server-side-encryption: aws:kms.');
-  const keySource =
-    customerKey ??
-    (sseAlgorithm === null
-      ? bucket.encryption
-      : { keyName: sseAlgorithm === KMS_ALGORITHM ? parseKmsKeyId(keyName ?? '') : null });
-  return keySource === null ? null : await request.store.objects.newCipher(authz, keySource);
-}
-
-/**
- * Requires the SSE-C key before the size and checksums of an SSE-C object are disclosed.
- *
- * @throws S3Error InvalidRequest.
- */
-export async function checkCustomerKey(request: S3Request, authz: Authorization, record: LiveRecord): Promise<void> {
-  if (getEncryption(record)?.customerMd5 === null) return;
-  await request.store.objects.resolveCipher(authz, record, parseCustomerKey(request));
+  if (customerKey !== null) return { kind: 'sse-c', customerKey };
+  if (sseAlgorithm === null) return null;
+  return sseAlgorithm === KMS_ALGORITHM ? { kind: 'sse-kms', keyId: parseKmsKeyId(keyId) } : { kind: 'sse-s3' };
 }
 
 /** @throws S3Error InvalidArgument if a read has an x-amz-server-side-encryption header. */
@@ -110,17 +88,10 @@ export function rejectSseOnRead(request: S3Request): void {
     throw new S3Error('InvalidArgument', `The ${SSE_HEADER} header is not valid for read requests.`);
 }
 
-export function buildEncryptionHeaders(record: Pick<LiveRecord, 'meta'>): string[] {
-  return buildHeaders(getEncryption(record));
-}
-
-export function buildCipherHeaders(cipher: BodyCipher | null): string[] {
-  return buildHeaders(cipher?.encryption ?? null);
-}
-
-function buildHeaders(encryption: Encryption | null): string[] {
+/** Returns alternating header names and values. */
+export function buildEncryptionHeaders(encryption: Encryption | null): string[] {
   if (encryption === null) return [];
-  const { customerMd5, keyName = null } = encryption;
-  if (customerMd5 !== null) return [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, customerMd5];
-  return keyName === null ? [SSE_HEADER, ALGORITHM] : [SSE_HEADER, KMS_ALGORITHM, KMS_KEY_ID_HEADER, keyName];
+  if (encryption.kind === 'sse-s3') return [SSE_HEADER, ALGORITHM];
+  if (encryption.kind === 'sse-kms') return [SSE_HEADER, KMS_ALGORITHM, KMS_KEY_ID_HEADER, encryption.keyId];
+  return [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, encryption.customerKeyMd5];
 }

@@ -38,6 +38,8 @@ export interface S3Service {
   readonly region: string;
   /** Returns the user or gateway token with this name, or null. */
   readonly findUser: (name: string) => Promise<User | null>;
+  /** Returns the user name for a canonical user ID, or the ID itself if it is unknown. */
+  readonly getDisplayName: (id: string) => Promise<string>;
   readonly findAccessKey: (id: string) => Promise<ResolvedAccessKey | null>;
   /** Rate-limits POST Object requests with invalid signatures. No limit applies if omitted. */
   readonly throttle?: SignInThrottle;

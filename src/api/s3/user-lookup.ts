@@ -1,14 +1,26 @@
 /** Resolves ACL grantees and policy principals. Unknown names are rejected, because a future user could claim them. */
+import pMap from 'p-map';
 import type { Policy, PrincipalIds } from '../../model/access/policy.ts';
-import { isAdmin, createAdminUser, ROOT_USER, toUserName, type User } from '../../model/access/principal.ts';
+import { isAdmin, createAdminUser, ROOT_USER, type User } from '../../model/access/principal.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
+/** Maps canonical user IDs to user names. */
+export type DisplayNames = ReadonlyMap<string, string>;
+
+const LOOKUP_CONCURRENCY = 8;
+
+/** Looks up the names of the users that a response mentions. `ids` may have duplicates. */
+export async function loadDisplayNames({ service }: S3Request, ids: Iterable<string>): Promise<DisplayNames> {
+  const lookUp = async (id: string): Promise<[string, string]> => [id, await service.getDisplayName(id)];
+  return new Map(await pMap(new Set(ids), lookUp, { concurrency: LOOKUP_CONCURRENCY }));
+}
+
 /** Returns the user with exactly this name or canonical ID, or null. */
 export async function findUser({ service }: S3Request, nameOrId: string): Promise<User | null> {
   if (nameOrId === ROOT_USER) return createAdminUser(ROOT_USER);
-  const user = await service.findUser(toUserName(nameOrId));
+  const user = await service.findUser(await service.getDisplayName(nameOrId));
   return user?.name === nameOrId || user?.id === nameOrId ? user : null;
 }
 

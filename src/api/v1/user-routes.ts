@@ -2,14 +2,15 @@
 import type { Router } from 'express';
 import type { z } from 'zod';
 import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { User } from '../../model/access/principal.ts';
 import type { Identities, KeyView } from '../../model/identity/identities.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { getAudit } from '../http/audit-log.ts';
-import { jsonMiddleware, validate, type JsonRequest } from '../http/json-requests.ts';
+import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
 import { requireRole } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
-import { anyObject, createKeyBody, putUserBody } from '../request-schemas.ts';
+import { anyObject, createKeyBody, keysQuery, pageQuery, putUserBody } from '../request-schemas.ts';
 
 export interface UserRoutesDeps {
   /** Returns null while the node is starting. */
@@ -24,6 +25,7 @@ export function addUserRoutes(router: Router, deps: UserRoutesDeps): void {
   const deleteUser = json({ schema: anyObject }, (identities, { name }) => identities.deleteUser(name));
   const deleteKey = json({ schema: anyObject }, (identities, { name }) => identities.deleteKey(name));
   router.get('/v1/users', adminOnly, json({ schema: anyObject }, listUsers));
+  router.get('/v1/users/:name', adminOnly, json({ schema: anyObject }, getUser));
   router.put('/v1/users/:name', adminOnly, json({ schema: putUserBody }, putUser));
   router.delete('/v1/users/:name', adminOnly, deleteUser);
   router.get('/v1/keys', adminOnly, json({ schema: anyObject }, listKeys));
@@ -41,21 +43,30 @@ export function parseUser(name: string, definition: unknown): User {
   return { kind: 'user', name, grants, mayCreateBuckets, roles };
 }
 
-async function listUsers(identities: Identities): Promise<UserListJson> {
-  return { users: (await identities.listUsers()).map(toUserJson) };
+async function listUsers(identities: Identities, { req }: JsonRequest<unknown>): Promise<UserListJson> {
+  const { cursor, limit } = validateQuery(pageQuery, req);
+  const { items, next } = await identities.listUsers({ after: cursor, limit });
+  return { users: items.map(toUserJson), cursor: next };
+}
+
+async function getUser(identities: Identities, { name }: JsonRequest<unknown>): Promise<UserJson> {
+  const user = await identities.readUser(name);
+  if (user === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${name} does not exist.`);
+  return toUserJson(user);
 }
 
 async function putUser(
   identities: Identities,
   { name, body: { mode, ...permissions } }: JsonRequest<z.infer<typeof putUserBody>>,
 ): Promise<UserJson> {
-  const user: User = { kind: 'user', name, ...permissions };
-  await identities.saveUser(user, mode ?? 'any');
-  return toUserJson(user);
+  return toUserJson(await identities.saveUser({ name, ...permissions }, mode ?? 'any'));
 }
 
-async function listKeys(identities: Identities): Promise<KeyListJson> {
-  return { keys: (await identities.listKeys(null)).map(toKeyJson) };
+async function listKeys(identities: Identities, { req }: JsonRequest<unknown>): Promise<KeyListJson> {
+  const { user, cursor, limit } = validateQuery(keysQuery, req);
+  if (user !== undefined) return { keys: (await identities.listUserKeys(user)).map(toKeyJson), cursor: null };
+  const { items, next } = await identities.listKeys({ after: cursor, limit });
+  return { keys: items.map(toKeyJson), cursor: next };
 }
 
 async function createKey(
@@ -68,8 +79,8 @@ async function createKey(
   return { user: name, accessKey: id, secretKey: secret };
 }
 
-function toUserJson({ name, grants, mayCreateBuckets, roles }: User): UserJson {
-  return { name, grants, mayCreateBuckets, roles };
+function toUserJson({ name, id = name, grants, mayCreateBuckets, roles }: User): UserJson {
+  return { name, id, grants, mayCreateBuckets, roles };
 }
 
 function toKeyJson({ id, user, createdMs, expiresMs, lastUsedMs }: KeyView): KeyJson {

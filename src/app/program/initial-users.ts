@@ -50,12 +50,12 @@ export function parseInitialUsers(text: string): readonly InitialUser[] {
  * @throws DhtError if the cluster is unavailable; the caller should retry.
  */
 export async function createInitialUsers(
-  identities: Pick<Identities, 'findUser' | 'saveUser' | 'listKeys' | 'createKey'>,
+  identities: Pick<Identities, 'findUser' | 'saveUser' | 'listUserKeys' | 'createKey'>,
   users: readonly InitialUser[],
 ): Promise<void> {
   for (const { user, keys } of users) {
     if ((await identities.findUser(user.name)) === null) await ignoreConflict(identities.saveUser(user, 'create'));
-    const existingKeys = keys.length === 0 ? [] : await identities.listKeys(user.name);
+    const existingKeys = keys.length === 0 ? [] : await identities.listUserKeys(user.name);
     for (const credential of keys)
       if (!existingKeys.some(({ id }) => id === credential.id))
         await ignoreConflict(identities.createKey(user.name, { credential, expiresMs: null }));

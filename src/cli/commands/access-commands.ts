@@ -1,6 +1,12 @@
 /** `dht user` and `dht key`: manage users, grants and access keys. `rights` is the API's field name for permissions. */
 import type { Command } from 'commander';
-import { keyListSchema, newKeySchema, userListSchema, type GrantJson } from '../../common/domain/api-types.ts';
+import {
+  keyListSchema,
+  newKeySchema,
+  userListSchema,
+  userSchema,
+  type GrantJson,
+} from '../../common/domain/api-types.ts';
 import { fetchBucketNames } from './bucket-command.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
@@ -92,7 +98,8 @@ export function registerKeyCommands(program: Command, context: CommandContext): 
 }
 
 async function listUsers(context: CommandContext): Promise<void> {
-  const { users } = await new NodeClient(context).callGatewayJson(userListSchema, 'GET', '/v1/users');
+  const pages = await new NodeClient(context).getGatewayPages(userListSchema, '/v1/users');
+  const users = pages.flatMap((page) => page.users);
   const lines = users.map(({ name, grants, mayCreateBuckets, roles }) => {
     const permissions = [
       ...roles.map((role) => `role ${[...API_ROLES].find(([, value]) => value === role)?.[0] ?? role}`),
@@ -134,9 +141,7 @@ async function replaceGrant(
   target: string,
   permissions: GrantJson['rights'] | null,
 ): Promise<void> {
-  const { users } = await client.callGatewayJson(userListSchema, 'GET', '/v1/users');
-  const user = users.find(({ name }) => name === userName);
-  if (user === undefined) throw new CommandFailure(EXIT.ABSENT, `user ${userName} does not exist`);
+  const user = await client.callGatewayJson(userSchema, 'GET', toUserPath(userName));
   const resource = toResource(target);
   const grants: GrantJson[] = user.grants.filter((existing) => existing.resource !== resource);
   if (permissions !== null) grants.push({ resource, rights: permissions });
@@ -157,8 +162,12 @@ async function isVersioned(client: NodeClient, bucket: string): Promise<boolean>
 }
 
 async function listKeys(context: CommandContext, owner: string | undefined): Promise<void> {
-  const response = await new NodeClient(context).callGatewayJson(keyListSchema, 'GET', '/v1/keys');
-  const keys = response.keys.filter(({ user }) => owner === undefined || user === owner);
+  const client = new NodeClient(context);
+  const pages =
+    owner === undefined
+      ? await client.getGatewayPages(keyListSchema, '/v1/keys')
+      : [await client.callGatewayJson(keyListSchema, 'GET', `/v1/keys?user=${encodeURIComponent(owner)}`)];
+  const keys = pages.flatMap((page) => page.keys);
   const lines = keys.map(({ accessKey, user, expires, lastUsed }) => {
     const usage = lastUsed === null ? 'never used' : `last used ${lastUsed}`;
     return `${accessKey}  ${user}  ${usage}${expires === null ? '' : `, expires ${expires}`}`;

@@ -10,6 +10,7 @@ import { registerCompletionCommand } from './completion-command.ts';
 import { registerDevCommand } from './dev-command.ts';
 import { CommandFailure, createUsageError, EXIT, type ExitCode } from './exit-code.ts';
 import { registerGetCommand } from './get-command.ts';
+import { registerKmsCommands } from './kms-command.ts';
 import { registerLsCommand } from './ls-command.ts';
 import { collectValues } from './option-parsers.ts';
 import { escapeControlCharacters, printResult } from './output.ts';
@@ -104,8 +105,8 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   program.commandsGroup('Objects:');
   for (const register of [registerPutCommand, registerGetCommand, registerLsCommand, registerRmCommand])
     register(program, context);
-  program.commandsGroup('Buckets, users and access keys:');
-  for (const register of [registerBucketCommands, registerUserCommands, registerKeyCommands])
+  program.commandsGroup('Buckets, users and keys:');
+  for (const register of [registerBucketCommands, registerUserCommands, registerKeyCommands, registerKmsCommands])
     register(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
   registerCanaryCommand(program, context);

@@ -1,5 +1,6 @@
 import type { z } from 'zod';
 import { listPageSchema, receiptSchema, type ListPageJson } from '../../common/domain/api-types.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
 import { hasDotSegment } from '../../common/domain/url-path.ts';
 import {
@@ -128,6 +129,22 @@ export class NodeClient {
 
   async callGatewayJson<T>(schema: z.ZodType<T>, method: Method, path: string, body?: object): Promise<T> {
     return parseJsonResponse(schema, await this.callGateway(method, path, body), this.#gatewayUrl);
+  }
+
+  /** Fetches every page of a listing that takes `limit` and `cursor`. `path` must have no query. */
+  async getGatewayPages<T extends { readonly cursor: string | null }>(
+    schema: z.ZodType<T>,
+    path: string,
+  ): Promise<T[]> {
+    const pages: T[] = [];
+    let cursor: string | null = null;
+    do {
+      const query = `limit=${MAX_LIST_PAGE_SIZE}${cursor === null ? '' : `&cursor=${encodeURIComponent(cursor)}`}`;
+      const page: T = await this.callGatewayJson(schema, 'GET', `${path}?${query}`);
+      pages.push(page);
+      cursor = page.cursor;
+    } while (cursor !== null);
+    return pages;
   }
 
   /** Sends a GET to the admin port. The privileged admin token is sent only if the user's token is rejected. */

@@ -25,15 +25,18 @@ const s3Actions = strings.describe('S3 actions that the caller is allowed to per
 export const grantSchema = z.object({ resource: string, rights: strings });
 export type GrantJson = InferJson<typeof grantSchema>;
 
+const nextCursor = string.nullable().describe('The cursor of the next page, or null if there is none.');
+
 export const userSchema = z.object({
   name: string,
+  id: string.describe('The canonical user ID, by which S3 identifies owners and grantees. It is never reused.'),
   grants: z.array(grantSchema),
   mayCreateBuckets: boolean,
   roles: strings,
 });
 export type UserJson = InferJson<typeof userSchema>;
 
-export const userListSchema = z.object({ users: z.array(userSchema) });
+export const userListSchema = z.object({ users: z.array(userSchema), cursor: nextCursor });
 export type UserListJson = InferJson<typeof userListSchema>;
 
 export const keySchema = z.object({
@@ -45,11 +48,23 @@ export const keySchema = z.object({
 });
 export type KeyJson = InferJson<typeof keySchema>;
 
-export const keyListSchema = z.object({ keys: z.array(keySchema) });
+export const keyListSchema = z.object({ keys: z.array(keySchema), cursor: nextCursor });
 export type KeyListJson = InferJson<typeof keyListSchema>;
 
 export const newKeySchema = z.object({ user: string, accessKey: string, secretKey: string });
 export type NewKeyJson = InferJson<typeof newKeySchema>;
+
+export const kmsKeySchema = z.object({
+  name: string,
+  enabled: boolean,
+  version: z.int().describe('The key version that new writes use. Starts at 1 and increases with each rotation.'),
+  created: timestamp,
+  rotated: timestamp.nullable(),
+});
+export type KmsKeyJson = InferJson<typeof kmsKeySchema>;
+
+export const kmsKeyListSchema = z.object({ keys: z.array(kmsKeySchema), cursor: nextCursor });
+export type KmsKeyListJson = InferJson<typeof kmsKeyListSchema>;
 
 export const bucketSummarySchema = z.object({
   name: string,
@@ -73,7 +88,7 @@ export const quotaSchema = z.object({
 export type QuotaJson = InferJson<typeof quotaSchema>;
 
 export const listPageSchema = z.object({
-  objects: z.array(z.object({ name: string, size: int, etag: string, modified: timestamp })),
+  objects: z.array(z.object({ name: string, size: int, etag: string, version: string, modified: timestamp })),
   commonPrefixes: strings,
   cursor: string.optional().describe('Present if there are more results.'),
 });

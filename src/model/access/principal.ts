@@ -20,7 +20,7 @@ export type Role = (typeof ROLES)[number];
 export interface User {
   readonly kind: 'user';
   readonly name: string;
-  /** The canonical user ID if it differs from the name, which happens when a deleted user's name is reused. */
+  /** The canonical user ID. Absent for built-in principals and gateway tokens, whose ID is their name. */
   readonly id?: string;
   readonly grants: readonly Grant[];
   /** The creator of a bucket becomes its owner. */
@@ -66,15 +66,6 @@ export function getPrincipalName(principal: Principal): string | null {
 /** The ID that owners, ACL grantees and policy principals are matched against. Null for an anonymous client. */
 export function getCanonicalId(principal: Principal): string | null {
   return principal.kind === 'user' ? (principal.id ?? principal.name) : null;
-}
-
-/** Returns the canonical ID for a user name. `deletions` is the number of deleted users that had this name. */
-export function formatCanonicalId(name: string, deletions: number): string {
-  return deletions === 0 ? name : `${name}~${deletions + 1}`;
-}
-
-export function toUserName(id: string): string {
-  return id.replace(/~\d+$/, '');
 }
 
 export const ROOT_USER = 'root';

@@ -24,8 +24,14 @@ export interface DocumentCacheOptions {
 /** A change is visible on every node within five seconds. */
 export const SETTINGS_CACHE: DocumentCacheOptions = { freshMs: 2_000, maxAgeMs: 5_000, maxEntries: 10_000 };
 
-/** A client that disconnects leaves its lookup queued, so the connection limit does not bound the queue. */
-const MAX_QUEUED_READS = 1024;
+/** For documents whose names come from clients, which can send arbitrary ones. */
+export const THROTTLED_SETTINGS_CACHE: DocumentCacheOptions = { ...SETTINGS_CACHE, maxConcurrentMisses: 16 };
+
+/**
+ * Lets every client wait at the default connection limit. That limit alone does not bound the queue, because a client
+ * that disconnects leaves its lookup queued.
+ */
+const MAX_QUEUED_READS = 4096;
 
 /** Limit on the stored JSON of all cached documents. Parsed, it takes up to six times as much memory. */
 const MAX_CACHED_BYTES = 8 * 2 ** 20;

@@ -2,6 +2,7 @@
  * Small JSON documents, such as bucket settings and user permissions. Each is the body of one register, so updates are
  * atomic and reads are linearizable.
  */
+import pMap, { pMapSkip } from 'p-map';
 import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
@@ -25,12 +26,25 @@ export interface DocumentWriteOptions {
   readonly freesSpace?: boolean;
 }
 
+/** Selects the first `limit` names that follow `after`. By default, all names are selected. */
+export interface NamePage {
+  readonly after?: string | null | undefined;
+  readonly limit?: number | undefined;
+}
+
+export interface DocumentPage<T> {
+  readonly items: readonly T[];
+  /** The `after` of the next page, or null if there is none. */
+  readonly next: string | null;
+}
+
 export type DocumentRegisters = Pick<Registers, 'get' | 'list' | 'stage' | 'update' | 'serialize'>;
 
 const JSON_TYPE = 'application/json';
 const KEEP: RegisterChange = { kind: 'keep' };
 /** Attempts of a compare-and-swap update under contention. */
 const MAX_UPDATE_ATTEMPTS = 16;
+const READ_CONCURRENCY = 16;
 
 /** Every method throws DhtError if no quorum is available. */
 export class Documents {
@@ -106,16 +120,37 @@ export class Documents {
   }
 
   /** Lists the names that start with `prefix`, in order and with the prefix removed. */
-  async listNames(prefix: string): Promise<readonly string[]> {
+  async listNames(prefix: string, { after = null, limit = Infinity }: NamePage = {}): Promise<readonly string[]> {
+    const from = after === null ? null : { name: prefix + after, isInclusive: false };
     const names: string[] = [];
     let cursor: string | null = null;
     do {
-      const page = await this.#registers.list({ prefix, delimiter: null, limit: MAX_LIST_PAGE_SIZE, cursor });
+      const pageSize = Math.min(limit - names.length, MAX_LIST_PAGE_SIZE);
+      const page = await this.#registers.list({ prefix, delimiter: null, limit: pageSize, cursor, from });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
       names.push(...page.objects.map(({ name }) => name.slice(prefix.length)));
       cursor = page.cursor;
-    } while (cursor !== null);
+    } while (cursor !== null && names.length < limit);
     return names;
+  }
+
+  /** Reads and parses the documents whose names start with `prefix`, in name order. */
+  async readPage<T>(prefix: string, page: NamePage, parse: (document: Document) => T): Promise<DocumentPage<T>> {
+    const names = await this.listNames(prefix, page);
+    const items = await this.readAll(
+      names.map((name) => prefix + name),
+      parse,
+    );
+    return { items, next: names.length === page.limit ? (names.at(-1) ?? null) : null };
+  }
+
+  /** Reads and parses documents with bounded concurrency. Skips those that do not exist. */
+  readAll<T>(names: readonly string[], parse: (document: Document) => T): Promise<T[]> {
+    const read = async (name: string): Promise<T | typeof pMapSkip> => {
+      const document = await this.read(name);
+      return document === null ? pMapSkip : parse(document);
+    };
+    return pMap(names, read, { concurrency: READ_CONCURRENCY });
   }
 
   async #update(request: Omit<UpdateRequest, 'opId'>): Promise<boolean> {

@@ -4,7 +4,10 @@
  *   bucket/NAME            bucket settings; the record of a deleted bucket stays
  *   usage/NAME             a bucket's measured usage
  *   user/NAME              user permissions
+ *   user-id/ID             the name of the user with this canonical ID; it stays after the user is deleted
  *   key/ID                 access key
+ *   user-key/NAME/ID/TIME  index of the access keys by user; TIME is the key's creation time
+ *   kms-key/HASH           KMS key, by the SHA-256 of its name
  *   revoked-sessions/ID    signed-out console sessions of an access key
  *   auth-required          present if the cluster requires authentication
  *   keyring                the wrapped master key
@@ -17,9 +20,10 @@ export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
 export const BUCKET_PREFIX = `${SYSTEM_PREFIX}bucket/`;
 export const USAGE_PREFIX = `${SYSTEM_PREFIX}usage/`;
 export const USER_PREFIX = `${SYSTEM_PREFIX}user/`;
-/** Followed by a user name. Counts the deleted users with that name. */
-export const DELETED_USER_PREFIX = `${SYSTEM_PREFIX}deleted-user/`;
+export const USER_ID_PREFIX = `${SYSTEM_PREFIX}user-id/`;
 export const KEY_PREFIX = `${SYSTEM_PREFIX}key/`;
+export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
+export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
 export const AUTH_REQUIRED_NAME = `${SYSTEM_PREFIX}auth-required`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;

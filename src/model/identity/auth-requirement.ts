@@ -28,11 +28,14 @@ export class AuthRequirement {
    */
   async enable(rootKeyId: string, publishKey: (previousId: string | null) => Promise<void>): Promise<void> {
     const existing = await this.#documents.read(AUTH_REQUIRED_NAME);
-    if (existing === null) await this.#documents.write(AUTH_REQUIRED_NAME, {}, { kind: 'absent' });
+    // Both writes revoke access, so a full disk must accept them.
+    const options = { freesSpace: true };
+    if (existing === null) await this.#documents.write(AUTH_REQUIRED_NAME, {}, { kind: 'absent' }, options);
     this.#isRequired = true;
     const { root = null } = (existing?.value ?? {}) as { readonly root?: string };
     await publishKey(root);
-    if (root !== rootKeyId) await this.#documents.write(AUTH_REQUIRED_NAME, { root: rootKeyId }, { kind: 'none' });
+    if (root !== rootKeyId)
+      await this.#documents.write(AUTH_REQUIRED_NAME, { root: rootKeyId }, { kind: 'none' }, options);
   }
 
   /**

@@ -3,16 +3,15 @@
  * instead. Secrets are encrypted with AES-256-GCM under a random master key, which is wrapped with a key derived from
  * the cluster secret. Rotating the cluster secret only rewraps the master key.
  */
-import { createCipheriv, createDecipheriv } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Documents } from '../documents/documents.ts';
-import { KEYRING_NAME } from '../documents/reserved-names.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { Document, Documents } from '../documents/documents.ts';
+import { KEY_PREFIX, KEYRING_NAME, KMS_KEY_PREFIX } from '../documents/reserved-names.ts';
+import { deriveKey, unwrap, wrap } from './key-wrapping.ts';
 
-const ALGORITHM = 'aes-256-gcm';
-const KEY_BYTES = 32;
-const IV_BYTES = 12;
-const TAG_BYTES = 16;
+const MASTER_KEY_BYTES = 32;
+/** The associated data of the wrapped master key. Stored keyrings depend on it. */
+const MASTER_KEY_CONTEXT = '\0vault';
 
 export interface KeyringDeps {
   readonly documents: Documents;
@@ -21,9 +20,17 @@ export interface KeyringDeps {
   readonly wrappingKeys: () => readonly Buffer[];
 }
 
+/** Only an encryption may create the master key. A new key would not decrypt anything, and would hide the loss. */
+export type KeyUse = 'encrypt' | 'decrypt';
+
+/**
+ * Every method throws DhtError: DHT_ERR_SECRET_NEEDED without the right cluster secret, DHT_ERR_DATA_DAMAGED if the
+ * master key is lost, or another code if no quorum is available.
+ */
 export class Keyring {
   readonly #deps: KeyringDeps;
-  #masterKey: Promise<Buffer> | null = null;
+  readonly #pendingLoads = new Map<KeyUse, Promise<Buffer>>();
+  #masterKey: Buffer | null = null;
 
   constructor(deps: KeyringDeps) {
     this.#deps = deps;
@@ -31,7 +38,7 @@ export class Keyring {
 
   /** Rewraps the master key under the active cluster secret, if it is still wrapped under a previous secret. */
   async rewrap(): Promise<void> {
-    if ((await this.#deps.documents.read(KEYRING_NAME)) !== null) await this.#getMasterKey();
+    if ((await this.#deps.documents.read(KEYRING_NAME)) !== null) await this.#getMasterKey('decrypt');
   }
 
   /**
@@ -40,7 +47,7 @@ export class Keyring {
    * @param context - Authenticated as associated data; decryption requires the same value.
    */
   async encrypt(text: string, context: string): Promise<string> {
-    return encryptGcm(await this.#getMasterKey(), Buffer.from(text), context, this.#deps.random).toString('base64');
+    return wrap(await this.#getMasterKey('encrypt'), Buffer.from(text), context, this.#deps.random);
   }
 
   /**
@@ -49,70 +56,72 @@ export class Keyring {
    * @throws DhtError DHT_ERR_DATA_DAMAGED if it is corrupt or was encrypted with another master key or context.
    */
   async decrypt(ciphertext: string, context: string): Promise<string> {
-    const text = decryptGcm(await this.#getMasterKey(), Buffer.from(ciphertext, 'base64'), context);
+    const text = unwrap(await this.#getMasterKey('decrypt'), ciphertext, context);
     if (text === null) throw new DhtError('DHT_ERR_DATA_DAMAGED', `Cannot decrypt the secret of ${context}.`);
     return text.toString('utf8');
   }
 
-  #getMasterKey(): Promise<Buffer> {
-    this.#masterKey ??= this.#loadMasterKey().catch((error: unknown) => {
-      this.#masterKey = null;
-      throw error;
-    });
-    return this.#masterKey;
+  /** Derives a 32-byte key from the master key. The same labels give the same key on every node. */
+  async derive(use: KeyUse, ...labels: readonly string[]): Promise<Buffer> {
+    return deriveKey(await this.#getMasterKey(use), ...labels);
   }
 
-  async #loadMasterKey(): Promise<Buffer> {
-    const { documents, random, wrappingKeys } = this.#deps;
+  #getMasterKey(use: KeyUse): Buffer | Promise<Buffer> {
+    if (this.#masterKey !== null) return this.#masterKey;
+    const load =
+      this.#pendingLoads.get(use) ??
+      this.#loadMasterKey(use)
+        .then((key) => (this.#masterKey = key))
+        .finally(() => this.#pendingLoads.delete(use));
+    this.#pendingLoads.set(use, load);
+    return load;
+  }
+
+  async #loadMasterKey(use: KeyUse): Promise<Buffer> {
+    const { documents, wrappingKeys } = this.#deps;
     const [activeKey, ...previousKeys] = wrappingKeys();
     if (activeKey === undefined)
       throw new DhtError(
         'DHT_ERR_SECRET_NEEDED',
-        'Access keys and server-side encryption require a cluster secret. Set --cluster-secret-file on each ' + 'node.',
+        'Access keys and server-side encryption require a cluster secret. Set --cluster-secret-file on each node.',
       );
-    for (;;) {
-      const document = await documents.read(KEYRING_NAME);
-      if (document === null) {
-        const key = Buffer.from(random.hex(KEY_BYTES), 'hex');
-        const wrappedKey = encryptGcm(activeKey, key, KEYRING_NAME, random).toString('base64');
-        if (await documents.write(KEYRING_NAME, { key: wrappedKey }, { kind: 'absent' })) return key;
-        continue;
-      }
-      const wrappedKey = Buffer.from(String((document.value as { readonly key?: unknown }).key), 'base64');
-      const key = decryptGcm(activeKey, wrappedKey, KEYRING_NAME);
-      if (key !== null) return key;
-      for (const secret of previousKeys) {
-        const masterKey = decryptGcm(secret, wrappedKey, KEYRING_NAME);
-        if (masterKey === null) continue;
-        const value = { key: encryptGcm(activeKey, masterKey, KEYRING_NAME, random).toString('base64') };
-        await documents.write(KEYRING_NAME, value, { kind: 'version', versions: [document.version] });
-        return masterKey;
-      }
-      throw new DhtError(
-        'DHT_ERR_SECRET_NEEDED',
-        'The keyring is wrapped with a previous cluster secret. Temporarily add that secret as the second line ' +
-          'of --cluster-secret-file.',
-      );
+    let document = await documents.read(KEYRING_NAME);
+    if (document === null) {
+      if (use === 'encrypt') await this.#createMasterKey(activeKey);
+      // Another node may have created the keyring meanwhile.
+      document = await documents.read(KEYRING_NAME);
     }
+    if (document === null)
+      throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The keyring is missing, but stored secrets depend on it.');
+    return await this.#unwrapMasterKey(document, activeKey, previousKeys);
   }
-}
 
-/** Returns the IV, the authentication tag and the ciphertext, concatenated. */
-function encryptGcm(key: Buffer, bytes: Buffer, context: string, random: Random): Buffer {
-  const iv = Buffer.from(random.hex(IV_BYTES), 'hex');
-  const cipher = createCipheriv(ALGORITHM, key, iv).setAAD(Buffer.from(context));
-  const ciphertext = Buffer.concat([cipher.update(bytes), cipher.final()]);
-  return Buffer.concat([iv, cipher.getAuthTag(), ciphertext]);
-}
+  /** Does nothing if a master key exists, or if stored keys show that one has existed. */
+  async #createMasterKey(activeKey: Buffer): Promise<void> {
+    const { documents, random } = this.#deps;
+    for (const prefix of [KEY_PREFIX, KMS_KEY_PREFIX])
+      if ((await documents.listNames(prefix, { limit: 1 })).length > 0) return;
+    const key = wrap(activeKey, Buffer.from(random.hex(MASTER_KEY_BYTES), 'hex'), MASTER_KEY_CONTEXT, random);
+    // Revoking a root key or disabling the default KMS key can be the first use of the keyring.
+    await documents.write(KEYRING_NAME, { key }, { kind: 'absent' }, { freesSpace: true });
+  }
 
-function decryptGcm(key: Buffer, ciphertext: Buffer, context: string): Buffer | null {
-  if (ciphertext.length < IV_BYTES + TAG_BYTES) return null;
-  const decipher = createDecipheriv(ALGORITHM, key, ciphertext.subarray(0, IV_BYTES), { authTagLength: TAG_BYTES })
-    .setAAD(Buffer.from(context))
-    .setAuthTag(ciphertext.subarray(IV_BYTES, IV_BYTES + TAG_BYTES));
-  try {
-    return Buffer.concat([decipher.update(ciphertext.subarray(IV_BYTES + TAG_BYTES)), decipher.final()]);
-  } catch {
-    return null;
+  async #unwrapMasterKey(document: Document, activeKey: Buffer, previousKeys: readonly Buffer[]): Promise<Buffer> {
+    const { documents, random } = this.#deps;
+    const wrappedKey = String((document.value as { readonly key?: unknown }).key);
+    const key = unwrap(activeKey, wrappedKey, MASTER_KEY_CONTEXT);
+    if (key !== null) return key;
+    for (const previousKey of previousKeys) {
+      const masterKey = unwrap(previousKey, wrappedKey, MASTER_KEY_CONTEXT);
+      if (masterKey === null) continue;
+      const value = { key: wrap(activeKey, masterKey, MASTER_KEY_CONTEXT, random) };
+      await documents.write(KEYRING_NAME, value, { kind: 'version', versions: [document.version] });
+      return masterKey;
+    }
+    throw new DhtError(
+      'DHT_ERR_SECRET_NEEDED',
+      'The keyring is wrapped with a previous cluster secret. Temporarily add that secret as the second line ' +
+        'of --cluster-secret-file.',
+    );
   }
 }

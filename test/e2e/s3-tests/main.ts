@@ -7,6 +7,7 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import type { NewKeyJson, UserJson } from '../../../src/common/domain/api-types.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealCluster } from '../../support/real-cluster.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
@@ -28,6 +29,8 @@ const ROOT_KEY = { id: 'suite-root', secret: 'suite-root-secret' };
 const AUTHORIZATION = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 /** Length of one day in lifecycle rules, shortened for tests. Must match `lc_debug_interval` in the suite. */
 const DAY_SECONDS = 10;
+/** The suite's default key IDs. */
+const KMS_KEYS = ['testkey-1', 'testkey-2'];
 
 const { values } = parseToolArguments(USAGE, {
   options: {
@@ -41,20 +44,16 @@ const { values } = parseToolArguments(USAGE, {
 });
 if (values.suite === undefined) exitWithUsage(USAGE, '--suite is missing');
 
+async function callApi<T>(method: string, url: string, body: object): Promise<T> {
+  const response = await fetch(url, { method, headers: { authorization: AUTHORIZATION }, body: JSON.stringify(body) });
+  if (!response.ok) throw new Error(`${method} ${url} failed: ${response.status} ${await response.text()}`);
+  return (await response.json()) as T;
+}
+
 async function createUser(url: string, name: string): Promise<SuiteUser> {
-  const request = async (method: string, route: string, body: object): Promise<unknown> => {
-    const response = await fetch(`${url}/v1/users/${name}${route}`, {
-      method,
-      headers: { authorization: AUTHORIZATION },
-      body: JSON.stringify(body),
-    });
-    if (!response.ok)
-      throw new Error(`${method} request for user ${name} failed: ${response.status} ${await response.text()}`);
-    return await response.json();
-  };
-  await request('PUT', '', { mayCreateBuckets: true });
-  const { accessKey, secretKey } = (await request('POST', '/keys', {})) as { accessKey: string; secretKey: string };
-  return { name, accessKey, secretKey };
+  const { id } = await callApi<UserJson>('PUT', `${url}/v1/users/${name}`, { mayCreateBuckets: true });
+  const { accessKey, secretKey } = await callApi<NewKeyJson>('POST', `${url}/v1/users/${name}/keys`, {});
+  return { name, id, accessKey, secretKey };
 }
 
 const cluster = await RealCluster.create({ flags: ['--lifecycle-day', String(DAY_SECONDS)] });
@@ -84,6 +83,7 @@ try {
   }
   await cluster.waitUntilStable();
   const url = cluster.nodes[0]?.url ?? '';
+  for (const name of KMS_KEYS) await callApi('PUT', `${url}/v1/kms/keys/${name}`, {});
   const users = {
     main: await createUser(url, 'main'),
     alt: await createUser(url, 'alt'),

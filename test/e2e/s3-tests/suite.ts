@@ -5,6 +5,8 @@ import path from 'node:path';
 
 export interface SuiteUser {
   readonly name: string;
+  /** The canonical user ID. */
+  readonly id: string;
   readonly accessKey: string;
   readonly secretKey: string;
 }
@@ -118,11 +120,11 @@ export function summarizeByGroup(passed: readonly string[], failed: readonly str
 }
 
 function buildConfiguration({ protocol, hostname, port }: URL, users: SuiteOptions['users']): string {
-  const section = (title: string, { name, accessKey, secretKey }: SuiteUser): string =>
+  const section = (title: string, { name, id, accessKey, secretKey }: SuiteUser): string =>
     [
       `[${title}]`,
       `display_name = ${name}`,
-      `user_id = ${name}`,
+      `user_id = ${id}`,
       `email = ${name}`,
       `access_key = ${accessKey}`,
       `secret_key = ${secretKey}`,

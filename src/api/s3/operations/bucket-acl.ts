@@ -1,10 +1,10 @@
 import { buildAclDocument, checkBucketAcl, parseAclRequest } from '../acl-document.ts';
-import { createGetHandler, MAX_CONFIGURATION_BODY_BYTES } from '../bucket-configuration.ts';
+import { MAX_CONFIGURATION_BODY_BYTES } from '../bucket-configuration.ts';
 import type { ResourceHandler } from '../s3-request.ts';
 
-export const getBucketAcl = createGetHandler(({ owner, acl, access }) =>
-  buildAclDocument(owner, access.hasAcls ? acl : null),
-);
+export const getBucketAcl: ResourceHandler = async (request, _authz, { owner, acl, access }) => {
+  request.respondXml(await buildAclDocument(request, owner, access.hasAcls ? acl : null));
+};
 
 export const putBucketAcl: ResourceHandler = async (request, _authz, bucket) => {
   const acl = await parseAclRequest(

@@ -1,3 +1,4 @@
+import type { ManagedKey } from '../../../model/encryption/object-cipher.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import {
   createDeleteHandler,
@@ -20,11 +21,11 @@ export const getBucketEncryption = createGetHandler(
               [
                 [
                   'ApplyServerSideEncryptionByDefault',
-                  encryption.keyName === null
+                  encryption.kind === 'sse-s3'
                     ? [['SSEAlgorithm', 'AES256']]
                     : [
                         ['SSEAlgorithm', KMS_ALGORITHM],
-                        ['KMSMasterKeyID', encryption.keyName],
+                        ['KMSMasterKeyID', encryption.keyId],
                       ],
                 ],
                 ['BucketKeyEnabled', encryption.isBucketKeyEnabled ?? false],
@@ -48,12 +49,10 @@ export const putBucketEncryption: ResourceHandler = async (request, authz, bucke
       keyId,
       `KMSMasterKeyID is allowed only with the ${KMS_ALGORITHM} algorithm.`,
     );
-  const encryption = {
-    keyName: isKms ? parseKmsKeyId(keyId) : null,
-    isBucketKeyEnabled: rule.childText('BucketKeyEnabled') === 'true',
-  };
-  // Create a cipher only to verify that the cluster has an encryption secret. Without one, every PutObject would fail.
-  await request.store.objects.newCipher(authz, encryption);
+  const key: ManagedKey = isKms ? { kind: 'sse-kms', keyId: parseKmsKeyId(keyId) } : { kind: 'sse-s3' };
+  const encryption = { ...key, isBucketKeyEnabled: rule.childText('BucketKeyEnabled') === 'true' };
+  // Create a cipher only to verify that the key is usable. Otherwise every PutObject would fail.
+  await request.store.ciphers.create(authz.name, key);
   await updateConfigurationOnAllNodes(request, bucket, () => ({ encryption }));
 };
 

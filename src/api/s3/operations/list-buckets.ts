@@ -2,6 +2,7 @@ import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
 import type { S3Request } from '../s3-request.ts';
+import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
 
 export async function listBuckets(request: S3Request): Promise<void> {
@@ -26,7 +27,7 @@ export async function listBuckets(request: S3Request): Promise<void> {
   request.respondXml([
     'ListAllMyBucketsResult',
     [
-      buildOwnerNode(request.user),
+      buildOwnerNode(await loadDisplayNames(request, [request.user]), request.user),
       [
         'Buckets',
         page.map(({ name, createdMs }): XmlNode => [

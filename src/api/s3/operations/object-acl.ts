@@ -9,7 +9,11 @@ import type { S3Request } from '../s3-request.ts';
 export async function getObjectAcl(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const version = await findVersion(request, authz);
   request.respondXml(
-    buildAclDocument(getObjectOwner(version, bucket), bucket.access.hasAcls ? version.protection.acl : null),
+    await buildAclDocument(
+      request,
+      getObjectOwner(version, bucket),
+      bucket.access.hasAcls ? version.protection.acl : null,
+    ),
   );
 }
 

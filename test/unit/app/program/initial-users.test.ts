@@ -27,7 +27,7 @@ describe('--users-file', () => {
   test('creates users and keys when several nodes start concurrently', async () => {
     const users = parseInitialUsers(USERS_JSON);
     await Promise.all([createInitialUsers(identities, users), createInitialUsers(identities, users)]);
-    expect((await identities.listUsers()).map(({ name }) => name).toSorted()).toEqual(['anna', 'bert']);
+    expect((await identities.listUsers()).items.map(({ name }) => name).toSorted()).toEqual(['anna', 'bert']);
     expect(await identities.findKey(ANNA_KEY.accessKey)).toMatchObject({
       secret: ANNA_KEY.secretKey,
       user: { name: 'anna', grants: [{ resource: 'photos/', rights: ['list', 'read'] }] },
@@ -38,7 +38,7 @@ describe('--users-file', () => {
     await identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
     await createInitialUsers(identities, parseInitialUsers(USERS_JSON));
     expect(await identities.findUser('anna')).toMatchObject({ grants: [] });
-    expect((await identities.listKeys('anna')).map(({ id }) => id)).toEqual([ANNA_KEY.accessKey]);
+    expect((await identities.listUserKeys('anna')).map(({ id }) => id)).toEqual([ANNA_KEY.accessKey]);
   });
 
   test.each([

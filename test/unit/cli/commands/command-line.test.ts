@@ -743,9 +743,34 @@ test('dht key add does not print an imported secret', async () => {
   expect(adapters.stdout).toBe('access key  anna\n');
 });
 
+describe('dht kms', () => {
+  const key = { name: 'aws/s3', enabled: false, version: 2, created: '2026-01-01T00:00:00.000Z', rotated: null };
+
+  test.each([
+    ['add', 'PUT /v1/kms/keys/aws%2Fs3'],
+    ['rotate', 'POST /v1/kms/keys/aws%2Fs3/rotate'],
+    ['disable', 'POST /v1/kms/keys/aws%2Fs3/disable'],
+    ['enable', 'POST /v1/kms/keys/aws%2Fs3/enable'],
+  ])('%s sends %s and prints the key', async (command, request) => {
+    adapters.handler = () => jsonResponse(200, key);
+    expect(await run(['kms', command, 'aws/s3'])).toBe(EXIT.OK);
+    expect(adapters.requests.map(({ method, url }) => `${method} ${new URL(url).pathname}`)).toEqual([request]);
+    expect(adapters.stdout).toBe('aws/s3  disabled  version 2\n');
+  });
+
+  test('list fetches every page and sorts by name', async () => {
+    const firstPage = { keys: [{ ...key, name: 'blue', enabled: true }], cursor: 'next' };
+    adapters.handler = ({ url }) =>
+      jsonResponse(200, url.endsWith('&cursor=next') ? { keys: [key], cursor: null } : firstPage);
+    expect(await run(['kms', 'list'])).toBe(EXIT.OK);
+    expect(adapters.stdout).toBe('aws/s3  disabled  version 2\nblue  enabled  version 2\n');
+  });
+});
+
 describe('dht user', () => {
   const anna = {
     name: 'anna',
+    id: 'a'.repeat(64),
     grants: [{ resource: 'photos/', rights: ['read'] }],
     mayCreateBuckets: false,
     roles: [],
@@ -756,7 +781,7 @@ describe('dht user', () => {
       '<ListAllMyBucketsResult><Bucket><Name>photos</Name></Bucket></ListAllMyBucketsResult>',
     );
     adapters.handler = ({ url }) =>
-      url.endsWith('/') ? { status: 200, headers: new Map(), body: buckets } : jsonResponse(200, { users: [anna] });
+      url.endsWith('/') ? { status: 200, headers: new Map(), body: buckets } : jsonResponse(200, anna);
   });
 
   test('add accepts role names and their deprecated aliases', async () => {
@@ -782,7 +807,7 @@ describe('dht user', () => {
     adapters.handler = ({ url }) => {
       if (url.endsWith('/photos?versioning'))
         return xml(`<VersioningConfiguration>${status}</VersioningConfiguration>`);
-      return url.endsWith('/') ? xml('<Name>photos</Name>') : jsonResponse(200, { users: [anna] });
+      return url.endsWith('/') ? xml('<Name>photos</Name>') : jsonResponse(200, anna);
     };
     expect(await run(['user', 'grant', 'anna', 'photos/2026/', 'backup'])).toBe(EXIT.OK);
     expect(adapters.stderr.includes('read-only until you enable versioning')).toBe(warns);

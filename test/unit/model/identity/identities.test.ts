@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
+import { KEY_PREFIX, USER_KEY_PREFIX, USER_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { Identities } from '../../../../src/model/identity/identities.ts';
 import { Keyring } from '../../../../src/model/identity/keyring.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
@@ -19,6 +20,7 @@ const CREDENTIAL = { id: 'anna-key', secret: 'secret-of-anna' };
 
 let store: MemoryObjects;
 let identities: Identities;
+let annaId: string;
 
 /** Creates the `Identities` of another node that shares the same store. */
 function createNode(rootKey: typeof ROOT | null = ROOT): Identities {
@@ -32,7 +34,7 @@ const dumpStore = (): string => [...store.entries].map(([name, { body }]) => nam
 beforeEach(async () => {
   store = new MemoryObjects();
   identities = createNode();
-  await identities.saveUser(ANNA, 'create');
+  annaId = (await identities.saveUser(ANNA, 'create')).id ?? '';
 });
 
 describe('access keys', () => {
@@ -41,22 +43,45 @@ describe('access keys', () => {
     for (const node of [identities, createNode()])
       expect(await node.findKey('anna-key')).toEqual({
         ...CREDENTIAL,
-        user: { kind: 'user', ...ANNA },
+        user: { kind: 'user', ...ANNA, id: annaId },
         createdMs: expect.any(Number),
       });
     expect(dumpStore()).toContain('anna-key');
     expect(dumpStore()).not.toContain(CREDENTIAL.secret);
-    expect(JSON.stringify(await identities.listKeys('anna'))).not.toContain('secret');
+    expect(JSON.stringify(await identities.listUserKeys('anna'))).not.toContain('secret');
   });
 
   test('a key that outlives a failed user deletion is not valid for a new user of that name', async () => {
     await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
-    jest.spyOn(identities, 'deleteKey').mockRejectedValueOnce(new Error('unavailable'));
+    const list = jest.spyOn(store, 'list').mockRejectedValueOnce(new Error('unavailable'));
     await expect(identities.deleteUser('anna')).rejects.toThrow('unavailable');
-    await identities.saveUser(ANNA, 'create');
+    list.mockRestore();
+    const user = await identities.saveUser(ANNA, 'create');
     const { id } = await identities.createKey('anna', { credential: null, expiresMs: null });
     expect(await createNode().findKey(CREDENTIAL.id)).toBeNull();
-    expect(await createNode().findKey(id)).toMatchObject({ user: { id: 'anna~2' } });
+    expect(await createNode().findKey(id)).toMatchObject({ user });
+  });
+
+  test('deleting a user spares the keys of a new user who takes the name meanwhile', async () => {
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    const list = store.list.bind(store);
+    store.list = async (request) => {
+      store.list = list;
+      await createNode().saveUser(ANNA, 'create');
+      await createNode().createKey('anna', { credential: { ...CREDENTIAL, id: 'new-key' }, expiresMs: null });
+      return await list(request);
+    };
+    await identities.deleteUser('anna');
+    expect((await identities.listUserKeys('anna')).map(({ id }) => id)).toEqual(['new-key']);
+  });
+
+  test('limits a user to 100 keys, not counting failed creations', async () => {
+    const create = (): Promise<unknown> => identities.createKey('anna', { credential: null, expiresMs: null });
+    await new Documents(store).write(`${USER_KEY_PREFIX}anna/never-written/1`, {}, { kind: 'none' });
+    for (let i = 0; i < 100; i++) await create();
+    await expect(create()).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
+    await identities.deleteUser('anna');
+    expect(await new Documents(store).listNames(USER_KEY_PREFIX)).toEqual([]);
   });
 
   test('lookups of unknown keys have bounded concurrency and do not block cached keys', async () => {
@@ -123,7 +148,8 @@ describe('access keys', () => {
     expect(await identities.findKey('active')).not.toBeNull();
     await identities.deleteUser('anna');
     expect(await identities.findKey('active')).toBeNull();
-    expect(await identities.listKeys(null)).toEqual([]);
+    expect((await identities.listKeys()).items).toEqual([]);
+    expect(await new Documents(store).listNames(USER_KEY_PREFIX)).toEqual([]);
   });
 
   test.each([
@@ -173,7 +199,11 @@ describe('the root key', () => {
 
 test('ignores unknown roles and permissions stored by a newer release', async () => {
   const grants = [{ resource: 'photos/', rights: ['read', 'future'] }];
-  await new Documents(store).write('\0user/anna', { ...ANNA, grants, roles: ['see', 'future'] }, { kind: 'none' });
+  await new Documents(store).write(
+    `${USER_PREFIX}anna`,
+    { ...ANNA, grants, roles: ['see', 'future'] },
+    { kind: 'none' },
+  );
   expect(await createNode().findUser('anna')).toMatchObject({ grants: ANNA.grants, roles: ['see'] });
 });
 
@@ -186,4 +216,99 @@ test('rejects a duplicate user, and applies a permission update immediately', as
   await expect(identities.saveUser(ANNA, 'create')).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
   await identities.saveUser({ ...ANNA, grants: [] }, 'any');
   expect((await identities.findUser('anna'))?.grants).toEqual([]);
+});
+
+describe('canonical IDs', () => {
+  test('are random, survive permission changes and are not reused', async () => {
+    expect(annaId).toMatch(/^[\da-f]{64}$/);
+    expect(await identities.saveUser({ ...ANNA, grants: [] }, 'any')).toMatchObject({ id: annaId });
+    await identities.deleteUser('anna');
+    expect((await identities.saveUser(ANNA, 'any')).id).not.toBe(annaId);
+  });
+
+  test('concurrent creations of one user agree on its ID', async () => {
+    const users = await Promise.all([1, 2, 3].map(() => createNode().saveUser({ ...ANNA, name: 'bert' }, 'any')));
+    expect(new Set(users.map(({ id }) => id))).toEqual(new Set([(await identities.findUser('bert'))?.id]));
+  });
+
+  test('map to a display name with one read, even after the user is deleted', async () => {
+    await identities.deleteUser('anna');
+    const node = createNode();
+    store.takeCosts();
+    for (const id of [annaId, annaId, 'anna', 'anna~2']) expect(await node.getDisplayName(id)).toBe('anna');
+    expect(store.takeCosts()).toMatchObject({ reads: 1 });
+    expect(await node.getDisplayName('0'.repeat(64))).toBe('0'.repeat(64));
+  });
+});
+
+test('a full disk accepts every revocation, but no new user or key', async () => {
+  await identities.shareRootKey(null);
+  for (const id of ['first', 'second'])
+    await identities.createKey('anna', { credential: { ...CREDENTIAL, id }, expiresMs: null });
+  store.isFull = true;
+  const fullError = { code: 'DHT_ERR_DISK_FULL' };
+  await expect(identities.saveUser({ ...ANNA, name: 'bert' }, 'any')).rejects.toMatchObject(fullError);
+  await expect(identities.createKey('anna', { credential: null, expiresMs: null })).rejects.toMatchObject(fullError);
+  await identities.saveUser({ ...ANNA, grants: [] }, 'any');
+  await identities.deleteKey('first');
+  await identities.deleteUser('anna');
+  await createNode({ id: 'next-root', secret: 'secret-of-next-root' }).shareRootKey(ROOT.id);
+  expect((await identities.listKeys()).items.map(({ id }) => id)).toEqual(['next-root']);
+});
+
+describe('with many users and keys', () => {
+  const COUNT = 1100;
+  const NAMES = Array.from({ length: COUNT }, (_, i) => `user-${String(i).padStart(4, '0')}`);
+
+  beforeEach(async () => {
+    const [documents, random] = [new Documents(store), new NodeRandom()];
+    const keyring = new Keyring({ documents, random, wrappingKeys: () => [Buffer.alloc(32, 1)] });
+    // Written directly, because each `createKey` lists the in-memory store, which takes linear time.
+    for (const id of NAMES) {
+      const secret = await keyring.encrypt(CREDENTIAL.secret, `\0key/${id}`);
+      const key = { id, user: id, secret, createdMs: 1, expiresMs: null, lastUsedMs: null };
+      await documents.write(USER_PREFIX + id, { ...ANNA, name: id }, { kind: 'none' });
+      await documents.write(KEY_PREFIX + id, key, { kind: 'none' });
+    }
+  });
+
+  /** Returns a function that reports the highest number of concurrent register operations so far. */
+  function trackConcurrency(): () => number {
+    let [active, peak] = [0, 0];
+    store.beforeOperation = async () => {
+      peak = Math.max(peak, ++active);
+      await new Promise(setImmediate);
+      active--;
+    };
+    return () => peak;
+  }
+
+  test("creating a key and deleting a user do not read other users' keys", async () => {
+    store.takeCosts();
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    await identities.deleteUser('anna');
+    expect(store.takeCosts().reads).toBeLessThan(10);
+  });
+
+  test('listings have bounded concurrency and can be paged', async () => {
+    const getPeak = trackConcurrency();
+    expect((await identities.listUsers()).items.map(({ name }) => name)).toEqual(['anna', ...NAMES]);
+    const first = await identities.listKeys({ limit: 1000 });
+    const second = await identities.listKeys({ limit: 1000, after: first.next });
+    expect([...first.items, ...second.items].map(({ id }) => id)).toEqual(NAMES);
+    expect([second.next, getPeak()]).toEqual([null, 16]);
+  });
+
+  test('simultaneous first uses of all keys queue instead of failing, and each is recorded', async () => {
+    const getPeak = trackConcurrency();
+    const node = createNode();
+    const keys = await Promise.all(NAMES.map((id) => node.findKey(id)));
+    expect(keys.map((key) => key?.user.name)).toEqual(NAMES);
+    for (let writes = -1; writes !== store.costs.writes;) {
+      writes = store.costs.writes;
+      for (let i = 0; i < 10; i++) await new Promise(setImmediate);
+    }
+    expect(getPeak()).toBeLessThan(40);
+    expect((await identities.listKeys()).items.filter(({ lastUsedMs }) => lastUsedMs === null)).toEqual([]);
+  });
 });

@@ -1,9 +1,9 @@
 import { expect, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
-import type { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { Keyring } from '../../../../src/model/identity/keyring.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
-import { toS3Error } from '../../../../src/model/objects/failures.ts';
+import { toS3Error } from '../../../../src/api/s3/error-mapping.ts';
+import { KEY_PREFIX, KEYRING_NAME, KMS_KEY_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 
 const [OLD_KEY, NEW_KEY] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
@@ -35,7 +35,7 @@ test('the error for a missing cluster secret names the flag to set and maps to S
     .encrypt('hello', 'photos/a')
     .catch((error: unknown) => error);
   expect(failure).toMatchObject({ message: expect.stringContaining('--cluster-secret-file') as unknown });
-  expect(toS3Error((failure as DhtError).code, '')).toMatchObject({ code: 'NotImplemented', status: 501 });
+  expect(toS3Error(failure, false)).toMatchObject({ code: 'NotImplemented', status: 501 });
 });
 
 test('rewraps the master key when the cluster secret is rotated', async () => {
@@ -54,4 +54,26 @@ test('nodes that initialize concurrently agree on one master key', async () => {
   const ciphertexts = await Promise.all(keyrings.map((keyring) => keyring.encrypt('hello', 'x')));
   for (const keyring of keyrings)
     for (const ciphertext of ciphertexts) expect(await keyring.decrypt(ciphertext, 'x')).toBe('hello');
+});
+
+test('decryption never creates a missing keyring', async () => {
+  const store = new MemoryObjects();
+  const keyring = createKeyring(store, OLD_KEY);
+  const missingError = { code: 'DHT_ERR_DATA_DAMAGED', message: expect.stringContaining('keyring is missing') };
+  await expect(keyring.decrypt('AAAA', 'x')).rejects.toMatchObject(missingError);
+  await expect(keyring.derive('decrypt', 'x')).rejects.toMatchObject(missingError);
+  await keyring.rewrap();
+  expect(store.entries.size).toBe(0);
+  expect(await keyring.decrypt(await keyring.encrypt('hello', 'x'), 'x')).toBe('hello');
+});
+
+test.each([
+  ['an access key', KEY_PREFIX],
+  ['a KMS key', KMS_KEY_PREFIX],
+])('encryption does not replace a lost keyring if %s exists', async (_kind, prefix) => {
+  const store = new MemoryObjects();
+  const documents = new Documents(store);
+  await documents.write(`${prefix}a`, {}, { kind: 'none' });
+  await expect(createKeyring(store, OLD_KEY).encrypt('hello', 'x')).rejects.toThrow('keyring is missing');
+  expect(await documents.read(KEYRING_NAME)).toBeNull();
 });

@@ -1,0 +1,231 @@
+/**
+ * The stored format of an encrypted body: the STREAM construction with AES-256-GCM. Each 64 KiB of plaintext becomes a
+ * chunk of ciphertext followed by its 16-byte tag, and an empty body is one empty chunk. The nonce holds the chunk's
+ * index and a flag that marks the final chunk, so reordering and truncation are detected like any other modification.
+ * Nonces repeat between bodies, so a key must encrypt only one body.
+ *
+ * @see Hoang et al., "Online Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance", section 7
+ */
+import { createCipheriv, createDecipheriv } from 'node:crypto';
+import { freeBuffer } from '../../common/domain/body-memory.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
+
+export const PLAINTEXT_CHUNK_BYTES = 64 * 1024;
+export const TAG_BYTES = 16;
+const CIPHERTEXT_CHUNK_BYTES = PLAINTEXT_CHUNK_BYTES + TAG_BYTES;
+const ALGORITHM = 'aes-256-gcm';
+const NONCE_BYTES = 12;
+const INDEX_BYTES = 6;
+
+/** Returns the stored length in bytes of a plaintext of `size` bytes. */
+export function getCiphertextSize(size: number): number {
+  return size + countChunks(size, PLAINTEXT_CHUNK_BYTES) * TAG_BYTES;
+}
+
+export function encryptBytes(key: Buffer, plaintext: Buffer): Buffer {
+  return mapChunks(plaintext, PLAINTEXT_CHUNK_BYTES, (chunk, nonce) => encryptChunk(key, nonce, chunk));
+}
+
+/** @throws DhtError DHT_ERR_DATA_DAMAGED */
+export function decryptBytes(key: Buffer, ciphertext: Buffer): Buffer {
+  return mapChunks(ciphertext, CIPHERTEXT_CHUNK_BYTES, (chunk, nonce) => decryptChunk(key, nonce, chunk));
+}
+
+/** Encrypts a body as it is read. Holds at most one chunk of the source and one of its own. */
+export function encryptSource(key: Buffer, plaintext: BodySource): BodySource {
+  const size = plaintext.size ?? null;
+  const input = new BufferedSource(plaintext);
+  let index = 0;
+  let isFinal = false;
+  const next = async (): Promise<Buffer | null> => {
+    if (isFinal) return null;
+    const chunk = await input.read(PLAINTEXT_CHUNK_BYTES);
+    isFinal = await input.isAtEnd();
+    const ciphertext = encryptChunk(key, createNonce(index++, isFinal), chunk);
+    if (isFinal) input.close();
+    return ciphertext;
+  };
+  return { next, free: freeBuffer, size: size === null ? null : getCiphertextSize(size) };
+}
+
+/**
+ * Reads a range of the plaintext. Only the chunks that overlap the range are fetched, and each is authenticated before
+ * any of its bytes are returned. The reader rejects with DHT_ERR_DATA_DAMAGED otherwise.
+ *
+ * @param open - Opens a range of the ciphertext.
+ * @param size - Length of the whole plaintext in bytes.
+ */
+export function decryptRange(
+  key: Buffer,
+  open: (range: ByteRange) => BodyReader,
+  size: number,
+  range: ByteRange,
+): BodyReader {
+  if (range.length === 0 && size > 0) return { next: () => Promise.resolve(null), cancel: () => undefined };
+  return new DecryptingReader(key, open, size, range);
+}
+
+class DecryptingReader implements BodyReader {
+  /** Left to the garbage collector, the plaintext of many concurrent downloads takes hundreds of MiB. */
+  readonly free = freeBuffer;
+  readonly #key: Buffer;
+  readonly #size: number;
+  readonly #range: ByteRange;
+  readonly #reader: BodyReader;
+  readonly #input: BufferedSource;
+  readonly #endIndex: number;
+  #index: number;
+  #failure: Error | null = null;
+
+  constructor(key: Buffer, open: (range: ByteRange) => BodyReader, size: number, range: ByteRange) {
+    this.#key = key;
+    this.#size = size;
+    this.#range = range;
+    this.#index = Math.floor(range.offset / PLAINTEXT_CHUNK_BYTES);
+    this.#endIndex = countChunks(range.offset + range.length, PLAINTEXT_CHUNK_BYTES);
+    const offset = this.#index * CIPHERTEXT_CHUNK_BYTES;
+    const end = Math.min(this.#endIndex * CIPHERTEXT_CHUNK_BYTES, getCiphertextSize(size));
+    this.#reader = open({ offset, length: end - offset });
+    this.#input = new BufferedSource(this.#reader);
+  }
+
+  async next(): Promise<Buffer | null> {
+    if (this.#failure !== null) throw this.#failure;
+    if (this.#index === this.#endIndex) return null;
+    try {
+      const plaintext = await this.#readChunk(this.#index++);
+      return plaintext.length === 0 ? null : plaintext;
+    } catch (error) {
+      throw this.#fail(error as Error);
+    }
+  }
+
+  cancel(): void {
+    this.#fail(new Error('The read was canceled.'));
+  }
+
+  async #readChunk(index: number): Promise<Buffer> {
+    const start = index * PLAINTEXT_CHUNK_BYTES;
+    const length = Math.min(PLAINTEXT_CHUNK_BYTES, this.#size - start);
+    const chunk = await this.#input.read(length + TAG_BYTES);
+    // Reading to the end lets the underlying reader release its resources.
+    const isLast = index + 1 === this.#endIndex;
+    if (chunk.length < length + TAG_BYTES || (isLast && !(await this.#input.isAtEnd()))) throw createTamperingError();
+    const plaintext = decryptChunk(this.#key, createNonce(index, start + length === this.#size), chunk);
+    if (isLast) this.#input.close();
+    const { offset, length: rangeLength } = this.#range;
+    return plaintext.subarray(Math.max(offset - start, 0), offset + rangeLength - start);
+  }
+
+  /** Returns the first failure, which every later `next` repeats, so that no chunk can be skipped. */
+  #fail(error: Error): Error {
+    if (this.#failure !== null) return this.#failure;
+    this.#failure = error;
+    this.#reader.cancel();
+    this.#input.close();
+    return error;
+  }
+}
+
+/** Reads exact lengths from a source, whose chunks may have any length, and frees them once they are consumed. */
+class BufferedSource {
+  readonly #source: BodySource;
+  #buffer = Buffer.alloc(0);
+  #chunk: Buffer | null = null;
+  #offset = 0;
+  #isEnded = false;
+
+  constructor(source: BodySource) {
+    this.#source = source;
+  }
+
+  /** Returns `length` bytes, or fewer at the end. They are valid until the next `read` or `close`. */
+  async read(length: number): Promise<Buffer> {
+    if (this.#buffer.length < length) this.#buffer = Buffer.allocUnsafeSlow(length);
+    let filled = 0;
+    while (filled < length) {
+      const chunk = await this.#peek();
+      if (chunk === null) break;
+      const copied = chunk.copy(this.#buffer, filled, this.#offset, this.#offset + length - filled);
+      filled += copied;
+      this.#offset += copied;
+      if (this.#offset === chunk.length) this.#freeChunk();
+    }
+    return this.#buffer.subarray(0, filled);
+  }
+
+  async isAtEnd(): Promise<boolean> {
+    return (await this.#peek()) === null;
+  }
+
+  /** Frees all memory. A pending `read` returns early. */
+  close(): void {
+    this.#isEnded = true;
+    this.#freeChunk();
+    freeBuffer(this.#buffer);
+    this.#buffer = Buffer.alloc(0);
+  }
+
+  async #peek(): Promise<Buffer | null> {
+    while (this.#chunk === null && !this.#isEnded) {
+      this.#chunk = await this.#source.next();
+      this.#isEnded ||= this.#chunk === null;
+      if (this.#isEnded || this.#chunk?.length === 0) this.#freeChunk();
+    }
+    return this.#chunk;
+  }
+
+  #freeChunk(): void {
+    if (this.#chunk !== null) this.#source.free?.(this.#chunk);
+    this.#chunk = null;
+    this.#offset = 0;
+  }
+}
+
+function countChunks(size: number, chunkBytes: number): number {
+  return Math.max(Math.ceil(size / chunkBytes), 1);
+}
+
+function mapChunks(bytes: Buffer, chunkBytes: number, convert: (chunk: Buffer, nonce: Buffer) => Buffer): Buffer {
+  const count = countChunks(bytes.length, chunkBytes);
+  if (count === 1) return convert(bytes, createNonce(0, true));
+  const chunks = Array.from({ length: count }, (_, i) =>
+    convert(bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes), createNonce(i, i === count - 1)),
+  );
+  const result = Buffer.concat(chunks);
+  chunks.forEach(freeBuffer);
+  return result;
+}
+
+/** An 11-byte big-endian index, followed by 1 for the final chunk and otherwise 0. */
+function createNonce(index: number, isFinal: boolean): Buffer {
+  const nonce = Buffer.alloc(NONCE_BYTES);
+  nonce.writeUIntBE(index, NONCE_BYTES - 1 - INDEX_BYTES, INDEX_BYTES);
+  nonce.writeUInt8(Number(isFinal), NONCE_BYTES - 1);
+  return nonce;
+}
+
+function encryptChunk(key: Buffer, nonce: Buffer, plaintext: Buffer): Buffer {
+  const cipher = createCipheriv(ALGORITHM, key, nonce);
+  const ciphertext = cipher.update(plaintext);
+  const chunk = Buffer.concat([ciphertext, cipher.final(), cipher.getAuthTag()]);
+  freeBuffer(ciphertext);
+  return chunk;
+}
+
+function decryptChunk(key: Buffer, nonce: Buffer, chunk: Buffer): Buffer {
+  if (chunk.length < TAG_BYTES) throw createTamperingError();
+  const decipher = createDecipheriv(ALGORITHM, key, nonce, { authTagLength: TAG_BYTES });
+  const plaintext = decipher.setAuthTag(chunk.subarray(-TAG_BYTES)).update(chunk.subarray(0, -TAG_BYTES));
+  try {
+    decipher.final();
+  } catch {
+    throw createTamperingError();
+  }
+  return plaintext;
+}
+
+function createTamperingError(): DhtError {
+  return new DhtError('DHT_ERR_DATA_DAMAGED', 'The encrypted data failed authentication: it is corrupt or modified.');
+}

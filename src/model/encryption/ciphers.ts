@@ -1,0 +1,223 @@
+/**
+ * The keys of server-side encryption. All labels are part of the stored format.
+ *
+ *   data key     random and wrapped by the master key (SSE-S3) or a KMS key (SSE-KMS), or the customer's key (SSE-C)
+ *   object key   derived from the data key, the object's name and the nonce; protects checksums and derives ETags
+ *   body key     derived from the object key and a salt; encrypts one body or part
+ *   name key     derived from the object's name and the master key or customer's key; the same for every write
+ */
+import { hkdfSync, type Decipheriv } from 'node:crypto';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { deriveKey, unwrap, wrap } from '../identity/key-wrapping.ts';
+import type { Keyring, KeyUse } from '../identity/keyring.ts';
+import { decryptBytes, decryptRange, encryptBytes, encryptSource } from './chunked-gcm.ts';
+import type { KmsKeys } from './kms-keys.ts';
+import { createCtrDecipher, decryptCtrReader, getLegacyWrappingContext, isLegacySalt } from './legacy-ctr.ts';
+import {
+  isProtectedEtag,
+  KEY_BYTES,
+  PROTECTED_ETAG_PREFIX,
+  SALT_BYTES,
+  type Ciphers,
+  type CustomerKey,
+  type Encryption,
+  type EncryptionRequest,
+  type ManagedKey,
+  type ObjectCipher,
+} from './object-cipher.ts';
+
+export interface KeyringCiphersDeps {
+  readonly keyring: Keyring;
+  readonly kmsKeys: KmsKeys;
+  readonly random: Random;
+}
+
+interface CipherKeys {
+  readonly dataKey: Buffer;
+  readonly nameKey: Buffer;
+  /** False if the data key is wrapped with a KMS key version that has been rotated out. */
+  readonly isNewest: boolean;
+  readonly opId?: string | null;
+}
+
+const ALGORITHM = 'aes-256-gcm';
+const ETAG_HEX_DIGITS = 32;
+
+export class KeyringCiphers implements Ciphers {
+  readonly #deps: KeyringCiphersDeps;
+
+  constructor(deps: KeyringCiphersDeps) {
+    this.#deps = deps;
+  }
+
+  async create(name: string, request: EncryptionRequest, opId: string | null = null): Promise<ObjectCipher> {
+    const { random } = this.#deps;
+    if (request.kind === 'sse-c') {
+      const { key, md5: customerKeyMd5 } = request.customerKey;
+      const encryption = {
+        kind: 'sse-c',
+        customerKeyMd5,
+        nonce: random.hex(SALT_BYTES),
+        algorithm: ALGORITHM,
+      } as const;
+      return new DataKeyCipher(name, encryption, { ...deriveCustomerKeys(name, key), opId }, random);
+    }
+    const kmsKey = request.kind === 'sse-kms' ? await this.#deps.kmsKeys.getMaterial(request.keyId, null) : null;
+    const nameKey = await this.#getNameKey('encrypt', name);
+    const dataKey = Buffer.from(random.hex(KEY_BYTES), 'hex');
+    const wrappedKey = wrap(deriveKey(kmsKey?.key ?? nameKey, 'wrapping', name), dataKey, 'data key', random);
+    const encryption: Encryption = {
+      ...toManagedKey(request),
+      wrappedKey,
+      ...(kmsKey !== null && { keyVersion: kmsKey.version }),
+      algorithm: ALGORITHM,
+    };
+    return new DataKeyCipher(name, encryption, { dataKey, nameKey, isNewest: true, opId }, random);
+  }
+
+  async open(
+    name: string,
+    encryption: Encryption | null,
+    customerKey: CustomerKey | null,
+  ): Promise<ObjectCipher | null> {
+    const { random } = this.#deps;
+    if (encryption?.kind === 'sse-c') {
+      if (customerKey?.md5 !== encryption.customerKeyMd5)
+        throw new ModelError('InvalidRequest', 'The object is encrypted with SSE-C. Provide the correct customer key.');
+      return new DataKeyCipher(name, encryption, deriveCustomerKeys(name, customerKey.key), random);
+    }
+    if (customerKey !== null)
+      throw new ModelError('InvalidRequest', 'The SSE-C parameters are not applicable to this object.');
+    if (encryption === null) return null;
+    return new DataKeyCipher(name, encryption, await this.#unwrapKeys(name, encryption), random);
+  }
+
+  async revealEtag(name: string, stored: string): Promise<string> {
+    return revealDigest(await this.#getNameKey('decrypt', name), stored, 'ETag');
+  }
+
+  async #unwrapKeys(name: string, encryption: Encryption & ManagedKey): Promise<CipherKeys> {
+    const { keyring, kmsKeys } = this.#deps;
+    const nameKey = await this.#getNameKey('decrypt', name);
+    if (encryption.algorithm === 'aes-256-ctr') {
+      if (encryption.kind === 'sse-kms') await kmsKeys.rejectIfDisabled(encryption.keyId);
+      const hex = await keyring.decrypt(encryption.wrappedKey, getLegacyWrappingContext(name, encryption));
+      return { dataKey: Buffer.from(hex, 'hex'), nameKey, isNewest: false };
+    }
+    const { wrappedKey, keyVersion = 0 } = encryption;
+    const kmsKey = encryption.kind === 'sse-kms' ? await kmsKeys.getMaterial(encryption.keyId, keyVersion) : null;
+    const dataKey = unwrap(deriveKey(kmsKey?.key ?? nameKey, 'wrapping', name), wrappedKey, 'data key');
+    if (dataKey === null) throw new DhtError('DHT_ERR_DATA_DAMAGED', "Cannot decrypt the object's data key.");
+    return { dataKey, nameKey, isNewest: kmsKey?.isNewest ?? true };
+  }
+
+  #getNameKey(use: KeyUse, name: string): Promise<Buffer> {
+    return this.#deps.keyring.derive(use, 'name', name);
+  }
+}
+
+class DataKeyCipher implements ObjectCipher {
+  readonly encryption: Encryption;
+  readonly #keys: CipherKeys;
+  readonly #objectKey: Buffer;
+  readonly #random: Random;
+
+  constructor(name: string, encryption: Encryption, keys: CipherKeys, random: Random) {
+    this.encryption = encryption;
+    this.#keys = keys;
+    this.#random = random;
+    const nonce = encryption.kind === 'sse-c' ? (encryption.nonce ?? '') : '';
+    this.#objectKey = deriveKey(keys.dataKey, 'object', name, 'iv' in encryption ? encryption.iv : nonce);
+  }
+
+  satisfies(request: EncryptionRequest): boolean {
+    const { encryption } = this;
+    if (encryption.algorithm !== ALGORITHM || !this.#keys.isNewest) return false;
+    if (request.kind === 'sse-c')
+      return encryption.kind === 'sse-c' && request.customerKey.key.equals(this.#keys.dataKey);
+    if (request.kind === 'sse-kms') return encryption.kind === 'sse-kms' && request.keyId === encryption.keyId;
+    return encryption.kind === 'sse-s3';
+  }
+
+  encryptBytes(plaintext: Buffer, salt: string): Buffer {
+    return encryptBytes(this.#deriveNewBodyKey(salt), plaintext);
+  }
+
+  encryptSource(plaintext: BodySource, salt: string): BodySource {
+    return encryptSource(this.#deriveNewBodyKey(salt), plaintext);
+  }
+
+  decryptBytes(ciphertext: Buffer, salt: string): Buffer {
+    return this.#findCtrDecipher(salt, 0)?.update(ciphertext) ?? decryptBytes(this.#deriveBodyKey(salt), ciphertext);
+  }
+
+  decryptRange(open: (range: ByteRange) => BodyReader, size: number, salt: string, range: ByteRange): BodyReader {
+    const decipher = this.#findCtrDecipher(salt, range.offset);
+    return decipher === null
+      ? decryptRange(this.#deriveBodyKey(salt), open, size, range)
+      : decryptCtrReader(open(range), decipher);
+  }
+
+  deriveEtag(md5: string): string {
+    if (this.encryption.kind === 'sse-s3') return md5;
+    const { nameKey, opId = null } = this.#keys;
+    // The key differs between writes, so that equal ETags do not reveal equal plaintexts.
+    const mac = opId === null ? deriveKey(this.#objectKey, 'ETag', md5) : deriveKey(nameKey, 'ETag', opId, md5);
+    return mac.toString('hex').slice(0, ETAG_HEX_DIGITS);
+  }
+
+  protectEtag(etag: string): string {
+    // Listings return the ETag of an SSE-C object without its key.
+    return this.encryption.kind === 'sse-c' ? etag : this.#protectDigest(this.#keys.nameKey, etag, 'ETag');
+  }
+
+  protectChecksum(value: string): string {
+    return this.#protectDigest(this.#objectKey, value, 'checksum');
+  }
+
+  revealChecksum(stored: string): string {
+    const isPlaintext = this.encryption.algorithm === 'aes-256-ctr' && !isProtectedEtag(stored);
+    return isPlaintext ? stored : revealDigest(this.#objectKey, stored, 'checksum');
+  }
+
+  authenticate(text: string): string {
+    return deriveKey(this.#keys.nameKey, 'fingerprint', text).toString('hex');
+  }
+
+  #protectDigest(key: Buffer, digest: string, label: string): string {
+    return PROTECTED_ETAG_PREFIX + wrap(deriveKey(key, 'digest'), Buffer.from(digest), label, this.#random);
+  }
+
+  #findCtrDecipher(salt: string, offset: number): Decipheriv | null {
+    const { encryption } = this;
+    if (encryption.algorithm !== 'aes-256-ctr' || !isLegacySalt(salt)) return null;
+    return createCtrDecipher(this.#keys.dataKey, encryption.iv, salt, offset);
+  }
+
+  #deriveNewBodyKey(salt: string): Buffer {
+    if (isLegacySalt(salt)) throw new Error(`A salt must have at least ${SALT_BYTES} random bytes in hex.`);
+    return this.#deriveBodyKey(salt);
+  }
+
+  #deriveBodyKey(salt: string): Buffer {
+    return Buffer.from(hkdfSync('sha256', this.#objectKey, salt, 'body', KEY_BYTES));
+  }
+}
+
+function deriveCustomerKeys(name: string, customerKey: Buffer): CipherKeys {
+  return { dataKey: customerKey, nameKey: deriveKey(customerKey, 'name', name), isNewest: true };
+}
+
+/** Drops the other properties of a bucket's default encryption, which must not be stored with each object. */
+function toManagedKey(key: ManagedKey): ManagedKey {
+  return key.kind === 'sse-s3' ? { kind: key.kind } : { kind: key.kind, keyId: key.keyId };
+}
+
+function revealDigest(key: Buffer, stored: string, label: string): string {
+  const digest = unwrap(deriveKey(key, 'digest'), stored.slice(PROTECTED_ETAG_PREFIX.length), label);
+  if (digest === null) throw new DhtError('DHT_ERR_DATA_DAMAGED', `Cannot decrypt the object's ${label}.`);
+  return digest.toString();
+}

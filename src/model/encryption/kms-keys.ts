@@ -1,0 +1,195 @@
+/**
+ * The named keys of SSE-KMS. Each is a list of random key versions, encrypted by the keyring. The newest version wraps
+ * new data keys, and older ones stay for reading. A key cannot be deleted, so its name never refers to other material.
+ */
+import { hash } from 'node:crypto';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
+import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
+import { KMS_KEY_PREFIX } from '../documents/reserved-names.ts';
+import type { Keyring } from '../identity/keyring.ts';
+import { KEY_BYTES } from './object-cipher.ts';
+
+/** The key for requests that name none. It is created on first use. */
+export const DEFAULT_KMS_KEY_ID = 'aws/s3';
+
+export interface KmsKeysDeps {
+  readonly documents: Documents;
+  readonly keyring: Keyring;
+  readonly clock: Clock;
+  readonly random: Random;
+}
+
+/** A KMS key without its key material. Times are Unix milliseconds. */
+export interface KmsKeyView {
+  readonly name: string;
+  readonly isEnabled: boolean;
+  /** The newest version. The first is 1. */
+  readonly version: number;
+  readonly createdMs: number;
+  /** Null if the key was never rotated. */
+  readonly rotatedMs: number | null;
+}
+
+export interface KmsKeyMaterial {
+  readonly key: Buffer;
+  readonly version: number;
+  readonly isNewest: boolean;
+}
+
+interface StoredKmsKey extends Omit<KmsKeyView, 'version'> {
+  /** Oldest first. Each is a hex key, encrypted by the keyring. */
+  readonly versions: readonly string[];
+}
+
+const NEW_KEY_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
+/** Matches what precedes the name in `alias/NAME`, in a key or alias ARN, and in MinIO's `arn:aws:kms:NAME`. */
+const ID_PREFIX = /^(?:arn:[\w-]+:kms:(?:[\w-]*:\d*:key\/|[\w-]*:\d*:(?=alias\/)|(?=[^:]+$))|alias\/)+(?=.)/;
+/** Keeps the record well below the size limit of a document. */
+const MAX_VERSIONS = 500;
+
+/**
+ * An `id` is a key's name, or an ARN or alias that ends in the name. Changes take effect on every node within five
+ * seconds. Every method throws DhtError if no quorum or no cluster secret is available.
+ */
+export class KmsKeys {
+  readonly #deps: KmsKeysDeps;
+  readonly #cache: DocumentCache<StoredKmsKey>;
+
+  constructor(deps: KmsKeysDeps) {
+    this.#deps = deps;
+    this.#cache = new DocumentCache(deps.documents, deps.clock, parseKey, THROTTLED_SETTINGS_CACHE);
+  }
+
+  /** Lists keys in no particular order. */
+  async list(page: NamePage = {}): Promise<DocumentPage<KmsKeyView>> {
+    return await this.#deps.documents.readPage(KMS_KEY_PREFIX, page, (document) => toView(parseKey(document)));
+  }
+
+  /** @throws DhtError DHT_ERR_REQUEST_INVALID for an invalid name, DHT_ERR_CONFLICT if the key exists. */
+  async create(name: string): Promise<KmsKeyView> {
+    if (!NEW_KEY_NAME.test(name))
+      throw new DhtError(
+        'DHT_ERR_REQUEST_INVALID',
+        'A KMS key name must have 1 to 128 characters: letters, digits and . _ -, starting with a letter or digit.',
+      );
+    const key = await this.#insert(name);
+    if (key === null) throw new DhtError('DHT_ERR_CONFLICT', `KMS key ${name} already exists.`);
+    return toView(key);
+  }
+
+  /** Creates the key for an ID that release 0.2 accepted, which may be any string. Idempotent. */
+  async registerLegacyKey(id: string): Promise<void> {
+    if ((await this.#cache.get(toDocumentName(id))) === null) await this.#insert(toKeyName(id));
+  }
+
+  /**
+   * Adds a key version for new writes. Existing objects keep theirs.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the key has too many versions.
+   */
+  async rotate(id: string): Promise<KmsKeyView> {
+    const material = await this.#generateMaterial(toKeyName(id));
+    return await this.#update(id, (key) => {
+      if (key.versions.length >= MAX_VERSIONS)
+        throw new DhtError('DHT_ERR_CONFLICT', `Too many versions of this KMS key (limit ${MAX_VERSIONS}).`);
+      return { ...key, versions: [...key.versions, material], rotatedMs: this.#deps.clock.wallNow() };
+    });
+  }
+
+  /**
+   * Enables or disables a key. Data under a disabled key can be neither read nor written.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND
+   */
+  async setEnabled(id: string, isEnabled: boolean): Promise<KmsKeyView> {
+    return await this.#update(id, (key) => ({ ...key, isEnabled }));
+  }
+
+  /**
+   * Returns a version of an enabled key.
+   *
+   * @param version - Null for the newest.
+   * @throws ModelError KmsKeyNotFound or KmsKeyDisabled.
+   */
+  async getMaterial(id: string, version: number | null): Promise<KmsKeyMaterial> {
+    let key = await this.#find(id);
+    if (key === null && version === null && (await this.#createIfDefault(id))) key = await this.#find(id);
+    if (key !== null && (version ?? 0) > key.versions.length) {
+      // Another node has rotated the key since it was cached.
+      this.#cache.invalidate(toDocumentName(id));
+      key = await this.#find(id);
+    }
+    if (key === null) throw new ModelError('KmsKeyNotFound', `KMS key "${id}" does not exist.`);
+    const wanted = version ?? key.versions.length;
+    const material = await this.#deps.keyring.decrypt(key.versions[wanted - 1] ?? '', toContext(key.name));
+    return { key: Buffer.from(material, 'hex'), version: wanted, isNewest: wanted === key.versions.length };
+  }
+
+  /** For data that names a key but does not need its material. @throws ModelError KmsKeyDisabled */
+  async rejectIfDisabled(id: string): Promise<void> {
+    await this.#find(id);
+  }
+
+  async #find(id: string): Promise<StoredKmsKey | null> {
+    const key = await this.#cache.get(toDocumentName(id));
+    if (key?.isEnabled === false) throw new ModelError('KmsKeyDisabled', `KMS key "${id}" is disabled.`);
+    return key;
+  }
+
+  /** Returns whether `id` names the default key, which then exists. */
+  async #createIfDefault(id: string): Promise<boolean> {
+    const isDefault = toKeyName(id) === DEFAULT_KMS_KEY_ID;
+    if (isDefault) await this.#insert(DEFAULT_KMS_KEY_ID);
+    return isDefault;
+  }
+
+  /** Returns null if the key exists. */
+  async #insert(name: string): Promise<StoredKmsKey | null> {
+    const { documents, clock } = this.#deps;
+    const versions = [await this.#generateMaterial(name)];
+    const key: StoredKmsKey = { name, isEnabled: true, createdMs: clock.wallNow(), rotatedMs: null, versions };
+    // The default key may be created only in order to disable it.
+    const options = { freesSpace: name === DEFAULT_KMS_KEY_ID };
+    return (await documents.write(toDocumentName(name), key, { kind: 'absent' }, options)) ? key : null;
+  }
+
+  async #update(id: string, change: (key: StoredKmsKey) => StoredKmsKey): Promise<KmsKeyView> {
+    const documentName = toDocumentName(id);
+    await this.#createIfDefault(id);
+    const key = await this.#deps.documents
+      .update(documentName, (document) => change(parseKey(document)))
+      .finally(() => this.#cache.invalidate(documentName));
+    if (key === null) throw new DhtError('DHT_ERR_NOT_FOUND', `KMS key ${id} does not exist.`);
+    return toView(key as StoredKmsKey);
+  }
+
+  #generateMaterial(name: string): Promise<string> {
+    return this.#deps.keyring.encrypt(this.#deps.random.hex(KEY_BYTES), toContext(name));
+  }
+}
+
+/** Stored objects hold the ID that the client sent, so this mapping must never change. */
+function toKeyName(id: string): string {
+  return id.replace(ID_PREFIX, '');
+}
+
+/** Hashes the name, which can be longer than a register name if it comes from release 0.2. */
+function toDocumentName(id: string): string {
+  return KMS_KEY_PREFIX + hash('sha256', toKeyName(id), 'hex');
+}
+
+function toContext(name: string): string {
+  return `\0kms-key/${name}`;
+}
+
+function parseKey({ value }: Document): StoredKmsKey {
+  return value as StoredKmsKey;
+}
+
+function toView({ name, isEnabled, createdMs, rotatedMs, versions }: StoredKmsKey): KmsKeyView {
+  return { name, isEnabled, version: versions.length, createdMs, rotatedMs };
+}

@@ -1,0 +1,90 @@
+/** The interface of server-side encryption. Source: [S3] "Protecting data with server-side encryption". */
+import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
+
+/** The length of data keys and of SSE-C keys. */
+export const KEY_BYTES = 32;
+export const SALT_BYTES = 16;
+
+/** An SSE-C key from a request. */
+export interface CustomerKey {
+  readonly key: Buffer;
+  /** Base64. */
+  readonly md5: string;
+}
+
+/** Selects a server-managed key. */
+export type ManagedKey = { readonly kind: 'sse-s3' } | { readonly kind: 'sse-kms'; readonly keyId: string };
+
+export type EncryptionRequest = ManagedKey | { readonly kind: 'sse-c'; readonly customerKey: CustomerKey };
+
+/** How an object version or a multipart upload is encrypted. Part of the stored format. */
+export type Encryption =
+  /** `keyVersion` is the version of the KMS key that wraps the data key. Without it, the master key does. */
+  (
+    | (ManagedKey & { readonly wrappedKey: string; readonly keyVersion?: number })
+    /** `nonce` (hex) makes the object's key unique, although the client reuses its own key. */
+    | { readonly kind: 'sse-c'; readonly customerKeyMd5: string; readonly nonce?: string }
+  ) &
+    (
+      | { readonly algorithm: 'aes-256-gcm' }
+      /**
+       * Written by release 0.2, with ETags and checksums in plaintext. `iv` is hex. Parts that are added to such a
+       * multipart upload use AES-GCM, and the length of a part's salt tells the two apart.
+       */
+      | { readonly algorithm: 'aes-256-ctr'; readonly iv: string }
+    );
+
+/**
+ * The key of one object version or multipart upload. A `salt` is unique to each body or part, and contains SALT_BYTES
+ * random bytes in hex. For data of release 0.2, it is the part's unique ID, or empty for a single-part object.
+ */
+export interface ObjectCipher {
+  readonly encryption: Encryption;
+  /** Whether a new version could reuse this ciphertext, because it has the requested key and the current algorithm. */
+  satisfies(request: EncryptionRequest): boolean;
+  encryptBytes(plaintext: Buffer, salt: string): Buffer;
+  encryptSource(plaintext: BodySource, salt: string): BodySource;
+  /** @throws DhtError DHT_ERR_DATA_DAMAGED if the ciphertext was modified. */
+  decryptBytes(ciphertext: Buffer, salt: string): Buffer;
+  /**
+   * Reads a plaintext range. The reader rejects with DHT_ERR_DATA_DAMAGED instead of returning modified data.
+   *
+   * @param size - Length of the whole plaintext in bytes.
+   */
+  decryptRange(open: (range: ByteRange) => BodyReader, size: number, salt: string, range: ByteRange): BodyReader;
+  /** Returns the ETag for a body's hex MD5: the MD5 itself for SSE-S3, and otherwise 32 hex digits of its HMAC. */
+  deriveEtag(md5: string): string;
+  /** Returns the stored form of an ETag, which is encrypted except for SSE-C. `Ciphers.revealEtag` reverses it. */
+  protectEtag(etag: string): string;
+  /** Encrypts a checksum for storage. */
+  protectChecksum(value: string): string;
+  revealChecksum(stored: string): string;
+  /** Returns a hex HMAC whose key is the same for every write of this object name with the same EncryptionRequest. */
+  authenticate(text: string): string;
+}
+
+/** `name` is the object's full name, "bucket/key", to which keys are bound. */
+export interface Ciphers {
+  /**
+   * Returns a cipher with a new data key.
+   *
+   * @param opId - Ciphers with the same operation ID derive the same ETags, so a retry reports the stored ETag.
+   * @throws ModelError KmsKeyNotFound or KmsKeyDisabled; DhtError if the keyring is unavailable.
+   */
+  create(name: string, request: EncryptionRequest, opId?: string | null): Promise<ObjectCipher>;
+  /**
+   * Returns the cipher of stored data, or null if it is not encrypted.
+   *
+   * @throws ModelError InvalidRequest if the SSE-C key is missing, wrong or not applicable, or KmsKeyDisabled.
+   */
+  open(name: string, encryption: Encryption | null, customerKey: CustomerKey | null): Promise<ObjectCipher | null>;
+  /** Decrypts a stored ETag for which `isProtectedEtag` holds. Needs only the keyring. */
+  revealEtag(name: string, stored: string): Promise<string>;
+}
+
+/** Marks an encrypted ETag. No client can send it in an ETag of its own. */
+export const PROTECTED_ETAG_PREFIX = '"';
+
+export function isProtectedEtag(stored: string): boolean {
+  return stored.startsWith(PROTECTED_ETAG_PREFIX);
+}

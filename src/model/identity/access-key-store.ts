@@ -1,0 +1,160 @@
+/**
+ * Stores access keys by ID, with an index by user. An index entry is written before its key and deleted after it, so
+ * every key is indexed. A crash can leave an entry without a key, which readers skip.
+ */
+import pMap from 'p-map';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
+import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
+import { KEY_PREFIX, USER_KEY_PREFIX } from '../documents/reserved-names.ts';
+
+/** All property names are part of the stored format. Times are Unix milliseconds. */
+export interface StoredKey {
+  readonly id: string;
+  readonly user: string;
+  /** The user's canonical ID. If absent, it equals the name. */
+  readonly userId?: string;
+  /** Encrypted by the keyring. */
+  readonly secret: string;
+  readonly createdMs: number;
+  readonly expiresMs: number | null;
+  readonly lastUsedMs: number | null;
+}
+
+export interface AccessKeyStoreDeps {
+  readonly documents: Documents;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+/** Minimum interval between updates of a key's last-used time. */
+const LAST_USED_INTERVAL_MS = 3600_000;
+const DELETE_CONCURRENCY = 8;
+
+/** Every method throws DhtError if no quorum is available. */
+export class AccessKeyStore {
+  readonly #deps: AccessKeyStoreDeps;
+  readonly #cache: DocumentCache<StoredKey>;
+  /** The last-used times that have yet to be written, by key ID. It has at most one entry per existing key. */
+  readonly #unrecordedUses = new Map<string, number>();
+
+  constructor(deps: AccessKeyStoreDeps) {
+    this.#deps = deps;
+    this.#cache = new DocumentCache(deps.documents, deps.clock, parseKey, THROTTLED_SETTINGS_CACHE);
+  }
+
+  getCached(id: string): StoredKey | Promise<StoredKey | null> {
+    return this.#cache.get(KEY_PREFIX + id);
+  }
+
+  async read(id: string): Promise<StoredKey | null> {
+    const document = await this.#deps.documents.read(KEY_PREFIX + id);
+    return document === null ? null : parseKey(document);
+  }
+
+  list(page: NamePage): Promise<DocumentPage<StoredKey>> {
+    return this.#deps.documents.readPage(KEY_PREFIX, page, parseKey);
+  }
+
+  /** Lists the keys of the user with this name, and any that remain from a deleted user of that name. */
+  async listByUser(user: string): Promise<readonly StoredKey[]> {
+    return await this.#readIndexed(user, await this.#listEntries(user));
+  }
+
+  /** Reads no keys unless the user is at the limit. */
+  async isAtLimit(user: string, limit: number): Promise<boolean> {
+    const entries = await this.#listEntries(user);
+    return entries.length >= limit && (await this.#readIndexed(user, entries)).length >= limit;
+  }
+
+  /** Returns false if a key with this ID exists. */
+  async insert(key: StoredKey): Promise<boolean> {
+    return (await this.read(key.id)) === null && (await this.#write(key, 'absent', false));
+  }
+
+  /** Creates or replaces a key as a step of revoking its predecessor, which a full disk must accept. */
+  async replace(key: StoredKey): Promise<void> {
+    await this.#write(key, 'none', true);
+  }
+
+  async delete(id: string): Promise<void> {
+    const { documents } = this.#deps;
+    const key = await this.read(id);
+    if (key !== null) await documents.remove(KEY_PREFIX + id, { kind: 'none' });
+    this.#cache.invalidate(KEY_PREFIX + id);
+    if (key !== null) await documents.remove(toEntryName(key), { kind: 'none' });
+  }
+
+  /** Deletes the keys of a deleted user. Spares those of a new user who has taken the name since. */
+  async deleteByUser(user: string, findCurrentUserId: () => Promise<string | null>): Promise<void> {
+    const entries = await this.#listEntries(user);
+    const keys = await this.#readIndexed(user, entries);
+    // Read the user after the keys, because the owner of a key is created before it.
+    const currentId = await findCurrentUserId();
+    const orphans = keys.filter((key) => (key.userId ?? key.user) !== currentId);
+    await pMap(orphans, ({ id }) => this.delete(id), { concurrency: DELETE_CONCURRENCY });
+    // An entry without a key may belong to a key that the new user is creating.
+    if (currentId !== null) return;
+    const indexed = new Set(keys.map(toEntryName));
+    for (const entry of entries.map((suffix) => toIndexPrefix(user) + suffix))
+      if (!indexed.has(entry)) await this.#deps.documents.remove(entry, { kind: 'none' });
+  }
+
+  /** Updates the key's last-used time in the background, one key at a time. */
+  recordUse({ id, lastUsedMs }: StoredKey, nowMs: number): void {
+    if (!isUseDue(lastUsedMs, nowMs) || this.#unrecordedUses.has(id)) return;
+    this.#unrecordedUses.set(id, nowMs);
+    if (this.#unrecordedUses.size === 1) void this.#writeUses();
+  }
+
+  async #writeUses(): Promise<void> {
+    // The iterator also visits the entries that are added during the loop.
+    for (const [id, usedMs] of this.#unrecordedUses) {
+      const change = (document: Document): StoredKey | null => {
+        const key = parseKey(document);
+        return isUseDue(key.lastUsedMs, usedMs) ? { ...key, lastUsedMs: usedMs } : null;
+      };
+      await this.#deps.documents.update(KEY_PREFIX + id, change).catch((error: unknown) => {
+        this.#deps.log.debug('Failed to record access key use', { detail: String(error) });
+      });
+      this.#cache.invalidate(KEY_PREFIX + id);
+      this.#unrecordedUses.delete(id);
+    }
+  }
+
+  async #write(key: StoredKey, kind: 'absent' | 'none', freesSpace: boolean): Promise<boolean> {
+    const { documents } = this.#deps;
+    await documents.write(toEntryName(key), {}, { kind: 'none' }, { freesSpace });
+    const isWritten = await documents.write(KEY_PREFIX + key.id, key, { kind }, { freesSpace });
+    this.#cache.invalidate(KEY_PREFIX + key.id);
+    return isWritten;
+  }
+
+  /** Returns "ID/TIME" for each entry. */
+  #listEntries(user: string): Promise<readonly string[]> {
+    return this.#deps.documents.listNames(toIndexPrefix(user));
+  }
+
+  async #readIndexed(user: string, entries: readonly string[]): Promise<readonly StoredKey[]> {
+    const names = new Set(entries.map((entry) => KEY_PREFIX + entry.slice(0, entry.indexOf('/'))));
+    return (await this.#deps.documents.readAll([...names], parseKey)).filter((key) => key.user === user);
+  }
+}
+
+function toIndexPrefix(user: string): string {
+  return `${USER_KEY_PREFIX}${user}/`;
+}
+
+/** Includes the creation time, so that deleting a key cannot remove the entry of a new key with the same ID. */
+function toEntryName({ user, id, createdMs }: StoredKey): string {
+  return `${toIndexPrefix(user)}${id}/${createdMs}`;
+}
+
+function isUseDue(lastUsedMs: number | null, nowMs: number): boolean {
+  return nowMs - (lastUsedMs ?? 0) >= LAST_USED_INTERVAL_MS;
+}
+
+function parseKey({ value }: Document): StoredKey {
+  return value as StoredKey;
+}

@@ -1,0 +1,17 @@
+import type { Clock } from '../../src/common/ports/clock.ts';
+import type { Random } from '../../src/common/ports/random.ts';
+import { Documents, type DocumentRegisters } from '../../src/model/documents/documents.ts';
+import { createEncryptionServices, type EncryptionServices } from '../../src/model/encryption/encryption-services.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+
+export const TEST_WRAPPING_KEY = Buffer.alloc(32, 1);
+
+/** Returns one node's keyring, KMS keys and ciphers. Nodes on the same registers share their keys. */
+export function createTestEncryption(
+  registers: DocumentRegisters,
+  { clock = new NodeClock(), random = new NodeRandom() }: { readonly clock?: Clock; readonly random?: Random } = {},
+): EncryptionServices {
+  const documents = new Documents(registers);
+  return createEncryptionServices({ documents, clock, random, wrappingKeys: () => [TEST_WRAPPING_KEY] });
+}
