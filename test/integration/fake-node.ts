@@ -198,10 +198,6 @@ export class FakeNode implements NodeService {
     };
   }
 
-  ownsKey(): boolean {
-    return true;
-  }
-
   explainPlacement(name: string): Promise<ExplainView> {
     return Promise.resolve({
       name,

@@ -19,10 +19,10 @@ import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
 import type { ObjectService } from '../../src/common/domain/object-operation.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
-import { Keyring } from '../../src/model/identity/keyring.ts';
-import { DAY_MS } from '../../src/model/buckets/lifecycle-rules.ts';
+import { createTestEncryption } from '../support/test-encryption.ts';
 import { ObjectModel } from '../../src/model/object-model.ts';
-import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
+import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
+import { MemoryReplica } from '../support/memory-replica.ts';
 import type { NodeService } from '../../src/node/status/node-service.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
@@ -124,10 +124,10 @@ export class HttpFixture {
     };
     const registers: ObjectService = (service ?? fixture.node).objects;
     const documents = new Documents(registers);
-    const keyring = new Keyring({ documents, random: new NodeRandom(), wrappingKeys: () => [Buffer.alloc(32, 1)] });
+    const { keyring, kmsKeys, ciphers } = createTestEncryption(registers, { clock });
     const store = new ObjectModel(
-      { registers, clock, random: new NodeRandom(), log, owns: () => true, keyWrapper: keyring },
-      { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: DAY_MS, dayMs: DAY_MS } },
+      { registers, clock, random: new NodeRandom(), log, meter, localReplica: new MemoryReplica(registers), ciphers },
+      createJobsOptions(),
     );
     const identities = new Identities({
       documents,
@@ -141,6 +141,7 @@ export class HttpFixture {
       store,
       region: 'us-east-1',
       findUser: (name: string) => identities.findUser(name),
+      getDisplayName: (id: string) => identities.getDisplayName(id),
       findAccessKey: (id: string) => identities.findKey(id),
     };
     const authenticator = new Authenticator(log, {
@@ -167,6 +168,7 @@ export class HttpFixture {
         hostBucket: createHostBucketResolver('s3.test'),
         service: () => (fixture.isStarted ? objects : null),
         identities: () => (fixture.isStarted ? identities : null),
+        kmsKeys: () => (fixture.isStarted ? kmsKeys : null),
         getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },

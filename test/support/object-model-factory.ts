@@ -3,15 +3,17 @@
  */
 import { decide, type Authorization } from '../../src/model/access/decision.ts';
 import { createAdminUser } from '../../src/model/access/principal.ts';
-import type { Rules } from '../../src/common/domain/rules.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
-import { ObjectModel } from '../../src/model/object-model.ts';
-import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
+import { ObjectModel, type ObjectModelDeps } from '../../src/model/object-model.ts';
+import { createJobsOptions, type JobsOptions } from '../../src/model/jobs/jobs.ts';
 import { EventQueue } from '../simulation/harness/event-queue.ts';
 import { SimClock } from '../simulation/harness/sim-clock.ts';
 import { SimLog } from '../simulation/harness/sim-log.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
 import type { MemoryObjects } from './memory-objects.ts';
+import { MemoryReplica } from './memory-replica.ts';
+import { RecordingMeter } from './recording-meter.ts';
+import { createTestEncryption } from './test-encryption.ts';
 
 /**
  * Creates one node's object store.
@@ -22,22 +24,23 @@ import type { MemoryObjects } from './memory-objects.ts';
  */
 export function createTestObjectStore(
   registers: MemoryObjects,
-  rules: Rules,
   name = 'node',
   clock?: Clock,
+  { options, ...overrides }: Partial<ObjectModelDeps> & { readonly options?: Partial<JobsOptions> } = {},
 ): ObjectModel {
+  const ports = { clock: clock ?? new SimClock(new EventQueue()), random: new SimRandom(name) };
   return new ObjectModel(
     {
-      registers,
-      clock: clock ?? new SimClock(new EventQueue()),
+      ...ports,
+      registers: registers.connect(),
       isSingleNode: () => clock === undefined,
-      random: new SimRandom(name),
       log: new SimLog(() => undefined, {}),
-      owns: () => true,
-      keyWrapper: { encrypt: (text) => Promise.resolve(text), decrypt: (text) => Promise.resolve(text) },
-      rules,
+      meter: new RecordingMeter(),
+      localReplica: new MemoryReplica(registers, name),
+      ciphers: createTestEncryption(registers, ports).ciphers,
+      ...overrides,
     },
-    { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: 3600_000, dayMs: 24 * 3600_000 } },
+    { ...createJobsOptions(), ...options },
   );
 }
 

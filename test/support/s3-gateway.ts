@@ -12,17 +12,18 @@ import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
-import { Keyring } from '../../src/model/identity/keyring.ts';
+import type { KmsKeys } from '../../src/model/encryption/kms-keys.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
-import { DAY_MS } from '../../src/model/buckets/lifecycle-rules.ts';
 import { ObjectModel } from '../../src/model/object-model.ts';
-import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
+import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
 import { MemoryObjects } from './memory-objects.ts';
+import { MemoryReplica } from './memory-replica.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { buildSignedHeaders } from './sign-request.ts';
 import { silentLog } from './silent-log.ts';
+import { createTestEncryption } from './test-encryption.ts';
 import { HTTP_SERVER_OPTIONS } from './builders.ts';
 
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
@@ -59,19 +60,21 @@ interface ExpressLayer {
 export class S3Gateway {
   readonly registers: MemoryObjects;
   readonly identities: Identities;
+  readonly kmsKeys: KmsKeys;
   /** The express routes, such as "GET /path". */
   readonly routes: readonly string[];
   readonly #server: HttpServer;
   readonly store: ObjectModel;
 
   private constructor(
-    parts: Pick<S3Gateway, 'registers' | 'identities' | 'routes'> & {
+    parts: Pick<S3Gateway, 'registers' | 'identities' | 'kmsKeys' | 'routes'> & {
       readonly server: HttpServer;
       readonly store: ObjectModel;
     },
   ) {
     this.registers = parts.registers;
     this.identities = parts.identities;
+    this.kmsKeys = parts.kmsKeys;
     this.routes = parts.routes;
     this.#server = parts.server;
     this.store = parts.store;
@@ -80,11 +83,19 @@ export class S3Gateway {
   static async start(): Promise<S3Gateway> {
     const [registers, clock, random, log] = [new MemoryObjects(), new NodeClock(), new NodeRandom(), silentLog];
     const documents = new Documents(registers);
-    const keyring = new Keyring({ documents, random, wrappingKeys: () => [Buffer.alloc(32, 1)] });
+    const { keyring, kmsKeys, ciphers } = createTestEncryption(registers, { clock, random });
     const identities = new Identities({ documents, keyring, clock, random, log, rootKey: () => ROOT_KEY });
     const store = new ObjectModel(
-      { registers, clock, random, log, owns: () => true, keyWrapper: keyring },
-      { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: DAY_MS, dayMs: DAY_MS } },
+      {
+        registers,
+        clock,
+        random,
+        log,
+        meter: new RecordingMeter(),
+        localReplica: new MemoryReplica(registers),
+        ciphers,
+      },
+      createJobsOptions(),
     );
     const key = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
     const authenticator = new Authenticator(log, {
@@ -99,7 +110,8 @@ export class S3Gateway {
     });
     const requestIds = new RequestIds(random);
     const findUser = (name: string): ReturnType<Identities['findUser']> => identities.findUser(name);
-    const service = { store, region: 'us-east-1', findUser, findAccessKey: key };
+    const getDisplayName = (id: string): Promise<string> => identities.getDisplayName(id);
+    const service = { store, region: 'us-east-1', findUser, getDisplayName, findAccessKey: key };
     const app = createGatewayApp(
       {
         clock,
@@ -110,6 +122,7 @@ export class S3Gateway {
         hostBucket,
         service: () => service,
         identities: () => identities,
+        kmsKeys: () => kmsKeys,
         getClientId: () => '',
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
@@ -122,7 +135,7 @@ export class S3Gateway {
       ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
-    return new S3Gateway({ registers, identities, routes, server, store });
+    return new S3Gateway({ registers, identities, kmsKeys, routes, server, store });
   }
 
   /** The Host header that clients sign. */
@@ -172,7 +185,7 @@ export class S3Gateway {
       request({ ...options, headers: { ...length, ...signed } }, (response) => {
         response.toArray().then((chunks) => {
           const text = Buffer.concat(chunks as Buffer[]).toString();
-          const code = /<Error><Code>(\w+)</.exec(text)?.[1] ?? null;
+          const code = /<Error><Code>([\w.]+)</.exec(text)?.[1] ?? null;
           resolve({ status: response.statusCode ?? 0, headers: response.headers, text, code });
         }, reject);
       })

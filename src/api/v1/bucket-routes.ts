@@ -8,7 +8,7 @@ import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
 import { ANONYMOUS, getPrincipalName } from '../../model/access/principal.ts';
-import type { Bucket, Quota } from '../../model/buckets/bucket.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { rejectMissingCredentials, type Authenticator } from '../http/authenticator.ts';
@@ -158,17 +158,17 @@ async function getPermissions({ store, caller, name, req }: BucketRequest): Prom
 }
 
 async function getQuota(request: BucketRequest): Promise<QuotaJson> {
-  return toQuotaJson((await authorize(request, 's3:GetBucketQuota')).quota);
+  return await describeQuota(request, await authorize(request, 's3:GetBucketQuota'));
 }
 
 async function putQuota(request: BucketRequest): Promise<QuotaJson> {
   const { store, name, body } = request;
   const bucket = await authorize(request, 's3:PutBucketQuota');
   const limits = validate(putQuotaBody, body);
-  await store.buckets.update(bucket, ({ quota }) => ({ quota: { used: null, ...quota, ...limits } }));
+  await store.buckets.update(bucket, () => ({ quota: limits }));
   // Not awaited, because computing the usage of a large bucket takes minutes.
-  void store.usage.count(name);
-  return toQuotaJson((await store.buckets.get(name)).quota);
+  void store.jobs.recountUsage(name);
+  return await describeQuota(request, await store.buckets.get(name));
 }
 
 async function deleteQuota(request: BucketRequest): Promise<void> {
@@ -176,8 +176,9 @@ async function deleteQuota(request: BucketRequest): Promise<void> {
   await request.store.buckets.update(bucket, () => ({ quota: null }));
 }
 
-function toQuotaJson(quota: Quota | null): QuotaJson {
-  const { bytes, objects, used } = quota ?? { bytes: null, objects: null, used: null };
+async function describeQuota({ store }: BucketRequest, bucket: Bucket): Promise<QuotaJson> {
+  const { bytes, objects } = bucket.quota ?? { bytes: null, objects: null };
+  const used = await store.jobs.getUsage(bucket);
   const usage = used && { bytes: used.bytes, objects: used.objects, counted: new Date(used.countedMs).toISOString() };
   return { bytes, objects, used: usage };
 }

@@ -1,22 +1,25 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
 import type { NodeSettings } from '../config/settings.ts';
 import { Documents } from '../../model/documents/documents.ts';
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
 import { findTokenKey, type BearerToken } from '../../api/http/bearer-tokens.ts';
 import type { S3Service } from '../../api/s3/s3-request.ts';
+import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
+import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
 import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { Identities } from '../../model/identity/identities.ts';
-import { Keyring } from '../../model/identity/keyring.ts';
+import type { Keyring } from '../../model/identity/keyring.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
+import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
+import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveSecret } from '../../platform/runtime/cluster-secret.ts';
-import { PART_GC_OPTIONS } from '../../model/objects/garbage-collector.ts';
 
 export interface GatewayServicesDeps {
   /** Returns null until the node has started. */
@@ -28,24 +31,23 @@ export interface GatewayServicesDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly meter: Meter;
   /** Null if auditing is off. */
   readonly audit: AuditLog | null;
 }
-
-const HOUR_MS = 3600_000;
 
 export interface GatewayServices extends S3Service {
   readonly identities: Identities;
   readonly authRequirement: AuthRequirement;
   readonly keyring: Keyring;
+  readonly kmsKeys: KmsKeys;
 }
 
 export function createGatewayServices(
   settings: NodeSettings,
-  { node, clusterSecret, tokens, clock, random, log, audit }: GatewayServicesDeps,
+  { node, clusterSecret, tokens, clock, random, log, meter, audit }: GatewayServicesDeps,
 ): GatewayServices {
   const registers = createLazyRegisters(node);
-  const lifecycleDayMs = settings.lifecycleDay * 1000;
   const { rootAccessKey, rootSecretKey } = settings;
   const rootKey =
     rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
@@ -55,8 +57,8 @@ export function createGatewayServices(
     return secrets.map((secret) => deriveSecret(secret, 'vault'));
   };
   const documents = new Documents(registers);
-  const keyring = new Keyring({ documents, random: random.fork('vault'), wrappingKeys });
-  const owns = (name: string): boolean => node()?.ownsKey(name) ?? false;
+  const encryption = createEncryptionServices({ documents, clock, random: random.fork('encryption'), wrappingKeys });
+  const { keyring, kmsKeys, ciphers } = encryption;
   const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
   const store = new ObjectModel(
     {
@@ -64,15 +66,13 @@ export function createGatewayServices(
       clock,
       random: random.fork('objects'),
       log,
-      owns,
+      meter,
+      localReplica: createLazyReplica(node),
       isSingleNode,
-      keyWrapper: keyring,
+      ciphers,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
-    {
-      garbageCollector: PART_GC_OPTIONS,
-      lifecycle: { dayMs: lifecycleDayMs, scanIntervalMs: Math.min(HOUR_MS, lifecycleDayMs * (HOUR_MS / DAY_MS) * 6) },
-    },
+    createJobsOptions(settings.lifecycleDay * 1000),
   );
   const identities = new Identities({
     documents,
@@ -88,8 +88,10 @@ export function createGatewayServices(
     identities,
     authRequirement: new AuthRequirement(documents),
     keyring,
+    kmsKeys,
     region: settings.s3Region,
     findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
+    getDisplayName: (id) => identities.getDisplayName(id),
     findAccessKey: async (id) => findTokenKey(id, tokens()) ?? (await identities.findKey(id)),
   };
 }
@@ -98,7 +100,7 @@ export function createGatewayServices(
  * Returns a proxy for the node's key-value store (one register per key). Until the node has started, every operation
  * fails with DHT_ERR_NOT_READY.
  */
-function createLazyRegisters(node: () => DhtNode | null): ObjectService {
+function createLazyRegisters(node: () => DhtNode | null): Registers {
   const notReady: { readonly code: ErrorCode; readonly detail: string } = {
     code: 'DHT_ERR_NOT_READY',
     detail: 'the node is starting',
@@ -107,9 +109,28 @@ function createLazyRegisters(node: () => DhtNode | null): ObjectService {
   return {
     put: (request) => node()?.objects.put(request) ?? notApplied,
     putStream: (request) => node()?.objects.putStream(request) ?? notApplied,
-    updateMetadata: (request) => node()?.objects.updateMetadata(request) ?? notApplied,
+    update: (request) => node()?.objects.update(request) ?? notApplied,
+    stage: (name, data) => node()?.objects.stage(name, data) ?? notApplied,
+    copyBody: (request) => node()?.objects.copyBody(request) ?? notApplied,
+    discardBody: (body) => node()?.objects.discardBody(body),
+    serialize: (name, work) =>
+      node()?.objects.serialize(name, work) ?? Promise.reject(new DhtError(notReady.code, notReady.detail)),
     delete: (request) => node()?.objects.delete(request) ?? notApplied,
     get: (request) => node()?.objects.get(request) ?? Promise.resolve({ kind: 'unavailable', ...notReady }),
     list: (request) => node()?.objects.list(request) ?? Promise.resolve({ kind: 'failed', ...notReady }),
+  };
+}
+
+/** Returns a proxy for the node's own registers. Until the node has started, there are none. */
+function createLazyReplica(node: () => DhtNode | null): LocalReplica {
+  const emptyPage = { entries: [], next: null };
+  return {
+    getOwnership: () => node()?.localReplica.getOwnership() ?? null,
+    getRank: (position) => node()?.localReplica.getRank(position) ?? null,
+    scanWork: (after, limit) => node()?.localReplica.scanWork(after, limit) ?? emptyPage,
+    scanNames: (prefix, after, limit) => node()?.localReplica.scanNames(prefix, after, limit) ?? emptyPage,
+    load: async (name) => (await node()?.localReplica.load(name)) ?? null,
+    readState: async (file) => (await node()?.localReplica.readState(file)) ?? null,
+    writeState: async (file, text) => await node()?.localReplica.writeState(file, text),
   };
 }

@@ -83,6 +83,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
     clock,
     random,
     log,
+    meter,
   });
   const servers = await openServers(
     settings,

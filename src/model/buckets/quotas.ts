@@ -1,157 +1,144 @@
 /**
- * Bucket quotas. Usage is measured periodically (usage-counter.ts), and between measurements each node adds its own
- * writes. A quota is therefore exact if one node takes all writes; several nodes can together exceed it until the next
- * measurement.
+ * Bucket quotas. Usage is measured periodically, and between measurements each node adds its own writes. Writes through
+ * several nodes, and writes during a scan, can therefore exceed a quota until the next measurement.
  */
-import type { PutStreamRequest, WriteFailure } from '../../common/domain/object-operation.ts';
-import { getObjectSize } from '../objects/attributes.ts';
-import type { StorageAmount, Bucket, Quota } from './bucket.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { isDeleteMarker } from '../objects/versions.ts';
+import { LRUCache } from 'lru-cache';
+import { formatBallot } from '../../common/domain/ballot.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { SETTINGS_CACHE } from '../documents/document-cache.ts';
+import type { Bucket, QuotaLimits, StorageAmount } from './bucket.ts';
+import { addAmounts, NO_STORAGE, readUsage } from './usage.ts';
 
-type StreamedWrite = Pick<PutStreamRequest, 'source' | 'expectedSize' | 'verify'>;
-
-interface Ledger {
-  /** The time of the measurement that this ledger is relative to. */
-  countedMs: number;
-  /** Net writes through this node since that measurement. */
-  written: StorageAmount;
-  /** Reserved by writes in flight. */
-  pending: StorageAmount;
+export interface QuotasDeps {
+  readonly registers: Pick<Registers, 'get'>;
+  readonly clock: Clock;
 }
 
-const ZERO: StorageAmount = { bytes: 0, objects: 0 };
+/** Above the largest metadata of one version, so that objects within the object limit always fit. */
+const METADATA_BYTES_PER_OBJECT = 32 * 1024;
+const MIN_METADATA_LIMIT_BYTES = 64 * 2 ** 20;
+/** Evicting a ledger only forgets this node's writes since the last measurement. */
+const MAX_LEDGERS = 100_000;
+
+/** What one node knows about a bucket's usage. */
+class Ledger {
+  measured = NO_STORAGE;
+  /** Identifies the measurement. Null if there is none. */
+  measurementId: string | null = null;
+  /** Net writes through this node since it learned of the measurement. */
+  written = NO_STORAGE;
+  /** Reserved by writes in flight. */
+  pending = NO_STORAGE;
+  /** When the measurement was last read. Null if it must be read again. */
+  readAt: MonotonicMs | null = null;
+  refresh: Promise<void> | null = null;
+
+  get used(): StorageAmount {
+    return addAmounts(this.measured, addAmounts(this.written, this.pending));
+  }
+}
 
 export class Quotas {
-  readonly #ledgers = new Map<string, Ledger>();
+  readonly #deps: QuotasDeps;
+  /** Bounded by size, because a bound on the number of entries would allocate all of them at once. */
+  readonly #ledgers = new LRUCache<string, Ledger>({ maxSize: MAX_LEDGERS, sizeCalculation: () => 1 });
 
-  /** Runs `write` if the quota allows `amount`; otherwise returns a DHT_ERR_QUOTA_EXCEEDED failure. */
-  async withReservation<T extends { readonly kind: string }>(
-    bucket: Bucket,
-    quota: Quota,
-    amount: StorageAmount,
-    write: (reservation: QuotaReservation) => Promise<T>,
-  ): Promise<T | WriteFailure> {
-    const reservation = new QuotaReservation(quota, this.#getLedger(bucket.name, quota));
-    if (!reservation.reserve(amount)) return reservation.rejection;
-    let isStored = false;
-    try {
-      const outcome = await write(reservation);
-      isStored = outcome.kind === 'stored' || outcome.kind === 'unknown';
-      return outcome;
-    } finally {
-      reservation.settle(isStored);
-    }
+  constructor(deps: QuotasDeps) {
+    this.#deps = deps;
   }
 
   /**
-   * Like `withReservation`, for a streamed body. A body of unknown length reserves quota as it arrives.
+   * Reserves space for a write. The caller must settle the reservation.
    *
-   * @param objects - The number of objects that the write adds.
+   * @throws ModelError QuotaExceeded, or DhtError if the bucket's usage cannot be read.
    */
-  withStreamReservation<R extends StreamedWrite, T extends { readonly kind: string }>(
-    bucket: Bucket,
-    quota: Quota,
-    request: R,
-    objects: number,
-    write: (request: R) => Promise<T>,
-  ): Promise<T | WriteFailure> {
-    const bytes = request.expectedSize ?? request.source.size ?? null;
-    return this.withReservation(bucket, quota, { bytes: bytes ?? 0, objects }, (reservation) =>
-      write(bytes === null ? reservation.limitStream(request) : request),
-    );
-  }
-
-  /** Credits a permanently deleted version. */
-  releaseVersion(bucket: string | null, record: LiveRecord): void {
-    if (bucket !== null && !isDeleteMarker(record)) this.release(bucket, { bytes: getObjectSize(record), objects: 1 });
+  async reserve(bucket: Bucket, amount: StorageAmount): Promise<QuotaReservation> {
+    const ledger = this.#ledgers.get(getLedgerKey(bucket)) ?? new Ledger();
+    this.#ledgers.set(getLedgerKey(bucket), ledger);
+    if (ledger.readAt === null || elapsedMs(ledger.readAt, this.#deps.clock.monotonicNow()) >= SETTINGS_CACHE.freshMs)
+      await (ledger.refresh ??= this.#refresh(bucket, ledger).finally(() => (ledger.refresh = null)));
+    const reservation = new QuotaReservation(bucket.quota ?? { bytes: null, objects: null }, ledger);
+    reservation.add(amount);
+    return reservation;
   }
 
   /** Credits freed space to the bucket. */
-  release(bucket: string, amount: StorageAmount): void {
-    const ledger = this.#ledgers.get(bucket);
-    if (ledger !== undefined) ledger.written = sum(ledger.written, negate(amount));
+  release(bucket: Pick<Bucket, 'name' | 'id'>, amount: StorageAmount): void {
+    const ledger = this.#ledgers.get(getLedgerKey(bucket));
+    if (ledger !== undefined) ledger.written = addAmounts(ledger.written, amount, -1);
   }
 
-  #getLedger(bucket: string, { used }: Quota): Ledger {
-    const countedMs = used?.countedMs ?? 0;
-    const ledger = this.#ledgers.get(bucket) ?? { countedMs, written: ZERO, pending: ZERO };
-    // Reset on any different measurement, even an older one: the previous node's clock may have been ahead.
-    if (ledger.countedMs !== countedMs) Object.assign(ledger, { countedMs, written: ZERO });
-    this.#ledgers.set(bucket, ledger);
-    return ledger;
+  /** Makes the next reservation read the usage of this bucket or, by default, of any bucket again. */
+  invalidateUsage(bucket?: Pick<Bucket, 'name' | 'id'>): void {
+    const ledgers = bucket === undefined ? this.#ledgers.values() : [this.#ledgers.get(getLedgerKey(bucket))];
+    for (const ledger of ledgers) if (ledger !== undefined) ledger.readAt = null;
+  }
+
+  async #refresh(bucket: Bucket, ledger: Ledger): Promise<void> {
+    const measurement = await readUsage(this.#deps.registers, bucket);
+    ledger.readAt = this.#deps.clock.monotonicNow();
+    const measurementId = measurement && formatBallot(measurement.version);
+    if (measurementId === ledger.measurementId) return;
+    ledger.measurementId = measurementId;
+    ledger.measured = measurement?.usage ?? NO_STORAGE;
+    ledger.written = NO_STORAGE;
   }
 }
 
 /** The quota reserved by one write. */
 export class QuotaReservation {
-  readonly #quota: Quota;
+  readonly #limits: QuotaLimits;
   readonly #ledger: Ledger;
-  #reserved = ZERO;
+  #reserved = NO_STORAGE;
 
-  constructor(quota: Quota, ledger: Ledger) {
-    this.#quota = quota;
+  constructor(limits: QuotaLimits, ledger: Ledger) {
+    this.#limits = limits;
     this.#ledger = ledger;
   }
 
-  /** Reserves more quota. Returns false if that would exceed a limit. */
-  reserve(amount: StorageAmount): boolean {
-    const { bytes, objects } = sum(this.#used, amount);
-    const { bytes: bytesMax, objects: objectsMax } = this.#quota;
-    if (amount.bytes > 0 && bytesMax !== null && bytes > bytesMax) return false;
-    if (amount.objects > 0 && objectsMax !== null && objects > objectsMax) return false;
-    this.#reserved = sum(this.#reserved, amount);
-    this.#ledger.pending = sum(this.#ledger.pending, amount);
-    return true;
+  /** Reserves more space. @throws ModelError QuotaExceeded, which leaves the reservation as it was. */
+  add(amount: StorageAmount): void {
+    const { bytes, objects, metadataBytes } = addAmounts(this.#ledger.used, amount);
+    const isOverBytes = amount.bytes > 0 && bytes > (this.#limits.bytes ?? Infinity);
+    const isOverObjects = amount.objects > 0 && objects > (this.#limits.objects ?? Infinity);
+    const isOverMetadata = amount.metadataBytes > 0 && metadataBytes > getMetadataLimit(this.#limits);
+    if (isOverBytes || isOverObjects || isOverMetadata) throw this.#createRejection(isOverMetadata);
+    this.#reserved = addAmounts(this.#reserved, amount);
+    this.#ledger.pending = addAmounts(this.#ledger.pending, amount);
   }
 
+  /** Ends the reservation. @param isStored - The write took effect, or may have. */
   settle(isStored: boolean): void {
-    const { pending, written } = this.#ledger;
-    this.#ledger.pending = sum(pending, negate(this.#reserved));
-    if (isStored) this.#ledger.written = sum(written, this.#reserved);
+    const ledger = this.#ledger;
+    ledger.pending = addAmounts(ledger.pending, this.#reserved, -1);
+    if (isStored) ledger.written = addAmounts(ledger.written, this.#reserved);
+    this.#reserved = NO_STORAGE;
   }
 
-  get rejection(): WriteFailure & { readonly kind: 'not-applied' } {
-    // Exclude this write's own reservation.
-    const { bytes, objects } = sum(this.#used, negate(this.#reserved));
-    const limits = [
-      ...(this.#quota.bytes === null ? [] : [`${bytes} of ${this.#quota.bytes} bytes`]),
-      ...(this.#quota.objects === null ? [] : [`${objects} of ${this.#quota.objects} objects`]),
+  #createRejection(isOverMetadata: boolean): ModelError {
+    const limits = this.#limits;
+    const { bytes, objects, metadataBytes } = addAmounts(this.#ledger.used, this.#reserved, -1);
+    const amounts = [
+      ...(limits.bytes === null ? [] : [`${bytes} of ${limits.bytes} bytes`]),
+      ...(limits.objects === null ? [] : [`${objects} of ${limits.objects} objects`]),
+      ...(isOverMetadata ? [`${metadataBytes} of ${getMetadataLimit(limits)} bytes of metadata`] : []),
     ];
-    const detail = `bucket quota exceeded (using ${limits.join(' and ')})`;
-    return { kind: 'not-applied', code: 'DHT_ERR_QUOTA_EXCEEDED', detail };
-  }
-
-  /** Cuts off a body of unknown length when the quota is exhausted, and fails its verification. */
-  limitStream<R extends StreamedWrite>(request: R): R {
-    const { source, verify } = request;
-    let isFull = false;
-    return {
-      ...request,
-      source: {
-        next: async () => {
-          const chunk = isFull ? null : await source.next();
-          if (chunk === null || this.reserve({ bytes: chunk.length, objects: 0 })) return chunk;
-          isFull = true;
-          source.free?.(chunk);
-          return null;
-        },
-        free: (chunk: Buffer) => source.free?.(chunk),
-      },
-      verify: (sha256: () => string) => (isFull ? this.rejection : verify(sha256)),
-    };
-  }
-
-  get #used(): StorageAmount {
-    const { written, pending } = this.#ledger;
-    return sum(this.#quota.used ?? ZERO, sum(written, pending));
+    return new ModelError('QuotaExceeded', `Bucket quota exceeded (using ${amounts.join(' and ')}).`);
   }
 }
 
-function negate({ bytes, objects }: StorageAmount): StorageAmount {
-  return { bytes: -bytes, objects: -objects };
+/**
+ * Returns the limit on `metadataBytes` that a quota implies. Without it, a client could fill the cluster with delete
+ * markers, empty objects and open uploads.
+ */
+export function getMetadataLimit({ bytes, objects }: QuotaLimits): number {
+  const proportional = Math.min(bytes ?? Infinity, (objects ?? Infinity) * METADATA_BYTES_PER_OBJECT);
+  return Math.max(MIN_METADATA_LIMIT_BYTES, proportional);
 }
 
-function sum(a: StorageAmount, b: StorageAmount): StorageAmount {
-  return { bytes: a.bytes + b.bytes, objects: a.objects + b.objects };
+function getLedgerKey({ name, id }: Pick<Bucket, 'name' | 'id'>): string {
+  return `${name}/${id}`;
 }

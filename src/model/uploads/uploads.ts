@@ -30,7 +30,7 @@ import { toSeq } from '../records/seq.ts';
 import { getDeclaredSize, protectDigests, stageBody, type BodyInput } from '../transaction/body-pipeline.ts';
 import { getAddedVersion, measureVersion, releaseDestroyed, withReservation } from '../transaction/commit-results.ts';
 import { createGuard, findAuthorizedBucket, type Precondition } from '../transaction/guards.ts';
-import { planAbort, planAdd, type ImportedIdentity } from '../transaction/plans.ts';
+import { planAbort, planAdd, type ImportedIdentity, type Plan } from '../transaction/plans.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import {
   checkParts,
@@ -243,10 +243,11 @@ export class Uploads {
   /**
    * Aborts an open upload, even that of a deleted bucket. The collector deletes its parts. A full disk accepts this.
    *
+   * @param guard - Runs inside the transaction, and may throw to keep the upload.
    * @throws ModelError NoSuchUpload if it has been completed or aborted meanwhile.
    * @see S3 API Reference, AbortMultipartUpload
    */
-  async abort(upload: Upload): Promise<void> {
+  async abort(upload: Upload, guard?: () => Plan<void>): Promise<void> {
     const { buckets, transactions, quotas } = this.#deps;
     // The head belongs to whichever bucket has the name now.
     const cached = await buckets.find(upload.bucket);
@@ -255,7 +256,10 @@ export class Uploads {
     await transactions.run({
       name: upload.name,
       bucket,
-      plan: () => planAbort(upload.id),
+      *plan() {
+        if (guard) yield* guard();
+        return yield* planAbort(upload.id);
+      },
       event: null,
       freesSpace: true,
     });

@@ -16,6 +16,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
+import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import type {
@@ -45,6 +46,7 @@ import type { NodeEvents } from './node-events.ts';
 import { registerNodeGauges } from './node-gauges.ts';
 import { NodeMonitor } from './node-monitor.ts';
 import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
+import { NodeReplica } from './node-replica.ts';
 import { getNodeDirectory } from './node-storage.ts';
 import { JoinAndLayoutMetrics } from './join-and-layout-metrics.ts';
 import { StatusReporter } from './status-reporter.ts';
@@ -65,6 +67,7 @@ export class DhtNode implements NodeService {
   #componentsOrNull: NodeComponents | null = null;
   readonly #resolveTermination: (termination: NodeTermination) => void;
   #termination: NodeTermination | null = null;
+  #localReplica: LocalReplica | null = null;
   #stopPromise: Promise<void> | null = null;
   #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
 
@@ -209,6 +212,17 @@ export class DhtNode implements NodeService {
     return this.#components.store;
   }
 
+  /** This node's own registers, for the object model's background jobs. */
+  get localReplica(): LocalReplica {
+    const { store, member, address } = this.#components;
+    return (this.#localReplica ??= new NodeReplica({
+      store,
+      getView: () => (this.#termination === null ? member.driver.current() : null),
+      disk: this.#deps.disk,
+      directory: getNodeDirectory(this.#options.dataDirectory, address),
+    }));
+  }
+
   /** Cluster events observed since this process started. */
   get events(): RingEventSource {
     return this.#components.eventLog;
@@ -261,10 +275,6 @@ export class DhtNode implements NodeService {
 
   previewChange(request: ChangeRequest): Promise<ChangePreview> {
     return this.#status.preview(request);
-  }
-
-  ownsKey(name: string): boolean {
-    return this.#status.ownsKey(name);
   }
 
   readiness(): HealthView {

@@ -1,6 +1,5 @@
 import { hash } from 'node:crypto';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findOwner } from '../../cluster/ring/owner.ts';
 import { getEffectiveReplicas, findMember } from '../../cluster/ring/placement.ts';
 import { computeNeighbors } from '../../cluster/ring/neighbors.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -173,11 +172,6 @@ export class StatusReporter {
     const view = this.#components.member.driver.current();
     if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'this node has not joined a cluster yet');
     return view;
-  }
-
-  ownsKey(name: string): boolean {
-    const view = this.#components.member.driver.current();
-    return view !== null && findOwner(view, getNamePosition(name, view.layout.keyBits)) === view.self;
   }
 
   readiness(): HealthView {

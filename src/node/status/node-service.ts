@@ -127,8 +127,6 @@ export interface NodeService {
   files(cursor: string | null, limit: number): Promise<FilesPage>;
   ring(): RingView;
   explainPlacement(name: string): Promise<ExplainView>;
-  /** Whether this node is the primary replica of the object key, according to its current view. */
-  ownsKey(name: string): boolean;
   /** Joins a cluster, or bootstraps a single-node cluster if `seeds` is empty. Resolves on success or failure. */
   join(seeds: readonly string[]): Promise<JoinOutcome>;
   capacity(): Promise<CapacityView>;

@@ -1,0 +1,62 @@
+/**
+ * The registers that this node stores, as the object model's background jobs see them. Local records can be stale or
+ * not chosen, so they only tell a job where to look. A job changes nothing without a quorum read.
+ */
+import type { Ballot } from '../domain/ballot.ts';
+import type { LiveRecord } from '../domain/stored-object.ts';
+
+/** The ring positions from `start` up to, but excluding, `end`. A span never wraps around. */
+export type Span = readonly [start: number, end: number];
+
+/** The part of the ring for which a node is the first reachable replica. */
+export interface Ownership {
+  readonly nodeId: string;
+  /** The node keeps the data of these spans for as long as the layout has this epoch. */
+  readonly epoch: number;
+  readonly ringSize: number;
+  /** Sorted and disjoint. */
+  readonly spans: readonly Span[];
+}
+
+export interface LocalEntry {
+  readonly name: string;
+  readonly position: number;
+  readonly version: Ballot;
+}
+
+export interface LocalPage {
+  /** In name order. Omits tombstones, so a page can be empty although more follow. */
+  readonly entries: readonly LocalEntry[];
+  /** The `after` of the next page, or null at the end. */
+  readonly next: string | null;
+}
+
+export type StateFile = 'scan-cursor' | 'scan-counts';
+
+export interface LocalReplica {
+  /** Returns null unless the node is a member of a cluster. */
+  getOwnership(): Ownership | null;
+  /**
+   * Returns the number of reachable replicas that precede this node, which is 0 for the owner. Returns null if the node
+   * is not a replica of the position, or cannot reach a quorum of its replicas.
+   */
+  getRank(position: number): number | null;
+  /** Lists the records whose `hasWork` is set. Served from memory, at a cost independent of all other records. */
+  scanWork(after: string | null, limit: number): LocalPage;
+  /** Lists the records under a prefix, including hidden ones. Served from memory. */
+  scanNames(prefix: string, after: string | null, limit: number): LocalPage;
+  /**
+   * Returns the local record, or null if there is none or it is a tombstone.
+   *
+   * @throws DhtError DHT_ERR_DATA_DAMAGED if the record is corrupt.
+   */
+  load(name: string): Promise<LiveRecord | null>;
+  /** Returns the text that was last saved, or null if the file is missing or damaged. Never rejects. */
+  readState(file: StateFile): Promise<string | null>;
+  /**
+   * Saves one line of text durably, in place. Once the file exists, up to 8 KiB can be saved even on a full disk.
+   *
+   * @throws If the write fails, which may leave the file damaged.
+   */
+  writeState(file: StateFile, text: string): Promise<void>;
+}

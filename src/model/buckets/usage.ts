@@ -1,0 +1,95 @@
+/**
+ * The published usage of buckets. It lives outside the bucket's record, so that a new measurement does not change the
+ * bucket's generation. A bucket's usage record is rewritten only when its amounts change, and one summary record tells
+ * when all of them were last confirmed. All names and property names are part of the stored format.
+ */
+import type { Ballot } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { USAGE_PREFIX } from '../../common/domain/partition.ts';
+import type { RegisterChange, Registers, RegisterState } from '../../common/domain/register-update.ts';
+import { decodeRow, encodeRow } from '../records/record-codec.ts';
+import type { Seq } from '../records/seq.ts';
+import type { Bucket, StorageAmount, Usage } from './bucket.ts';
+
+/** Followed by a bucket name. */
+export const BUCKET_USAGE_PREFIX = `${USAGE_PREFIX}bucket/`;
+export const USAGE_SUMMARY_NAME = `${USAGE_PREFIX}summary`;
+
+export const NO_STORAGE: StorageAmount = { bytes: 0, objects: 0, metadataBytes: 0 };
+
+export interface UsageRecord extends Usage {
+  readonly bucketId: Seq;
+}
+
+/** Times are in Unix milliseconds. */
+export interface UsageSummary {
+  /** When the earliest of the nodes' scans began. Every write before that time is counted. */
+  readonly countedMs: number;
+  /** When the latest of them began. */
+  readonly newestMs: number;
+}
+
+export interface Measurement {
+  readonly usage: Usage;
+  /** Differs between any two measurements of a bucket. */
+  readonly version: Ballot;
+}
+
+/**
+ * Returns the latest measurement of a bucket, or null if there has been none since its creation.
+ *
+ * @throws DhtError if the system records have no quorum.
+ */
+export async function readUsage(
+  registers: Pick<Registers, 'get'>,
+  { name, id, createdMs }: Pick<Bucket, 'name' | 'id' | 'createdMs'>,
+): Promise<Measurement | null> {
+  // The summary is written last. Reading it first ensures that the amounts are at least as new.
+  const summary = await readValue<UsageSummary>(registers, USAGE_SUMMARY_NAME);
+  const found = await readValue<UsageRecord>(registers, BUCKET_USAGE_PREFIX + name);
+  const record = found?.value.bucketId === id ? found : null;
+  const isConfirmed = summary !== null && summary.value.countedMs > (record?.value.countedMs ?? createdMs - 1);
+  const latest = isConfirmed ? summary : record;
+  if (latest === null) return null;
+  const { bytes, objects, metadataBytes } = record?.value ?? NO_STORAGE;
+  return { usage: { bytes, objects, metadataBytes, countedMs: latest.value.countedMs }, version: latest.version };
+}
+
+/** Reads a record that `updateValue` wrote. Returns null if there is none. @throws DhtError without a quorum. */
+// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- The name determines the type.
+export async function readValue<T extends object>(
+  registers: Pick<Registers, 'get'>,
+  name: string,
+): Promise<{ readonly value: T; readonly version: Ballot } | null> {
+  const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+  if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
+  return found.kind === 'found' ? { value: decodeRow<T>(found.record), version: found.record.version } : null;
+}
+
+/**
+ * Atomically changes a small record of statistics. It is hidden, so that it does not count as an object.
+ *
+ * @param change - Must be idempotent. Returns null to change nothing.
+ * @throws DhtError if the write failed or its outcome is unknown.
+ */
+export async function updateValue<T extends object>(
+  registers: Pick<Registers, 'update'>,
+  name: string,
+  change: (value: T | null) => T | null,
+): Promise<void> {
+  const apply = ({ record }: RegisterState): RegisterChange => {
+    const value = change(record?.kind === 'object' ? decodeRow<T>(record) : null);
+    return value === null ? { kind: 'keep' } : { ...encodeRow(value), isHidden: true };
+  };
+  const outcome = await registers.update({ name, opId: null, isIdempotent: true, change: apply });
+  if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
+}
+
+/** Returns `a + factor * b`. */
+export function addAmounts(a: StorageAmount, b: StorageAmount, factor: 1 | -1 = 1): StorageAmount {
+  return {
+    bytes: a.bytes + factor * b.bytes,
+    objects: a.objects + factor * b.objects,
+    metadataBytes: a.metadataBytes + factor * b.metadataBytes,
+  };
+}

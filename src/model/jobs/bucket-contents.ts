@@ -1,0 +1,141 @@
+/** Reads a bucket's keys with their versions, and its open uploads, from this node's replicas or from the cluster. */
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { compareNames } from '../../common/domain/name-order.ts';
+import type { ObjectService } from '../../common/domain/object-operation.ts';
+import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
+import type { StorageAmount } from '../buckets/bucket.ts';
+import type { Version } from '../records/object-version.ts';
+import { decodeHead, decodeVersionRow } from '../records/record-codec.ts';
+import { overlayPending, type Head } from '../records/records.ts';
+import { formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
+import { scanRecords, type NamedRecord } from '../records/scan.ts';
+import { measureVersion } from '../transaction/commit-results.ts';
+import { decodeOpenUpload, type Upload } from '../uploads/upload-records.ts';
+import type { JobMetrics } from './job-metrics.ts';
+import { NAME_COST, type Throttle } from './throttle.ts';
+
+/** Yields the records under a prefix whose names follow `after`, in order, including hidden ones. */
+export type RecordSource = (prefix: string, after: string | null) => AsyncGenerator<NamedRecord, void>;
+
+export interface KeyContents {
+  /** The key's full name, "bucket/key". */
+  readonly name: string;
+  readonly head: Head;
+  /** Newest first, starting with the current version. Valid until the next key is requested. */
+  readonly versions: AsyncIterable<Version>;
+}
+
+const LOCAL_PAGE_SIZE = 256;
+const LOAD_CONCURRENCY = 16;
+/** The cost of finding where a prefix starts. */
+const SEEK_COST = 1 / 8;
+
+/** Reads the local records in these spans, skipping any that are damaged. */
+export function createLocalSource(
+  { localReplica, metrics }: { readonly localReplica: LocalReplica; readonly metrics: JobMetrics },
+  getSpans: () => readonly Span[],
+  throttle: Throttle,
+): RecordSource {
+  const load = async (name: string): Promise<NamedRecord | null> => {
+    const record = await localReplica.load(name).catch((error: unknown) => metrics.recordFailure('usage', null, error));
+    return record ? { name, record } : null;
+  };
+  return async function* (prefix, first) {
+    let after = first;
+    do {
+      const { entries, next } = localReplica.scanNames(prefix, after, LOCAL_PAGE_SIZE);
+      const spans = getSpans();
+      const owned = entries.filter(({ position }) => spans.some(([start, end]) => position >= start && position < end));
+      for (let at = 0; at < owned.length; at += LOAD_CONCURRENCY)
+        for (const loaded of await Promise.all(owned.slice(at, at + LOAD_CONCURRENCY).map(({ name }) => load(name))))
+          if (loaded !== null) yield loaded;
+      metrics.recordScanned(owned.length);
+      await throttle(
+        owned.length + (next === null ? SEEK_COST + entries.length * NAME_COST : LOCAL_PAGE_SIZE * NAME_COST),
+      );
+      after = next;
+    } while (after !== null);
+  };
+}
+
+/** Reads the chosen records of the whole cluster. The source throws DhtError if any token range lacks a quorum. */
+export function createClusterSource(registers: Pick<ObjectService, 'list'>, throttle: Throttle): RecordSource {
+  return async function* (prefix, after) {
+    const from = after === null ? null : { name: after, isInclusive: false };
+    for await (const record of scanRecords(registers, {
+      prefix,
+      from,
+      limit: MAX_LIST_PAGE_SIZE,
+      includesHidden: true,
+    })) {
+      yield record;
+      await throttle(1);
+    }
+  };
+}
+
+/** Yields the keys under a bucket's name that follow `after`. They may belong to any bucket that has had the name. */
+export async function* readKeys(
+  source: RecordSource,
+  bucket: string,
+  after: string | null,
+): AsyncGenerator<KeyContents> {
+  const rows = new VersionRows(source, bucket);
+  for await (const { name, record } of source(`${bucket}/`, after)) {
+    // A record without a value was written directly to the registers, and is not an object of the model.
+    if (record.value === undefined) continue;
+    const head = decodeHead(record);
+    yield { name, head, versions: rows.readVersions(name, head) };
+  }
+}
+
+/** Yields the open uploads under a bucket's name. Every upload row is yielded, with null if it is not open. */
+export async function* readUploads(
+  source: RecordSource,
+  bucket: string,
+  after: string | null,
+): AsyncGenerator<{ readonly name: string; readonly upload: Upload | null }> {
+  for await (const { name, record } of source(`${getTablePrefix('upload')}${bucket}/`, after))
+    yield { name, upload: decodeOpenUpload(name, record) };
+}
+
+/** Returns what a version or delete marker counts toward usage. */
+export function measureStoredVersion(name: string, version: Version): StorageAmount {
+  return version.kind === 'object'
+    ? measureVersion(name, version.content.size, version)
+    : measureVersion(name, 0, null);
+}
+
+/** One pass over a bucket's version rows. They are ordered like the heads, so this is a merge join. */
+class VersionRows {
+  readonly #source: RecordSource;
+  readonly #bucket: string;
+  #rows: AsyncGenerator<NamedRecord, void> | null = null;
+  #next: NamedRecord | null = null;
+
+  constructor(source: RecordSource, bucket: string) {
+    this.#source = source;
+    this.#bucket = bucket;
+  }
+
+  async *readVersions(name: string, head: Head): AsyncGenerator<Version> {
+    const { current } = head;
+    if (current === null) return;
+    yield current;
+    if (current.prev === null) return;
+    const prefix = formatRowName(name, { table: 'version', id: '' });
+    if (this.#rows === null) await this.#advance(prefix);
+    while (this.#next !== null && compareNames(this.#next.name, prefix) < 0) await this.#advance(prefix);
+    for (; this.#next?.name.startsWith(prefix) === true; await this.#advance(prefix)) {
+      const stored = decodeVersionRow(this.#next.record).version;
+      // The current version can also have a row.
+      const version = stored.seq < current.seq ? overlayPending(head, toVersionRow(stored.seq), stored) : null;
+      if (version !== null) yield version;
+    }
+  }
+
+  async #advance(start: string): Promise<void> {
+    this.#rows ??= this.#source(`${getTablePrefix('version')}${this.#bucket}/`, start);
+    this.#next = (await this.#rows.next()).value ?? null;
+  }
+}

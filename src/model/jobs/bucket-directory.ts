@@ -1,0 +1,81 @@
+/**
+ * Lists every bucket name, including those of deleted buckets, for the scan. A listing reports the version of each
+ * bucket's record, so only the records that have changed since the last scan are read.
+ */
+import { LRUCache } from 'lru-cache';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import type { ObjectService } from '../../common/domain/object-operation.ts';
+import type { BucketRecord } from '../buckets/bucket.ts';
+import type { LifecycleRule } from '../buckets/lifecycle-rules.ts';
+import type { Documents } from '../documents/documents.ts';
+import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
+import type { Seq } from '../records/seq.ts';
+
+export interface ListedBucket {
+  readonly name: string;
+  /** Identifies the version of the bucket's record. */
+  readonly etag: string;
+}
+
+/** What the scan needs to know about the latest bucket with a name. */
+export interface BucketSummary extends ListedBucket {
+  readonly id: Seq;
+  readonly firstId: Seq;
+  readonly isDeleted: boolean;
+  /** The enabled rules. */
+  readonly rules: readonly LifecycleRule[];
+}
+
+const SUMMARY_BYTES = 300;
+const MAX_CACHED_BYTES = 32 * 2 ** 20;
+
+export class BucketDirectory {
+  readonly #registers: Pick<ObjectService, 'list'>;
+  readonly #documents: Documents;
+  readonly #summaries = new LRUCache<string, BucketSummary>({
+    maxSize: MAX_CACHED_BYTES,
+    sizeCalculation: ({ rules }) => SUMMARY_BYTES + 2 * JSON.stringify(rules).length,
+  });
+
+  constructor(registers: Pick<ObjectService, 'list'>, documents: Documents) {
+    this.#registers = registers;
+    this.#documents = documents;
+  }
+
+  /** Yields the names from `first` on, in order. @throws DhtError without a quorum. */
+  async *list(first: string): AsyncGenerator<ListedBucket> {
+    const from = { name: BUCKET_PREFIX + first, isInclusive: true };
+    const request = { prefix: BUCKET_PREFIX, from, delimiter: null, limit: MAX_LIST_PAGE_SIZE, includesHidden: true };
+    let cursor: string | null = null;
+    do {
+      const page = await this.#registers.list({ ...request, cursor });
+      if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
+      for (const { name, etag } of page.objects) yield { name: name.slice(BUCKET_PREFIX.length), etag };
+      cursor = page.cursor;
+    } while (cursor !== null);
+  }
+
+  /** @throws DhtError without a quorum. */
+  async describe({ name, etag }: ListedBucket): Promise<BucketSummary> {
+    const cached = this.#summaries.get(name);
+    if (cached?.etag === etag) return cached;
+    const record = (await this.#documents.read(BUCKET_PREFIX + name))?.value as BucketRecord | undefined;
+    if (record === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record of a listed bucket is missing.');
+    const isDeleted = record.state === 'deleted';
+    const rules = isDeleted ? [] : record.lifecycle.filter(({ isEnabled }) => isEnabled);
+    const summary = { name, etag, id: record.id, firstId: record.firstId, isDeleted, rules };
+    this.#summaries.set(name, summary);
+    return summary;
+  }
+}
+
+/**
+ * Classifies the bucket ID of a head or an upload. Null stands for a /v1 object that was written outside any bucket,
+ * which a live bucket adopts.
+ */
+export function classifyBucketId(bucket: BucketSummary, id: Seq | null): 'live' | 'deleted' | 'unknown' {
+  if (id === null) return bucket.isDeleted ? 'unknown' : 'live';
+  if (id < bucket.firstId || id > bucket.id) return 'unknown';
+  return id < bucket.id || bucket.isDeleted ? 'deleted' : 'live';
+}

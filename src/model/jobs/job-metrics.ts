@@ -1,0 +1,104 @@
+import type { Log } from '../../common/ports/log.ts';
+import { declareLabels, type Counter, type Gauge, type Meter } from '../../common/ports/meter.ts';
+
+/** The jobs that find their work through the `work` bit. */
+export const WORK_JOBS = ['recovery', 'outbox', 'gc'] as const;
+/** The jobs that share the scan of the node's own ranges. */
+export const SCAN_JOBS = ['lifecycle', 'orphans', 'usage'] as const;
+
+export type WorkJob = (typeof WORK_JOBS)[number];
+export type ScanJob = (typeof SCAN_JOBS)[number];
+export type JobName = WorkJob | ScanJob;
+
+export interface Backlog {
+  readonly items: number;
+  /** How long the oldest item has been due. */
+  readonly ageMs: number;
+}
+
+export class JobMetrics {
+  readonly #log: Log;
+  readonly #tasks: Counter;
+  readonly #scanned: Counter;
+  readonly #freedBytes: Counter;
+  readonly #backlog: Gauge;
+  readonly #backlogAge: Gauge;
+  readonly #events: Gauge;
+
+  /** @param getAgesMs - Called on each scrape. */
+  constructor(meter: Meter, log: Log, getAgesMs: () => { readonly scan: number; readonly usage: number }) {
+    this.#log = log;
+    const allJobs = [...WORK_JOBS, ...SCAN_JOBS];
+    // Prometheus reserves the label `job` for the scrape configuration.
+    this.#tasks = meter.counter({
+      name: 'dht_jobs_tasks_total',
+      help: 'Tasks that background jobs have run. A failed task is retried.',
+      ...declareLabels({ kind: allJobs, result: ['ok', 'failed'] }),
+    });
+    this.#backlog = meter.gauge({
+      name: 'dht_jobs_backlog_items',
+      help: "Items in this node's own token ranges that are due. For lifecycle and orphans: those the last scan left.",
+      ...declareLabels({ kind: [...WORK_JOBS, 'lifecycle', 'orphans'] }),
+    });
+    this.#backlogAge = meter.gauge({
+      name: 'dht_jobs_backlog_age_seconds',
+      help: "How long the oldest item in this node's own token ranges has been due; 0 if there is none.",
+      ...declareLabels({ kind: WORK_JOBS }),
+    });
+    this.#events = meter.gauge({
+      name: 'dht_jobs_outbox_events',
+      help: "Events in this node's own token ranges that some subscription has not received.",
+    });
+    this.#freedBytes = meter.counter({
+      name: 'dht_jobs_freed_bytes_total',
+      help: 'Bytes of multipart upload parts and manifests that garbage collection has deleted, without replicas.',
+    });
+    this.#scanned = meter.counter({
+      name: 'dht_jobs_scanned_records_total',
+      help: 'Records that the scan for lifecycle rules, usage and orphans has read.',
+    });
+    const scanAge = meter.gauge({
+      name: 'dht_jobs_scan_age_seconds',
+      help: 'Time since this node last finished a scan of its own token ranges.',
+    });
+    const usageAge = meter.gauge({
+      name: 'dht_jobs_usage_age_seconds',
+      help: 'Age of the published bucket usage. One node publishes it; the others report 0.',
+    });
+    meter.onScrape(() => {
+      const { scan, usage } = getAgesMs();
+      scanAge.set(Math.max(0, scan) / 1000);
+      usageAge.set(Math.max(0, usage) / 1000);
+    });
+  }
+
+  recordSuccess(kind: JobName): void {
+    this.#tasks.add(1, { kind, result: 'ok' });
+  }
+
+  recordFailure(kind: JobName, bucket: string | null, error: unknown): void {
+    this.#tasks.add(1, { kind, result: 'failed' });
+    this.#log.debug('Background task failed; it will be retried', { kind, bucket, detail: String(error) });
+  }
+
+  recordScanned(records: number): void {
+    this.#scanned.add(records);
+  }
+
+  recordFreed(bytes: number): void {
+    this.#freedBytes.add(bytes);
+  }
+
+  setBacklog(kind: WorkJob, { items, ageMs }: Backlog): void {
+    this.#backlog.set(items, { kind });
+    this.#backlogAge.set(ageMs / 1000, { kind });
+  }
+
+  setScanBacklog(kind: 'lifecycle' | 'orphans', items: number): void {
+    this.#backlog.set(items, { kind });
+  }
+
+  setOutboxEvents(events: number): void {
+    this.#events.set(events);
+  }
+}

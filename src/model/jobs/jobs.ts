@@ -1,0 +1,143 @@
+/**
+ * The object model's background jobs. Crash recovery, the outbox and garbage collection find their work through the
+ * `work` bit of local registers. Lifecycle rules, usage and the orphan check share one scan of the node's own ranges.
+ */
+import type { Registers } from '../../common/domain/register-update.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { LocalReplica } from '../../common/ports/local-replica.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Meter } from '../../common/ports/meter.ts';
+import type { Bucket, Usage } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import type { Quotas } from '../buckets/quotas.ts';
+import { readUsage } from '../buckets/usage.ts';
+import type { Documents } from '../documents/documents.ts';
+import type { Transactions } from '../transaction/transaction.ts';
+import { UploadCollector } from '../uploads/upload-collector.ts';
+import type { UploadData } from '../uploads/upload-data.ts';
+import type { Uploads } from '../uploads/uploads.ts';
+import { BucketDirectory } from './bucket-directory.ts';
+import { JobMetrics } from './job-metrics.ts';
+import type { JobsOptions } from './jobs-options.ts';
+import { Lifecycle, type LifecycleAction } from './lifecycle.ts';
+import { OutboxBacklog } from './outbox-backlog.ts';
+import { Outbox, type OutboxConsumer } from './outbox.ts';
+import { Scanner } from './scanner.ts';
+import { UsageRecounts } from './usage-recounts.ts';
+import { UsageReports } from './usage-reports.ts';
+import { createKeyWork, createUploadWork } from './work-sources.ts';
+import { WorkSweeper } from './work-sweeper.ts';
+
+export { createJobsOptions, type JobsOptions } from './jobs-options.ts';
+
+/** What the jobs need from the node. */
+export interface JobsEnvironment {
+  readonly localReplica: LocalReplica;
+  readonly meter: Meter;
+  readonly onLifecycleAction?: ((action: LifecycleAction) => void) | undefined;
+}
+
+export interface JobsDeps extends JobsEnvironment {
+  readonly registers: Registers;
+  readonly documents: Documents;
+  readonly buckets: Buckets;
+  readonly quotas: Quotas;
+  readonly transactions: Transactions;
+  readonly uploads: Uploads;
+  readonly uploadData: UploadData;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export class Jobs {
+  /** The length of a lifecycle rule's day in milliseconds. */
+  readonly dayMs: number;
+  readonly #deps: JobsDeps;
+  readonly #sleeper: Sleeper;
+  readonly #outbox: Outbox;
+  readonly #backlog: OutboxBacklog;
+  readonly #sweepers: readonly WorkSweeper[];
+  readonly #scanner: Scanner;
+  readonly #recounts: UsageRecounts;
+
+  constructor(deps: JobsDeps, options: JobsOptions) {
+    const sleeper = new Sleeper(deps.clock);
+    const metrics = new JobMetrics(deps.meter, deps.log, () => ({ scan: this.#scanner.ageMs, usage: reports.ageMs }));
+    const services = { ...deps, sleeper, metrics };
+    const outbox = new Outbox(services);
+    const backlog = new OutboxBacklog(services, options.maxBacklogEvents);
+    const sources = [createKeyWork({ ...deps, outbox, backlog }), createUploadWork(new UploadCollector(deps), metrics)];
+    const reports: UsageReports = new UsageReports(services, options);
+    const directory = new BucketDirectory(deps.registers, deps.documents);
+    const lifecycle = new Lifecycle(deps, options.dayMs);
+    this.dayMs = options.dayMs;
+    this.#deps = deps;
+    this.#sleeper = sleeper;
+    this.#outbox = outbox;
+    this.#backlog = backlog;
+    this.#sweepers = sources.map((source) => new WorkSweeper(services, source, options));
+    this.#scanner = new Scanner({ ...services, directory, lifecycle, reports }, options);
+    this.#recounts = new UsageRecounts(services);
+  }
+
+  start(): void {
+    for (const job of [...this.#sweepers, this.#scanner]) void job.run();
+  }
+
+  /** Starts nothing further. Operations in flight may still complete. The jobs cannot be started again. */
+  stop(): void {
+    this.#sleeper.stop();
+  }
+
+  /**
+   * Runs all work in this node's registers, whether or not it owns them, and the work that results from it. Waits for no
+   * timer, and keeps garbage that a download may still need. For tests and the simulator; needs no `start`.
+   *
+   * @returns The number of tasks that failed.
+   */
+  async runDueWork(): Promise<number> {
+    let failures = 0;
+    for (const sweeper of this.#sweepers) failures += await sweeper.runAll();
+    return failures;
+  }
+
+  /**
+   * Scans this node's own ranges once without throttling: applies lifecycle rules, removes orphans and counts usage. The
+   * usage is published if every other node has scanned too. For tests and the simulator; needs no `start`.
+   *
+   * @throws DhtError if the system records have no quorum.
+   */
+  runScan(): Promise<void> {
+    return this.#scanner.runOnce();
+  }
+
+  /** Sets the consumer of a subscription, in every bucket. Every node needs it. Until then, its events are kept. */
+  registerConsumer(subscriptionId: string, consumer: OutboxConsumer): void {
+    this.#outbox.register(subscriptionId, consumer);
+  }
+
+  /** @throws DhtError DHT_ERR_OVERLOADED if the bucket has too many undelivered events. Usually served from a cache. */
+  checkBacklog(bucket: Bucket): Promise<void> {
+    return this.#backlog.check(bucket.name);
+  }
+
+  /** Tries for a few seconds to deliver the events of a bucket that has no objects. Never rejects. */
+  flushOutbox(bucket: Bucket): Promise<void> {
+    return this.#outbox.flush(bucket);
+  }
+
+  /**
+   * Returns the bucket's latest measured usage, or null if it has not been measured since its creation.
+   *
+   * @throws DhtError if the system records have no quorum.
+   */
+  async getUsage(bucket: Bucket): Promise<Usage | null> {
+    return (await readUsage(this.#deps.registers, bucket))?.usage ?? null;
+  }
+
+  /** Measures one bucket's usage now, which takes minutes for a large bucket. Never rejects. */
+  recountUsage(bucketName: string): Promise<void> {
+    return this.#recounts.request(bucketName);
+  }
+}

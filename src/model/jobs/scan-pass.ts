@@ -1,0 +1,228 @@
+/**
+ * One scan of the token ranges that this node owns, shared by lifecycle rules, usage and the orphan check. It reads local
+ * records, bucket by bucket, and needs a quorum only to act. Source: protocol#objects.
+ */
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { StorageAmount } from '../buckets/bucket.ts';
+import { addAmounts, NO_STORAGE } from '../buckets/usage.ts';
+import type { Transactions } from '../transaction/transaction.ts';
+import type { Upload } from '../uploads/upload-records.ts';
+import type { Uploads } from '../uploads/uploads.ts';
+import {
+  createLocalSource,
+  measureStoredVersion,
+  readKeys,
+  readUploads,
+  type KeyContents,
+  type RecordSource,
+} from './bucket-contents.ts';
+import { classifyBucketId, type BucketDirectory, type BucketSummary, type ListedBucket } from './bucket-directory.ts';
+import type { JobMetrics, ScanJob } from './job-metrics.ts';
+import { CandidateFinder, type Candidate, type Lifecycle } from './lifecycle.ts';
+import { saveScanState, type ScanCounts, type ScanCursor, type ScanPosition, type ScanState } from './scan-state.ts';
+import type { Throttle } from './throttle.ts';
+
+export interface ScanPassDeps {
+  readonly localReplica: LocalReplica;
+  readonly directory: BucketDirectory;
+  readonly lifecycle: Lifecycle;
+  readonly transactions: Pick<Transactions, 'purge'>;
+  readonly uploads: Pick<Uploads, 'abort' | 'measure'>;
+  readonly clock: Clock;
+  readonly sleeper: Sleeper;
+  readonly metrics: JobMetrics;
+  readonly log: Log;
+}
+
+export interface ScanPassOptions {
+  readonly throttle: Throttle;
+  readonly saveIntervalMs: number;
+}
+
+const ACTION_CONCURRENCY = 8;
+/** The cost of an operation on a quorum, relative to reading a local record. */
+const QUORUM_COST = 4;
+
+export class ScanPass {
+  readonly #deps: ScanPassDeps;
+  readonly #options: ScanPassOptions;
+  readonly #cursor: ScanCursor;
+  readonly #source: RecordSource;
+  readonly #actions = new Set<Promise<void>>();
+  readonly #failures: Record<ScanJob, number> = { lifecycle: 0, orphans: 0, usage: 0 };
+  #position: ScanPosition;
+  /** Null once the count is known to be incomplete. */
+  #counts: ScanCounts | null;
+  #savedAt: MonotonicMs;
+  #report = { deleted: 0, aborted: 0, failed: 0, lastError: '' };
+
+  constructor(deps: ScanPassDeps, options: ScanPassOptions, { cursor, counts }: ScanState) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#cursor = cursor;
+    this.#position = cursor.position ?? { bucket: '', phase: 'keys', after: null };
+    this.#counts = counts;
+    this.#savedAt = deps.clock.monotonicNow();
+    this.#source = createLocalSource(deps, () => this.#getSpans(), options.throttle);
+  }
+
+  /** Whether the cluster has ever had a bucket. Valid after `run`. */
+  get hasBuckets(): boolean {
+    return this.#position.bucket !== '';
+  }
+
+  /**
+   * Scans to the end, or until the sleeper is stopped. Returns the usage, or null if the count is incomplete.
+   *
+   * @throws DhtError if the buckets cannot be listed. Calling it again resumes the scan.
+   */
+  async run(): Promise<ScanCounts | null> {
+    const { directory, sleeper, metrics } = this.#deps;
+    for await (const listed of directory.list(this.#position.bucket)) {
+      if (listed.name !== this.#position.bucket) this.#position = { bucket: listed.name, phase: 'keys', after: null };
+      await this.#scanBucket(listed).catch((error: unknown) => {
+        this.#counts = null;
+        this.#recordFailure('usage', error);
+      });
+      await Promise.all(this.#actions);
+      this.#logReport();
+      if (sleeper.isStopped) return null;
+    }
+    for (const job of ['lifecycle', 'orphans'] as const) metrics.setScanBacklog(job, this.#failures[job]);
+    this.#getSpans();
+    return this.#counts;
+  }
+
+  /** After a layout change, the node may lose the data of the spans that it set out to count. */
+  #getSpans(): readonly Span[] {
+    const ownership = this.#deps.localReplica.getOwnership();
+    if (ownership?.epoch !== this.#counts?.ownership.epoch) this.#counts = null;
+    return (this.#counts?.ownership ?? ownership)?.spans ?? [];
+  }
+
+  async #scanBucket(listed: ListedBucket): Promise<void> {
+    // Most buckets are small, so a node of a large cluster has no records of them and need not read their settings.
+    let bucket: BucketSummary | null = null;
+    if (this.#position.phase === 'keys') {
+      for await (const key of readKeys(this.#source, listed.name, this.#position.after)) {
+        await this.#visitKey((bucket ??= await this.#deps.directory.describe(listed)), key);
+        if (!(await this.#advance(key.name))) return;
+      }
+      this.#position = { bucket: listed.name, phase: 'uploads', after: null };
+    }
+    for await (const { name, upload } of readUploads(this.#source, listed.name, this.#position.after)) {
+      if (upload !== null) await this.#visitUpload((bucket ??= await this.#deps.directory.describe(listed)), upload);
+      if (!(await this.#advance(name))) return;
+    }
+  }
+
+  /** Moves the cursor past a register. Returns false if the scan must stop. */
+  async #advance(after: string): Promise<boolean> {
+    const { localReplica, clock, sleeper } = this.#deps;
+    if (sleeper.isStopped) return false;
+    this.#position = { ...this.#position, after };
+    if (elapsedMs(this.#savedAt, clock.monotonicNow()) < this.#options.saveIntervalMs) return true;
+    await Promise.all(this.#actions);
+    const state = { cursor: { ...this.#cursor, position: this.#position }, counts: this.#counts };
+    await saveScanState(localReplica, state).catch((error: unknown) => this.#recordFailure('usage', error));
+    this.#savedAt = clock.monotonicNow();
+    return true;
+  }
+
+  async #visitKey(bucket: BucketSummary, { name, head, versions }: KeyContents): Promise<void> {
+    const { lifecycle, transactions, sleeper } = this.#deps;
+    const state = classifyBucketId(bucket, head.bucket?.id ?? null);
+    if (state === 'deleted' && head.current !== null) await this.#start('orphans', () => transactions.purge(name));
+    if (state !== 'live') return;
+    const finder = bucket.rules.length > 0 ? new CandidateFinder(bucket.rules, name, lifecycle.getTime()) : null;
+    for await (const version of versions) {
+      if (sleeper.isStopped) return;
+      this.#count(bucket, measureStoredVersion(name, version));
+      const candidate = finder?.visit(version);
+      if (candidate) await this.#expire(bucket, name, candidate);
+    }
+    const marker = finder?.finish();
+    if (marker) await this.#expire(bucket, name, marker);
+  }
+
+  #expire(bucket: BucketSummary, name: string, candidate: Candidate): Promise<void> {
+    return this.#start('lifecycle', async () => {
+      const commit = await this.#deps.lifecycle.expire(bucket, name, candidate);
+      if (commit !== null) this.#report.deleted++;
+      const destroyed = commit?.change?.destroyed;
+      if (destroyed) this.#count(bucket, measureStoredVersion(name, destroyed), -1);
+    });
+  }
+
+  async #visitUpload(bucket: BucketSummary, upload: Upload): Promise<void> {
+    const { lifecycle, uploads } = this.#deps;
+    const state = classifyBucketId(bucket, upload.bucketId);
+    const measure = (): Promise<void> =>
+      this.#run('usage', async () => this.#count(bucket, await uploads.measure(upload)));
+    if (state === 'deleted') await this.#start('orphans', () => uploads.abort(upload).catch(ignoreClosedUpload));
+    if (state !== 'live') return;
+    if (!lifecycle.isUploadDue(bucket.rules, upload)) return await this.#enqueue(measure);
+    await this.#start('lifecycle', async () => {
+      let isAborted = false;
+      try {
+        isAborted = await lifecycle.abort(upload);
+      } finally {
+        if (isAborted) this.#report.aborted++;
+        else await measure();
+      }
+    });
+  }
+
+  #count({ name, id }: BucketSummary, amount: StorageAmount, factor: 1 | -1 = 1): void {
+    const totals = this.#counts?.totals;
+    const total = totals?.get(name);
+    totals?.set(name, { bucketId: id, ...addAmounts(total?.bucketId === id ? total : NO_STORAGE, amount, factor) });
+  }
+
+  #start(job: ScanJob, action: () => Promise<void>): Promise<void> {
+    return this.#enqueue(() => this.#run(job, action));
+  }
+
+  /** Starts an action that never rejects. Resolves when there is room for another. */
+  async #enqueue(action: () => Promise<void>): Promise<void> {
+    const running: Promise<void> = action().finally(() => this.#actions.delete(running));
+    this.#actions.add(running);
+    if (this.#actions.size >= ACTION_CONCURRENCY) await Promise.race(this.#actions);
+    await this.#options.throttle(QUORUM_COST);
+  }
+
+  async #run(job: ScanJob, action: () => Promise<void>): Promise<void> {
+    try {
+      await action();
+      this.#deps.metrics.recordSuccess(job);
+    } catch (error) {
+      this.#recordFailure(job, error);
+    }
+  }
+
+  #recordFailure(job: ScanJob, error: unknown): void {
+    this.#deps.metrics.recordFailure(job, this.#position.bucket, error);
+    this.#failures[job]++;
+    if (job !== 'lifecycle') return;
+    this.#report.failed++;
+    this.#report.lastError = String(error);
+  }
+
+  #logReport(): void {
+    const { log } = this.#deps;
+    const { bucket } = this.#position;
+    const { deleted, aborted, failed, lastError } = this.#report;
+    if (deleted + aborted > 0) log.info('Applied lifecycle rules', { bucket, deleted, aborted });
+    if (failed > 0) log.warn('Lifecycle actions failed; the next scan retries', { bucket, failed, lastError });
+    this.#report = { deleted: 0, aborted: 0, failed: 0, lastError: '' };
+  }
+}
+
+function ignoreClosedUpload(error: unknown): void {
+  if (!(error instanceof ModelError && error.code === 'NoSuchUpload')) throw error;
+}

@@ -1,0 +1,104 @@
+/** Schedules the scans of this node's own token ranges, resumes one after a restart, and reports the usage it counts. */
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { JobsOptions } from './jobs-options.ts';
+import { ScanPass, type ScanPassDeps } from './scan-pass.ts';
+import { loadScanState, saveScanState, type ScanCounts, type ScanState } from './scan-state.ts';
+import { createThrottle, UNTHROTTLED } from './throttle.ts';
+import type { UsageReports } from './usage-reports.ts';
+
+export interface ScannerDeps extends ScanPassDeps {
+  readonly reports: UsageReports;
+}
+
+/** At most 2,560 records per second. */
+const THROTTLE_RECORDS = 256;
+const THROTTLE_PAUSE_MS = 100;
+/** The pause after a scan, as a multiple of its duration. */
+const PAUSE_FACTOR = 3;
+const RETRY_DELAY_MS = 10_000;
+
+export class Scanner {
+  readonly #deps: ScannerDeps;
+  readonly #options: JobsOptions;
+  #finishedMs: number | null = null;
+
+  constructor(deps: ScannerDeps, options: JobsOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Milliseconds since the last scan ended. 0 until the scanner is started. */
+  get ageMs(): number {
+    return this.#finishedMs === null ? 0 : this.#deps.clock.wallNow() - this.#finishedMs;
+  }
+
+  /** Scans periodically until the sleeper is stopped. */
+  async run(): Promise<void> {
+    const { localReplica, clock, sleeper } = this.#deps;
+    const { scanIntervalMs, maxScanPauseMs, pollIntervalMs } = this.#options;
+    let state = (await loadScanState(localReplica)) ?? (await this.#scheduleScan(0));
+    this.#finishedMs = state.cursor.finishedMs;
+    for (;;) {
+      // The saved time may come from a clock that was ahead.
+      const delayMs = Math.min(state.cursor.startMs - clock.wallNow(), maxScanPauseMs + scanIntervalMs);
+      await sleeper.wait(state.cursor.position === null && delayMs > 0 ? delayMs : pollIntervalMs);
+      while (localReplica.getOwnership() === null && !sleeper.isStopped) await sleeper.wait(pollIntervalMs);
+      const startedAt = clock.monotonicNow();
+      const isCounted = await this.#scan(state.cursor.position === null ? this.#createState() : state);
+      if (sleeper.isStopped) return;
+      const pauseMs = Math.min(maxScanPauseMs, PAUSE_FACTOR * elapsedMs(startedAt, clock.monotonicNow()));
+      state = await this.#scheduleScan(isCounted ? pauseMs : 0);
+    }
+  }
+
+  /** Runs one whole scan without throttling, and publishes the usage. @throws DhtError without a system quorum. */
+  async runOnce(): Promise<void> {
+    const state = this.#createState();
+    const pass = new ScanPass(this.#deps, { throttle: UNTHROTTLED, saveIntervalMs: Infinity }, state);
+    const counts = await pass.run();
+    if (counts === null || !pass.hasBuckets) return;
+    await this.#deps.reports.submit(counts, state.cursor.startMs);
+    await this.#deps.reports.publish({ isForced: true });
+  }
+
+  #createState(): ScanState {
+    const nowMs = this.#deps.clock.wallNow();
+    const ownership = this.#deps.localReplica.getOwnership();
+    const cursor = { startMs: nowMs, finishedMs: this.#finishedMs ?? nowMs, position: null };
+    return { cursor, counts: ownership && { ownership, totals: new Map() } };
+  }
+
+  /** Returns false if the scan could not count usage. */
+  async #scan(state: ScanState): Promise<boolean> {
+    const { sleeper, metrics, reports } = this.#deps;
+    const throttle = createThrottle(sleeper, THROTTLE_RECORDS, THROTTLE_PAUSE_MS);
+    const pass = new ScanPass(this.#deps, { ...this.#options, throttle }, state);
+    let counts: ScanCounts | null | undefined;
+    while (counts === undefined && !sleeper.isStopped)
+      counts = await pass.run().catch(async (error: unknown) => {
+        metrics.recordFailure('usage', null, error);
+        await sleeper.wait(Math.min(RETRY_DELAY_MS, this.#options.scanIntervalMs));
+        return undefined;
+      });
+    if (sleeper.isStopped || !pass.hasBuckets) return true;
+    // A full disk refuses the report, which must not hold up lifecycle rules.
+    if (counts)
+      await reports.submit(counts, state.cursor.startMs).catch((error: unknown) => {
+        metrics.recordFailure('usage', null, error);
+      });
+    void reports.publishWhenComplete();
+    return counts !== null;
+  }
+
+  /** Saving the cursor before the first scan also allocates its file, while the disk has space. */
+  async #scheduleScan(pauseMs: number): Promise<ScanState> {
+    const { localReplica, clock, metrics } = this.#deps;
+    const { scanIntervalMs } = this.#options;
+    const finishedMs = clock.wallNow();
+    const startMs = (Math.floor((finishedMs + pauseMs) / scanIntervalMs) + 1) * scanIntervalMs;
+    const state = { cursor: { startMs, finishedMs, position: null }, counts: null };
+    this.#finishedMs = finishedMs;
+    await saveScanState(localReplica, state).catch((error: unknown) => metrics.recordFailure('usage', null, error));
+    return state;
+  }
+}

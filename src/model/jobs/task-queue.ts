@@ -1,0 +1,138 @@
+/**
+ * Runs the tasks of one job with bounded concurrency. Tasks are grouped in lanes, which take turns and back off
+ * separately, so that a bucket or consumer that fails does not delay the others.
+ *
+ * The queue may refuse or drop any task, because every sweep of the work index offers all due tasks again, in name
+ * order. A lane that had to refuse tasks resumes where it stopped, so those with later names do not starve.
+ */
+import { compareNames } from '../../common/domain/name-order.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+
+export interface QueuedTask {
+  readonly lane: string;
+  /** A task is refused while another with the same ID waits or runs in its lane. */
+  readonly id: string;
+  /** The register in which the sweep found the task. */
+  readonly name: string;
+  /** Resolves to whether the task succeeded. Must not reject. */
+  readonly run: () => Promise<boolean>;
+}
+
+const LANE_CONCURRENCY = 8;
+const MAX_LANE_LENGTH = 1_000;
+const MAX_QUEUED_TASKS = 20_000;
+/** A few failures in a row are normal while some token ranges lack a quorum. */
+const FAILURES_BEFORE_PAUSE = 4;
+const MIN_PAUSE_MS = 1_000;
+const MAX_PAUSE_MS = 30_000;
+
+class Lane {
+  waiting: QueuedTask[] = [];
+  /** The IDs of the waiting and running tasks. */
+  readonly ids = new Set<string>();
+  running = 0;
+  /** Consecutive failures. */
+  failures = 0;
+  pauseMs = 0;
+  pausedUntil = -Infinity;
+  /** The lane takes only tasks with later names, until a sweep ends without a refusal. */
+  resumeAfter: string | null = null;
+  lastStarted: string | null = null;
+  hasRefused = false;
+  isOffered = false;
+
+  /** A lane that has been failing runs one task at a time, so that timeouts do not use up the job's slots. */
+  get hasFreeSlot(): boolean {
+    return this.running < (this.pauseMs > 0 ? 1 : LANE_CONCURRENCY);
+  }
+}
+
+export class TaskQueue {
+  readonly #clock: Clock;
+  readonly #concurrency: number;
+  readonly #lanes = new Map<string, Lane>();
+  /** The lanes that can start a task, in round-robin order. */
+  readonly #ready = new Set<Lane>();
+  #running = 0;
+  #queued = 0;
+
+  constructor(clock: Clock, concurrency: number) {
+    this.#clock = clock;
+    this.#concurrency = concurrency;
+  }
+
+  offer(task: QueuedTask): void {
+    const lane = this.#lanes.get(task.lane) ?? new Lane();
+    this.#lanes.set(task.lane, lane);
+    lane.isOffered = true;
+    if (lane.ids.has(task.id) || (lane.resumeAfter !== null && compareNames(task.name, lane.resumeAfter) <= 0)) return;
+    lane.hasRefused ||=
+      lane.waiting.length >= MAX_LANE_LENGTH || this.#queued >= MAX_QUEUED_TASKS || this.#isPaused(lane);
+    if (lane.hasRefused) return;
+    lane.resumeAfter = task.name;
+    lane.ids.add(task.id);
+    lane.waiting.push(task);
+    this.#queued++;
+    this.#startTasks(lane);
+  }
+
+  /** Call after each sweep. */
+  endSweep(): void {
+    for (const [key, lane] of this.#lanes) {
+      if (!lane.isOffered && lane.ids.size === 0 && !this.#isPaused(lane)) this.#lanes.delete(key);
+      if (!lane.hasRefused) lane.resumeAfter = null;
+      lane.hasRefused = false;
+      lane.isOffered = false;
+    }
+  }
+
+  /** Drops the tasks that have not started. */
+  clear(): void {
+    for (const lane of this.#lanes.values()) this.#dropWaiting(lane);
+  }
+
+  #startTasks(changed: Lane): void {
+    this.#ready.add(changed);
+    for (const lane of this.#ready) {
+      if (this.#running >= this.#concurrency) return;
+      this.#ready.delete(lane);
+      const task = lane.hasFreeSlot ? lane.waiting.shift() : undefined;
+      if (task === undefined) continue;
+      this.#ready.add(lane);
+      void this.#run(lane, task);
+    }
+  }
+
+  async #run(lane: Lane, task: QueuedTask): Promise<void> {
+    this.#queued--;
+    this.#running++;
+    lane.running++;
+    lane.lastStarted = task.name;
+    const isOk = await task.run();
+    this.#running--;
+    lane.running--;
+    lane.ids.delete(task.id);
+    lane.failures = isOk ? 0 : lane.failures + 1;
+    if (isOk) lane.pauseMs = 0;
+    else if (lane.failures >= FAILURES_BEFORE_PAUSE && !this.#isPaused(lane)) this.#pause(lane);
+    this.#startTasks(lane);
+  }
+
+  #pause(lane: Lane): void {
+    lane.pauseMs = Math.min(MAX_PAUSE_MS, Math.max(MIN_PAUSE_MS, 2 * lane.pauseMs));
+    lane.pausedUntil = this.#clock.monotonicNow() + lane.pauseMs;
+    lane.resumeAfter = lane.lastStarted;
+    lane.hasRefused = true;
+    this.#dropWaiting(lane);
+  }
+
+  #isPaused(lane: Lane): boolean {
+    return this.#clock.monotonicNow() < lane.pausedUntil;
+  }
+
+  #dropWaiting(lane: Lane): void {
+    for (const { id } of lane.waiting) lane.ids.delete(id);
+    this.#queued -= lane.waiting.length;
+    lane.waiting = [];
+  }
+}

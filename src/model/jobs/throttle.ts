@@ -1,0 +1,20 @@
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+
+/** Resolves when the caller may go on. The unit of `cost` is reading one record from the local disk. */
+export type Throttle = (cost: number) => Promise<void>;
+
+export const UNTHROTTLED: Throttle = () => Promise.resolve();
+/** The cost of a name that is served from memory. */
+export const NAME_COST = 1 / 32;
+
+/** Returns a throttle that pauses for `pauseMs` after each `budget` of cost. */
+export function createThrottle(sleeper: Sleeper, budget: number, pauseMs: number): Throttle {
+  let spent = 0;
+  return async (cost) => {
+    spent += cost;
+    if (spent < budget) return;
+    const delayMs = (spent / budget) * pauseMs;
+    spent = 0;
+    await sleeper.wait(delayMs);
+  };
+}

@@ -1,0 +1,253 @@
+/**
+ * Finds work through the `work` bit of this node's registers. The bit is replicated with its record, so no work is lost
+ * in a restart or a rebalance, and the cost of a sweep follows the amount of work. The owner of a register acts first,
+ * and each further replica after a delay, in case the owner lacks the record. Source: protocol#outbox.
+ */
+import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import { compareNames } from '../../common/domain/name-order.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { LocalEntry, LocalReplica } from '../../common/ports/local-replica.ts';
+import type { Backlog, JobMetrics, WorkJob } from './job-metrics.ts';
+import type { JobsOptions } from './jobs-options.ts';
+import { TaskQueue } from './task-queue.ts';
+import { createThrottle, NAME_COST, UNTHROTTLED, type Throttle } from './throttle.ts';
+
+export interface Task {
+  readonly job: WorkJob;
+  readonly bucket: string;
+  /** Tasks back off together if they have the same bucket and subscription. */
+  readonly subscription?: string;
+  /** Two tasks with the same ID, bucket and subscription never run concurrently on one node. */
+  readonly id: string;
+  /** How long after the register was written the task is due. Until then, the writer may do the work itself. */
+  readonly delayMs: number;
+  /**
+   * Must act only on quorum reads. Resolves to the milliseconds until the task is due again, or null if it is done.
+   *
+   * @param isTakeover - This node is not the owner, which may be doing the same work.
+   */
+  readonly run: (isTakeover: boolean) => Promise<number | null>;
+}
+
+export interface Work {
+  readonly tasks: readonly Task[];
+  /** The number of undelivered events in the register. */
+  readonly events: number;
+}
+
+export interface WorkSource {
+  /** The maximum number of concurrent tasks of each job. */
+  readonly concurrency: Partial<Record<WorkJob, number>>;
+  /** Ascending ranges of register names. Both bounds are exclusive. */
+  readonly ranges: readonly (readonly [after: string, before: string | null])[];
+  /** How long a register is ignored after it was written, if there is no memory left to track its tasks. */
+  readonly untrackedDelayMs: number;
+  /** Describes the work in a local register. */
+  readonly describe: (name: string) => Promise<Work>;
+  /** Receives, after each sweep, the number of events in this node's own ranges by bucket. Must not reject. */
+  readonly onEvents?: (events: ReadonlyMap<string, number>) => Promise<void>;
+}
+
+export interface WorkSweeperDeps {
+  readonly localReplica: LocalReplica;
+  readonly clock: Clock;
+  readonly sleeper: Sleeper;
+  readonly metrics: JobMetrics;
+}
+
+interface Schedule {
+  readonly task: Task;
+  /** Since when the task has been due, or when it will be, in Unix milliseconds. */
+  dueMs: number;
+  /** Monotonic milliseconds. */
+  notBefore: number;
+  attempts: number;
+}
+
+interface Item {
+  readonly version: Ballot;
+  /** Monotonic milliseconds. */
+  readonly seenAt: number;
+  /** Null until this node needs to know. */
+  schedules: readonly Schedule[] | null;
+  events: number;
+  lastSweep: number;
+}
+
+const PAGE_SIZE = 256;
+const THROTTLE_PAUSE_MS = 50;
+const MAX_RETRY_DELAY_MS = 60_000;
+/** Bounds `runAll` if other writers keep adding work. */
+const MAX_ROUNDS = 32;
+
+export class WorkSweeper {
+  readonly #deps: WorkSweeperDeps;
+  readonly #source: WorkSource;
+  readonly #options: JobsOptions;
+  readonly #queues = new Map<WorkJob, TaskQueue>();
+  readonly #items = new Map<string, Item>();
+  readonly #throttle: Throttle;
+  #sweepCount = 0;
+  #backlogs = new Map<WorkJob, Backlog>();
+  #events = new Map<string, number>();
+
+  constructor(deps: WorkSweeperDeps, source: WorkSource, options: JobsOptions) {
+    this.#deps = deps;
+    this.#source = source;
+    this.#options = options;
+    this.#throttle = createThrottle(deps.sleeper, PAGE_SIZE, THROTTLE_PAUSE_MS);
+    for (const [job, concurrency] of Object.entries(source.concurrency))
+      this.#queues.set(job as WorkJob, new TaskQueue(deps.clock, concurrency));
+  }
+
+  /** Sweeps until the sleeper is stopped. */
+  async run(): Promise<void> {
+    const { sleeper } = this.#deps;
+    for (await sleeper.wait(this.#options.pollIntervalMs); !sleeper.isStopped;) {
+      await this.#sweep();
+      await sleeper.wait(this.#options.pollIntervalMs);
+    }
+    for (const queue of this.#queues.values()) queue.clear();
+  }
+
+  /**
+   * Runs the tasks of every local register once, one at a time and without any delay or backoff. Repeats while that
+   * produces new work. Returns the number of tasks that failed.
+   */
+  async runAll(): Promise<number> {
+    const visited = new Set<string>();
+    const events = new Map<string, number>();
+    let failures = 0;
+    for (let round = 0, count = -1; round < MAX_ROUNDS && count < visited.size; round++) {
+      count = visited.size;
+      events.clear();
+      for await (const [entry, rank] of this.#listEntries(UNTHROTTLED)) {
+        const work = await this.#describe(entry.name);
+        if (rank === 0) addEvents(events, work.tasks[0], work.events);
+        const visit = `${entry.name} ${formatBallot(entry.version)}`;
+        if (visited.has(visit)) continue;
+        visited.add(visit);
+        for (const task of work.tasks) if (!(await this.#runTask(this.#schedule(entry, task), false))) failures++;
+      }
+    }
+    await this.#source.onEvents?.(events);
+    return failures;
+  }
+
+  async #sweep(): Promise<void> {
+    const sweep = ++this.#sweepCount;
+    this.#backlogs = new Map();
+    this.#events = new Map();
+    for await (const [entry, rank] of this.#listEntries(this.#throttle)) await this.#visit(entry, rank);
+    for (const [name, { lastSweep }] of this.#items) if (lastSweep !== sweep) this.#items.delete(name);
+    for (const [job, queue] of this.#queues) {
+      queue.endSweep();
+      this.#deps.metrics.setBacklog(job, this.#backlogs.get(job) ?? { items: 0, ageMs: 0 });
+    }
+    void this.#source.onEvents?.(this.#events);
+  }
+
+  async *#listEntries(throttle: Throttle): AsyncGenerator<readonly [LocalEntry, rank: number]> {
+    const { localReplica, sleeper } = this.#deps;
+    for (const [first, before] of this.#source.ranges) {
+      const isInRange = (name: string): boolean => before === null || compareNames(name, before) < 0;
+      for (let after: string | null = first; after !== null && isInRange(after);) {
+        const { entries, next } = localReplica.scanWork(after, PAGE_SIZE);
+        for (const entry of entries) {
+          const rank = isInRange(entry.name) && !sleeper.isStopped ? localReplica.getRank(entry.position) : null;
+          if (rank !== null) yield [entry, rank];
+        }
+        await throttle(entries.length * NAME_COST);
+        after = sleeper.isStopped ? null : next;
+      }
+    }
+  }
+
+  async #visit(entry: LocalEntry, rank: number): Promise<void> {
+    const { clock } = this.#deps;
+    const item = this.#track(entry, rank);
+    const takeoverDelayMs = rank * this.#options.takeoverDelayMs;
+    if (item === null || clock.monotonicNow() < item.seenAt + takeoverDelayMs) return;
+    if (item.schedules === null) {
+      const { tasks, events } = await this.#describe(entry.name);
+      item.schedules = tasks.map((task) => this.#schedule(entry, task, item.seenAt));
+      item.events = events;
+      await this.#throttle(1);
+    }
+    if (rank === 0) this.#countBacklog(item.schedules, item.events);
+    for (const schedule of item.schedules) {
+      if (clock.monotonicNow() < schedule.notBefore + takeoverDelayMs) continue;
+      // One offer per delay, even if it is refused. Otherwise all replicas would work through the same backlog.
+      if (rank > 0) schedule.notBefore = clock.monotonicNow();
+      const { job, bucket, subscription = '', id } = schedule.task;
+      const run = (): Promise<boolean> => this.#runTask(schedule, rank > 0);
+      this.#queues.get(job)?.offer({ lane: `${bucket}/${subscription}`, id, name: entry.name, run });
+    }
+  }
+
+  /** Returns the state of a work item, or null if this sweep skips it. */
+  #track({ name, version }: LocalEntry, rank: number): Item | null {
+    const { clock } = this.#deps;
+    const known = this.#items.get(name);
+    const item =
+      known !== undefined && equalBallots(known.version, version)
+        ? known
+        : { version, seenAt: clock.monotonicNow(), schedules: null, events: 0, lastSweep: 0 };
+    item.lastSweep = this.#sweepCount;
+    if (known !== undefined || this.#items.size < this.#options.maxTrackedItems) {
+      this.#items.set(name, item);
+      return item;
+    }
+    const { untrackedDelayMs } = this.#source;
+    const isDue = untrackedDelayMs === 0 || clock.wallNow() - getBallotWallMs(version) >= untrackedDelayMs;
+    return rank === 0 && isDue ? item : null;
+  }
+
+  /** A local record that cannot be read has no tasks. The other replicas act on theirs, and repair replaces it. */
+  #describe(name: string): Promise<Work> {
+    return this.#source.describe(name).catch((error: unknown) => {
+      this.#deps.metrics.recordFailure('recovery', null, error);
+      return { tasks: [], events: 0 };
+    });
+  }
+
+  #schedule({ version }: LocalEntry, task: Task, seenAt: number = this.#deps.clock.monotonicNow()): Schedule {
+    const nowMs = this.#deps.clock.wallNow();
+    // The writer's clock may have been ahead.
+    const dueMs = Math.min(getBallotWallMs(version), nowMs) + task.delayMs;
+    return { task, dueMs, notBefore: seenAt + Math.max(0, dueMs - nowMs), attempts: 0 };
+  }
+
+  #countBacklog(schedules: readonly Schedule[], events: number): void {
+    addEvents(this.#events, schedules[0]?.task, events);
+    for (const { task, dueMs } of schedules) {
+      const ageMs = this.#deps.clock.wallNow() - dueMs;
+      const backlog = this.#backlogs.get(task.job) ?? { items: 0, ageMs: 0 };
+      if (ageMs >= 0) this.#backlogs.set(task.job, { items: backlog.items + 1, ageMs: Math.max(backlog.ageMs, ageMs) });
+    }
+  }
+
+  async #runTask(schedule: Schedule, isTakeover: boolean): Promise<boolean> {
+    const { clock, metrics } = this.#deps;
+    const { job, bucket, run } = schedule.task;
+    let dueInMs: number | null = null;
+    let isOk = true;
+    try {
+      dueInMs = await run(isTakeover);
+      metrics.recordSuccess(job);
+    } catch (error) {
+      isOk = false;
+      metrics.recordFailure(job, bucket, error);
+    }
+    if (dueInMs !== null) schedule.dueMs = clock.wallNow() + dueInMs;
+    // Even after a success, a stale local record keeps its work bit until it is repaired.
+    const retryDelayMs = Math.min(MAX_RETRY_DELAY_MS, this.#options.pollIntervalMs * 2 ** schedule.attempts++);
+    schedule.notBefore = clock.monotonicNow() + (dueInMs ?? retryDelayMs);
+    return isOk;
+  }
+}
+
+function addEvents(events: Map<string, number>, task: Task | undefined, count: number): void {
+  if (task !== undefined && count > 0) events.set(task.bucket, (events.get(task.bucket) ?? 0) + count);
+}

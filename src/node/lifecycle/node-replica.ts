@@ -1,0 +1,121 @@
+/** Gives the object model's background jobs access to this node's own registers, and keeps their state files. */
+import { crc32 } from 'node:zlib';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findOwner } from '../../cluster/ring/owner.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
+import { computeObjectKey } from '../../common/domain/hasher.ts';
+import { getKeyPosition, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { LocalPage, LocalReplica, Ownership, Span, StateFile } from '../../common/ports/local-replica.ts';
+import { openIfExists } from '../../storage/bodies/disk-errors.ts';
+import type { NamedPage, RegisterStore } from '../../storage/register-store.ts';
+
+export interface NodeReplicaDeps {
+  readonly store: Pick<RegisterStore, 'scanWork' | 'scanNames' | 'getSummary' | 'load'>;
+  /** Returns null before the node has joined a cluster, and after it has terminated. */
+  readonly getView: () => ClusterView | null;
+  readonly disk: Disk;
+  /** The node's data directory. */
+  readonly directory: string;
+}
+
+/** A state file is one line of text followed by its CRC. It never shrinks, so overwriting it needs no free space. */
+const MIN_FILE_BYTES = 16 * 1024;
+const END_OF_SCAN: LocalPage = { entries: [], next: null };
+
+export class NodeReplica implements LocalReplica {
+  readonly #deps: NodeReplicaDeps;
+
+  constructor(deps: NodeReplicaDeps) {
+    this.#deps = deps;
+  }
+
+  getOwnership(): Ownership | null {
+    const view = this.#deps.getView();
+    if (view === null) return null;
+    const { layout, self } = view;
+    const ringSize = getRingSize(layout.keyBits);
+    const ranges = filterRanges(layout, ({ end }) => findOwner(view, end) === self);
+    const spans = ranges.flatMap((range) => toSpans(range, ringSize)).sort(([a], [b]) => a - b);
+    return { nodeId: self, epoch: layout.epoch, ringSize, spans };
+  }
+
+  getRank(position: number): number | null {
+    const view = this.#deps.getView();
+    if (view === null) return null;
+    const { old } = findReplicaSets(view.layout, position as Position);
+    const reachable = old.filter((nodeId) => !view.unreachable.has(nodeId));
+    const rank = reachable.indexOf(view.self);
+    return rank >= 0 && 2 * reachable.length > old.length ? rank : null;
+  }
+
+  scanWork(after: string | null, limit: number): LocalPage {
+    return this.#scan(() => this.#deps.store.scanWork(after, limit));
+  }
+
+  scanNames(prefix: string, after: string | null, limit: number): LocalPage {
+    const from = after === null ? null : { name: after, isInclusive: false };
+    return this.#scan(() => this.#deps.store.scanNames(prefix, from, limit));
+  }
+
+  async load(name: string): Promise<LiveRecord | null> {
+    const { store, getView } = this.#deps;
+    const layout = getView()?.layout;
+    if (layout === undefined) return null;
+    const key = computeObjectKey(name, layout.keyBits);
+    const summary = store.getSummary(key);
+    const record = summary?.kind === 'object' ? (await store.load(key, summary))?.record : null;
+    return record?.kind === 'object' ? record : null;
+  }
+
+  async readState(name: StateFile): Promise<string | null> {
+    try {
+      const file = await this.#deps.disk.open(this.#getPath(name), 'read');
+      const bytes = await file
+        .size()
+        .then((size) => file.read(0, size))
+        .finally(() => file.close());
+      const [text = '', checksum] = bytes.toString('utf8').split('\n', 2);
+      return checksum === String(crc32(text)) ? text : null;
+    } catch {
+      return null;
+    }
+  }
+
+  async writeState(name: StateFile, text: string): Promise<void> {
+    const { disk, directory } = this.#deps;
+    const bytes = Buffer.from(`${text}\n${crc32(text)}\n`);
+    const existing = await openIfExists(disk, this.#getPath(name), 'update');
+    const file = existing ?? (await disk.open(this.#getPath(name), 'create'));
+    const padding = Buffer.alloc(Math.max(0, MIN_FILE_BYTES - bytes.length), ' ');
+    await file.writeDurably(0, [Buffer.concat([bytes, padding])]).finally(() => file.close());
+    if (existing === null) await disk.syncDirectory(directory);
+  }
+
+  #scan(read: () => NamedPage): LocalPage {
+    const layout = this.#deps.getView()?.layout;
+    if (layout === undefined) return END_OF_SCAN;
+    const { entries, isLast } = read();
+    return {
+      entries: entries
+        .filter(({ kind }) => kind === 'object')
+        .map(({ name, key, version }) => ({ name, version, position: getKeyPosition(key, layout.keyBits) })),
+      next: isLast ? null : (entries.at(-1)?.name ?? null),
+    };
+  }
+
+  #getPath(name: StateFile): string {
+    return `${this.#deps.directory}/${name}`;
+  }
+}
+
+function toSpans({ from, to }: TokenRange, ringSize: number): Span[] {
+  if (from < to) return [[from + 1, to + 1]];
+  const spans: Span[] = [
+    [0, to + 1],
+    [from + 1, ringSize],
+  ];
+  return spans.filter(([start, end]) => start < end);
+}
