@@ -3,9 +3,8 @@
  * upgrades and rollbacks. A new version only adds message kinds. If the negotiated version does not support a request,
  * the request fails as `not-sent`, and the caller must fall back or treat the peer as unreachable.
  *
- * Version 3 is the baseline (release 0.2). Version 4 adds the `describe` request (object records for a listing),
- * version 5 adds `capacity` (disk usage), and version 6 adds `ballots` (accepted Paxos ballots for a batch of keys).
- * Versions 1 and 2 are no longer supported, so a cluster on release 0.1 must upgrade to release 0.2 first.
+ * Version 7 is the baseline. Older nodes would misread its records and place rows on the wrong replicas, so the upgrade
+ * to it requires stopping every node.
  *
  * There is no cluster-wide version, because all supported versions encode the cluster layout in the same way
  * (docs/internals/decisions.md). A rollback can still fail if the newer build has upgraded the format of the data
@@ -19,4 +18,4 @@ export interface VersionSpan {
 }
 
 /** The versions that this build supports. */
-export const PROTOCOL_VERSIONS: VersionSpan = { min: 3, max: 6 };
+export const PROTOCOL_VERSIONS: VersionSpan = { min: 7, max: 7 };

@@ -23,7 +23,7 @@ interface QueryBatch {
   readonly queries: BallotQuery[];
 }
 
-/** How long to stop querying a node that is unreachable or does not support this RPC. */
+/** How long to stop querying a node that is unreachable. */
 const COOLDOWN_MS = 10_000;
 
 export class AcceptedBallots {

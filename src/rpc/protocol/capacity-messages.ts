@@ -17,10 +17,9 @@ export const MAX_CAPACITY_SAMPLES = 1_000;
 const SAMPLE_BYTES = 24;
 
 export const CAPACITY_MESSAGES = defineMessages({
-  capacity: { type: 0xb0, minVersion: 5, channel: 'data', replies: ['capacity-reply'], fields: {} },
+  capacity: { type: 0xb0, channel: 'data', replies: ['capacity-reply'], fields: {} },
   'capacity-reply': {
     type: 0xb1,
-    minVersion: 5,
     fields: {
       /** Size of the data volume. */
       totalBytes: field.u64,

@@ -14,7 +14,7 @@ interface LayoutAccept {
   readonly value: Layout;
 }
 
-const DEFAULTS = { minVersion: 3, headBytesMax: 1024 } as const;
+const DEFAULTS = { headBytesMax: 1024 } as const;
 const prepareState = field.oneOf(['promised', 'rejected']);
 
 /** The ballot is stored in the frame head and the layout in the frame body. */
@@ -78,7 +78,6 @@ export const LAYOUT_MESSAGES = defineMessages({
    */
   'recover-prepare': {
     type: 0x90,
-    minVersion: 3,
     channel: 'control',
     replies: ['recover-prepare-reply', 'layout-reply'],
     fields: { layout: field.layout, ballot: field.ballot, lost: field.nodeIds },

@@ -34,7 +34,6 @@ const health = field.struct({
   localHealthScore: field.checked(field.u8, 'health score', (value) => value <= 8),
   /**
    * Increase in client latency over its baseline: 0 means none, and `SLOWDOWN_UNIT` means that latency has doubled.
-   * Older builds send their event-loop delay in milliseconds, which has a comparable scale.
    */
   slowdown: field.checked(field.f64, 'slowdown', (value) => value >= 0),
   /** Used fraction of the disk, from 0 to 1. */
@@ -58,14 +57,12 @@ const weight = field.checked(field.f64, 'weight', (value) => value > 0 && value 
 export const MEMBERSHIP_MESSAGES = defineMessages({
   ping: {
     type: 0x10,
-    minVersion: 3,
     channel: 'control',
     replies: ['ping-reply'],
     fields: { from: field.nodeRef, bootPosition: field.bootPosition, health, gossip },
   },
   'ping-reply': {
     type: 0x11,
-    minVersion: 3,
     fields: {
       from: field.nodeRef,
       bootPosition: field.bootPosition,
@@ -77,19 +74,17 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     },
   },
   /** Indirect probe: the receiver pings the target on behalf of the sender (SWIM's ping-req). */
-  probe: { type: 0x12, minVersion: 3, channel: 'control', replies: ['probe-reply'], fields: { target: field.nodeRef } },
-  'probe-reply': { type: 0x13, minVersion: 3, fields: { isReachable: field.bool } },
+  probe: { type: 0x12, channel: 'control', replies: ['probe-reply'], fields: { target: field.nodeRef } },
+  'probe-reply': { type: 0x13, fields: { isReachable: field.bool } },
   /** Discovery request that a node without a layout sends to every seed and to the bootstrap node. */
   'who-are-you': {
     type: 0x14,
-    minVersion: 3,
     channel: 'control',
     replies: ['who-are-you-reply'],
     fields: { from: field.nodeRef },
   },
   'who-are-you-reply': {
     type: 0x15,
-    minVersion: 3,
     fields: {
       from: field.nodeRef,
       state: field.oneOf(['empty', 'member']),
@@ -105,15 +100,13 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
   },
   'find-successor': {
     type: 0x16,
-    minVersion: 3,
     channel: 'control',
     replies: ['find-successor-reply'],
     fields: { position: field.position, hops: field.u16 },
   },
-  'find-successor-reply': { type: 0x17, minVersion: 3, fields: { node: field.nodeRef, hops: field.u16 } },
+  'find-successor-reply': { type: 0x17, fields: { node: field.nodeRef, hops: field.u16 } },
   join: {
     type: 0x18,
-    minVersion: 3,
     channel: 'control',
     replies: ['join-reply'],
     fields: {
@@ -126,50 +119,45 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
   },
   'join-reply': {
     type: 0x19,
-    minVersion: 3,
     fields: {
       /** `accepted` means that the join is queued. For a rejection, `detail` gives the reason. */
       state: field.oneOf(['accepted', 'member', 'rejected']),
       detail: field.text(field.MAX_DETAIL_BYTES),
     },
   },
-  leave: { type: 0x1a, minVersion: 3, channel: 'control', replies: ['leave-reply'], fields: { nodeId: field.nodeId } },
-  'leave-reply': { type: 0x1b, minVersion: 3, fields: { state: field.oneOf(['accepted', 'gone', 'rejected']) } },
+  leave: { type: 0x1a, channel: 'control', replies: ['leave-reply'], fields: { nodeId: field.nodeId } },
+  'leave-reply': { type: 0x1b, fields: { state: field.oneOf(['accepted', 'gone', 'rejected']) } },
   /** Sent by a leaving node to its predecessor. Only a hint that speeds up convergence; the layout is authoritative. */
   notify: {
     type: 0x1c,
-    minVersion: 3,
     channel: 'control',
     replies: ['notify-reply'],
     fields: { leavingNode: field.nodeRef, successor: field.nodeRef },
   },
-  'notify-reply': { type: 0x1d, minVersion: 3, fields: {} },
+  'notify-reply': { type: 0x1d, fields: {} },
   /**
    * Reports the end tokens of the ranges that the sender has finished streaming in this epoch (L5). The message kind
    * `caught` (caught up) is a public metric label value.
    */
   caught: {
     type: 0x1e,
-    minVersion: 3,
     channel: 'control',
     replies: ['caught-reply'],
     fields: { nodeId: field.nodeId, epoch: field.u64, rangeEnds: field.list(field.position, MAX_RANGE_ENDS, 8) },
   },
-  'caught-reply': { type: 0x1f, minVersion: 3, fields: {} },
+  'caught-reply': { type: 0x1f, fields: {} },
   /**
    * Detects a rolled-back disk: the receiver checks that the sender's log position after a restart is not behind the
    * last position that the sender reported (R16).
    */
   'position-check': {
     type: 0x20,
-    minVersion: 3,
     channel: 'control',
     replies: ['position-check-reply'],
     fields: { nodeId: field.nodeId, bootPosition: field.bootPosition },
   },
   'position-check-reply': {
     type: 0x21,
-    minVersion: 3,
     fields: { isConfirmed: field.bool, lastReportedPosition: field.bootPosition },
   },
 });

@@ -3,6 +3,7 @@
  * allowed replies. All message types, codecs and lookup tables are derived from these definitions.
  */
 import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES } from '../../common/domain/limits.ts';
+import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { NO_BODY, type BodyCodec, type Codec, type Fields, type FieldValues } from './message-fields.ts';
@@ -16,7 +17,7 @@ export type Channel = 'control' | 'data' | 'body';
 export interface MessageEntry<In, Out = In> {
   /** Frame type on the wire. Never reuse a number. */
   readonly type: number;
-  /** The oldest supported protocol version that includes this message (domain/protocol-versions.ts). */
+  /** The oldest supported protocol version that includes this message. Defaults to `PROTOCOL_VERSIONS.min`. */
   readonly minVersion: number;
   /** Defaults to `MAX_FRAME_HEAD_BYTES`. */
   readonly headBytesMax: number;
@@ -48,7 +49,6 @@ export interface RequestOptions<Kind = string> {
 /** Specifies either `fields`, or a hand-written `write` and `read`. */
 interface MessageDefinition extends Partial<MessageEntry<never, unknown>>, Partial<RequestOptions> {
   readonly type: number;
-  readonly minVersion: number;
   /** In wire order. At most one field can be stored in the frame body. */
   readonly fields?: Fields;
   /** Checks constraints between decoded fields, and throws DecodeError if one is violated. */
@@ -78,6 +78,7 @@ function buildEntry(
 ): MessageEntry<never, unknown> {
   const codecs = Object.entries(fields) as [string, Codec<unknown> | BodyCodec<unknown>][];
   return {
+    minVersion: PROTOCOL_VERSIONS.min,
     headBytesMax: MAX_FRAME_HEAD_BYTES,
     bodyBytesMax: codecs.some(([, codec]) => codec.isBody) ? MAX_FRAME_BODY_BYTES : 0,
     write: (head, message: Record<string, unknown>) => {

@@ -21,7 +21,6 @@ export const REPAIR_MESSAGES = defineMessages({
    */
   digests: {
     type: 0x70,
-    minVersion: 3,
     channel: 'data',
     replies: ['digests-reply', 'stale-epoch'],
     fields: {
@@ -34,7 +33,6 @@ export const REPAIR_MESSAGES = defineMessages({
   },
   'digests-reply': {
     type: 0x71,
-    minVersion: 3,
     fields: {
       epoch: field.u64,
       /** Whether the roots match. */
@@ -49,7 +47,6 @@ export const REPAIR_MESSAGES = defineMessages({
    */
   missed: {
     type: 0x72,
-    minVersion: 3,
     channel: 'data',
     replies: ['missed-reply'],
     fields: {
@@ -60,7 +57,6 @@ export const REPAIR_MESSAGES = defineMessages({
   },
   'missed-reply': {
     type: 0x73,
-    minVersion: 3,
     fields: {
       /** Number of leading entries that were queued for repair. The sender may resend the rest. */
       queued: field.u32,

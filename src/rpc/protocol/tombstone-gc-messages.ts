@@ -12,14 +12,12 @@ export const TOMBSTONE_GC_MESSAGES = defineMessages({
   /** Checks whether the receiver has exactly these tombstones. A tombstone is purged only if all replicas do (R13). */
   tombstones: {
     type: 0x80,
-    minVersion: 3,
     channel: 'data',
     replies: ['tombstones-reply', 'stale-epoch'],
     fields: { epoch: field.u64, entries },
   },
   'tombstones-reply': {
     type: 0x81,
-    minVersion: 3,
     fields: {
       epoch: field.u64,
       /** One flag per entry, in order. True if the receiver has exactly this tombstone or has already purged it. */
@@ -32,10 +30,9 @@ export const TOMBSTONE_GC_MESSAGES = defineMessages({
    */
   erase: {
     type: 0x82,
-    minVersion: 3,
     channel: 'data',
     replies: ['erase-reply', 'stale-epoch'],
     fields: { epoch: field.u64, entries },
   },
-  'erase-reply': { type: 0x83, minVersion: 3, fields: { epoch: field.u64, purgedCount: field.u32 } },
+  'erase-reply': { type: 0x83, fields: { epoch: field.u64, purgedCount: field.u32 } },
 });

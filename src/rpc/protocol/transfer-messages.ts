@@ -56,14 +56,12 @@ export const TRANSFER_MESSAGES = defineMessages({
   /** Requests bytes [offset, offset + length) of a body. `length` must fit in one frame body. */
   'body-fetch': {
     type: 0x50,
-    minVersion: 3,
     channel: 'body',
     replies: ['body-fetch-reply'],
     fields: { bodyId: field.bodyId, name: field.name, offset: field.u64, length: field.u32 },
   },
   'body-fetch-reply': {
     type: 0x51,
-    minVersion: 3,
     freesBody: true,
     fields: {
       hasBody: field.bool,
@@ -75,7 +73,6 @@ export const TRANSFER_MESSAGES = defineMessages({
   /** Requests the Paxos state of the keys in the token range (from, to], in key order. */
   page: {
     type: 0x52,
-    minVersion: 3,
     channel: 'data',
     replies: ['page-reply', 'stale-epoch'],
     fields: {
@@ -89,7 +86,6 @@ export const TRANSFER_MESSAGES = defineMessages({
   },
   'page-reply': {
     type: 0x53,
-    minVersion: 3,
     fields: {
       epoch: field.u64,
       entries: field.bodyList(pageEntry, MAX_PAGE_ENTRIES, PAGE_ENTRY_BYTES),
@@ -104,14 +100,12 @@ export const TRANSFER_MESSAGES = defineMessages({
    */
   records: {
     type: 0x54,
-    minVersion: 3,
     channel: 'data',
     replies: ['records-reply', 'stale-epoch'],
     fields: { epoch: field.u64, keys: field.bodyList(field.key, MAX_RECORD_KEYS, field.KEY_BYTES) },
   },
   'records-reply': {
     type: 0x55,
-    minVersion: 3,
     fields: {
       epoch: field.u64,
       /** Number of leading request keys that this reply covers, including keys without a record. */
@@ -130,14 +124,12 @@ export const TRANSFER_MESSAGES = defineMessages({
    */
   receipts: {
     type: 0x56,
-    minVersion: 3,
     channel: 'data',
     replies: ['receipts-reply', 'stale-epoch'],
     fields: { epoch: field.u64, entries: field.bodyList(receiptEntry, MAX_RECEIPTS, RECEIPT_ENTRY_BYTES) },
   },
   'receipts-reply': {
     type: 0x57,
-    minVersion: 3,
     fields: {
       epoch: field.u64,
       /**
@@ -148,10 +140,9 @@ export const TRANSFER_MESSAGES = defineMessages({
     },
   },
   /** Requests a replica's stored state for an object key, for diagnostics. */
-  inspect: { type: 0x58, minVersion: 3, channel: 'data', replies: ['inspect-reply'], fields: { name: field.name } },
+  inspect: { type: 0x58, channel: 'data', replies: ['inspect-reply'], fields: { name: field.name } },
   'inspect-reply': {
     type: 0x59,
-    minVersion: 3,
     fields: {
       epoch: field.u64,
       promised: field.ballot,
@@ -162,7 +153,7 @@ export const TRANSFER_MESSAGES = defineMessages({
     },
   },
   /** Error reply to any request. */
-  fault: { type: 0x5f, minVersion: 3, fields: { code: errorCode, detail: truncatedDetail } },
+  fault: { type: 0x5f, fields: { code: errorCode, detail: truncatedDetail } },
 });
 
 /** Reads an error code. Unknown codes from newer versions map to `DHT_ERR_INTERNAL`. */

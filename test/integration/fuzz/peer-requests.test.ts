@@ -8,6 +8,7 @@ import { connect, type Socket } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import type { ClusterId, NodeId } from '../../../src/common/domain/ids.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { encodeMessage, FRAME_LIMITS } from '../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder } from '../../../src/rpc/protocol/frame.ts';
 import { encodeHello } from '../../../src/rpc/protocol/hello.ts';
@@ -43,8 +44,8 @@ function dial(): Promise<Socket> {
 
 function buildHello(channel: Channel): Buffer {
   return encodeHello({
-    versionMin: 3,
-    versionMax: 3,
+    versionMin: PROTOCOL_VERSIONS.min,
+    versionMax: PROTOCOL_VERSIONS.max,
     features: 0,
     clusterId,
     identity: { nodeId: '9'.repeat(32) as NodeId, name: 'evil:1', advertise: '127.0.0.1:1', bootCount: 1 },

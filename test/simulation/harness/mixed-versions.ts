@@ -17,7 +17,7 @@ export class MixedVersions {
   #hasEnded = false;
 
   constructor(random: Random) {
-    this.isMixed = chance(random, MIXED_SEED_SHARE);
+    this.isMixed = min < max && chance(random, MIXED_SEED_SHARE);
   }
 
   /** Returns the protocol versions for a starting process, using that process's `random`. */

@@ -1,13 +1,19 @@
-import { describe, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId, ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { PeerTarget } from '../../../../src/common/domain/peer-identity.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import type { CallOutcome } from '../../../../src/rpc/peer/peer-caller.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder } from '../../../../src/rpc/protocol/frame.ts';
 import { HELLO_TYPE } from '../../../../src/rpc/protocol/hello.ts';
-import type { FindSuccessorRequest, PeerReply, PrepareRequest } from '../../../../src/rpc/protocol/message.ts';
+import {
+  MESSAGES,
+  type FindSuccessorRequest,
+  type PeerReply,
+  type PrepareRequest,
+} from '../../../../src/rpc/protocol/message.ts';
 import { encodeFakeHello } from './hello-bytes.ts';
 import { CLUSTER_ID, runPeerSimulation, type PeerNode } from './peer-simulation.ts';
 import type { SimNetwork } from '../../../simulation/harness/sim-network.ts';
@@ -54,18 +60,28 @@ async function dialRaw(network: SimNetwork): Promise<{ stream: ByteStream; isClo
 
 describe('mixed protocol versions', () => {
   const NEWER_VERSION_REQUEST = { kind: 'capacity' } as const;
+  const { min: OLD_VERSION, max } = PROTOCOL_VERSIONS;
+
+  // Emulates a future protocol version that adds this request.
+  beforeEach(() => {
+    jest.replaceProperty(MESSAGES.capacity, 'minVersion', max + 1);
+  });
+  afterEach(() => {
+    jest.restoreAllMocks();
+  });
 
   test('sends only messages that the negotiated version supports, in both directions', async () => {
     await runPeerSimulation(31, {}, async ({ startNode: node }) => {
       const [a, b] = [await node(A, '1'), await node(B, '2')];
-      a.self.versions = { min: 3, max: 3 };
+      a.self.versions = { min: OLD_VERSION, max: OLD_VERSION };
+      b.self.versions = { min: OLD_VERSION, max: max + 1 };
       for (const [from, to] of [
         [a, B],
         [b, A],
       ] as const) {
         expect(await from.client.call(toTarget(to), NEWER_VERSION_REQUEST, 1000)).toMatchObject({
           kind: 'not-sent',
-          detail: expect.stringContaining('version 3'),
+          detail: expect.stringContaining(`version ${OLD_VERSION}`),
         });
         expect(await from.client.call(toTarget(to), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
       }
@@ -74,7 +90,7 @@ describe('mixed protocol versions', () => {
 
   test('replies to an unsupported request with an error and keeps the connection open', async () => {
     await runPeerSimulation(32, {}, async ({ startNode: node, network, sleep }) => {
-      await node(B, '2');
+      (await node(B, '2')).self.versions = { min: OLD_VERSION, max: max + 1 };
       const stream = await network.endpoint('old:1').dial({ host: 'b', port: 1 }, 1000);
       const frames: PeerReply['kind'][] = [];
       const decoder = new FrameDecoder(FRAME_LIMITS);

@@ -67,11 +67,11 @@ describe('HELLO', () => {
     else expect(result).toEqual({ kind: 'accepted', version });
   });
 
-  test('both sides reject a handshake with a release 0.1 node, and name the node to upgrade', () => {
+  test('both sides reject a handshake with a node that predates record values, and name the node to upgrade', () => {
     const current = buildHello({});
-    const outdated = buildHello({ versionMin: 1, versionMax: 2, identity: { ...current.identity, name: 'old:1' } });
+    const outdated = buildHello({ versionMin: 3, versionMax: 6, identity: { ...current.identity, name: 'old:1' } });
     const detail =
-      'old:1 supports peer protocol versions up to 2, but a:1 requires at least version 3; ' +
+      'old:1 supports peer protocol versions up to 6, but a:1 requires at least version 7; ' +
       'upgrade old:1 one minor release at a time';
     const expected = { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
     expect(negotiateHello(current, outdated)).toEqual(expected);
