@@ -5,6 +5,7 @@
 import { execSync } from 'node:child_process';
 import { runCompareBench } from './compare-bench.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
+import { runIndexWriteBench } from './index-write-bench.ts';
 import { runListBench } from './list-bench.ts';
 import { runPeerBench } from './peer-bench.ts';
 import { formatRow, type Report } from './report.ts';
@@ -16,6 +17,7 @@ import { exitWithUsage, parseToolArguments } from '../support/tool-arguments.ts'
 const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>> = {
   store: runStoreBench,
   memory: runIndexMemoryBench,
+  index: runIndexWriteBench,
   restart: runRestartBench,
   peer: runPeerBench,
   list: runListBench,

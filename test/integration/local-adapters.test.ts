@@ -481,6 +481,7 @@ describe('NodeLocalFiles', () => {
     logName: 'log',
     hasLog: true,
     rejoinSeeds: [],
+    legacyFormat: null,
   });
 
   test("does not skip directories that only resemble a node's data directory", async () => {
