@@ -182,8 +182,8 @@ export interface RegisterStore {
     origin?: WriteOrigin,
   ): Promise<LinkOutcome>;
   /**
-   * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged or the key's accepted record
-   * references it. Never rejected for lack of capacity.
+   * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged or the key's accepted
+   * record references it. Never rejected for lack of capacity.
    */
   discardBody(key: ObjectKey, bodyId: BodyId): Promise<void>;
   /**

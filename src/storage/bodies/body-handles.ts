@@ -3,8 +3,8 @@
  *
  * An unlinked file stays readable while its handle is open, so a download in progress survives an overwrite. The handle
  * of an unlinked file stays open ("lingers") until it has been idle for `lingerMs`, and does not count against the
- * cache size. If the cache has evicted the handle of a download in progress, the file is reopened before it is unlinked.
- * So only downloads of replaced bodies pin a file descriptor.
+ * cache size. If the cache has evicted the handle of a download in progress, the file is reopened before it is
+ * unlinked. So only downloads of replaced bodies pin a file descriptor.
  *
  * Cost: one CRC per chunk read, and 4 bytes of memory per chunk of each open file.
  *
@@ -54,7 +54,7 @@ export class BodyHandles {
   readonly #options: BodyHandlesOptions;
   /** Least recently used first. */
   readonly #handles = new Map<BodyId, Handle>();
-  /** Handles of files that are, or are about to be, unlinked. Closing one frees its space. Least recently used first. */
+  /** Handles of files that are, or are about to be, unlinked. Least recently used first. */
   readonly #unlinkedHandles = new Map<BodyId, Handle>();
   /** The time of each body's last read that stopped before the end, so that more reads may follow. Oldest first. */
   readonly #partialReads = new Map<BodyId, MonotonicMs>();

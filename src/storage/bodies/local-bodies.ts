@@ -4,7 +4,7 @@
  *
  * A body that fails its checksum or whose file is missing is reported to `onCorruption` and marked as not stored, so it
  * is never served or counted. The object's metadata is kept and the node keeps running, because the body can be
- * repaired from another replica. Hard links to a corrupt file are detected and repaired one by one, each into a new file.
+ * repaired from another replica. Hard links to a corrupt file are detected and repaired one by one.
  *
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
@@ -125,8 +125,8 @@ export class LocalBodies {
   }
 
   /**
-   * Stages a body that is not stored yet as a hard link, or as a copy if linking is impossible. Concurrent calls for one
-   * body share the result. Disk errors propagate.
+   * Stages a body that is not stored yet as a hard link, or as a copy if linking is impossible. Concurrent calls for
+   * one body share the result. Disk errors propagate.
    */
   link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
     let linking = this.#linksInFlight.get(bodyId);
