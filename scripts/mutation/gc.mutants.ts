@@ -1,144 +1,133 @@
 /**
- * Mutants for AbortMultipartUpload and for the garbage collection of multipart parts. Each entry is [the injected bug,
- * the original code, its replacement]. "Unavailable" means that a read failed.
+ * Mutants for multipart uploads and the garbage collection of their parts. Each entry is [the injected bug, the original
+ * code, its replacement]. "Unavailable" means that a read failed.
  */
 import { createMutants, type Mutant } from './mutant.ts';
 
+const COLLECTOR_TESTS = 'test/unit/model/uploads/upload-collector.test.ts';
+const UPLOADS_TESTS = 'test/unit/model/uploads/uploads.test.ts';
+const DATA_TESTS = 'test/unit/model/uploads/upload-data.test.ts';
+
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/model/objects/garbage-collector.ts',
-    ['test/unit/model/objects/garbage-collection.test.ts'],
+    'src/model/uploads/upload-collector.ts',
+    [COLLECTOR_TESTS],
     [
-      ['there is no grace period', '? this.#options.graceMs : 0', '? 0 : 0'],
-      ['references are checked only once', 'rules.partGcChecksTwice && !(await this.#isUnused(id))', 'false'],
+      ['the parts of an open upload are deleted', "if (row?.state === 'open') return true;", ''],
+      ['an unavailable upload counts as missing', 'await rows.readRow();', 'await rows.readRow().catch(() => null);'],
+      ['a late part is kept', '!(await this.#isInUse(rows, ref.table, rowName))', 'false'],
+      ['a late part is kept if its number is listed', '&& part.unique === unique', ''],
+      ['a listed part is not confirmed', 'part.number === number &&', 'false &&'],
       [
-        'the first of the two reference checks is skipped',
-        'if (await this.#isUnused(id)) this.scheduleCheck(id);',
-        'this.scheduleCheck(id);',
+        'the manifest in use is not confirmed',
+        'return rowName === formatManifestName(rows.upload, row.manifestId);',
+        'return false;',
       ],
       [
-        'a scan collects the parts of a write in flight',
-        'clock.wallNow() - manifest.decidedMs < MIN_MANIFEST_AGE_MS',
-        'false',
+        'a part is confirmed without a quorum read',
+        "if (found.kind === 'absent' || found.record.hasWork !== true) return DONE;",
+        "if (found.kind === 'absent') { const rows = new UploadRegisters(registers, ref, true); if (await this.#isInUse(rows, ref.table, rowName)) await rows.confirm(rowName); return DONE; }",
       ],
       [
-        'parts without a manifest count as unreferenced',
-        'if (manifest === null) return false;',
-        'if (manifest === null) return true;',
+        'a full disk stops the collector',
+        'new UploadRegisters(registers, ref, true)',
+        'new UploadRegisters(registers, ref)',
       ],
+      ['garbage is not retained', 'row.manifestId === null ? 0 : await', 'true ? 0 : await'],
+      ['the parts of an aborted upload are retained', 'row.manifestId === null ? 0 : await', 'false ? 0 : await'],
+      ['a clock that was ahead retains garbage', 'sinceMs <= nowMs + MAX_HLC_SKEW_MS', 'true'],
+      ['a sweep deletes the parts in the manifest', 'used.get(number) !== unique', 'true'],
+      ['a sweep keeps superseded parts', 'used.get(number) !== unique', '!used.has(number)'],
+      ['a sweep deletes the manifest in use', 'name !== manifestName', 'true'],
+      ['a missing manifest makes all parts unused', "manifest === null && state !== 'garbage'", 'false'],
       [
-        'the parts of an aborted upload are collected immediately',
-        'clock.wallNow() - manifest.decidedMs < ORPHAN_AGE_MS',
-        'false',
+        'the upload row is deleted before its parts',
+        'let bytes = await deleteAll(rows, namedParts);',
+        'await rows.deleteRow(); let bytes = await deleteAll(rows, namedParts);',
       ],
+      ['an interrupted creation leaves no entry', 'if (parameters !== null)', 'if (false)'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/uploads/upload-collector.ts',
+    [DATA_TESTS],
+    [['the parts of release 0.2 are not deleted', 'register ?? []', '[]']],
+  ),
+  ...createMutants(
+    'src/model/uploads/upload-records.ts',
+    [COLLECTOR_TESTS, DATA_TESTS],
+    [
       [
-        'references from an in-progress upload are ignored',
-        '(await uploads.read(uploadName({ ...manifest, id }))) !== null',
-        'false',
+        'a part is written without its work bit',
+        'encodeRow(part, { hasWork: true,',
+        'encodeRow(part, { hasWork: false,',
       ],
+      ['an entry is written without its work bit', 'encodeRow(entry, { hasWork: true })', 'encodeRow(entry)'],
       [
-        'an unavailable upload counts as missing',
-        'uploads.read(uploadName({ ...manifest, id }))',
-        'uploads.read(uploadName({ ...manifest, id })).catch(() => null)',
+        'the parts of other uploads are deleted',
+        "formatRowName(partitionKey, { table: 'part', id: `${id}/` })",
+        "formatRowName(partitionKey, { table: 'part', id: `${id.slice(0, 6)}/` })",
       ],
-      [
-        'an unavailable object counts as missing',
-        "if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);",
-        '',
-      ],
-      [
-        'references from the current version are ignored',
-        "found.kind === 'found' && referencesParts(found.record)",
-        'false',
-      ],
-      [
-        'references from noncurrent versions are ignored',
-        '(await findNoncurrent(registers, bucket, key, referencesParts)) !== null',
-        'false',
-      ],
-      [
-        'unavailable noncurrent versions count as missing',
-        'findNoncurrent(registers, bucket, key, referencesParts)',
-        'findNoncurrent(registers, bucket, key, referencesParts).catch(() => null)',
-      ],
-      [
-        'an unavailable bucket counts as deleted',
-        "found.kind === 'absent' || isRecreated",
-        "found.kind !== 'found' || isRecreated",
-      ],
-      ['every bucket counts as re-created', '&& found.record.createdMs !== bucketMs', ''],
-      ['an upload without a bucket creation time is aborted', 'bucketMs !== undefined &&', ''],
-      ['new parts count as orphaned', 'clock.wallNow() - part.record.createdMs < ORPHAN_AGE_MS', 'false'],
-      [
-        'parts of an in-progress upload count as orphaned',
-        'upload !== null && (await uploads.read(upload)) !== null',
-        'false',
-      ],
-      [
-        'parts of an unavailable upload count as orphaned',
-        'uploads.read(upload))',
-        'uploads.read(upload).catch(() => null))',
-      ],
-      ['parts of a newly completed upload count as orphaned', 'if ((await parts.read(id)) === null) await', 'await'],
+      ['a modified manifest is accepted', 'hashManifest(bytes) !== id', 'false'],
+      ['reordered parts are accepted', 'number > (manifest.parts[i - 1]?.number ?? 0)', 'true'],
+      ['renumbered parts are accepted', 'salt.startsWith(getSaltPrefix(number))', 'true'],
     ],
   ),
   ...createMutants(
     'src/model/uploads/upload-data.ts',
-    ['test/unit/model/objects/garbage-collection.test.ts'],
+    [DATA_TESTS],
     [
-      [
-        'an unavailable manifest counts as missing',
-        "if (found.kind === 'absent') return null;",
-        "if (found.kind !== 'found') return null;",
-      ],
-      ['a manifest can be overwritten', "? 'unused' : 'none'", "? 'none' : 'none'"],
-      [
-        'an abort empties the manifest',
-        "{ ...manifest, state: 'aborted' }",
-        "{ ...manifest, parts: [], state: 'aborted' }",
-      ],
+      ['a download does not renew its garbage', "(await rows.readRow())?.state === 'garbage'", 'false'],
+      ['a full disk cuts off a download', 'this.#deps.registers, upload, true', 'this.#deps.registers, upload'],
     ],
   ),
   ...createMutants(
-    'src/model/documents/documents.ts',
-    ['test/unit/model/objects/garbage-collection.test.ts'],
+    'src/model/uploads/upload-registers.ts',
+    [UPLOADS_TESTS],
     [
       [
-        'an unavailable document counts as missing',
-        "if (found.kind === 'absent') return null;",
-        "if (found.kind !== 'found') return null;",
+        'an entry reappears after an abort',
+        'if (record !== null) return KEEP;',
+        "if (record?.kind === 'object') return KEEP;",
       ],
+      ['an upload stays open until its pending change is applied', '{ ...row, ...change.set }', 'row'],
+      ['a superseded part is used', '|| latest.seq < part.seq', ''],
     ],
   ),
   ...createMutants(
     'src/model/uploads/uploads.ts',
-    ['test/unit/model/objects/garbage-collection.test.ts'],
+    [COLLECTOR_TESTS, UPLOADS_TESTS],
     [
+      ['a part is spread without the flag', 'isSpreadPart(number) && !upload.isSpread', 'false'],
+      ['a concurrent duplicate completion fails', "if (latest?.row.state === 'open') throw error;", 'throw error;'],
       [
-        'an abort does not wait for a completion in flight',
-        'clock.wallNow() - manifest.decidedMs < MAX_COMPLETION_MS',
+        'a repeated completion does not confirm the bucket',
+        '!(await this.#deps.buckets.confirmExists({ name: upload.bucket, id: upload.bucketId }))',
         'false',
       ],
-      ['an abort ignores the manifest', '((await parts.read(id)) ?? aborted)', 'aborted'],
       [
-        'an abort treats an unavailable manifest as missing',
-        '(await parts.read(id)) ?? aborted',
-        '(await parts.read(id).catch(() => null)) ?? aborted',
+        'an upload remains valid in a re-created bucket',
+        'upload.bucketId === (bucketId ?? (await this.#deps.buckets.find(bucket))?.id)',
+        'true',
       ],
-      ['parts in the manifest are deleted', '!used.has(unique)', 'true'],
+      ['a full disk rejects an abort', 'freesSpace: true', 'freesSpace: false'],
+      ['the digests of a multipart object are stored in plaintext', '...protectDigests(digests, cipher)', ''],
+    ],
+  ),
+  ...createMutants(
+    'src/model/transaction/plans.ts',
+    [COLLECTOR_TESTS, UPLOADS_TESTS],
+    [
       [
-        'parts of other uploads are deleted',
-        'let bytes = 0; const prefix = partsPrefix(id);',
-        'let bytes = 0; const prefix = partsPrefix(id).slice(0, 6);',
+        'a closed upload can be completed or aborted',
+        "(yield* read((key) => key.readUpload(uploadId)))?.state !== 'open'",
+        'false',
       ],
-      ['an aborted upload can be completed', "if (manifest.state === 'aborted') throw noSuchUpload();", ''],
       [
-        'a completion succeeds although a concurrent abort won',
-        'if (await parts.decide(id, manifest)) return manifest;',
-        'await parts.decide(id, manifest); return manifest;',
+        'a copy does not count as a reference',
+        'this.#adjust(uploadId, manifestId, 1)',
+        'this.#adjust(uploadId, manifestId, 0)',
       ],
-      ['a retried completion is applied again', "hash('sha256', `complete ${id}`, 'hex')", 'this.#deps.random.hex(32)'],
-      ['an upload remains valid after its bucket is deleted', 'isInCurrentBucket ? upload : null', 'upload'],
     ],
   ),
 ];

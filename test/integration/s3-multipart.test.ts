@@ -1,7 +1,7 @@
 /** Inputs and outputs of the multipart upload operations. Checksums are covered by s3-checksums.test.ts. */
 import { hash } from 'node:crypto';
 import { ListMultipartUploadsCommand, paginateListParts } from '@aws-sdk/client-s3';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
 type HeaderMap = Readonly<Record<string, string>>;
@@ -54,6 +54,17 @@ describe('CompleteMultipartUpload', () => {
     expect((await completeUpload(target)).status).toBe(200);
   });
 
+  test('returns the same ETag and version ID on a retry, even after an overwrite', async () => {
+    const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+    await gateway.send('PUT', '/data?versioning', { body });
+    const target = await startUpload();
+    const first = await completeUpload(target);
+    await gateway.send('PUT', '/data/key', { body: 'newer' });
+    const { text, headers } = await completeUpload(target);
+    expect([text, headers['x-amz-version-id'] ?? '']).toEqual([first.text, first.headers['x-amz-version-id']]);
+    expect((await gateway.send('GET', '/data/key')).text).toBe('newer');
+  });
+
   test('rejects a retry with different parts', async () => {
     const target = await startUpload();
     await completeUpload(target);
@@ -73,29 +84,38 @@ describe('SSE-C', () => {
   });
   const key = buildSseHeaders('k'.repeat(32));
 
+  /** Returns a function that completes a new upload. The ETag of its part is not an MD5. */
+  async function startEncrypted(createHeaders: HeaderMap = {}) {
+    const target = await startUpload({ ...key, ...createHeaders }, key);
+    const etag = /<ETag>.*?<\/ETag>/.exec((await gateway.send('GET', target)).text)?.[0] ?? '';
+    expect(etag).not.toContain(hash('md5', 'abc'));
+    const parts = `<Part><PartNumber>1</PartNumber>${etag}</Part>`;
+    return { target, complete: (headers: HeaderMap = {}) => completeUpload(target, headers, parts) };
+  }
+
   test('an upload without checksums can be completed without the SSE-C key, but not with a wrong one', async () => {
-    const target = await startUpload(key, key);
-    expect((await completeUpload(target, buildSseHeaders('x'.repeat(32)))).code).toBe('InvalidRequest');
-    const { status, headers } = await completeUpload(target);
+    const { complete } = await startEncrypted();
+    expect((await complete(buildSseHeaders('x'.repeat(32)))).code).toBe('InvalidRequest');
+    const { status, headers } = await complete();
     expect([status, headers['x-amz-server-side-encryption-customer-key-md5']]).toEqual([200, undefined]);
     expect((await gateway.send('GET', '/data/key', { headers: key })).text).toBe('abc');
   });
 
   test('checksums are returned only to a client that sends the SSE-C key', async () => {
-    const target = await startUpload({ ...key, 'x-amz-checksum-algorithm': 'SHA256' }, key);
+    const { target, complete } = await startEncrypted({ 'x-amz-checksum-algorithm': 'SHA256' });
     expect((await gateway.send('GET', target)).text).not.toContain('ChecksumSHA256');
     expect((await gateway.send('GET', target, { headers: key })).text).toContain('ChecksumSHA256');
     for (let attempt = 0; attempt < 2; attempt++) {
-      expect((await completeUpload(target)).code).toBe('InvalidRequest');
-      expect((await completeUpload(target, key)).text).toContain('ChecksumSHA256');
+      expect((await complete()).code).toBe('InvalidRequest');
+      expect((await complete(key)).text).toContain('ChecksumSHA256');
     }
   });
 
   test('If-Match works on an encrypted object', async () => {
     const { headers } = await gateway.send('PUT', '/data/key', { body: 'old', headers: key });
     const conditional = { ...key, 'if-match': headers.etag ?? '' };
-    expect((await completeUpload(await startUpload(key, key), conditional)).status).toBe(200);
-    expect((await completeUpload(await startUpload(key, key), conditional)).code).toBe('PreconditionFailed');
+    expect((await (await startEncrypted()).complete(conditional)).status).toBe(200);
+    expect((await (await startEncrypted()).complete(conditional)).code).toBe('PreconditionFailed');
   });
 
   test('an unencrypted upload rejects a part sent with an SSE-C key', async () => {
@@ -103,6 +123,33 @@ describe('SSE-C', () => {
       'InvalidRequest',
     );
   });
+});
+
+test.each([
+  ['', 'xxabcxx', 'bytes=2-4', 'abc'],
+  ['AES256', 'abc'.repeat(100_000), 'bytes=3-299999', 'abc'.repeat(99_999)],
+  ['AES256', '', null, ''],
+])(
+  'UploadPartCopy copies a range between objects with encryption "%s" (case %#)',
+  async (sse, body, range, expected) => {
+    const encryption: HeaderMap = sse === '' ? {} : { 'x-amz-server-side-encryption': sse };
+    await gateway.send('PUT', '/data/source', { body, headers: encryption });
+    const target = await startUpload(encryption);
+    const headers = { 'x-amz-copy-source': 'data/source', ...(range !== null && { 'x-amz-copy-source-range': range }) };
+    expect((await gateway.send('PUT', `${target}&partNumber=20`, { headers })).text).toContain(hash('md5', expected));
+    await completeUpload(target, {}, `<Part><PartNumber>20</PartNumber><ETag>${hash('md5', expected)}</ETag></Part>`);
+    const { status, text } = await gateway.send('GET', '/data/key');
+    expect([status, text === expected]).toEqual([200, true]);
+  },
+);
+
+test('a rejected UploadPartCopy closes its source', async () => {
+  await completeUpload(await startUpload());
+  const cancel = jest.fn();
+  jest.spyOn(gateway.store.uploadData, 'open').mockReturnValue({ next: () => Promise.resolve(null), cancel });
+  const headers = { 'x-amz-copy-source': 'data/key' };
+  expect((await gateway.send('PUT', `${await startUpload()}&partNumber=2`, { headers })).code).not.toBeNull();
+  expect(cancel).toHaveBeenCalled();
 });
 
 test('AbortMultipartUpload honors x-amz-if-match-initiated-time', async () => {

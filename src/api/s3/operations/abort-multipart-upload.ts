@@ -10,10 +10,12 @@ export async function abortMultipartUpload(request: S3Request, authz: Authorizat
   const expectedMs = initiatedHeader === null ? null : parseHttpDate(initiatedHeader);
   if (initiatedHeader !== null && expectedMs === null)
     throw new S3Error('InvalidArgument', 'x-amz-if-match-initiated-time must be an HTTP date.');
-  const upload = await uploads.get(authz, getUploadId(request));
-  // The initiation time never changes, so this check cannot race with the abort.
-  if (expectedMs !== null && Math.floor(upload.initiatedMs / 1000) * 1000 !== expectedMs)
-    throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');
-  await request.exchange.runBulkWrite('parts', () => uploads.abort(upload));
+  await request.exchange.runBulkWrite('parts', async () => {
+    const upload = await uploads.get(authz, getUploadId(request));
+    // The initiation time never changes, so this check cannot race with the abort.
+    if (expectedMs !== null && Math.floor(upload.initiatedMs / 1000) * 1000 !== expectedMs)
+      throw new S3Error('PreconditionFailed', 'The multipart upload was initiated at a different time.');
+    await uploads.abort(upload);
+  });
   request.respond(204);
 }

@@ -1,7 +1,5 @@
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { RequestBody } from '../../../../src/api/v1/objects/request-body.ts';
-import { storeCopy } from '../../../../src/api/s3/copy-source.ts';
-import type { FoundObject } from '../../../../src/model/objects/objects.ts';
 import { S3Gateway } from '../../../support/s3-gateway.ts';
 
 let gateway: S3Gateway;
@@ -42,7 +40,7 @@ test.each([
 ])('at most 32 %s requests run at once, and at most 24 of one user', async (_name, method, target, body) => {
   const barrier = createBarrier();
   jest.spyOn(gateway.store.uploads, 'complete').mockImplementation(barrier.wait);
-  jest.spyOn(gateway.store.uploads, 'abort').mockImplementation(barrier.wait);
+  jest.spyOn(gateway.store.uploads, 'get').mockImplementation(barrier.wait);
   jest.spyOn(gateway.store.objects, 'delete').mockImplementation(barrier.wait);
   const credential = await gateway.addUser('other');
   const grants = [{ resource: 'files/', rights: ['write', 'delete'] }] as const;
@@ -78,17 +76,21 @@ test("a document counts against its user's limit until the handler returns", asy
 });
 
 test('a rejected copy closes its source', async () => {
+  await gateway.send('PUT', '/files/a', { body: Buffer.alloc(2 ** 20) });
+  const { reader } = gateway.store;
+  const get = reader.get.bind(reader);
   const cancel = jest.fn();
-  const found = { size: 2 ** 20, open: () => ({ cancel }) } as unknown as FoundObject;
-  const rejected = { kind: 'precondition-failed', current: null } as const;
-  await storeCopy(found, null, { contentType: '', meta: [] }, () => Promise.resolve(rejected));
+  const open = () => ({ next: () => Promise.resolve(null), cancel });
+  jest.spyOn(reader, 'get').mockImplementation(async (...args) => ({ ...(await get(...args)), open }));
+  const headers = { 'x-amz-copy-source': 'files/a', 'if-match': 'other' };
+  expect((await gateway.send('PUT', '/files/b', { headers })).code).toBe('NoSuchKey');
   expect(cancel).toHaveBeenCalled();
 });
 
 test('queued usage counts of a bucket are coalesced', async () => {
   const find = jest.spyOn(gateway.store.buckets, 'find');
-  await Promise.all(Array.from({ length: 10 }, () => gateway.store.usage.count('files')));
-  await gateway.store.usage.count('files');
+  await Promise.all(Array.from({ length: 10 }, () => gateway.store.jobs.recountUsage('files')));
+  await gateway.store.jobs.recountUsage('files');
   expect(find).toHaveBeenCalledTimes(2);
 });
 
