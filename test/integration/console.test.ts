@@ -210,14 +210,22 @@ describe('sign-out', () => {
   test('requests fail with 503 if the revocation list cannot be written or read', async () => {
     const cookie = await createSession(ROOT.id, ROOT.secret);
     const failure = { code: 'DHT_ERR_NOT_READY', detail: 'no quorum' } as const;
-    const put = jest.spyOn(objectStore, 'put').mockResolvedValue({ kind: 'not-applied', ...failure });
+    const update = jest.spyOn(objectStore, 'update').mockResolvedValue({ kind: 'not-applied', ...failure });
     const response = await signOut(cookie);
-    put.mockRestore();
+    update.mockRestore();
     expect([response.status, response.headers.get('set-cookie')]).toEqual([503, expect.stringContaining('Max-Age=0')]);
     const get = jest.spyOn(objectStore, 'get').mockResolvedValue({ kind: 'unavailable', ...failure });
     const { status } = await fetchConsole('/admin/v1/ring', { headers: { cookie } });
     get.mockRestore();
     expect(status).toBe(503);
+  });
+
+  test('works on a full disk', async () => {
+    const cookie = await createUserSession('full');
+    objectStore.isFull = true;
+    const { status } = await signOut(cookie).finally(() => (objectStore.isFull = false));
+    expect([status, await getStatus(cookie)]).toEqual([200, 401]);
+    await documents.remove(`${REVOKED_SESSIONS_PREFIX}full-key`, { kind: 'none' });
   });
 
   test('caps the revocation list, keeps evicted sessions revoked, and deletes the list after expiry', async () => {

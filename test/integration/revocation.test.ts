@@ -53,7 +53,7 @@ async function sendWithRevocation(
   operation: keyof typeof REQUESTS,
   revocation: Revocation,
 ): Promise<boolean> {
-  const saveUser = (permissions: readonly UserPermission[], roles: readonly Role[] = []): Promise<void> =>
+  const saveUser = (permissions: readonly UserPermission[], roles: readonly Role[] = []): Promise<unknown> =>
     gateway.identities.saveUser(
       // In the API, `rights` means permissions and the role "own" means admin.
       { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles },
@@ -173,7 +173,7 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
     target: string,
     revocation: Revocation,
   ): Promise<() => Promise<boolean>> => {
-    const saveUser = (permissions: readonly UserPermission[]): Promise<void> =>
+    const saveUser = (permissions: readonly UserPermission[]): Promise<unknown> =>
       gateway.identities.saveUser(
         { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles: [] },
         'any',

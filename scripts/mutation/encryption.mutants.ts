@@ -1,0 +1,27 @@
+import { createMutants, type Mutant } from './mutant.ts';
+
+const CHUNK_TESTS = ['test/unit/model/encryption/chunked-gcm.test.ts'];
+const CIPHER_TESTS = ['test/unit/model/encryption/ciphers.test.ts', 'test/unit/model/encryption/stored-format.test.ts'];
+const KEYRING_TESTS = ['test/unit/model/identity/keyring.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/model/encryption/chunked-gcm.ts', CHUNK_TESTS, [
+    ['tags are not verified', 'decipher.final();', ''],
+    ['chunks can be reordered', 'nonce.writeUIntBE(index,', 'nonce.writeUIntBE(0,'],
+    ['a body can be truncated', 'Number(isFinal)', '0'],
+    ['an empty body is not verified', 'range.length === 0 && size > 0', 'range.length === 0'],
+  ]),
+  ...createMutants('src/model/encryption/ciphers.ts', CIPHER_TESTS, [
+    ['parts share a key', "this.#objectKey, salt, 'body'", "this.#objectKey, '', 'body'"],
+    ['the ETag of SSE-C is an MD5', "if (this.encryption.kind === 'sse-s3') return md5;", 'return md5;'],
+    ['AES-CTR objects ignore a disabled key', 'await kmsKeys.rejectIfDisabled(encryption.keyId);', ';'],
+  ]),
+  ...createMutants('src/model/encryption/kms-keys.ts', CIPHER_TESTS, [
+    ['a disabled key is usable', 'key?.isEnabled === false', 'false'],
+    ['rotation drops old versions', '[...key.versions, material]', '[material]'],
+  ]),
+  ...createMutants('src/model/identity/keyring.ts', KEYRING_TESTS, [
+    ['decryption creates a keyring', "use === 'encrypt'", 'true'],
+    ['a lost keyring is replaced', 'of [KEY_PREFIX, KMS_KEY_PREFIX]', 'of []'],
+  ]),
+];
