@@ -22,6 +22,7 @@ const SLOW_TESTS = [
   'test/integration/node-loss.test.ts',
   'test/integration/object-write-cost.test.ts',
   'test/integration/program.test.ts',
+  'test/simulation/cluster/system-restore.test.ts',
   'test/simulation/must-fail/explorer-rules.test.ts',
   'test/simulation/must-fail/layout-rules.test.ts',
   'test/simulation/must-fail/register-rules.test.ts',

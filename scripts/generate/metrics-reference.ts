@@ -19,6 +19,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_read_repairs_', 'Repair'],
   ['dht_resync_', 'Repair'],
   ['dht_repair_', 'Repair'],
+  ['dht_system_copy_', 'Repair'],
   ['dht_anti_entropy_', 'Repair'],
   ['dht_rebalance_', 'Rebalancing'],
   ['dht_ring_', 'Ring'],
@@ -28,6 +29,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_gossip_', 'Gossip'],
   ['dht_peer_', 'Peers'],
   ['dht_storage_', 'Storage'],
+  ['dht_jobs_', 'Background jobs'],
   ['dht_kubernetes_', 'Kubernetes'],
 ];
 const UNITS: readonly (readonly [suffix: RegExp, unit: string])[] = [

@@ -168,6 +168,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       throw error;
     }
   }
+  #onAccept: ((key: ObjectKey, name: string) => void) | null = null;
 
   private constructor(
     deps: LocalStoreDeps,
@@ -505,7 +506,14 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     origin: WriteOrigin = 'replica',
   ): Promise<void> {
     const bodyAt = record.kind === 'object' ? (this.#bodies.locate(key, record.body.bodyId)?.at ?? 0) : 0;
-    return this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, record }, null, key, origin);
+    const commit = this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, record }, null, key, origin);
+    this.#onAccept?.(key, name);
+    return commit;
+  }
+
+  /** Sets the function that is called after each `accept` has been applied to the index, or has been rejected. */
+  setAcceptListener(listener: (key: ObjectKey, name: string) => void): void {
+    this.#onAccept = listener;
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer, origin: WriteOrigin = 'replica'): Promise<void> {

@@ -2,6 +2,7 @@
 import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../src/common/domain/layout.ts';
 import type { BodySource, PutRequest, PutStreamRequest } from '../../src/common/domain/object-operation.ts';
+import { SYSTEM_POSITION } from '../../src/common/domain/partition.ts';
 import type { Position } from '../../src/common/domain/ring-position.ts';
 import type { NodeView } from '../../src/node/status/node-service.ts';
 
@@ -47,6 +48,12 @@ export function buildLayout(
   const ring = { keyBits: 48, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
   const clusterId = 'f'.repeat(32) as ClusterId;
   return { ...ring, clusterId, epoch: 1, phase: 'stable', members, voters, ranges, recoveries: [], ...overrides };
+}
+
+/** Returns a stable layout as releases without a system range computed it. */
+export function withoutSystemRange(layout: Layout): Layout {
+  const lastPosition = 2 ** layout.keyBits - 1;
+  return { ...layout, ranges: layout.ranges.filter(({ end }) => end !== SYSTEM_POSITION && end !== lastPosition) };
 }
 
 /** Builds the status of the only node of a healthy cluster. */

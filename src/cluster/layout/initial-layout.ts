@@ -41,7 +41,7 @@ export function createInitialLayout(options: InitialLayoutOptions): Layout {
     members,
     voters: members.slice(0, getVoterCount(members.length)).map((member) => member.nodeId),
     phase: 'stable',
-    ranges: computeInitialRanges(members, replicas),
+    ranges: computeInitialRanges(members, options),
     recoveries: [],
   };
 }

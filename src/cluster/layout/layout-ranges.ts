@@ -1,51 +1,89 @@
 /**
  * Computes the token ranges of the next layout (the versioned assignment of ranges to nodes). Each range has three
- * fields: `old` and `new` are its replica sets before and after the membership change, and `replicaStartEpochs` maps a node
- * to the epoch in which the node became a replica. An entry is dropped once the node has persisted that epoch
- * (protocol rule L10).
+ * fields: `old` and `new` are its replica sets before and after the rebalance, and `replicaStartEpochs` maps a node to
+ * the epoch in which the node became a replica. An entry is dropped once the node has persisted that epoch (protocol
+ * rule L10).
  *
- * The ring is first split at every token and every current range boundary, so that each subrange lies within one
- * current range. Adjacent subranges are then merged if all three fields are equal.
+ * The ring is first split at every token, around the system position, and at every current range boundary, so that each
+ * subrange lies within one current range. Adjacent subranges are then merged if all three fields are equal.
  *
- * Cost: one preference-list walk per token, before and after the change.
+ * Cost: one preference-list walk per token.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { findReplicaSets, type ReplicaSets } from '../ring/placement.ts';
 import { buildPreferenceList } from '../ring/preference-list.ts';
-import { buildTokenRing, type TokenRing } from '../ring/token-ring.ts';
+import { buildSystemReplicas, getSystemRange } from '../ring/system-range.ts';
+import { buildTokenRing } from '../ring/token-ring.ts';
 
-/** The members that hold data before and after a change. Both lists are the same for a stable layout. */
-export interface MemberSetChange {
-  readonly before: readonly LayoutMember[];
-  readonly after: readonly LayoutMember[];
+/** The placement that a set of members should have. */
+interface WantedPlacement {
+  /** Every position at which the replica list can change. */
+  readonly boundaries: readonly Position[];
+  readonly getReplicas: (position: Position) => readonly NodeId[];
 }
 
 /**
- * Computes the ranges of layout `current.epoch + 1`.
+ * Computes the ranges of the transitional layout that follows the stable layout `current`. `old` is taken from
+ * `current` and never recomputed: if the placement rules have changed, a recomputed list would give votes to nodes that
+ * have not caught up.
  *
+ * @param members - The members that hold data after the rebalance.
  * @param persistedEpochs - The highest epoch that each node has reported as persisted.
  */
-export function computeNextRanges(
+export function computeTransitionalRanges(
   current: Layout,
-  change: MemberSetChange,
+  members: readonly LayoutMember[],
   persistedEpochs: ReadonlyMap<NodeId, Epoch>,
 ): LayoutRange[] {
-  const getOldReplicas = createReplicaLookup(change.before, current.replicas);
-  const getNewReplicas =
-    change.before === change.after ? getOldReplicas : createReplicaLookup(change.after, current.replicas);
-  const boundaries = [
-    ...change.before.flatMap((member) => member.tokens),
-    ...change.after.flatMap((member) => member.tokens),
-    ...current.ranges.map((range) => range.end),
-  ];
+  const wanted = computeWantedPlacement(members, current);
   return buildRanges(
     current,
-    boundaries,
-    (end) => ({ old: getOldReplicas(end), new: getNewReplicas(end) }),
+    [...wanted.boundaries, ...listRangeEnds(current)],
+    (end) => ({ old: findReplicaSets(current, end).old, new: wanted.getReplicas(end) }),
     persistedEpochs,
   );
+}
+
+/** Computes the ranges of the stable layout that completes (`new`) or aborts (`old`) the rebalance of `current`. */
+export function computeStableRanges(
+  current: Layout,
+  keptSet: 'old' | 'new',
+  persistedEpochs: ReadonlyMap<NodeId, Epoch>,
+): LayoutRange[] {
+  const getSets = (end: Position): Pick<LayoutRange, 'old' | 'new'> => {
+    const replicas = findReplicaSets(current, end)[keptSet];
+    return { old: replicas, new: replicas };
+  };
+  return buildRanges(current, listRangeEnds(current), getSets, persistedEpochs);
+}
+
+/** The layout leader checks the placement on every tick. */
+const placementCache = new WeakMap<Layout, boolean>();
+
+/**
+ * Whether the layout is stable and every range has the replicas that the members and the replication factor call for.
+ * A stable layout can fail this test if an earlier release created it.
+ */
+export function isPlacedAsWanted(layout: Layout): boolean {
+  if (layout.phase !== 'stable') return false;
+  const cached = placementCache.get(layout);
+  if (cached !== undefined) return cached;
+  const wanted = computeWantedPlacement(layout.members, layout);
+  const isAsWanted = sortUnique([...wanted.boundaries, ...listRangeEnds(layout)]).every((end) =>
+    isEqualList(findReplicaSets(layout, end).old, wanted.getReplicas(end)),
+  );
+  placementCache.set(layout, isAsWanted);
+  return isAsWanted;
+}
+
+/** Whether the layout is stable and the system records have all of their replicas (ring/system-range.ts). */
+export function hasSystemRange(layout: Layout): boolean {
+  if (layout.phase !== 'stable') return false;
+  const wanted = buildSystemReplicas(buildTokenRing(layout.members), layout.replicas);
+  return isEqualList(findReplicaSets(layout, SYSTEM_POSITION).old, wanted);
 }
 
 /**
@@ -92,14 +130,13 @@ export function computeRecoveryRanges(
   epoch: Epoch,
   getOldSet: (sets: ReplicaSets) => RecoveredSets,
 ): LayoutRange[] {
-  const getReplicas = createReplicaLookup(survivors, current.replicas);
+  const wanted = computeWantedPlacement(survivors, current);
   const getReplicaStartEpochs = createStartEpochLookup(current);
-  const boundaries = [...survivors.flatMap((member) => member.tokens), ...current.ranges.map((range) => range.end)];
   return mergeAdjacentRanges(
-    sortUnique(boundaries).map((end): LayoutRange => {
+    sortUnique([...wanted.boundaries, ...listRangeEnds(current)]).map((end): LayoutRange => {
       const sets = findReplicaSets(current, end);
       const { old, skipsDiscard } = getOldSet(sets);
-      const next = getReplicas(end);
+      const next = wanted.getReplicas(end);
       const replicaStartEpochs = new Map<NodeId, Epoch>();
       for (const nodeId of new Set([...old, ...next])) {
         const startEpoch = sets.all.includes(nodeId) ? (getReplicaStartEpochs(end).get(nodeId) ?? 0) : epoch;
@@ -111,19 +148,36 @@ export function computeRecoveryRanges(
 }
 
 /** Computes the ranges of the initial layout. */
-export function computeInitialRanges(members: readonly LayoutMember[], replicas: number): LayoutRange[] {
-  const getReplicas = createReplicaLookup(members, replicas);
+export function computeInitialRanges(
+  members: readonly LayoutMember[],
+  options: Pick<Layout, 'replicas' | 'keyBits'>,
+): LayoutRange[] {
+  const { boundaries, getReplicas } = computeWantedPlacement(members, options);
   return mergeAdjacentRanges(
-    sortUnique(members.flatMap((member) => member.tokens)).map((end) => {
+    sortUnique(boundaries).map((end) => {
       const replicaSet = getReplicas(end);
       return { end, old: replicaSet, new: replicaSet, replicaStartEpochs: new Map() };
     }),
   );
 }
 
-function createReplicaLookup(members: readonly LayoutMember[], replicas: number): (position: Position) => NodeId[] {
-  const ring: TokenRing = buildTokenRing(members);
-  return (position) => buildPreferenceList(ring, position, replicas);
+function computeWantedPlacement(
+  members: readonly LayoutMember[],
+  { replicas, keyBits }: Pick<Layout, 'replicas' | 'keyBits'>,
+): WantedPlacement {
+  const ring = buildTokenRing(members);
+  const systemReplicas = buildSystemReplicas(ring, replicas);
+  const { from, to } = getSystemRange(keyBits);
+  const hasOwnRange = systemReplicas.length > replicas;
+  return {
+    boundaries: hasOwnRange ? [...ring.positions, from, to] : ring.positions,
+    getReplicas: (position) =>
+      position === SYSTEM_POSITION ? systemReplicas : buildPreferenceList(ring, position, replicas),
+  };
+}
+
+function listRangeEnds(layout: Layout): Position[] {
+  return layout.ranges.map((range) => range.end);
 }
 
 function createStartEpochLookup(layout: Layout): (position: Position) => ReadonlyMap<NodeId, Epoch> {

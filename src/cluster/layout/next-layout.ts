@@ -18,18 +18,19 @@
  * A rebalance batches all pending changes. If the batch is not feasible, only the first feasible change is
  * applied. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
  * handled like a leave. A new nodeId with an existing name inherits that member's tokens. The last member cannot leave.
- * The effective replication factor is the configured one, capped at the number of members.
+ * The effective replication factor is the configured one, capped at the number of members. A rebalance also starts
+ * without a membership change if the present replica lists differ from the wanted ones.
  * Source: protocol L3, L4, L5, L6, L11.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
-import type { Layout, LayoutMember, MemberState } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { getAllReplicaSets, type ReplicaSets } from '../ring/placement.ts';
 import { allocateTokens } from '../ring/token-allocation.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { compareByNodeId, type JoiningNode } from './initial-layout.ts';
-import { computeNextRanges } from './layout-ranges.ts';
+import { computeStableRanges, computeTransitionalRanges, isPlacedAsWanted } from './layout-ranges.ts';
 import { chooseVoters } from './voter-selection.ts';
 
 export interface LayoutPlanInput {
@@ -122,14 +123,15 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | nu
   const removals = layout.members
     .map((member) => member.nodeId)
     .filter((nodeId) => input.removals.has(nodeId) && !input.leaves.has(nodeId));
-  const candidates: Changes[] = [{ joins, leaves, removals }];
-  if (joins.length + leaves.length + removals.length > 1) {
+  const changeCount = joins.length + leaves.length + removals.length;
+  const candidates: Changes[] = changeCount === 0 ? [] : [{ joins, leaves, removals }];
+  if (changeCount > 1) {
     for (const joiningNode of joins) candidates.push({ joins: [joiningNode], leaves: [], removals: [] });
     for (const nodeId of leaves) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
     for (const nodeId of removals) candidates.push({ joins: [], leaves: [], removals: [nodeId] });
   }
+  if (!isPlacedAsWanted(layout)) candidates.push({ joins: [], leaves: [], removals: [] });
   for (const changes of candidates) {
-    if (changes.joins.length + changes.leaves.length + changes.removals.length === 0) continue;
     const moving = buildTransitionalLayout(layout, changes, input.reportedEpochs);
     if (moving !== null && getMovingRanges(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
   }
@@ -164,7 +166,7 @@ function buildTransitionalLayout(
     epoch: layout.epoch + 1,
     phase: 'moving',
     members: [...after, ...departing].sort(compareByNodeId),
-    ranges: computeNextRanges(layout, { before: layout.members, after }, reportedEpochs),
+    ranges: computeTransitionalRanges(layout, after, reportedEpochs),
   };
 }
 
@@ -213,13 +215,14 @@ function planRebalanceEnd(
       input.live,
       input.reportedEpochs,
     );
-    if (voters !== null) return buildStableLayout(layout, after, voters, input.reportedEpochs);
+    if (voters !== null)
+      return buildStableLayout(layout, after, voters, computeStableRanges(layout, 'new', input.reportedEpochs));
   }
   // A disaster recovery cannot be aborted, because the previous layout has no quorum.
   if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout) || !isBlocked(layout, input.live, rules))
     return null;
   const before = layout.members.filter((member) => member.state !== 'joining');
-  return buildStableLayout(layout, before, layout.voters, input.reportedEpochs);
+  return buildStableLayout(layout, before, layout.voters, computeStableRanges(layout, 'old', input.reportedEpochs));
 }
 
 function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {
@@ -230,20 +233,13 @@ function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boo
 }
 
 function buildStableLayout(
-  layout: Layout,
+  { restoresSystemRecords: _, ...layout }: Layout,
   owners: readonly LayoutMember[],
   voters: readonly NodeId[],
-  reportedEpochs: LayoutPlanInput['reportedEpochs'],
+  ranges: readonly LayoutRange[],
 ): Layout {
   const members = owners.map((member) => withState(member, 'member'));
-  return {
-    ...layout,
-    epoch: layout.epoch + 1,
-    phase: 'stable',
-    members,
-    voters,
-    ranges: computeNextRanges(layout, { before: members, after: members }, reportedEpochs),
-  };
+  return { ...layout, epoch: layout.epoch + 1, phase: 'stable', members, voters, ranges };
 }
 
 // --------------------------------------------------------------------------------------------------------- shared

@@ -11,6 +11,9 @@
  * - If none survives, the source set is all surviving members. They keep any data for the range from earlier layouts,
  *   which they would normally discard, because nothing else is left.
  *
+ * If the system records have lost their quorum, the layout also orders their restore from the copies that every node
+ * keeps (`restoresSystemRecords`).
+ *
  * No surviving data is dropped, and the quorum rules need no special case. A recovery is never aborted. The epoch jumps
  * by a random amount so that independently recovered clusters do not share epochs, and `recoveries` distinguishes them
  * permanently (lineage.ts). A lost member that returns waits for its removal to finish, then rejoins.
@@ -18,8 +21,9 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, RecoveryRecord } from '../../common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { getAllReplicaSets, findMember, type ReplicaSets } from '../ring/placement.ts';
+import { getAllReplicaSets, findMember, findReplicaSets, type ReplicaSets } from '../ring/placement.ts';
 import { getRingSize } from '../../common/domain/ring-position.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { computeRecoveryRanges } from './layout-ranges.ts';
@@ -109,6 +113,7 @@ export function buildRecoveryLayout(
       .slice(0, getVoterCount(survivors.length)),
     ranges: recoveryReadsSurvivors ? ranges : ranges.map((range) => ({ ...range, old: range.new })),
     recoveries: [...layout.recoveries, record],
+    ...(needsSystemRestore(layout, lostIds) && { restoresSystemRecords: true }),
   };
 }
 
@@ -117,8 +122,23 @@ function padWithLostMembers(remaining: readonly NodeId[], lostMembers: readonly 
   return [...remaining, ...lostMembers.slice(0, remaining.length - 1)];
 }
 
+/** A restore that an earlier recovery ordered may not have finished, so it is ordered again. */
+function needsSystemRestore(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
+  return (
+    layout.restoresSystemRecords === true ||
+    !isMajority(findReplicaSets(layout, SYSTEM_POSITION).old, (nodeId) => !lostIds.has(nodeId))
+  );
+}
+
+/** A restore reads the copy of every survivor, so it cannot finish if one of them is lost in turn. */
+function countLostRestoreSources(layout: Layout, lostIds: ReadonlySet<NodeId>): number {
+  if (layout.restoresSystemRecords !== true) return 0;
+  return layout.members.filter(({ nodeId, state }) => state === 'member' && lostIds.has(nodeId)).length;
+}
+
 function needsRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
   return (
+    countLostRestoreSources(layout, lostIds) > 0 ||
     !isMajority(layout.voters, (nodeId) => !lostIds.has(nodeId)) ||
     !getAllReplicaSets(layout).every((sets) => hasMajorities(sets, lostIds, isRecoveryLayout(layout)))
   );
@@ -144,6 +164,7 @@ function getRingFraction(sets: ReplicaSets, layout: Layout): number {
 function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): readonly NodeId[] {
   const countLostQuorums = (missing: ReadonlySet<NodeId>): number =>
     getAllReplicaSets(layout).filter((sets) => !hasMajorities(sets, missing, isRecoveryLayout(layout))).length +
+    countLostRestoreSources(layout, missing) +
     (isMajority(layout.voters, (id) => !missing.has(id)) ? 0 : 1);
   const without = (set: ReadonlySet<NodeId>, nodeId: NodeId): ReadonlySet<NodeId> =>
     new Set([...set].filter((other) => other !== nodeId));
@@ -180,6 +201,11 @@ export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId
     );
   if (lostShare + atRiskShare === 0)
     sentences.push('No object is lost: every token range has a majority of its replicas.');
+  if (needsSystemRestore(layout, lostIds))
+    sentences.push(
+      "Buckets, users and the keyring will be restored from the survivors' copies; changes since the last refresh of " +
+        'those copies may be lost.',
+    );
   if (!hasVoterQuorum) sentences.push('The voters have no majority, so the latest layout change may be lost.');
   sentences.push(
     `To avoid data loss, start ${membersToRestart.map(getName).sort().join(' and ')} with ` +

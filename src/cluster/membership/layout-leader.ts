@@ -22,6 +22,7 @@ import {
   type RemovalInput,
   type RemovalDecision,
 } from '../layout/automatic-removal.ts';
+import { isPlacedAsWanted } from '../layout/layout-ranges.ts';
 import { getRebalanceProgress, planNextLayout, type LayoutPlanInput } from '../layout/next-layout.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type {
@@ -280,7 +281,7 @@ export class LayoutLeader {
     if (layout === null || !layout.voters.includes(self.nodeId)) return;
     const hasPendingVote = layoutState.slot.accepted !== null;
     const removals = this.#findDueRemovals(layout);
-    if (!hasPendingVote && layout.phase === 'stable' && this.#joins.size + this.#leaves.size + removals.size === 0) {
+    if (!hasPendingVote && isPlacedAsWanted(layout) && this.#joins.size + this.#leaves.size + removals.size === 0) {
       this.#takeoverAt = null;
       return;
     }

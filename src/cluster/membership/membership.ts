@@ -24,7 +24,7 @@ import type { DownMember, RemovalDecision } from '../layout/automatic-removal.ts
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, NodeRef, PeerReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../ring/cluster-view.ts';
-import { isMovingRange, findMember } from '../ring/placement.ts';
+import { findMember, getAllReplicaSets } from '../ring/placement.ts';
 import { findSuccessor } from '../ring/neighbors.ts';
 import { Bootstrap } from './bootstrap.ts';
 import { LayoutPaxosDriver, type LayoutPaxosDriverDeps } from './layout-paxos-driver.ts';
@@ -238,7 +238,8 @@ export class Membership {
   }
 
   get pendingChanges(): PendingLayoutChanges {
-    const ranges = this.#layoutState.layout?.ranges.filter(isMovingRange).length ?? 0;
+    const { layout } = this.#layoutState;
+    const ranges = layout === null ? 0 : getAllReplicaSets(layout).filter(({ isMoving }) => isMoving).length;
     return { ...this.#leader.pending, ranges };
   }
 

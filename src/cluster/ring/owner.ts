@@ -6,7 +6,7 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { ClusterView } from './cluster-view.ts';
-import { findReplicaSets } from './placement.ts';
+import { findOrdinaryReplicas } from './placement.ts';
 
 /** Returns null if no replica of the position is reachable. */
 export function findOwner(view: ClusterView, position: Position): NodeId | null {
@@ -19,7 +19,7 @@ export function findNextOwner(view: ClusterView, position: Position): NodeId | n
 }
 
 function findReachableReplica(view: ClusterView, position: Position, rank: number): NodeId | null {
-  const { old } = findReplicaSets(view.layout, position);
+  const { old } = findOrdinaryReplicas(view.layout, position);
   let skip = rank;
   for (const nodeId of old) {
     if (!view.unreachable.has(nodeId) && skip-- === 0) return nodeId;

@@ -3,11 +3,13 @@
  * is a binary search and does not allocate.
  *
  * A token range is "moving" if a rebalance changes the members of its replica set. Reordering the same members needs no
- * data transfer and no joint quorum.
+ * data transfer and no joint quorum. A range whose system records are being restored is always moving, so that the
+ * recovery waits for it.
  */
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 
 /** The token range (from, end] and its replica sets. If from === end, it covers the whole ring. */
@@ -45,6 +47,17 @@ export function findReplicaSets(layout: Layout, position: Position): ReplicaSets
   return sets[low === ends.length ? 0 : low] as ReplicaSets;
 }
 
+/**
+ * Like `findReplicaSets`, but without the additional replicas of the system position. Ownership and the Chord API use
+ * these sets; quorums never do.
+ */
+export function findOrdinaryReplicas(layout: Layout, position: Position): Pick<ReplicaSets, 'old' | 'all'> {
+  const sets = findReplicaSets(layout, position);
+  if (position !== SYSTEM_POSITION) return sets;
+  const old = sets.old.slice(0, layout.replicas);
+  return { old, all: [...new Set([...old, ...sets.new.slice(0, layout.replicas)])] };
+}
+
 /** Returns the replica sets of all ranges, in layout order. */
 export function getAllReplicaSets(layout: Layout): readonly ReplicaSets[] {
   return getIndex(layout).sets;
@@ -60,7 +73,7 @@ export function getEffectiveReplicas(layout: Layout): number {
 }
 
 /** Whether the replica sets before and after the rebalance have different members. */
-export function isMovingRange(range: Pick<LayoutRange, 'old' | 'new'>): boolean {
+function isMovingRange(range: Pick<LayoutRange, 'old' | 'new'>): boolean {
   return range.old.length !== range.new.length || range.old.some((nodeId) => !range.new.includes(nodeId));
 }
 
@@ -68,12 +81,13 @@ function getIndex(layout: Layout): LayoutIndex {
   const cached = indexCache.get(layout);
   if (cached !== undefined) return cached;
   const { ranges } = layout;
+  const systemRange = ranges.find((range) => range.end >= SYSTEM_POSITION) ?? ranges[0];
   const sets = ranges.map((range, i): ReplicaSets => ({
     from: assertDefined(ranges[i === 0 ? ranges.length - 1 : i - 1], 'previous range').end,
     end: range.end,
     old: range.old,
     new: range.new,
-    isMoving: isMovingRange(range),
+    isMoving: isMovingRange(range) || (range === systemRange && layout.restoresSystemRecords === true),
     all: [...range.old, ...range.new.filter((nodeId) => !range.old.includes(nodeId))],
   }));
   const index: LayoutIndex = {

@@ -9,7 +9,8 @@ export interface RingShare {
   readonly ownedShare: number;
   /**
    * Fraction that the member replicates; `heldShare` is the status API's field name. During a rebalance, it includes
-   * both outgoing and incoming ranges. Otherwise it sums to the replication factor over all members.
+   * both outgoing and incoming ranges. Otherwise it sums to the replication factor over all members, plus one ring
+   * position for each additional replica of the system records.
    */
   readonly heldShare: number;
 }

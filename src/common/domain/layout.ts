@@ -77,4 +77,9 @@ export interface Layout {
   readonly ranges: readonly LayoutRange[];
   /** Oldest first. Usually empty. */
   readonly recoveries: readonly RecoveryRecord[];
+  /**
+   * Set only in the transitional layout of a recovery in which the system records had lost their quorum. Their replicas
+   * must restore them from the survivors' copies before serving them (kv/system/system-restore.ts).
+   */
+  readonly restoresSystemRecords?: true;
 }

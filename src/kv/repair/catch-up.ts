@@ -13,8 +13,9 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
-import type { Position, TokenRange } from '../../common/domain/ring-position.ts';
+import { isInTokenRange, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
@@ -30,6 +31,8 @@ export interface CatchUpDeps extends RangeSyncDeps {
   readonly onTransfer: (result: 'ok' | 'failed') => void;
   /** Reports to the layout leader the end tokens of all ranges that this node has finished streaming in this epoch. */
   readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
+  /** While true, the range of the system records stays pending, so that a recovery cannot complete without them. */
+  readonly isRestorePending: () => boolean;
 }
 
 export interface CatchUpOptions extends RangeSyncOptions {
@@ -238,6 +241,8 @@ export class CatchUp {
 
   async #syncRange(task: RangeTask, runId: number): Promise<void> {
     const { sources, requiredReplies } = task;
+    const hasSystemRecords = task.subranges.some(({ from, to }) => isInTokenRange(SYSTEM_POSITION, from, to));
+    if (hasSystemRecords && this.#deps.isRestorePending()) return;
     let isComplete = true;
     for (const range of task.subranges) {
       const outcome = await new RangeSync(this.#deps, this.#options, {

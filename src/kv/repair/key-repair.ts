@@ -222,6 +222,7 @@ export class KeyRepair {
         epoch: layout.epoch,
         isRebalancing: layout.phase === 'moving',
         range,
+        onlyKey: key,
         sources,
         requiredReplies,
       }).run();

@@ -37,7 +37,7 @@ import { decideCatchUp, decideRepair, type CatchUpDecision } from '../register/c
 import { majoritySize } from '../register/joint-quorum.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';
 import type { BodyDownloads } from '../bodies/download.ts';
 
 export interface RangeSyncDeps {
@@ -70,6 +70,8 @@ export interface RangeSyncTask {
   readonly isRebalancing: boolean;
   /** Must not wrap around zero (see `splitWrappingRange`), so that key order matches ring order. */
   readonly range: TokenRange;
+  /** Restricts the sync to one key of the range. A single ring position can hold a whole partition. */
+  readonly onlyKey?: ObjectKey;
   /** The other replicas to copy from, reachable ones first. */
   readonly sources: readonly PeerTarget[];
   /** Number of sources that must reply at each step. 0 if this node alone is a quorum. */
@@ -121,7 +123,8 @@ export class RangeSync {
   }
 
   async run(): Promise<SyncOutcome> {
-    let after: ObjectKey | null = null;
+    const { onlyKey } = this.#task;
+    let after = onlyKey === undefined ? null : getPrecedingKey(onlyKey);
     const view = this.#deps.views.current();
     if (view === null) return 'superseded';
     const { old } = findReplicaSets(view.layout, this.#task.range.to);
@@ -137,10 +140,10 @@ export class RangeSync {
       if (!this.#isEpochCurrent()) return 'superseded';
       for (const { page } of pages) this.#watermark = maxBallot(this.#watermark, page.watermark);
       const merged = isOldReplica ? [...pages, this.#readLocalPage(after)] : pages;
-      const end = findLastCoveredKey(merged.map(({ page }) => page));
+      const end = onlyKey ?? findLastCoveredKey(merged.map(({ page }) => page));
       const outcome = await this.#copyAll(this.#mergePages(merged, end));
       if (outcome !== 'done') return outcome;
-      if (end === null) break;
+      if (end === null || end === onlyKey) break;
       after = end;
     }
     if (this.#isPartial) return 'partial';
@@ -148,6 +151,10 @@ export class RangeSync {
       await this.#deps.store.raiseWatermark(this.#task.range, this.#watermark);
     await this.#deps.store.waitForFlush();
     return this.#isEpochCurrent() ? 'done' : 'superseded';
+  }
+
+  get #pageSize(): number {
+    return this.#task.onlyKey === undefined ? this.#options.pageEntriesMax : 1;
   }
 
   /** Returns whether the task's epoch is still in effect and no newer layout is being persisted. */
@@ -189,7 +196,7 @@ export class RangeSync {
 
   /** Reads the local page. This node counts toward the majority if it is in the old replica set. */
   #readLocalPage(after: ObjectKey | null): SourcePage {
-    const page = this.#deps.store.scan(this.#task.range, after, this.#options.pageEntriesMax);
+    const page = this.#deps.store.scan(this.#task.range, after, this.#pageSize);
     return { source: null, page: { ...page, watermark: ZERO_BALLOT } };
   }
 
@@ -201,7 +208,7 @@ export class RangeSync {
       from: range.from,
       to: range.to,
       after,
-      limit: this.#options.pageEntriesMax,
+      limit: this.#pageSize,
     } as const;
     const outcome = await this.#deps.caller.call<'page'>(source, request, this.#options.callTimeoutMs);
     if (outcome.kind !== 'reply') return null;
@@ -364,7 +371,7 @@ export class RangeSync {
       const decision = this.#decideAction(merged, ballot, record.kind);
       if (decision.kind === 'write-back') return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'failed';
       if (decision.kind !== 'copy') return 'done';
-      if (largeBody === null || !rules.repairRespectsPromise || store.hasBody(key, largeBody.bodyId)) break;
+      if (largeBody === null || !rules.repairRespectsPromise || isBodyStored(store, key, largeBody)) break;
       if (
         (await this.#deps.downloads.download({
           key,
@@ -379,7 +386,7 @@ export class RangeSync {
       if (!this.#isEpochCurrent()) return 'superseded';
     }
     const bodyWrites: Promise<void>[] = [];
-    if (largeBody === null && record.kind === 'object' && !store.hasBody(key, record.body.bodyId)) {
+    if (largeBody === null && record.kind === 'object' && !isBodyStored(store, key, record.body)) {
       const bytes = (frameBody ?? Buffer.alloc(0)).subarray(
         transferredRecord.bodyOffset,
         transferredRecord.bodyOffset + transferredRecord.bodyLength,
@@ -409,6 +416,11 @@ export class RangeSync {
       nodeId === null ? [] : [nodeId],
     );
   }
+}
+
+/** A scan that starts after the returned key begins with `key`. A key's hash suffix is never zero in practice. */
+function getPrecedingKey(key: ObjectKey): ObjectKey {
+  return (BigInt(`0x${key}`) - 1n).toString(16).padStart(key.length, '0') as ObjectKey;
 }
 
 /** Returns the last key covered by every page, or null if all sources are exhausted. */

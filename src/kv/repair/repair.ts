@@ -65,6 +65,8 @@ export interface RepairDeps {
   /** Reports the end tokens of all ranges that this node has finished streaming in this epoch. */
   readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
   readonly onCleanupDone: () => void;
+  /** Whether this node has yet to restore the system records after a recovery. */
+  readonly isRestorePending: () => boolean;
 }
 
 export interface RepairOptions {
@@ -102,7 +104,7 @@ export class Repair {
   readonly #source: RepairSource;
 
   constructor(deps: RepairDeps, options: RepairOptions) {
-    const { clock, log, random, caller, store, views, transfers } = deps;
+    const { clock, log, random, caller, store, views, transfers, onCaughtUp, isRestorePending } = deps;
     const metrics = new RepairMetrics(deps.meter, clock.wallNow());
     const {
       transferTimeoutMs: callTimeoutMs,
@@ -125,7 +127,7 @@ export class Repair {
       { ...pageOptions, ...options.keyRepair },
     );
     this.catchUp = new CatchUp(
-      { ...syncDeps, log, state: store, onTransfer: metrics.recordTransfer, onCaughtUp: deps.onCaughtUp },
+      { ...syncDeps, log, state: store, onTransfer: metrics.recordTransfer, onCaughtUp, isRestorePending },
       { ...pageOptions, retryMs, rangeConcurrency },
     );
     const onPass = (): void => {

@@ -10,12 +10,14 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
+import { SystemRecords } from '../../kv/repair/system/system-records.ts';
 import type { Coordinator } from '../../kv/replication/coordinator.ts';
 import { buildCapacityReply } from '../status/capacity.ts';
 import { CapacityHistory } from '../status/capacity-history.ts';
 import { EventLog } from '../status/event-log.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { Scrub } from '../../storage/scrub.ts';
+import { SystemCopyFile } from '../../storage/system-copy-file.ts';
 import type { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
 import { buildCore, type NodeCore } from './node-core.ts';
 import type { NodeEvents } from './node-events.ts';
@@ -30,6 +32,7 @@ export interface NodeComponents extends Omit<NodeCore, 'replication' | 'router'>
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
   readonly scrub: Scrub;
+  readonly systemRecords: SystemRecords;
   readonly coordinator: Coordinator;
   readonly caller: PeerCaller;
   readonly eventLog: EventLog;
@@ -69,13 +72,17 @@ export async function assembleNode(
   const history = new CapacityHistory({ clock: deps.clock, disk: deps.disk, directory, measure: measureUsage });
   const getCapacity = (): Promise<CapacityReply> =>
     buildCapacityReply(store, assertDefined(coreRef.core ?? null, 'node core').repair, history);
+  const getSystemRecords = (): SystemRecords => systemRecords;
   const core = buildCore(
-    { ...deps, store, operations, caller, events, onCleanupDone, capacity: getCapacity },
+    { ...deps, store, operations, caller, events, onCleanupDone, getSystemRecords, capacity: getCapacity },
     options,
     names,
   );
   coreRef.core = core;
   const { replication, repair } = core;
+  const file = new SystemCopyFile({ disk: diskMonitor.disk, log: deps.log }, directory);
+  const systemRecords = new SystemRecords({ ...deps, caller, store, views: core.member.driver, file }, options.tuning);
+  store.setAcceptListener(systemRecords.onAccepted);
   const scrub = new Scrub(
     {
       disk: diskMonitor.disk,
@@ -98,6 +105,7 @@ export async function assembleNode(
     store,
     diskMonitor,
     scrub,
+    systemRecords,
     caller,
     coordinator: replication.coordinator,
     eventLog: new EventLog(store.bootCount),
@@ -107,7 +115,7 @@ export async function assembleNode(
       // On a full volume, the components stopped below may be blocked on a log write.
       await store.abortSpaceWaits();
       await Promise.all([caller.stop(), peers.server.stop(), replication.close()]);
-      await Promise.all([scrub.stop(), history.close()]);
+      await Promise.all([scrub.stop(), history.close(), systemRecords.close()]);
       await closeStorage(storage);
     },
   };

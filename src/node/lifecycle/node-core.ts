@@ -10,6 +10,7 @@ import {
   type RingMemberOptions,
 } from '../../cluster/membership/driver/ring-member.ts';
 import { Repair, type RepairDeps, type RepairStore } from '../../kv/repair/repair.ts';
+import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
 import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
@@ -20,6 +21,7 @@ export interface NodeCoreDeps extends RingMemberDeps {
   readonly store: RepairStore;
   readonly operations: StoreOperationMetrics;
   readonly onCleanupDone: () => void;
+  readonly getSystemRecords: () => SystemRecordService;
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
 }
@@ -48,7 +50,8 @@ export function buildCore(
   options: NodeCoreOptions,
   names: Pick<PeerIdentity, 'name' | 'advertise'>,
 ): NodeCore {
-  const { clock, meter, rules, log, random, caller, store, operations, onCleanupDone, capacity } = deps;
+  const { clock, meter, rules, log, random, caller, store, operations, onCleanupDone, getSystemRecords, capacity } =
+    deps;
   const { tuning } = options;
   const member = new RingMember(deps, options, names);
   const sharedDeps = { clock, meter, rules, caller, store, views: member.driver };
@@ -61,11 +64,12 @@ export function buildCore(
   const onCaughtUp: RepairDeps['onCaughtUp'] = (epoch, rangeEnds) => {
     member.driver.dispatch({ kind: 'caught-up', epoch, rangeEnds });
   };
+  const isRestorePending = (): boolean => getSystemRecords().isRestorePending();
   const repair: Repair = new Repair(
-    { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp },
+    { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp, isRestorePending },
     tuning,
   );
-  const router = new RequestRouter({ member, replication, repair, capacity });
+  const router = new RequestRouter({ member, replication, repair, getSystemRecords, capacity });
   const halt = (): void => {
     transfers.sleeper.stop();
     for (const component of [repair, member, replication]) component.stop();

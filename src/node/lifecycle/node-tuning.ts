@@ -13,6 +13,7 @@ import type { RangeSyncOptions } from '../../kv/repair/range-sync.ts';
 import type { HintStoreOptions } from '../../kv/repair/hint-store.ts';
 import type { HintSenderOptions } from '../../kv/repair/hint-sender.ts';
 import type { KeyRepairOptions } from '../../kv/repair/key-repair.ts';
+import type { SystemCopyOptions } from '../../kv/repair/system/system-records.ts';
 import type { TombstoneGcOptions } from '../../kv/repair/tombstone-gc.ts';
 import type { UploadSessionsOptions } from '../../kv/bodies/upload-sessions.ts';
 import type { CoordinatorOptions } from '../../kv/replication/coordinator.ts';
@@ -62,6 +63,7 @@ export interface NodeTuning extends BackgroundRateOptions {
    */
   readonly maxWriteBacksPerPass: number;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
+  readonly systemCopy: SystemCopyOptions;
   readonly tombstoneGc: Omit<TombstoneGcOptions, 'callTimeoutMs'>;
   /** Token ranges streamed concurrently. Higher values rebalance faster at the expense of client latency. */
   readonly rangeConcurrency: number;
@@ -183,6 +185,7 @@ export const NODE_TUNING: NodeTuning = {
   },
   clientLatency: { samplesMax: 2_000, samplesMin: 20, noiseFloorMs: 5 },
   antiEntropy: { intervalMs: 600_000, retryMs: 500, retryMaxMs: 30_000 },
+  systemCopy: { intervalMs: 3_000, writeBytesPerSecond: 4 * 2 ** 20 },
   tombstoneGc: {
     ageMs: 24 * 3_600_000,
     minSinceAcceptMs: 60_000,

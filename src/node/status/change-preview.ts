@@ -11,10 +11,11 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { isAtLeast, computeSpaceLevel } from '../../common/domain/space-level.ts';
 import type { JoiningNode } from '../../cluster/layout/initial-layout.ts';
 import { hasLiveMajorities, planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
-import { getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { getRangeShare, computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-service.ts';
 
@@ -192,7 +193,10 @@ function describeRisks(
   ];
   const isUpDuringChange = (nodeId: NodeId): boolean =>
     isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiningNode.nodeId);
-  const worstCase = countWorstCaseUnavailable(sets, isUpDuringChange);
+  // Almost every request needs the system records, so their outage affects all ranges.
+  const isSystemAtRisk =
+    countWorstCaseUnavailable([findReplicaSets(transitionalLayout, SYSTEM_POSITION)], isUpDuringChange) > 0;
+  const worstCase = isSystemAtRisk ? sets.length : countWorstCaseUnavailable(sets, isUpDuringChange);
   risks.push(
     worstCase === 0
       ? 'If one more node fails during the rebalance, all data remains available.'

@@ -9,7 +9,7 @@ import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { InspectReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findNextOwner, findOwner } from '../../cluster/ring/owner.ts';
-import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findOrdinaryReplicas, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ExplainView, Liveness } from './node-service.ts';
 
 export interface ExplainDeps {
@@ -28,6 +28,7 @@ export interface ExplainOptions {
 export async function explain(deps: ExplainDeps, options: ExplainOptions, name: string): Promise<ExplainView> {
   const { view, caller, position } = deps;
   const sets = findReplicaSets(view.layout, position);
+  const ordinaryCount = findOrdinaryReplicas(view.layout, position).old.length;
   const findMemberName = (nodeId: NodeId | null): string | null =>
     nodeId === null ? null : (findMember(view.layout, nodeId)?.name ?? nodeId);
   const preferenceList = await Promise.all(
@@ -42,7 +43,7 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
       return {
         node: member?.name ?? nodeId,
         nodeId,
-        reason: explainPlacement(sets, nodeId, deps.liveness(nodeId)),
+        reason: explainPlacement(sets, ordinaryCount, nodeId, deps.liveness(nodeId)),
         liveness: deps.liveness(nodeId),
         holds: reply === null ? null : toReplicaState(reply),
       };
@@ -83,14 +84,16 @@ function countPendingRepairs(list: ExplainView['preferenceList']): number {
   return versions.length - Math.max(0, ...counts.values());
 }
 
-function explainPlacement(sets: ReplicaSets, nodeId: NodeId, liveness: Liveness): string {
+function describeRank(rank: number, ordinaryCount: number): string {
+  if (rank < 0) return 'gains the token range when the rebalance finishes';
+  if (rank === 0) return 'owner: first node clockwise from the key';
+  if (rank < ordinaryCount) return `replica ${rank + 1}: next distinct node clockwise`;
+  return `replica ${rank + 1}: the key shares its position with the system records, which have additional replicas`;
+}
+
+function explainPlacement(sets: ReplicaSets, ordinaryCount: number, nodeId: NodeId, liveness: Liveness): string {
   const rank = sets.old.indexOf(nodeId);
-  const placement =
-    rank === 0
-      ? 'owner: first node clockwise from the key'
-      : rank > 0
-        ? `replica ${rank + 1}: next distinct node clockwise`
-        : 'gains the token range when the rebalance finishes';
+  const placement = describeRank(rank, ordinaryCount);
   const movementNote =
     sets.isMoving && rank >= 0 && !sets.new.includes(nodeId)
       ? '; loses the token range when the rebalance finishes'

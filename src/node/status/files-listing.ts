@@ -8,6 +8,7 @@
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
+import { findOrdinaryReplicas } from '../../cluster/ring/placement.ts';
 import { findRangesReplicatedBy } from '../../cluster/ring/replicated-ranges.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
@@ -55,14 +56,15 @@ export async function listFilesPage(
   for (let offset = 0; offset < entries.length; offset += RECORD_LOAD_CONCURRENCY) {
     const objects = await Promise.all(
       entries.slice(offset, offset + RECORD_LOAD_CONCURRENCY).map(async (entry) => {
-        const record = entry.kind === 'object' ? await store.load(entry.key, entry) : null;
+        const record = entry.kind === 'object' && !entry.isHidden ? await store.load(entry.key, entry) : null;
         return record === null ? null : { name: record.name, key: entry.key };
       }),
     );
     for (const object of objects) {
       if (object === null || isReservedName(object.name)) continue;
-      const isPrimary = findOwner(view, getKeyPosition(object.key, layout.keyBits)) === self;
-      (isPrimary ? files : backUpFiles).push(object.name);
+      const position = getKeyPosition(object.key, layout.keyBits);
+      if (findOwner(view, position) === self) files.push(object.name);
+      else if (findOrdinaryReplicas(layout, position).all.includes(self)) backUpFiles.push(object.name);
     }
   }
   return { files, backUpFiles, cursor: hasMore ? `${resumePoint.rangeIndex}.${resumePoint.after ?? ''}` : null };

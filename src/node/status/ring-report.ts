@@ -8,9 +8,15 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { isMajority } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
-import { getAllReplicaSets, getEffectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import {
+  findReplicaSets,
+  getAllReplicaSets,
+  getEffectiveReplicas,
+  type ReplicaSets,
+} from '../../cluster/ring/placement.ts';
 import { computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
@@ -164,7 +170,7 @@ function summarizeHealth(
   if (ranges.unavailable > 0)
     return buildUnsafeSummary(
       `Unavailable: ${outage}. ${ranges.unavailable} of ${ranges.total} token ranges ` +
-        `${ranges.unavailable === 1 ? 'has' : 'have'} no quorum. Requests for the affected objects fail with 503.`,
+        `${ranges.unavailable === 1 ? 'has' : 'have'} no quorum. ${describeOutageImpact(layout, isUp)}`,
     );
   if (ranges.degraded > 0)
     return buildUnsafeSummary(`Degraded: ${outage}. All data is available with ${formatLiveReplicas(layout, isUp)}.`);
@@ -178,6 +184,12 @@ function summarizeHealth(
   if (layout.phase === 'moving')
     return { isSafe: true, safety: 'Healthy: a rebalance is in progress. All data remains fully replicated.' };
   return { isSafe: true, safety: 'Healthy: all nodes are up and all data is fully replicated.' };
+}
+
+function describeOutageImpact(layout: Layout, isUp: (nodeId: NodeId) => boolean): string {
+  return classifyRangeHealth(findReplicaSets(layout, SYSTEM_POSITION), isUp) === 'unavailable'
+    ? 'Buckets and users are affected, so almost all requests fail with 503.'
+    : 'Requests for the affected objects fail with 503.';
 }
 
 /** Describes the replica set with the fewest live members, such as "2 of 3 replicas". */

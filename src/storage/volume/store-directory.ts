@@ -6,6 +6,7 @@
  *   node.json        identity (see identity-file.ts)
  *   log/000001.seg   log segments (see log-format.ts)
  *   log/*.ckpt       checkpoints (see checkpoint-format.ts)
+ *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
  *   lock             held while a process uses the directory
  *
  * Unrecoverable data fails startup. The store never starts empty in a directory that had data.

@@ -23,7 +23,8 @@ describe('[Dynamo] "Replication"', () => {
   });
 
   test('node D stores the keys that fall in the ranges (A, B], (B, C] and (C, D]', () => {
-    expect(findRangesReplicatedBy(ring, toSortableNodeId('D'))).toEqual([{ from: 10, to: 100 }]);
+    const systemRange = { from: 255, to: 0 }; // Not in the paper: position 0 has five replicas.
+    expect(findRangesReplicatedBy(ring, toSortableNodeId('D'))).toEqual([systemRange, { from: 10, to: 100 }]);
   });
 
   test('the preference list skips positions in the ring so that it contains only distinct physical nodes', () => {
@@ -43,7 +44,8 @@ describe('[Dynamo] "Partitioning Algorithm"', () => {
       labels.filter((label) => label !== 'E').map((label) => buildMember(label, [10 + 30 * labels.indexOf(label)])),
       { replicas: 3 },
     );
-    for (let token = 0; token < 256; token++) {
+    // Position 0 holds the system records, which have five replicas.
+    for (let token = 1; token < 256; token++) {
       const isChanged =
         toLabels(findReplicaSets(ring, position(token)).old) !==
         toLabels(findReplicaSets(ringWithoutE, position(token)).old);

@@ -6,10 +6,11 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../../src/common/domain/partition.ts';
 import { isInTokenRange, type TokenRange } from '../../../src/common/domain/ring-position.ts';
 import { planNextLayout, type LayoutPlanInput } from '../../../src/cluster/layout/next-layout.ts';
 import { findRangesReplicatedBy, findRangesNotReplicatedBy } from '../../../src/cluster/ring/replicated-ranges.ts';
-import { getAllReplicaSets, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
+import { getAllReplicaSets, findOrdinaryReplicas, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { computeNeighbors } from '../../../src/cluster/ring/neighbors.ts';
 import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
 import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
@@ -98,12 +99,15 @@ describe('any ring', () => {
         for (let pos = 0; pos < RING_SIZE; pos++) {
           const coveringRanges = getAllReplicaSets(layout).filter((sets) => isInTokenRange(pos, sets.from, sets.end));
           expect(coveringRanges).toEqual([findReplicaSets(layout, position(pos))]);
-          expect(coveringRanges[0]?.old).toEqual(buildReferenceList(ringMembers, pos, replicas));
+          expect(findOrdinaryReplicas(layout, position(pos)).old).toEqual(
+            buildReferenceList(ringMembers, pos, replicas),
+          );
         }
         const nodeShares = [...computeRingShares(layout).values()];
         expect(nodeShares.reduce((sum, part) => sum + part.ownedShare, 0)).toBeCloseTo(1);
+        const additionalSystemReplicas = ringMembers.length >= 5 ? Math.max(0, 5 - replicas) : 0;
         expect(nodeShares.reduce((sum, part) => sum + part.heldShare, 0)).toBeCloseTo(
-          Math.min(replicas, ringMembers.length),
+          Math.min(replicas, ringMembers.length) + additionalSystemReplicas / RING_SIZE,
         );
         const positions = Array.from({ length: RING_SIZE }, (_, pos) => pos);
         const countCoverage = (ranges: readonly TokenRange[]): number[] =>
@@ -181,13 +185,16 @@ describe('a membership change', () => {
         );
         const joiningNode = buildJoiningNode(name(count));
         const joinLayout = planNext(initialLayout, { joins: [joiningNode] });
-        for (const sets of getAllReplicaSets(joinLayout)) {
+        // The system range also moves when its replica count changes, between four and five members.
+        const listRanges = (layout: Layout) =>
+          getAllReplicaSets(layout).filter(({ end }) => count !== 4 || end !== SYSTEM_POSITION);
+        for (const sets of listRanges(joinLayout)) {
           expect(sets.new.filter((id) => !sets.old.includes(id) && id !== joiningNode.nodeId)).toEqual([]);
           expect(sets.isMoving).toBe(sets.new.includes(joiningNode.nodeId));
         }
         const leavingNode = toHashedNodeId(name(0));
         const leaveLayout = planNext(planNext(joinLayout, {}), { leaves: new Set([leavingNode]) });
-        for (const sets of getAllReplicaSets(leaveLayout)) expect(sets.isMoving).toBe(sets.old.includes(leavingNode));
+        for (const sets of listRanges(leaveLayout)) expect(sets.isMoving).toBe(sets.old.includes(leavingNode));
       }),
       { numRuns: 40 },
     );
@@ -219,7 +226,9 @@ describe('a membership change', () => {
               findReplicaSets(stableLayout, position(pos)).old,
             );
             expect(findReplicaSets(stableLayout, position(pos)).old).toHaveLength(
-              Math.min(3, stableLayout.members.length),
+              pos === SYSTEM_POSITION && stableLayout.members.length >= 5
+                ? 5
+                : Math.min(3, stableLayout.members.length),
             );
           }
           expect(computeNeighbors(stableLayout, stableLayout.members[0]?.nodeId as NodeId, NO_NODE_IDS)).not.toBeNull();

@@ -17,7 +17,7 @@ import type { MembershipEffect } from '../../../../src/cluster/membership/member
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
 import type { PeerReply } from '../../../../src/rpc/protocol/message.ts';
-import { isMovingRange, findMember } from '../../../../src/cluster/ring/placement.ts';
+import { findMember, getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { computeNeighbors } from '../../../../src/cluster/ring/neighbors.ts';
 import type { TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 import { EventQueue } from '../event-queue.ts';
@@ -276,8 +276,8 @@ export class MembershipCluster {
   /** Reports, after a random delay, that the node has finished streaming its new token ranges. */
   #catchUp(node: MembershipNode, layout: Layout): void {
     const { crashCount } = node;
-    const rangeEnds = layout.ranges
-      .filter((range) => isMovingRange(range) && range.new.includes(node.disk.nodeId))
+    const rangeEnds = getAllReplicaSets(layout)
+      .filter((range) => range.isMoving && range.new.includes(node.disk.nodeId))
       .map((range) => range.end);
     if (rangeEnds.length === 0) return;
     this.schedule(between(this.random, ...this.#options.catchUpMs), () => {

@@ -77,6 +77,10 @@ export class MemoryNode {
         rules,
         store,
         authorizeBootstrap: null,
+        getSystemRecords: () => ({
+          isRestorePending: () => false,
+          handle: () => Promise.reject(new Error('in-memory nodes keep no copy of the system records')),
+        }),
         log: new SimLog(ignore, {}),
         meter: SIM_METER,
         operations: new StoreOperationMetrics(SIM_METER, clock),

@@ -1,9 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember } from '../../../../src/common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../../../src/common/domain/partition.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
-import { computeNextRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
+import { computeTransitionalRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
 import {
   getRebalanceProgress,
   planNextLayout,
@@ -71,7 +72,7 @@ describe('a stable layout', () => {
     for (const sets of getAllReplicaSets(transitional)) {
       expect(sets.old).toEqual(findReplicaSets(layout, sets.end).old);
       expect(sets.old).not.toContain(toNodeId('e:1'));
-      expect(sets.new).toHaveLength(3);
+      expect(sets.new).toHaveLength(sets.end === SYSTEM_POSITION ? 5 : 3);
     }
     expect(getAllReplicaSets(transitional).some((sets) => sets.new.includes(toNodeId('e:1')))).toBe(true);
   });
@@ -170,11 +171,7 @@ describe('a stable layout', () => {
         };
       });
       expect(
-        computeNextRanges(
-          { ...singleNodeLayout, epoch: 9, ranges },
-          { before: singleNodeLayout.members, after: singleNodeLayout.members },
-          new Map(),
-        ),
+        computeTransitionalRanges({ ...singleNodeLayout, epoch: 9, ranges }, singleNodeLayout.members, new Map()),
       ).toEqual(ranges);
     }
   });

@@ -5,6 +5,7 @@ import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, RecoveryRecord } from '../../../../src/common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../../../src/common/domain/partition.ts';
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../../../src/common/encoding/layout-encoding.ts';
@@ -76,7 +77,10 @@ describe('a recovery layout', () => {
           const before = findReplicaSets(layout, replicaSets.end).old;
           const survivors = before.filter(isSurvivor);
           expect(replicaSets.new.every(isSurvivor)).toBe(true);
-          expect(replicaSets.new).toHaveLength(Math.min(layout.replicas, survivorCount));
+          const isSystemRange = replicaSets.end === SYSTEM_POSITION && survivorCount >= 5;
+          expect(replicaSets.new).toHaveLength(
+            Math.min(Math.max(layout.replicas, isSystemRange ? 5 : 0), survivorCount),
+          );
           const majority = Math.floor(replicaSets.old.length / 2) + 1;
           const responders = replicaSets.old.filter(isSurvivor);
           // The survivors are a quorum of the source replica set (`old`), so the rebalance can complete.
@@ -193,7 +197,7 @@ describe('recovery assessment', () => {
     expect(describeRecoveryCost(unreplicated, other)).toMatch(
       new RegExp(
         /^Members to remove permanently: n\d:1\. No replica survives for \d+\.\d+ % of the key space; /.source +
-          /those objects are lost\. To avoid/.source,
+          /those objects are lost\. Buckets, users and the keyring will be restored .* may be lost\. To avoid/.source,
       ),
     );
     const layout = createLayout(7, 7);

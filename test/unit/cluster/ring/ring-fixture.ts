@@ -34,15 +34,15 @@ export function buildStableLayout(
   options: { keyBits?: number; replicas?: number; epoch?: number } = {},
 ): Layout {
   const sorted = [...members].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
-  const replicas = options.replicas ?? 3;
+  const { replicas = 3, keyBits = 8 } = options;
   return buildLayout(
     sorted,
     sorted.slice(0, getVoterCount(sorted.length)).map((member) => member.nodeId),
-    computeInitialRanges(sorted, replicas),
+    computeInitialRanges(sorted, { replicas, keyBits }),
     {
       clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
       epoch: options.epoch ?? 1,
-      keyBits: options.keyBits ?? 8,
+      keyBits,
       replicas,
     },
   );

@@ -75,6 +75,7 @@ function createFixture() {
       state,
       writeBack: () => Promise.resolve(true),
       onCaughtUp: () => undefined,
+      isRestorePending: () => false,
       onTransfer: (result) => {
         transfers.push(result);
       },

@@ -1,7 +1,12 @@
 import { describe, expect, test } from '@jest/globals';
 import { toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { ObjectKey, Position } from '../../../../src/common/domain/ring-position.ts';
-import { RangeSync, type RangeSyncOptions, type SyncOutcome } from '../../../../src/kv/repair/range-sync.ts';
+import {
+  RangeSync,
+  type RangeSyncOptions,
+  type RangeSyncTask,
+  type SyncOutcome,
+} from '../../../../src/kv/repair/range-sync.ts';
 import { ballot, createTombstone } from '../../../support/register-replica.ts';
 import type { ReplicaCluster, ReplicaNode } from '../../../support/replica-cluster.ts';
 import { buildSyncDeps, createRebalancingRing, createSyncSource } from './repair-fixture.ts';
@@ -17,10 +22,11 @@ interface SyncResult {
   readonly writeBacks: readonly { readonly name: string; readonly above: Ballot }[];
 }
 
+type SyncOptions = Partial<RangeSyncOptions> & Pick<RangeSyncTask, 'onlyKey'>;
 type PopulateStores = (cluster: ReplicaCluster, requests: readonly string[]) => Promise<void>;
 
 /** Sets up a rebalance in which node d replaces node b. After `populateStores` has run, d syncs from a and b. */
-const syncNewReplica = (populateStores: PopulateStores, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
+const syncNewReplica = (populateStores: PopulateStores, options?: SyncOptions): Promise<SyncResult> =>
   syncTo(3, [0, 1], populateStores, options);
 
 /** Syncs the node at `localIndex` from the nodes at `sourceIndexes`. */
@@ -28,7 +34,7 @@ async function syncTo(
   localIndex: number,
   sourceIndexes: readonly number[],
   populateStores: PopulateStores,
-  { pageEntriesMax = 10, recordKeysMax = 4 }: Partial<RangeSyncOptions> = {},
+  { pageEntriesMax = 10, recordKeysMax = 4, ...task }: SyncOptions = {},
 ): Promise<SyncResult> {
   const cluster = createRebalancingRing();
   const requests: string[] = [];
@@ -61,6 +67,7 @@ async function syncTo(
       range: { from: 0 as Position, to: 0 as Position },
       sources: others.map(({ id }) => ({ nodeId: id, advertise: '' })),
       requiredReplies: others.length,
+      ...task,
     },
   );
   return { cluster, outcome: await sync.run(), writeBacks, requests };
@@ -72,6 +79,18 @@ test('copies a record if no source promised a higher ballot', async () => {
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
   expect(cluster.node(3).store.getSummary(KEY)?.accepted).toEqual(ballot(5));
+});
+
+test('syncs one key without paging through the other keys at its position', async () => {
+  const keys = Array.from({ length: 100 }, (_, i) => (KEY.slice(0, -3) + String(100 + i)) as ObjectKey);
+  const onlyKey = keys[50] ?? KEY;
+  const populateStores: PopulateStores = async ({ nodes: [a, b] }) => {
+    for (const node of [a, b])
+      for (const key of keys) await node?.store.accept(key, key, ballot(5), createTombstone(ballot(5)));
+  };
+  const { cluster, outcome, requests } = await syncNewReplica(populateStores, { onlyKey });
+  expect([outcome, requests]).toEqual(['done', ['page', 'page', 'records']]);
+  expect(keys.filter((key) => cluster.node(3).store.getSummary(key) !== null)).toEqual([onlyKey]);
 });
 
 test('re-proposes a record instead of copying it if another source promised a higher ballot', async () => {

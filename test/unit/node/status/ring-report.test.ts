@@ -44,14 +44,17 @@ test.each([
 });
 
 test.each([
-  [2, 3, true],
-  [3, 6, false],
-])('counts the token ranges without a quorum with %i of %i nodes down', (downCount, memberCount, isTotalOutage) => {
-  const { isSafe, safety, arcs: ranges } = buildReport(memberCount, 3, downCount);
-  expect(isSafe).toBe(false);
-  expect(ranges.unavailable === ranges.total).toBe(isTotalOutage);
-  expect(safety).toBe(
-    `Unavailable: ${downCount} of ${memberCount} nodes are down. ${ranges.unavailable} of ${ranges.total} token ` +
-      'ranges have no quorum. Requests for the affected objects fail with 503.',
-  );
-});
+  [2, 3, true, 'Buckets and users are affected, so almost all requests fail with 503.'],
+  [2, 6, false, 'Requests for the affected objects fail with 503.'],
+])(
+  'counts the token ranges without a quorum with %i of %i nodes down',
+  (downCount, memberCount, isTotalOutage, impact) => {
+    const { isSafe, safety, arcs: ranges } = buildReport(memberCount, 3, downCount);
+    expect(isSafe).toBe(false);
+    expect(ranges.unavailable === ranges.total).toBe(isTotalOutage);
+    expect(safety).toBe(
+      `Unavailable: ${downCount} of ${memberCount} nodes are down. ${ranges.unavailable} of ${ranges.total} token ` +
+        `ranges have no quorum. ${impact}`,
+    );
+  },
+);

@@ -1,0 +1,201 @@
+/**
+ * Protects the system records (buckets, users and the keyring) against the loss of their replicas. Every node keeps a
+ * non-voting copy of them and refreshes it every few seconds. After a recovery in which they had lost their quorum,
+ * their replicas restore them from the survivors' copies. Source: protocol#system-records.
+ */
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import type { Epoch } from '../../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
+import { SYSTEM_POSITION } from '../../../common/domain/partition.ts';
+import type { ObjectKey } from '../../../common/domain/ring-position.ts';
+import type { Rules } from '../../../common/domain/rules.ts';
+import { Sleeper } from '../../../common/pacing/sleeper.ts';
+import type { Clock, Timer } from '../../../common/ports/clock.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import type { Meter } from '../../../common/ports/meter.ts';
+import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
+import type { PeerReply } from '../../../rpc/protocol/message.ts';
+import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
+import { findMember, findReplicaSets } from '../../../cluster/ring/placement.ts';
+import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
+import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
+import { refreshCopy } from './refresh-copy.ts';
+import { SystemCatalog } from './system-catalog.ts';
+import { restoreSystemRecords } from './system-restore.ts';
+import { SystemSource, type SystemRequest } from './system-source.ts';
+
+export interface SystemRecordsDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly meter: Meter;
+  readonly rules: Rules;
+  readonly caller: PeerCaller;
+  readonly store: RegisterStore & NodeStateStore;
+  readonly views: ViewSource;
+  readonly file: SystemCopyFile;
+}
+
+export interface SystemCopyOptions {
+  /** Delay between refreshes. A recovery from the copies can lose the changes of this period. */
+  readonly intervalMs: number;
+  /** A large copy that changes constantly is refreshed less often, so that rewriting it stays below this rate. */
+  readonly writeBytesPerSecond: number;
+}
+
+export interface SystemRecordsOptions {
+  readonly systemCopy: SystemCopyOptions;
+  readonly bodies: { readonly inlineBytesMax: number };
+  readonly transferTimeoutMs: number;
+  /** Delay before a failed restore is retried. */
+  readonly repairRetryMs: number;
+}
+
+/** What the protocol components of a node need. */
+export type SystemRecordService = Pick<SystemRecords, 'handle' | 'isRestorePending'>;
+
+/** Failures are logged once they have lasted this long, because every layout change and restart causes a few. */
+const WARN_AFTER_MS = 30_000;
+
+export class SystemRecords {
+  readonly #deps: SystemRecordsDeps;
+  readonly #options: SystemRecordsOptions;
+  readonly #sleeper: Sleeper;
+  readonly #catalog: SystemCatalog;
+  readonly #source: SystemSource;
+  #timer: Timer | null = null;
+  #runningStep: Promise<void> | null = null;
+  #hasLayoutChanged = false;
+  #restoredEpoch: Epoch | null = null;
+  #refreshedAt: MonotonicMs;
+  #failureCount = 0;
+  #lastWarning: string | null = null;
+
+  constructor(deps: SystemRecordsDeps, options: SystemRecordsOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#sleeper = new Sleeper(deps.clock);
+    this.#catalog = new SystemCatalog(deps.store, this.#sleeper, options.bodies.inlineBytesMax);
+    this.#source = new SystemSource({
+      ...deps,
+      catalog: this.#catalog,
+      isRestorePending: () => this.isRestorePending(),
+    });
+    this.#refreshedAt = deps.clock.monotonicNow();
+    const age = deps.meter.gauge({
+      name: 'dht_system_copy_age_seconds',
+      help: "Time since this node's copy of the buckets, users and keyring was last confirmed to be up to date.",
+    });
+    deps.meter.onScrape(() => {
+      age.set(this.#getAgeMs() / 1000);
+    });
+  }
+
+  start(): void {
+    this.#schedule(0);
+  }
+
+  /** Called once a newer layout is durable and in effect. */
+  onLayout(): void {
+    this.#catalog.onLayout();
+    this.#hasLayoutChanged = true;
+    if (this.#runningStep === null) this.#schedule(0);
+  }
+
+  /** Must be called for every record that the local store accepts. */
+  readonly onAccepted = (key: ObjectKey, name: string): void => {
+    this.#catalog.onAccepted(key, name);
+  };
+
+  handle(request: SystemRequest): Promise<PeerReply> {
+    return this.#source.handle(request);
+  }
+
+  /** Whether this node is a replica of the system records and must not serve them until it has restored them. */
+  isRestorePending(): boolean {
+    const { views, store } = this.#deps;
+    const view = views.current();
+    if (view?.layout.restoresSystemRecords !== true || this.#restoredEpoch === view.layout.epoch) return false;
+    const { all, end } = findReplicaSets(view.layout, SYSTEM_POSITION);
+    // Catch-up waits for the restore, so its persisted progress proves that the restore finished before a restart.
+    return all.includes(view.self) && !store.caughtUpRanges().has(end);
+  }
+
+  stop(): void {
+    this.#sleeper.stop();
+    this.#timer?.cancel();
+  }
+
+  /** Stops, and waits until the file is no longer being written. */
+  async close(): Promise<void> {
+    this.stop();
+    await this.#runningStep;
+  }
+
+  #schedule(delayMs: number): void {
+    this.#timer?.cancel();
+    if (this.#sleeper.isStopped) return;
+    this.#timer = this.#deps.clock.after(delayMs, () => {
+      this.#hasLayoutChanged = false;
+      this.#runningStep = this.#runStep().then((nextDelayMs) => {
+        this.#runningStep = null;
+        this.#schedule(this.#hasLayoutChanged ? 0 : nextDelayMs);
+      });
+    });
+  }
+
+  /** Returns the delay until the next step. */
+  async #runStep(): Promise<number> {
+    const { views } = this.#deps;
+    const { systemCopy, repairRetryMs } = this.#options;
+    const view = views.current();
+    if (view === null || findMember(view.layout, view.self) === undefined) return systemCopy.intervalMs;
+    const isRestoring = this.isRestorePending();
+    try {
+      return isRestoring ? await this.#restore(view) : await this.#refresh(view);
+    } catch (error) {
+      if (!(error instanceof DhtError)) throw error;
+      this.#failureCount++;
+      this.#warn(
+        isRestoring ? 'Cannot restore the system records' : 'Cannot refresh the copy of the system records',
+        error,
+      );
+      return isRestoring ? repairRetryMs : systemCopy.intervalMs;
+    }
+  }
+
+  async #restore({ layout }: ClusterView): Promise<number> {
+    const { caller, store, views, log } = this.#deps;
+    const callTimeoutMs = this.#options.transferTimeoutMs;
+    const records = await restoreSystemRecords({ caller, callTimeoutMs, layout, store, views });
+    this.#restoredEpoch = layout.epoch;
+    log.warn("Restored the system records from the survivors' copies", { epoch: layout.epoch, records });
+    return this.#options.repairRetryMs;
+  }
+
+  async #refresh(view: ClusterView): Promise<number> {
+    const { caller, clock, file } = this.#deps;
+    const { systemCopy, transferTimeoutMs: callTimeoutMs } = this.#options;
+    const startedAt = clock.monotonicNow();
+    const isRewritten = await refreshCopy(
+      { caller, callTimeoutMs, layout: view.layout },
+      view,
+      file,
+      this.#failureCount,
+    );
+    this.#refreshedAt = startedAt;
+    this.#lastWarning = null;
+    const writeMs = isRewritten ? (1000 * file.byteCount) / systemCopy.writeBytesPerSecond : 0;
+    return Math.max(systemCopy.intervalMs, writeMs);
+  }
+
+  #warn(message: string, { code, message: detail }: DhtError): void {
+    const isTransient = code !== 'DHT_ERR_DATA_DAMAGED' && this.#getAgeMs() < WARN_AFTER_MS;
+    if (isTransient || this.#lastWarning === message + code || this.#sleeper.isStopped) return;
+    this.#lastWarning = message + code;
+    this.#deps.log.warn(message, { code, detail });
+  }
+
+  #getAgeMs(): number {
+    return elapsedMs(this.#refreshedAt, this.#deps.clock.monotonicNow());
+  }
+}
