@@ -14,6 +14,7 @@ const SLOW_TESTS = [
   'test/e2e/chaos/oracle.test.ts',
   'test/e2e/chord-exercise/real-processes.test.ts',
   'test/e2e/histories/real-processes.test.ts',
+  'test/integration/background-jobs.test.ts',
   'test/integration/crash/every-crash-point.test.ts',
   'test/integration/fuzz/peer-requests.test.ts',
   'test/integration/http-clients.test.ts',

@@ -1,6 +1,7 @@
 /** The `dht / Node` dashboard: per-node storage, process and pod metrics. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { buildDashboard, type Row } from './dashboard.ts';
+import { buildJobsRow } from './jobs-row.ts';
 import { barGauge, heatmap, timeSeries, stat } from './panels.ts';
 import { buckets, increase, increaseOverRange, selector, onlyNodes, quantile, query, rate } from './queries.ts';
 
@@ -11,7 +12,7 @@ export function buildNodeDashboard(): Dashboard {
     uid: 'dht-node',
     title: 'dht / Node',
     description: 'Storage, process and pod metrics for each node. Select instances above to compare them.',
-    rows: [buildStorageRow(), buildMaintenanceRow(), buildRuntimeRow(), buildKubernetesRow()],
+    rows: [buildStorageRow(), buildMaintenanceRow(), buildJobsRow(), buildRuntimeRow(), buildKubernetesRow()],
   });
 }
 

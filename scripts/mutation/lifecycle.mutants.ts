@@ -1,5 +1,5 @@
 /**
- * Mutants of the S3 lifecycle rules and their worker. Each entry is [description of the bug, original code,
+ * Mutants of the S3 lifecycle rules and the job that applies them. Each entry is [description of the bug, original code,
  * replacement]. A version's "successor" is the next newer version of the same key.
  */
 import { createMutants, type Mutant } from './mutant.ts';
@@ -7,7 +7,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/buckets/lifecycle-rules.ts',
-    ['test/unit/model/objects/lifecycle-rules.test.ts'],
+    ['test/unit/model/buckets/lifecycle-rules.test.ts'],
     [
       ['a disabled rule applies', 'rule.isEnabled &&', ''],
       ['the prefix is ignored', 'key.startsWith(rule.prefix) &&', ''],
@@ -30,7 +30,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/model/buckets/lifecycle-rules.ts',
-    ['test/unit/model/objects/lifecycle-worker.test.ts'],
+    ['test/unit/model/jobs/lifecycle.test.ts'],
     [
       ['Expiration ignores Days', 'addLifecycleDays(object.modifiedMs, expiration.days, dayMs)', '0'],
       ['Expiration ignores Date', '? expiration.atMs :', '? 0 :'],
@@ -69,66 +69,50 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/objects/lifecycle-worker.ts',
-    ['test/unit/model/objects/lifecycle-worker.test.ts'],
+    'src/model/jobs/lifecycle.ts',
+    ['test/unit/model/jobs/lifecycle.test.ts'],
     [
-      [
-        'an object expires although it was overwritten or untagged after the listing',
-        "{ kind: 'version', versions: [record.version] }",
-        "{ kind: 'none' }",
-      ],
-      ['a removed rule expires objects', 'if (!isDue(await this.#currentRules(bucket))) return false;', ''],
-      ['a removed rule removes delete markers', 'isCurrent && isDue(await this.#currentRules(bucket))', 'isCurrent'],
-      [
-        'a removed rule deletes noncurrent versions',
-        'required(await this.#currentRules(bucket), record)',
-        'required(bucket.lifecycle, record)',
-      ],
-      [
-        'a removed rule aborts uploads',
-        'isUploadDue(await this.#currentRules(bucket),',
-        'isUploadDue(bucket.lifecycle,',
-      ],
-      ['the rules are rechecked from the cache', 'buckets.findUncached(name)', 'buckets.find(name)'],
+      ['a newer null version is deleted', 'version?.seq !== candidate.version.seq', 'version === null'],
+      ['the rules are rechecked from the cache', 'buckets.findUncached(planned.name)', 'buckets.find(planned.name)'],
       [
         'rules that cannot be read are assumed to be unchanged',
-        'buckets.findUncached(name)',
-        'buckets.findUncached(name).catch(() => arguments[0])',
+        'buckets.findUncached(planned.name)',
+        'buckets.findUncached(planned.name).catch(() => planned)',
       ],
+      ['an object expires under a stale versioning state', '|| bucket.versioning !== planned.versioning', ''],
       [
-        'the rules of a deleted bucket stay in effect',
-        'bucket.lifecycle : []',
-        'bucket.lifecycle : arguments[0].lifecycle',
-      ],
-      ['a delete marker that hides a version is removed', 'getVersionHlc(other) < getVersionHlc(record);', 'false;'],
-      ['a noncurrent delete marker counts as expired', 'isCurrent && isDue(', 'isDue('],
-      ['a newer null version is deleted', 'getVersionHlc(record) === getVersionHlc(listed.record) &&', ''],
-      ['a current version is deleted as noncurrent', 'isCurrent || isLocked(', 'isLocked('],
-      ['a locked version is deleted', '|| isLocked(record, this.#time().nowMs, false)', ''],
-      ['governance mode is bypassed', 'this.#time().nowMs, false)', 'this.#time().nowMs, true)'],
-      ['Object Lock is checked on the stale record from the listing', 'isLocked(record,', 'isLocked(version.record,'],
-      [
-        'tags are checked on the stale record from the listing',
-        'this.#currentRules(bucket), record)',
-        'this.#currentRules(bucket), version.record)',
-      ],
-      [
-        'a version expires although its successor was deleted',
-        'found === null || getVersionHlc(found)',
-        'found !== null && getVersionHlc(found)',
-      ],
-      [
-        'a version expires although its successor, a null version, was replaced',
-        '|| getVersionHlc(found) !== getVersionHlc(successor.record)',
+        'an object expires although its rule was removed or no longer matches',
+        '&& isCurrentVersionDue(bucket.lifecycle, object, isMarker, this.getTime())',
         '',
       ],
-      ['the successor is always the current version', 'successor = version;', 'successor ??= version;'],
-      ['the successor may belong to another key', 'successor?.key !== version.key || version.isLatest', 'false'],
-      ['a key that is listed twice reuses the successor from the first listing', ' || version.isLatest', ''],
-      ['newer versions are not recounted', 'return ids.size >= count;', 'return true;'],
-      ['the current version counts as a newer noncurrent one', '&& getVersionHlc(other) < getVersionHlc(current)', ''],
-      ['a version counts as newer than itself', 'getVersionHlc(other) > getVersionHlc(record) &&', ''],
-      ['one failure aborts the whole scan', 'scan.failed++;', 'throw error;'],
+      ['a noncurrent delete marker counts as expired', 'version === head.current &&', ''],
+      ['a delete marker that hides a version is removed', '(isMarker && (yield* hasOlderVersion(version)))', 'false'],
+      [
+        'a version expires although its successor was deleted',
+        'yield* findBySeq(head, candidate.successor)',
+        '(yield* findBySeq(head, candidate.successor)) ?? version',
+      ],
+      ['a removed rule deletes noncurrent versions', 'return required === 0;', 'return true;'],
+      [
+        'newer versions are not recounted',
+        'if (required === 0 || required === Infinity) return required === 0;',
+        'return required !== Infinity;',
+      ],
+      ['a version counts as newer than itself', 'row.name >= end', 'row.name > end'],
+      ['the current version counts as a newer noncurrent one', 'isInclusive: false', 'isInclusive: true'],
+      ['Object Lock is bypassed', "version.id, guard, 'none')", "version.id, guard, 'all')"],
+      ['governance mode is bypassed', "version.id, guard, 'none')", "version.id, guard, 'governance')"],
+      [
+        'the successor is always the current version',
+        'this.#successor = version; this.#newerNoncurrent++;',
+        'this.#newerNoncurrent++;',
+      ],
+      ['a removed rule aborts uploads', '|| !this.isUploadDue(bucket.lifecycle, upload)', ''],
+      [
+        'the rules for uploads are rechecked from the cache',
+        'buckets.findUncached(upload.bucket)',
+        'buckets.find(upload.bucket)',
+      ],
     ],
   ),
 ];

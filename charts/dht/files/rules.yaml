@@ -354,6 +354,58 @@ groups:
           summary: "A disk is slow."
           description: "The p99 fsync latency of {{ $labels.instance }} is {{ $value }} s."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtStorageSlow.md
+  - name: dht-jobs
+    rules:
+      - alert: DhtGarbageCollectionBacklog
+        expr: |
+          max by (namespace, job, instance) (dht_jobs_backlog_age_seconds{job="dht",kind="gc"}) > 900
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Garbage collection is behind."
+          description: "{{ $labels.instance }} has multipart upload data that has been due for collection for more than 15 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtGarbageCollectionBacklog.md
+      - alert: DhtRecoveryBacklog
+        expr: |
+          max by (namespace, job, instance) (dht_jobs_backlog_age_seconds{job="dht",kind="recovery"}) > 900
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Interrupted writes are not being finished."
+          description: "{{ $labels.instance }} has been unable to finish an interrupted write for more than 15 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRecoveryBacklog.md
+      - alert: DhtOutboxBacklog
+        expr: |
+          max by (namespace, job, instance) (dht_jobs_backlog_age_seconds{job="dht",kind="outbox"}) > 900
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Events are not being delivered."
+          description: "{{ $labels.instance }} has changes that a subscription has not received for more than 15 minutes."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtOutboxBacklog.md
+      - alert: DhtLifecycleBacklog
+        expr: |
+          max by (namespace, job, instance) (dht_jobs_scan_age_seconds{job="dht"}) > 86400 or max by (namespace, job, instance) (dht_jobs_backlog_items{job="dht",kind=~"lifecycle|orphans"}) > 0
+        for: 3h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Lifecycle rules are not being applied."
+          description: "{{ $labels.instance }} has not finished a scan for a day, or its scans keep failing to delete what is due."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtLifecycleBacklog.md
+      - alert: DhtUsageStale
+        expr: |
+          max by (namespace, job) (dht_jobs_usage_age_seconds{job="dht"}) > 21600
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Bucket usage has not been measured for six hours."
+          description: "The published sizes and object counts of buckets in {{ $labels.namespace }}/{{ $labels.job }} are more than six hours old."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtUsageStale.md
   - name: dht-runtime
     rules:
       - alert: DhtEventLoopBlocked

@@ -67,8 +67,8 @@ export class UsageReports {
   readonly #options: JobsOptions;
   /** When the published usage was counted or, if there is none, since when this node has been trying to publish it. */
   #countedMs: number | null = null;
-  #isPolling = false;
-  #pollIntervalMs = 0;
+  #callCount = 0;
+  #attempt: Promise<boolean> | null = null;
 
   constructor(deps: UsageReportsDeps, options: JobsOptions) {
     this.#deps = deps;
@@ -106,22 +106,24 @@ export class UsageReports {
     if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
   }
 
-  /** If this node is the publisher, waits for the reports of the others and publishes their sum. Never rejects. */
+  /**
+   * If this node is the publisher, waits for the reports of the others and publishes their sum. A later call ends the
+   * wait of an earlier one. Never rejects.
+   */
   async publishWhenComplete(): Promise<void> {
     const { sleeper, metrics } = this.#deps;
-    this.#pollIntervalMs = this.#options.pollIntervalMs;
-    if (this.#isPolling) return;
-    this.#isPolling = true;
-    while (this.#isPublisher() && !sleeper.isStopped) {
-      const isPublished = await this.publish({ isForced: false }).catch((error: unknown) => {
+    const call = ++this.#callCount;
+    await this.#attempt;
+    let delayMs = this.#options.pollIntervalMs;
+    while (call === this.#callCount && this.#isPublisher() && !sleeper.isStopped) {
+      this.#attempt = this.publish({ isForced: false }).catch((error: unknown) => {
         metrics.recordFailure('usage', null, error);
         return false;
       });
-      if (isPublished) break;
-      await sleeper.wait(this.#pollIntervalMs);
-      this.#pollIntervalMs = Math.min(2 * this.#pollIntervalMs, MAX_POLL_INTERVAL_MS);
+      if (await this.#attempt) return;
+      await sleeper.wait(delayMs);
+      delayMs = Math.min(2 * delayMs, MAX_POLL_INTERVAL_MS);
     }
-    this.#isPolling = false;
   }
 
   /**

@@ -269,6 +269,78 @@ tests:
       - { series: 'dht_hints_queued{namespace="s",job="dht",instance="a"}', values: '0x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtHintsStale",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtGarbageCollectionBacklog fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_backlog_age_seconds{namespace="s",job="dht",instance="a",kind="gc"}', values: '0+60x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGarbageCollectionBacklog",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtGarbageCollectionBacklog does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_backlog_age_seconds{namespace="s",job="dht",instance="a",kind="gc"}', values: '0+60x14 0x110' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtGarbageCollectionBacklog",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtRecoveryBacklog fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_backlog_age_seconds{namespace="s",job="dht",instance="a",kind="recovery"}', values: '0+60x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRecoveryBacklog",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtRecoveryBacklog does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_backlog_age_seconds{namespace="s",job="dht",instance="a",kind="recovery"}', values: '0+60x14 0x110' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRecoveryBacklog",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtOutboxBacklog fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_backlog_age_seconds{namespace="s",job="dht",instance="a",kind="outbox"}', values: '0+60x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtOutboxBacklog",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtOutboxBacklog does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_backlog_age_seconds{namespace="s",job="dht",instance="a",kind="outbox"}', values: '0+60x14 0x110' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtOutboxBacklog",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtLifecycleBacklog fires on dht_jobs_backlog_items
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_backlog_items{namespace="s",job="dht",instance="a",kind="lifecycle"}', values: '3x400' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtLifecycleBacklog",alertstate="firing"}) or vector(0)', eval_time: 4h, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtLifecycleBacklog does not fire on dht_jobs_backlog_items
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_backlog_items{namespace="s",job="dht",instance="a",kind="lifecycle"}', values: '3x100 0x300' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtLifecycleBacklog",alertstate="firing"}) or vector(0)', eval_time: 4h, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtLifecycleBacklog fires on dht_jobs_scan_age_seconds
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_scan_age_seconds{namespace="s",job="dht",instance="a"}', values: '90000+60x400' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtLifecycleBacklog",alertstate="firing"}) or vector(0)', eval_time: 4h, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtLifecycleBacklog does not fire on dht_jobs_scan_age_seconds
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_scan_age_seconds{namespace="s",job="dht",instance="a"}', values: '0+60x400' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtLifecycleBacklog",alertstate="firing"}) or vector(0)', eval_time: 4h, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtUsageStale fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_usage_age_seconds{namespace="s",job="dht",instance="a"}', values: '20000+60x400' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtUsageStale",alertstate="firing"}) or vector(0)', eval_time: 4h, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtUsageStale does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_usage_age_seconds{namespace="s",job="dht",instance="a"}', values: '0+60x300 0x100' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtUsageStale",alertstate="firing"}) or vector(0)', eval_time: 4h, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtAntiEntropyStale fires
     interval: 1m
     input_series:

@@ -1,0 +1,75 @@
+/**
+ * Mutants of the outbox, crash recovery, the orphan check and usage counting. Each entry is [description of the bug,
+ * original code, replacement].
+ */
+import { createMutants, type Mutant } from './mutant.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/model/jobs/outbox.ts',
+    ['test/unit/model/jobs/outbox.test.ts'],
+    [
+      ['events that were not delivered are removed', 'seqs.has(event.seq) &&', ''],
+      [
+        'an event is removed for every subscription',
+        'id !== subscription || !isDelivered(event)',
+        '!isDelivered(event)',
+      ],
+      [
+        'a latest-state flag is cleared despite a later commit',
+        '&& head.dirty[subscription] === delivered.dirty[subscription]',
+        '',
+      ],
+      ['events are delivered without confirming the bucket', 'await buckets.confirmExists({ name, id })', 'true'],
+      [
+        'the events of an unknown bucket are dropped',
+        "if (state === 'deleted') return null;",
+        "if (state !== 'live') return null;",
+      ],
+      [
+        'cached settings prove that a subscription was removed',
+        'isSubscribed(cached) ? cached : await buckets.findUncached(name)',
+        'cached',
+      ],
+      [
+        'events without a consumer are dropped',
+        'if (consumer === undefined) throw',
+        'if (consumer === undefined) return; if (false) throw',
+      ],
+      ['a delivery that timed out counts as done', 'DELIVERY_TIMEOUT_MS)) === null', 'DELIVERY_TIMEOUT_MS)) === false'],
+      ['segments newer than the head are delivered', 'listed.filter(({ id }) => id <= headSeq)', 'listed'],
+      [
+        'the head is delivered before all segments',
+        'segments.length < SEGMENTS_PER_BATCH ? snapshot : null',
+        'snapshot',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/jobs/work-sources.ts',
+    ['test/unit/model/jobs/work-sweeper.test.ts'],
+    [
+      ['pending changes are dropped without being applied', 'await key.applyPending(snapshot);', ''],
+      ['the pending changes of a later commit are dropped', '(isSame ? {', '(true ? {'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/jobs/bucket-directory.ts',
+    ['test/unit/model/jobs/scanner.test.ts'],
+    [
+      [
+        'an unknown bucket ID counts as deleted',
+        "id > bucket.id) return 'unknown';",
+        "id > bucket.id) return 'deleted';",
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/jobs/usage-reports.ts',
+    ['test/unit/model/jobs/scanner.test.ts'],
+    [
+      ['overlapping reports are added up', 'start < (spans[i - 1]?.[1] ?? 0)', 'false'],
+      ['reports that leave a gap are added up', '=== cover[0]?.ringSize', '> 0'],
+    ],
+  ),
+];

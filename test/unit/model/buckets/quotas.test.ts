@@ -1,0 +1,215 @@
+import { describe, expect, test } from '@jest/globals';
+import type { BodySource } from '../../../../src/common/domain/object-operation.ts';
+import type { BucketSettings, QuotaLimits, Usage } from '../../../../src/model/buckets/bucket.ts';
+import { getMetadataLimit } from '../../../../src/model/buckets/quotas.ts';
+import { BUCKET_USAGE_PREFIX, updateValue, USAGE_SUMMARY_NAME } from '../../../../src/model/buckets/usage.ts';
+import type { PutObject } from '../../../../src/model/objects/objects.ts';
+import type { Upload } from '../../../../src/model/uploads/upload-records.ts';
+import { authorizeOwner } from '../../../support/object-model-factory.ts';
+import { BUCKET, buildPut, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
+
+const [STORED, FULL] = ['stored', 'QuotaExceeded'];
+const MIB = 2 ** 20;
+
+/** All requests go through `fixture.peer`. */
+let fixture: StoreFixture;
+
+async function createBucket(limits: Partial<QuotaLimits>, settings: Partial<BucketSettings> = {}): Promise<void> {
+  fixture = await StoreFixture.create({ quota: { bytes: null, objects: null, ...limits }, ...settings });
+}
+
+/** Resolves to STORED or the error's code. */
+const settle = (write: Promise<unknown>): Promise<string> =>
+  write.then(
+    () => STORED,
+    (error: unknown) => (error as { code: string }).code,
+  );
+const write = (key: string, request: PutObject, node = fixture.peer): Promise<string> =>
+  settle(node.objects.put(authorizeOwner(BUCKET, key), request));
+const put = (key: string, size: number, node = fixture.peer): Promise<string> =>
+  write(key, buildPut(Buffer.alloc(size)), node);
+const putStream = (key: string, data: BodySource): Promise<string> =>
+  write(key, { ...PLAIN_OBJECT, body: { data, checksumAlgorithm: null } });
+const createUpload = (): Promise<Upload> =>
+  fixture.peer.uploads.create(authorizeOwner(BUCKET, 'film'), { ...PLAIN_OBJECT, owner: 'anna', checksum: null });
+const putPart = (upload: Upload, data: BodySource): Promise<string> =>
+  settle(fixture.peer.uploads.putPart(upload, 1, { body: { data, checksumAlgorithm: null }, customerKey: null }));
+
+/** A body of `count` ten-byte chunks. `taken` counts the chunks that were read. */
+function source(count: number, size: number | null = null): BodySource & { taken: number } {
+  const body = {
+    taken: 0,
+    size,
+    next: () => Promise.resolve(body.taken === count ? null : Buffer.alloc(10, ++body.taken)),
+  };
+  return body;
+}
+
+async function recount(): Promise<Usage | null> {
+  await fixture.peer.jobs.recountUsage(BUCKET);
+  return await fixture.peer.jobs.getUsage(await fixture.peer.buckets.get(BUCKET));
+}
+
+async function storeUsage(usage: Partial<Usage>): Promise<void> {
+  const { id: bucketId } = await fixture.peer.buckets.get(BUCKET);
+  const record = { bucketId, bytes: 0, objects: 0, metadataBytes: 0, countedMs: fixture.clock.wallNow(), ...usage };
+  await updateValue(fixture.registers, BUCKET_USAGE_PREFIX + BUCKET, () => record);
+  fixture.peer.quotas.invalidateUsage();
+}
+
+describe('a byte quota', () => {
+  test('rejects a write that exceeds it and accepts one that fits', async () => {
+    await createBucket({ bytes: 100 });
+    expect([await put('a', 60), await put('b', 41)]).toEqual([STORED, FULL]);
+    expect([await put('b', 40), await put('c', 0)]).toEqual([STORED, STORED]);
+  });
+
+  test('credits overwrites and deletes on the same node', async () => {
+    await createBucket({ bytes: 100 });
+    for (let i = 0; i < 10; i++) expect(await put('a', 50)).toBe(STORED);
+    expect([await put('b', 50), await put('c', 50)]).toEqual([STORED, FULL]);
+    await fixture.delete('a');
+    expect(await put('c', 50)).toBe(STORED);
+  });
+
+  test('holds under concurrent writes, and releases the reservation of a failed write', async () => {
+    await createBucket({ bytes: 100 });
+    expect(await Promise.all(['a', 'b', 'c'].map((key) => put(key, 50)))).toEqual([STORED, STORED, FULL]);
+    await fixture.delete('a');
+    const precondition = { id: 'never', holds: () => false };
+    expect(await write('b', { ...buildPut(Buffer.alloc(50)), precondition })).toBe('PreconditionFailed');
+    expect(await put('d', 50)).toBe(STORED);
+  });
+
+  test('rejects a body of known length before reading it, and cuts off others at the limit', async () => {
+    await createBucket({ bytes: 45 });
+    const [known, unknown, small] = [source(5, 50), source(1000), source(4)];
+    expect([await putStream('a', known), known.taken]).toEqual([FULL, 0]);
+    expect([await putStream('a', unknown), unknown.taken]).toEqual([FULL, 5]);
+    expect(fixture.registers.listLiveKeys()).not.toContain(`${BUCKET}/a`);
+    expect(await putStream('a', small)).toBe(STORED);
+  });
+
+  test('counts uploaded parts, and releases them when the upload is aborted', async () => {
+    await createBucket({ bytes: 45 });
+    const upload = await createUpload();
+    expect([await putPart(upload, source(4)), await putPart(upload, source(4))]).toEqual([STORED, FULL]);
+    expect(await put('a', 10)).toBe(FULL);
+    await fixture.peer.uploads.abort(upload);
+    expect(await put('a', 45)).toBe(STORED);
+  });
+
+  test('releases space only once when an upload is aborted concurrently', async () => {
+    await createBucket({ bytes: 100 });
+    const upload = await createUpload();
+    expect(await putPart(upload, source(4))).toBe(STORED);
+    await Promise.allSettled([1, 2, 3, 4].map(() => fixture.peer.uploads.abort(upload)));
+    expect([await put('a', 101), await put('a', 100)]).toEqual([FULL, STORED]);
+  });
+
+  test('charges nothing for completing an upload, then counts its parts as the object', async () => {
+    await createBucket({ bytes: 45 });
+    const upload = await createUpload();
+    expect([await putPart(upload, source(2)), await putPart(upload, source(2))]).toEqual([STORED, STORED]);
+    expect(await put('a', 10)).toBe(FULL);
+    expect(await recount()).toMatchObject({ bytes: 40, objects: 0 });
+    await fixture.complete(upload);
+    expect(await recount()).toMatchObject({ bytes: 20, objects: 1 });
+    expect(await put('a', 25)).toBe(STORED);
+  });
+});
+
+test('an object quota counts versions and always allows deletes', async () => {
+  await createBucket({ objects: 2 }, { versioning: 'enabled' });
+  expect([await put('a', 5), await put('a', 5), await put('b', 5)]).toEqual([STORED, STORED, FULL]);
+  await fixture.delete('a');
+  // Both versions count; the delete marker does not.
+  expect(await recount()).toMatchObject({ bytes: 10, objects: 2 });
+});
+
+describe('the metadata limit', () => {
+  test.each([
+    [{ bytes: 1, objects: null }, 64 * MIB],
+    [{ bytes: null, objects: 1 }, 64 * MIB],
+    [{ bytes: 1024 * MIB, objects: null }, 1024 * MIB],
+    [{ bytes: null, objects: 32 * 1024 }, 1024 * MIB],
+    [{ bytes: 4096 * MIB, objects: 32 * 1024 }, 1024 * MIB],
+  ])('of the quota %j is %d bytes', (limits, expected) => {
+    expect(getMetadataLimit(limits)).toBe(expected);
+  });
+
+  test.each<[string, (i: number) => Promise<unknown>]>([
+    ['empty objects', (i) => fixture.put('', {}, `key-${i}`)],
+    ['delete markers', (i) => fixture.delete(`key-${i}`)],
+    ['open uploads', createUpload],
+    ['empty parts', async () => await fixture.startUpload('')],
+  ])('bounds %s, which the scan counts like the writer', async (_name, add) => {
+    await createBucket({ bytes: 1 }, { versioning: 'enabled' });
+    await storeUsage({ metadataBytes: 64 * MIB - 10_000 });
+    let count = 0;
+    while (count < 100 && (await settle(add(count))) === STORED) count++;
+    expect(count).toBeGreaterThan(5);
+    expect(count).toBeLessThan(40);
+    expect((await recount())?.metadataBytes).toBeGreaterThan(9_000);
+    expect((await recount())?.metadataBytes).toBeLessThanOrEqual(10_000);
+  });
+
+  test('still lets a delete marker hide an object', async () => {
+    await createBucket({ bytes: 100 }, { versioning: 'enabled' });
+    await fixture.put('data');
+    await storeUsage({ metadataBytes: 64 * MIB });
+    expect([await settle(fixture.delete()), await settle(fixture.delete())]).toEqual([STORED, FULL]);
+  });
+});
+
+test('a scan includes writes through other nodes', async () => {
+  await createBucket({ bytes: 100 });
+  expect([await put('a', 60), await put('b', 60, fixture.node)]).toEqual([STORED, STORED]);
+  await fixture.node.jobs.runScan();
+  await fixture.advance(2_000);
+  expect(await put('c', 1)).toBe(FULL);
+  await fixture.delete('b');
+  expect(await put('c', 40)).toBe(STORED);
+});
+
+test('a scan that finds the same usage still credits deletes through other nodes', async () => {
+  await createBucket({ bytes: 100 });
+  await recount();
+  expect(await put('a', 60)).toBe(STORED);
+  await fixture.node.objects.delete(authorizeOwner(BUCKET, 'a'), {});
+  await fixture.advance(1);
+  await fixture.peer.jobs.runScan();
+  expect(await put('a', 100)).toBe(STORED);
+});
+
+test.each(['recount', 'scan'])('a %s takes effect even if the previous one has a future timestamp', async (kind) => {
+  await createBucket({ bytes: 100 });
+  await storeUsage({ bytes: 40, countedMs: 1e15 });
+  await updateValue(fixture.registers, USAGE_SUMMARY_NAME, () => ({ countedMs: 1e15, newestMs: 1e15 }));
+  expect([await put('a', 60), await put('b', 40)]).toEqual([STORED, FULL]);
+  await (kind === 'scan' ? fixture.peer.jobs.runScan() : recount());
+  expect(await put('b', 40)).toBe(STORED);
+});
+
+test('a re-created bucket does not inherit the usage of its predecessor', async () => {
+  await createBucket({ bytes: 100 });
+  await put('a', 100);
+  await recount();
+  await fixture.node.objects.delete(authorizeOwner(BUCKET, 'a'), {});
+  await fixture.recreateBucket({ quota: { bytes: 100, objects: null } });
+  expect(await put('a', 100)).toBe(STORED);
+});
+
+test('writes read the usage once in a while, and never without a quota', async () => {
+  const countReads = async (): Promise<number> => {
+    let reads = 0;
+    fixture.failReads((name) => name === USAGE_SUMMARY_NAME && ++reads < 0);
+    await Promise.all(Array.from({ length: 10 }, (_, i) => put(String(i), 1000)));
+    await put('last', 1000);
+    return reads;
+  };
+  await createBucket({ objects: 100 });
+  expect(await countReads()).toBe(1);
+  fixture = await StoreFixture.create();
+  expect([await countReads(), await fixture.read(null, 'last')]).toEqual([0, '\0'.repeat(1000)]);
+});

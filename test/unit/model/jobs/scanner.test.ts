@@ -1,0 +1,274 @@
+/** The scan of a node's own ranges: usage, the orphan check and the durable cursor. */
+import { describe, expect, jest, test } from '@jest/globals';
+import type { Span } from '../../../../src/common/ports/local-replica.ts';
+import type { Usage } from '../../../../src/model/buckets/bucket.ts';
+import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { RING_SIZE } from '../../../support/memory-replica.ts';
+import { authorizeOwner } from '../../../support/object-model-factory.ts';
+import { BUCKET, buildLifecycleRule, buildPut, StoreFixture } from '../../../support/store-fixture.ts';
+import { countRows, JobNode, MINUTE_MS } from './job-node.ts';
+
+/** Returns the quarters of the ring from `start` up to `end`. */
+const quarters = (start: number, end: number): Span[] => [[(start * RING_SIZE) / 4, (end * RING_SIZE) / 4]];
+
+async function getUsage({ peer }: StoreFixture, bucket = BUCKET): Promise<Usage | null> {
+  return await peer.jobs.getUsage(await peer.buckets.get(bucket));
+}
+
+/** Writes one-byte objects. */
+async function fill(fixture: StoreFixture, count: number, prefix = ''): Promise<void> {
+  for (let i = 0; i < count; i++) await fixture.put('x', {}, prefix + String(i).padStart(4, '0'));
+}
+
+describe('usage', () => {
+  test('covers versions, adopted files and open uploads without a quota, like a recount', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    await fixture.put('1');
+    await fixture.put('22');
+    // The promoted version keeps its row, and must count once.
+    await fixture.deleteVersion(await fixture.put('deleted'));
+    await fixture.delete('marker');
+    await fixture.complete(await fixture.startUpload('4444', 'completed'));
+    await fixture.startUpload('88888888', 'open');
+    await fixture.peer.uploads.abort(await fixture.startUpload('aborted'));
+    const plain = authorizeOwner(BUCKET, 'plain');
+    await fixture.peer.objects.put(
+      { ...plain, name: plain.name, principal: plain.principal, bucket: null, key: null },
+      buildPut('0'.repeat(16)),
+    );
+    const { generation } = await fixture.peer.buckets.get(BUCKET);
+    expect(await getUsage(fixture)).toBeNull();
+    await fixture.node.jobs.runScan();
+    const scanned = await getUsage(fixture);
+    expect(scanned).toMatchObject({ bytes: 31, objects: 4, countedMs: fixture.clock.wallNow() });
+    await fixture.node.jobs.recountUsage(BUCKET);
+    expect(await getUsage(fixture)).toEqual(scanned);
+    expect((await fixture.peer.buckets.findUncached(BUCKET))?.generation).toBe(generation);
+  });
+
+  test('returns to zero, and excludes what the same scan expires', async () => {
+    const fixture = await StoreFixture.create({ lifecycle: [buildLifecycleRule({ expiration: { days: 1 } })] });
+    await fill(fixture, 3);
+    await fixture.node.jobs.runScan();
+    await fixture.advance(2 * DAY_MS);
+    await fixture.node.jobs.runScan();
+    expect(await getUsage(fixture)).toEqual({
+      bytes: 0,
+      objects: 0,
+      metadataBytes: 0,
+      countedMs: fixture.clock.wallNow(),
+    });
+  });
+
+  test('is split across nodes, and published within seconds of each five-minute mark', async () => {
+    const fixture = await StoreFixture.create();
+    await fill(fixture, 100);
+    const nodes = [0, 1, 2, 3].map((i) =>
+      new JobNode(fixture, { name: `node-${i}`, spans: quarters(i, i + 1) }).start(),
+    );
+    await fixture.advance(5 * MINUTE_MS + 5_000);
+    expect(await getUsage(fixture)).toMatchObject({ objects: 100 });
+    expect(nodes.reduce((sum, { replica }) => sum + replica.loads, 0)).toBe(100);
+    await fill(fixture, 150);
+    await fixture.advance(5 * MINUTE_MS);
+    expect(await getUsage(fixture)).toMatchObject({ objects: 150 });
+    expect(nodes.map(({ meter }) => meter.value('dht_jobs_usage_age_seconds'))).toEqual([5, 0, 0, 0]);
+  });
+
+  test('waits for the slowest node instead of mixing in its previous report', async () => {
+    const fixture = await StoreFixture.create();
+    await fill(fixture, 20);
+    new JobNode(fixture, { name: 'a', spans: quarters(0, 2) }).start();
+    const slow = new JobNode(fixture, { name: 'b', spans: quarters(2, 4) }).start();
+    await fixture.advance(6 * MINUTE_MS);
+    slow.model.stop();
+    await fill(fixture, 100);
+    await fixture.advance(5 * MINUTE_MS);
+    expect(await getUsage(fixture)).toMatchObject({ objects: 20 });
+    slow.restart();
+    await fixture.advance(MINUTE_MS);
+    expect(await getUsage(fixture)).toMatchObject({ objects: 100 });
+  });
+
+  test('counts nothing twice and omits nothing while ranges change owners', async () => {
+    const fixture = await StoreFixture.create();
+    await fill(fixture, 100);
+    const [a, b, c] = ['a', 'b', 'c'].map((name) => new JobNode(fixture, { name })) as [JobNode, JobNode, JobNode];
+    const scan = async (node: JobNode, start: number, end: number): Promise<number | undefined> => {
+      node.replica.spans = quarters(start, end);
+      await node.jobs.runScan();
+      return (await getUsage(fixture))?.objects;
+    };
+    expect([await scan(a, 0, 2), await scan(b, 2, 4)]).toEqual([undefined, 100]);
+    await fill(fixture, 110);
+    // A third node joins.
+    expect([await scan(c, 1, 3), await scan(a, 0, 1), await scan(b, 3, 4)]).toEqual([100, 100, 110]);
+    await fill(fixture, 120);
+    // It is lost, and its report is still there.
+    expect([await scan(a, 0, 2), await scan(b, 2, 4)]).toEqual([110, 120]);
+    expect(fixture.registers.listLiveKeys().filter((name) => name.includes('usage/node/'))).toHaveLength(2);
+  });
+
+  test('is not published from a scan during which the layout changed or a bucket was unreadable', async () => {
+    const fixture = await StoreFixture.create();
+    await fill(fixture, 10);
+    const node = new JobNode(fixture);
+    const recover = fixture.failReads((name) => name === BUCKET_PREFIX + BUCKET);
+    await node.jobs.runScan();
+    recover();
+    fixture.runBefore(
+      (operation) => operation === 'list',
+      () => Promise.resolve(node.replica.epoch++),
+    );
+    await node.jobs.runScan();
+    expect(await getUsage(fixture)).toBeNull();
+  });
+
+  test('costs a few requests for thousands of unchanged buckets', async () => {
+    const fixture = await StoreFixture.create();
+    const names = Array.from({ length: 1500 }, (_, i) => `${i}`.padEnd(63, '-bucket').replace(/-$/, 'x'));
+    for (const name of names) {
+      await fixture.peer.buckets.create(name, { owner: 'anna' }, true);
+      await fixture.peer.objects.put(authorizeOwner(name, 'a'), buildPut('data'));
+    }
+    await fixture.node.jobs.runScan();
+    await fixture.put('changed');
+    fixture.registers.takeCosts();
+    await fixture.node.jobs.runScan();
+    // The report, the changed bucket and the summary. The report is too large to be inline.
+    expect(fixture.registers.takeCosts()).toMatchObject({ reads: 3, writes: 3, listings: 5 });
+    expect(await getUsage(fixture, names[0])).toMatchObject({ bytes: 4, objects: 1 });
+  });
+
+  test('from a recount is not replaced by scans that began before it', async () => {
+    const fixture = await StoreFixture.create();
+    const [a, b] = [0, 2].map((i) => new JobNode(fixture, { name: `node-${i}`, spans: quarters(i, i + 2) }));
+    await a?.jobs.runScan();
+    await fixture.advance(1_000);
+    await fill(fixture, 20);
+    await fixture.node.jobs.recountUsage(BUCKET);
+    await b?.jobs.runScan();
+    expect(await getUsage(fixture)).toMatchObject({ objects: 20 });
+  });
+
+  test('is recounted once for any number of waiting requests', async () => {
+    const { node } = await StoreFixture.create();
+    const find = jest.spyOn(node.buckets, 'find');
+    await Promise.all(Array.from({ length: 10 }, () => node.jobs.recountUsage(BUCKET)));
+    await node.jobs.recountUsage(BUCKET);
+    expect(find).toHaveBeenCalledTimes(2);
+  });
+
+  test('is not reported by a cluster that has never had a bucket', async () => {
+    const fixture = new StoreFixture();
+    new JobNode(fixture).start();
+    await fixture.advance(6 * MINUTE_MS);
+    expect(fixture.registers.costs).toMatchObject({ reads: 0, rounds: 0, listings: 1 });
+  });
+});
+
+describe('after a restart', () => {
+  const OPTIONS = { scanIntervalMs: 10_000, saveIntervalMs: 50 };
+
+  test('the scan resumes, and counts every object once', async () => {
+    const fixture = await StoreFixture.create();
+    await fill(fixture, 1500);
+    const node = new JobNode(fixture, OPTIONS).start();
+    await fixture.advance(10_350);
+    // The scan is throttled.
+    expect([node.replica.loads, await getUsage(fixture)]).toEqual([1024, null]);
+    node.restart();
+    await fixture.advance(3_000);
+    expect(await getUsage(fixture)).toMatchObject({ objects: 1500 });
+    expect(node.replica.loads).toBeLessThan(1500 + 300);
+  });
+
+  test('the scan resumes on a full disk, and does not publish a partial count', async () => {
+    const lifecycle = [buildLifecycleRule({ prefix: 'z', expiration: { atMs: 0 } })];
+    const fixture = await StoreFixture.create({ lifecycle });
+    await fill(fixture, 1500);
+    await fixture.put('data', {}, 'z');
+    const node = new JobNode(fixture, OPTIONS).start();
+    await fixture.advance(1);
+    fixture.registers.isFull = true;
+    await fixture.advance(10_350);
+    node.restart();
+    fixture.registers.isFull = false;
+    await fixture.advance(3_000);
+    expect([await fixture.read(null, 'z'), await getUsage(fixture)]).toEqual([null, null]);
+    expect(node.replica.loads).toBeLessThan(1500 + 300);
+  });
+
+  test('totals that belong to an earlier cursor are not used', async () => {
+    const fixture = await StoreFixture.create();
+    await fill(fixture, 1500);
+    const node = new JobNode(fixture, OPTIONS).start();
+    await fixture.advance(10_150);
+    const counts = node.replica.files.get('scan-counts') ?? '';
+    await fixture.advance(200);
+    node.replica.files.set('scan-counts', counts);
+    node.restart();
+    await fixture.advance(3_000);
+    expect(await getUsage(fixture)).toBeNull();
+    await fixture.advance(10_000);
+    expect(await getUsage(fixture)).toMatchObject({ objects: 1500 });
+  });
+
+  test('the next scan is not postponed', async () => {
+    const fixture = await StoreFixture.create();
+    const node = new JobNode(fixture).start();
+    await fixture.advance(4 * MINUTE_MS);
+    node.model.stop();
+    await fixture.advance(2 * MINUTE_MS);
+    node.restart();
+    await fixture.advance(1);
+    expect(node.meter.value('dht_jobs_scan_age_seconds')).toBeCloseTo(360, 1);
+    await fixture.advance(2_000);
+    expect(await getUsage(fixture)).toMatchObject({ objects: 0 });
+  });
+});
+
+describe('the orphan check', () => {
+  /** Leaves two versions and an open upload under the bucket's name, as writes that lose to DeleteBucket do. */
+  async function leaveOrphans(removeBucket: (fixture: StoreFixture) => Promise<unknown>): Promise<StoreFixture> {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    await fixture.put('old', { legalHold: 'ON' });
+    await fixture.put('new');
+    await fixture.startUpload('part', 'b');
+    const { entries } = fixture.registers;
+    const head = entries.get(`${BUCKET}/a`);
+    entries.delete(`${BUCKET}/a`);
+    await removeBucket(fixture);
+    if (head !== undefined) entries.set(`${BUCKET}/a`, head);
+    return fixture;
+  }
+
+  async function listLeftovers(fixture: StoreFixture): Promise<readonly string[]> {
+    await fixture.node.jobs.runScan();
+    await fixture.node.jobs.runDueWork();
+    return fixture.registers.listLiveKeys().filter((name) => name.includes(`${BUCKET}/`));
+  }
+
+  test('removes everything that a deleted bucket left behind', async () => {
+    const fixture = await leaveOrphans(({ peer }) => peer.buckets.delete(BUCKET));
+    expect(await listLeftovers(fixture)).toEqual([]);
+  });
+
+  test('spares, and counts only, the contents of a successor', async () => {
+    const fixture = await leaveOrphans((orphaned) => orphaned.recreateBucket());
+    await fixture.put('kept', {}, 'b');
+    expect(await listLeftovers(fixture)).toEqual([`${BUCKET}/b`]);
+    expect(await getUsage(fixture)).toMatchObject({ bytes: 4, objects: 1 });
+  });
+
+  test.each([false, true])('leaves the contents of an unknown bucket alone (name reused: %s)', async (isReused) => {
+    const fixture = await leaveOrphans(async (orphaned) => {
+      orphaned.registers.entries.delete(BUCKET_PREFIX + BUCKET);
+      await orphaned.advance(10_000);
+      if (isReused) await orphaned.peer.buckets.create(BUCKET, { owner: 'bob' }, true);
+    });
+    expect(await listLeftovers(fixture)).toContain(`${BUCKET}/a`);
+    expect([countRows(fixture, 'version'), countRows(fixture, 'part')]).toEqual([1, 1]);
+  });
+});

@@ -1,0 +1,72 @@
+import { describe, expect, test } from '@jest/globals';
+import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { NodeReplica, type NodeReplicaDeps } from '../../../../src/node/lifecycle/node-replica.ts';
+import { SimDisk } from '../../../simulation/harness/sim-disk.ts';
+import { buildLayout } from '../../../support/builders.ts';
+import { createTestClock, createTestRandom } from '../../storage/test-disk.ts';
+
+describe('ownership', () => {
+  const toRange = (end: number, replicas: string) => {
+    const old = Array.from(replicas) as NodeId[];
+    return { end: end as Position, old, new: old, replicaStartEpochs: new Map() };
+  };
+  const ranges = [toRange(0, 'abc'), toRange(99, 'bcd'), toRange(199, 'cda'), toRange(255, 'abd')];
+  const layout = buildLayout([], [], ranges, { keyBits: 8 });
+
+  function createReplica(self: string, down = ''): NodeReplica {
+    const unreachable = new Set(Array.from(down) as NodeId[]);
+    const getView = () => ({ self: self as NodeId, layout, unreachable, overload: NO_OVERLOAD });
+    return new NodeReplica({ getView } as unknown as NodeReplicaDeps);
+  }
+
+  test('covers the ring once, and passes to the next replica of a node that is down', () => {
+    const getSpans = (self: string, down = ''): string =>
+      JSON.stringify(createReplica(self, down).getOwnership()?.spans);
+    expect(Array.from('abcd', (self) => getSpans(self))).toEqual([
+      '[[0,1],[200,256]]',
+      '[[1,100]]',
+      '[[100,200]]',
+      '[]',
+    ]);
+    expect(getSpans('b', 'a')).toBe('[[0,100],[200,256]]');
+    expect(getSpans('c', 'abd')).toBe('[[0,200]]');
+  });
+
+  test('ranks the reachable replicas, unless they are no quorum', () => {
+    const getRanks = (down: string): unknown[] => Array.from('abcd', (self) => createReplica(self, down).getRank(50));
+    expect(getRanks('')).toEqual([null, 0, 1, 2]);
+    expect(getRanks('b')).toEqual([null, null, 0, 1]);
+    expect(getRanks('bc')).toEqual([null, null, null, null]);
+  });
+});
+
+describe('a state file', () => {
+  const latency = { minMs: 0, maxMs: 0 };
+  const options = { capacityBytes: 2 ** 20, syncLatency: latency, otherLatency: latency };
+
+  async function boot(volume: SimDisk): Promise<NodeReplica> {
+    const disk = volume.boot();
+    await disk.makeDirectory('/data');
+    return new NodeReplica({ disk, directory: '/data' } as NodeReplicaDeps);
+  }
+
+  test('survives a crash, and can grow to 8 KiB on a full disk', async () => {
+    const volume = new SimDisk({ clock: createTestClock(), random: createTestRandom('disk') }, options);
+    const replica = await boot(volume);
+    expect(await replica.readState('scan-cursor')).toBeNull();
+    await replica.writeState('scan-cursor', 'first');
+    volume.setCapacity(volume.usedBytes());
+    await expect(replica.writeState('scan-counts', 'counts')).rejects.toMatchObject({ code: 'ENOSPC' });
+    await replica.writeState('scan-cursor', 'é'.repeat(4096));
+    await replica.writeState('scan-cursor', 'last');
+    const restarted = await boot(volume);
+    expect([await restarted.readState('scan-cursor'), await restarted.readState('scan-counts')]).toEqual([
+      'last',
+      null,
+    ]);
+    volume.flipBit('/data/scan-cursor', 0, 0);
+    expect(await restarted.readState('scan-cursor')).toBeNull();
+  });
+});
