@@ -6,7 +6,7 @@
  *   body key     derived from the object key and a salt; encrypts one body or part
  *   name key     derived from the object's name and the master key or customer's key; the same for every write
  */
-import { hkdfSync, type Decipheriv } from 'node:crypto';
+import { hkdfSync } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
@@ -15,7 +15,13 @@ import { deriveKey, unwrap, wrap } from '../identity/key-wrapping.ts';
 import type { Keyring, KeyUse } from '../identity/keyring.ts';
 import { decryptBytes, decryptRange, encryptBytes, encryptSource } from './chunked-gcm.ts';
 import type { KmsKeys } from './kms-keys.ts';
-import { createCtrDecipher, decryptCtrReader, getLegacyWrappingContext, isLegacySalt } from './legacy-ctr.ts';
+import {
+  createCtrDecipher,
+  decryptCtrReader,
+  getLegacyWrappingContext,
+  isLegacySalt,
+  type CtrDecipher,
+} from './legacy-ctr.ts';
 import {
   isProtectedEtag,
   KEY_BYTES,
@@ -191,7 +197,7 @@ class DataKeyCipher implements ObjectCipher {
     return PROTECTED_ETAG_PREFIX + wrap(deriveKey(key, 'digest'), Buffer.from(digest), label, this.#random);
   }
 
-  #findCtrDecipher(salt: string, offset: number): Decipheriv | null {
+  #findCtrDecipher(salt: string, offset: number): CtrDecipher | null {
     const { encryption } = this;
     if (encryption.algorithm !== 'aes-256-ctr' || !isLegacySalt(salt)) return null;
     return createCtrDecipher(this.#keys.dataKey, encryption.iv, salt, offset);

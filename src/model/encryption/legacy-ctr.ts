@@ -2,12 +2,16 @@
  * Reads the AES-256-CTR data of release 0.2, which is not authenticated. SSE-C data cannot be re-encrypted without the
  * customer's key, so no migration can replace this reader.
  */
-import { createDecipheriv, hash, type Decipheriv } from 'node:crypto';
+import { createDecipheriv, hash } from 'node:crypto';
 import { freeBuffer } from '../../common/domain/body-memory.ts';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
 import { SALT_BYTES, type ManagedKey } from './object-cipher.ts';
 
 const BLOCK_BYTES = 16;
+
+export interface CtrDecipher {
+  update(ciphertext: Buffer): Buffer;
+}
 
 /** Release 0.2 used shorter salts than any later write. */
 export function isLegacySalt(salt: string): boolean {
@@ -25,7 +29,7 @@ export function getLegacyWrappingContext(name: string, key: ManagedKey): string 
  * @param iv - The object's IV in hex.
  * @param salt - The part's unique ID, or empty for a single-part object.
  */
-export function createCtrDecipher(key: Buffer, iv: string, salt: string, offset: number): Decipheriv {
+export function createCtrDecipher(key: Buffer, iv: string, salt: string, offset: number): CtrDecipher {
   const partHash = hash('sha256', Buffer.concat([Buffer.from(iv, 'hex'), Buffer.from(salt)]), 'hex');
   const firstCounter = BigInt(`0x${salt === '' ? iv : partHash.slice(0, 2 * BLOCK_BYTES)}`);
   const counter = BigInt.asUintN(8 * BLOCK_BYTES, firstCounter + BigInt(Math.floor(offset / BLOCK_BYTES)));
@@ -36,7 +40,7 @@ export function createCtrDecipher(key: Buffer, iv: string, salt: string, offset:
   return decipher;
 }
 
-export function decryptCtrReader(reader: BodyReader, decipher: Decipheriv): BodyReader {
+export function decryptCtrReader(reader: BodyReader, decipher: CtrDecipher): BodyReader {
   return {
     next: async () => {
       const chunk = await reader.next();

@@ -2,8 +2,8 @@
  * Users and their access keys, stored in the cluster. S3 clients sign requests with a key's secret, and /v1 clients
  * present it directly. All keys of a user have the same permissions.
  *
- * Owners, ACLs and policies refer to a user by canonical ID, which is random and never reused. A user created by release
- * 0.2 keeps the ID that it had: its name, followed by "~N" if it was the Nth user of that name.
+ * Owners, ACLs and policies refer to a user by canonical ID, which is random and never reused. A user created by
+ * release 0.2 keeps the ID that it had: its name, followed by "~N" if it was the Nth user of that name.
  *
  * The root key comes from the node's configuration, so it works without a quorum and cannot be deleted.
  */
