@@ -149,14 +149,17 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/s3/operations/delete-object.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
-      ['DeleteObject ignores locks', '!isLocked(record, now, bypassesGovernance)', 'true'],
       [
         'DeleteObject always bypasses GOVERNANCE',
-        'isLocked(record, now, bypassesGovernance)',
-        'isLocked(record, now, true)',
+        '...options, bypassesGovernance',
+        '...options, bypassesGovernance: true',
       ],
       ['DeleteObject bypasses without the permission', 'if (bypassesGovernance)', 'if (false)'],
-      ['DeleteObject reports a locked version as deleted', "outcome.kind === 'locked'", 'false'],
+      [
+        'DeleteObject reports a locked version as deleted',
+        'PreconditionFailedError)) throw error;',
+        'PreconditionFailedError)) return { versionId, isMarker: false };',
+      ],
     ],
   ),
   ...createMutants(
@@ -164,7 +167,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/integration/s3-object-lock.test.ts'],
     [
       ['retention can be shortened', '>= existing.untilMs', '>= 0'],
-      ['COMPLIANCE can become GOVERNANCE', 'mode === existing.mode &&', ''],
+      ['COMPLIANCE can become GOVERNANCE', 'retention.mode === existing?.mode', 'existing !== null'],
       ['an active retention counts as expired', 'existing.untilMs <= now', 'true'],
       ['a bypass changes COMPLIANCE', "bypassesGovernance && existing.mode === 'GOVERNANCE'", 'bypassesGovernance'],
       ['GOVERNANCE changes without a bypass', 'bypassesGovernance && existing.mode', 'existing.mode'],
@@ -174,7 +177,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/api/s3/operations/object-legal-hold.ts',
     ['test/integration/s3-object-lock.test.ts'],
-    [['PutObjectLegalHold stores nothing', "{ 'legal-hold': status }", '{}']],
+    [['PutObjectLegalHold stores nothing', '{ legalHold: status }', '{}']],
   ),
   ...createMutants(
     'src/api/s3/object-version.ts',
@@ -183,8 +186,8 @@ export const MUTANTS: readonly Mutant[] = [
       ['a bucket without Object Lock accepts locks', 'if (objectLock === null)', 'if (false)'],
       [
         'a lock is set on the current version instead',
-        'objects.updateAttributes(authz, versionId,',
-        'objects.updateAttributes(authz, null,',
+        'objects.updateProtection(authz, versionId,',
+        'objects.updateProtection(authz, null,',
       ],
     ],
   ),
@@ -192,7 +195,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/s3/object-headers.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
-      ['PutObject drops the lock headers', '...parseLockHeaders(request, bucket),', ''],
+      ['PutObject drops the lock headers', '...parseLockHeaders(request, bucket)', 'retention: null, legalHold: null'],
       ['a bucket without Object Lock accepts lock headers', 'bucket.objectLock === null', 'false'],
     ],
   ),
@@ -215,8 +218,12 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/s3/operations/copy-object.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
-      ['a copy inherits the deletion flag', "'cache-control',", "'cache-control', 'ending',"],
-      ['a copy inherits every attribute', '...getUserMetadata(record),', '...record.meta,'],
+      [
+        'a copy inherits the lock',
+        'protection, encryption,',
+        'protection: source.object.version.protection, encryption,',
+      ],
+      ['a copy inherits the storage class', "['storage-class',", '['],
     ],
   ),
 ];

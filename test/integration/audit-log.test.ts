@@ -4,6 +4,7 @@ import * as net from 'node:net';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
 import { waitUntil } from '../support/real-cluster.ts';
 import { HttpFixture } from './http-fixture.ts';
@@ -160,12 +161,31 @@ describe('S3', () => {
     expect(takeEntries().map(({ accessKeyId }) => accessKeyId)).toEqual(['secr…', 'secr…', 'DHT0A1B2C3D4E5F60718']);
   });
 
+  test('logs the real result of a copy that has already sent 200 to keep its connection alive', async () => {
+    const after = jest.spyOn(NodeClock.prototype, 'after');
+    objectStore.beforeOperation = (operation) => {
+      // Fire the keep-alive timer, which is the longest.
+      if (operation === 'stage') after.mock.calls.findLast(([delayMs]) => delayMs === 20_000)?.[1]();
+      return Promise.resolve();
+    };
+    const copy = { Bucket, Key: 'slow', CopySource: 'files/private', IfNoneMatch: '*' };
+    expect((await connect(ROOT).copyObject(copy)).VersionId).toBeUndefined();
+    await expect(connect(ROOT).copyObject(copy)).rejects.toMatchObject({ name: 'PreconditionFailed' });
+    objectStore.beforeOperation = () => Promise.resolve();
+    after.mockRestore();
+    expect(takeEntries()).toMatchObject([
+      { outcome: 'success', status: 200, createdVersionId: expect.any(String) },
+      { outcome: 'error', status: 412, error: 'PreconditionFailed' },
+    ]);
+  });
+
   test('distinguishes a write with an unknown outcome from one that failed before authorization', async () => {
     const failure = { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: 'timed out' } as const;
     await connect(ROOT).createBucket({ Bucket: 'plain' });
     takeEntries();
-    jest.spyOn(objectStore, 'put').mockResolvedValue(failure);
+    const update = jest.spyOn(objectStore, 'update').mockResolvedValue(failure);
     for (const path of ['/plain/a', '/v1/objects/plain/a', '/missing/a']) await send(ROOT, 'PUT', path, 'x');
+    update.mockRestore();
     expect(takeEntries()).toMatchObject([
       { decision: 'allow', outcome: 'unknown' },
       { decision: 'allow', outcome: 'unknown' },
@@ -225,12 +245,16 @@ test('administrative operations record their target', async () => {
   await send(ROOT, 'POST', '/v1/users/anna/keys', JSON.stringify({ accessKey: 'second', secretKey: 'secret-of-it' }));
   await send(ANNA, 'DELETE', '/v1/keys/second');
   await send(ROOT, 'PUT', '/v1/buckets/files/quota', '{"objects":1000}');
+  await send(ANNA, 'PUT', '/v1/buckets/files/owner', '{"user":"anna"}');
+  await send(ROOT, 'PUT', '/v1/buckets/files/owner', '{"user":"root"}');
   const init = { method: 'POST', headers: { authorization: bearer(ROOT) }, body: '{"member":"localhost:7401"}' };
   await fixture.fetchAdmin('/v1/ring/remove', init);
   expect(takeEntries()).toMatchObject([
     { ...ALLOWED_FIELDS, user: 'root', operation: 'CreateAccessKey', targetUser: 'anna', targetAccessKeyId: 'second' },
     { ...DENIED_FIELDS, ...AS_ANNA, operation: 'DeleteAccessKey', targetAccessKeyId: 'second' },
     { ...ALLOWED_FIELDS, operation: 'PutBucketQuota', bucket: Bucket },
+    { ...DENIED_FIELDS, ...AS_ANNA, operation: 'PutBucketOwner', bucket: Bucket },
+    { ...ALLOWED_FIELDS, user: 'root', operation: 'PutBucketOwner', bucket: Bucket, targetUser: 'root' },
     { ...ALLOWED_FIELDS, operation: 'RemoveMember', member: 'localhost:7401' },
   ]);
 });

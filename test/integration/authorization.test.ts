@@ -4,8 +4,11 @@ import type { UserPermission } from '../../src/model/access/actions.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { Identities, type IdentitiesDeps } from '../../src/model/identity/identities.ts';
-import { encodeAttributes, type Attributes } from '../../src/model/objects/attributes.ts';
+import type { ObjectModel } from '../../src/model/object-model.ts';
+import type { ObjectProtection } from '../../src/model/records/object-version.ts';
+import { authorizeOwner, createTestObjectStore } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+import { buildPut } from '../support/store-fixture.ts';
 
 type Headers = Readonly<Record<string, string>>;
 type Client = (method: string, target: string, headers?: Headers, body?: string) => Promise<S3Response>;
@@ -50,7 +53,7 @@ async function expectDenied(pending: Promise<S3Response>): Promise<void> {
 const getAnonymousStatus = async (target: string): Promise<number> =>
   (await gateway.sendWithToken('HEAD', target)).status;
 
-function grant(name: string, ...permissions: readonly UserPermission[]): Promise<void> {
+function grant(name: string, ...permissions: readonly UserPermission[]): Promise<unknown> {
   // `rights` is the API's field name for permissions.
   const grants = permissions.length === 0 ? [] : [{ resource: 'files/', rights: permissions }];
   return gateway.identities.saveUser({ name, grants, mayCreateBuckets: false, roles: [] }, 'any');
@@ -75,8 +78,8 @@ const buildTaggingXml = (value: string): string =>
   `<Tagging><TagSet><Tag><Key>keep</Key><Value>${value}</Value></Tag></TagSet></Tagging>`;
 const buildRetentionXml = (mode: string, until = '2099-01-01T00:00:00Z'): string =>
   `<Retention><Mode>${mode}</Mode><RetainUntilDate>${until}</RetainUntilDate></Retention>`;
-const aclDocument = (grantee: string, type = 'CanonicalUser', owner = 'olga'): string =>
-  `<AccessControlPolicy><Owner><ID>${owner}</ID></Owner><AccessControlList><Grant>` +
+const aclDocument = (grantee: string, type = 'CanonicalUser', owner = ''): string =>
+  `<AccessControlPolicy><Owner>${owner && `<ID>${owner}</ID>`}</Owner><AccessControlList><Grant>` +
   `<Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="${type}">${grantee}</Grantee>` +
   '<Permission>READ</Permission></Grant></AccessControlList></AccessControlPolicy>';
 
@@ -88,8 +91,10 @@ function blockPublicAccess(setting: string): Promise<S3Response> {
 const configureBucket = (settings: object): Promise<void> => gateway.store.buckets.update('files', () => settings);
 const enableObjectLock = (): Promise<void> => configureBucket({ versioning: 'enabled', objectLock: { default: null } });
 
+const getUserId = async (name: string): Promise<string> => (await gateway.identities.findUser(name))?.id ?? '';
+
 async function getOwner(key: string): Promise<string | undefined> {
-  return /<Owner><ID>([^<]*)/.exec((await expectOk(root('GET', `/files/${key}?acl`))).text)?.[1];
+  return /<Owner><ID>\w+<\/ID><DisplayName>([^<]*)/.exec((await expectOk(root('GET', `/files/${key}?acl`))).text)?.[1];
 }
 
 async function createUpload(client: Client, key: string, headers: Headers = {}): Promise<string> {
@@ -114,10 +119,12 @@ async function postForm(fields: Headers, user?: string): Promise<number> {
   return response.status;
 }
 
+/** Returns another node. The gateway's own node would queue a concurrent write behind the paused one. */
+const createPeer = (): ObjectModel => createTestObjectStore(gateway.registers, 'peer');
+
 /** Stores "files/a" directly, bypassing the gateway. */
-async function storeObject(attributes: Attributes): Promise<void> {
-  const object = { name: 'files/a', body: Buffer.from('x'), contentType: '', meta: encodeAttributes(attributes) };
-  await gateway.registers.put({ ...object, condition: { kind: 'none' }, opId: null });
+async function storeObject(protection: Partial<ObjectProtection>): Promise<void> {
+  await createPeer().objects.put(authorizeOwner('files', 'a'), buildPut('x', protection));
 }
 
 /** Runs `concurrentAction` once, just before the nth key-value `operation` on `storageKey`. */
@@ -195,7 +202,8 @@ describe('object ownership', () => {
   });
 
   test('for an object stored by release 0.2, the writer has access only while it has write permission', async () => {
-    await storeObject({ owner: 'ben', acl: '[{"grantee":{"user":"ben"},"permission":"FULL_CONTROL"}]' });
+    const owner = await getUserId('ben');
+    await storeObject({ owner, acl: [{ grantee: { user: owner }, permission: 'FULL_CONTROL' }] });
     await grant('ben', 'write');
     await expectDenied(ben('GET', '/files/a'));
     await expectDenied(ben('PUT', '/files/a?acl', PUBLIC_ACL));
@@ -207,6 +215,14 @@ describe('object ownership', () => {
     await expectDenied(ben('GET', '/files/a'));
     await expectOk(olga('PUT', '/files?acl', { 'x-amz-grant-write': 'id=ben' }));
     await expectOk(ben('GET', '/files/a'));
+  });
+
+  test('after a transfer of the bucket, its previous owner cannot read the objects that it wrote', async () => {
+    await expectOk(olga('PUT', '/files/b', { 'x-amz-acl': 'private' }));
+    await expectOk(olga('PUT', '/files/c'));
+    await expectOk(olga('PUT', '/files/c?acl', { 'x-amz-acl': 'private' }));
+    await gateway.store.buckets.transferOwnership('files', 'another-user');
+    for (const key of ['a', 'b', 'c']) await expectDenied(olga('GET', `/files/${key}`));
   });
 
   test('anonymous clients do not own an object without an owner', async () => {
@@ -236,7 +252,9 @@ describe('grantees and principals', () => {
   test('an email grantee is the user with exactly that name', async () => {
     await grant('anna@example.org');
     await expectOk(olga('PUT', '/files/a?acl', { 'x-amz-grant-read': 'emailAddress="anna@example.org"' }));
-    expect((await olga('GET', '/files/a?acl')).text).toContain('<ID>anna@example.org</ID>');
+    expect((await olga('GET', '/files/a?acl')).text).toContain(
+      `<ID>${await getUserId('anna@example.org')}</ID><DisplayName>anna@example.org</DisplayName>`,
+    );
     await expectDenied(anna('GET', '/files/a'));
   });
 
@@ -329,8 +347,8 @@ describe('ACL requests', () => {
   });
 
   test('an ACL is not applied to an object that another owner overwrote concurrently', async () => {
-    await storeObject({ owner: 'ben', 'writer-owned': 'yes' });
-    injectBefore('updateMetadata', 'files/a', () => storeObject({ owner: 'olga' }));
+    await storeObject({ owner: await getUserId('ben'), isWriterOwned: true });
+    injectBefore('update', 'files/a', async () => storeObject({ owner: await getUserId('olga') }));
     expect(await awaitResult(olga('PUT', '/files/a?acl', { 'x-amz-acl': 'private' }))).toBe('OperationAborted');
     await expectDenied(ben('GET', '/files/a'));
   });
@@ -400,7 +418,7 @@ describe('policy conditions', () => {
 
   test('completing a multipart upload requires the permissions for its ACL and Object Lock settings', async () => {
     await expectOk(olga('PUT', '/locked', { 'x-amz-bucket-object-lock-enabled': 'true' }));
-    const grantAll = (...permissions: readonly UserPermission[]): Promise<void> =>
+    const grantAll = (...permissions: readonly UserPermission[]): Promise<unknown> =>
       gateway.identities.saveUser(
         { name: 'anna', grants: [{ resource: '', rights: permissions }], mayCreateBuckets: false, roles: [] },
         'any',
@@ -494,7 +512,7 @@ describe('policy conditions', () => {
 
   describe('on existing tags', () => {
     const HAS_KEEP_TAG = condition('StringEquals', 's3:ExistingObjectTag/keep', 'yes');
-    const retag = (): Promise<void> => storeObject({ tags: '[["keep","yes"]]' });
+    const retag = (): Promise<void> => storeObject({ tags: [['keep', 'yes']] });
 
     test.each([
       ['off', 'GET', '/files/a'],
@@ -506,15 +524,16 @@ describe('policy conditions', () => {
     ])('are rechecked atomically with the operation: versioning %s, %s %s', async (versioning, method, target) => {
       await configureBucket({ versioning });
       await expectOk(putPolicy(deny('s3:*', HAS_KEEP_TAG)));
-      const isUnconditional = versioning === 'off' && method !== 'GET' && !target.includes('?');
-      injectBefore(isUnconditional ? method.toLowerCase() : 'get', 'files/a', retag, isUnconditional ? 1 : 2);
+      // Without versioning, a write is planned inside its Paxos round. Otherwise the second read follows authorization.
+      if (versioning === 'off' && method !== 'GET') injectBefore('update', 'files/a', retag);
+      else injectBefore('get', 'files/a', retag, 2);
       expect((await olga(method, target)).status).toBe(503);
       await expectDenied(olga(method, target));
     });
 
     test('are still rechecked when the request tags come from a copy source', async () => {
       await expectOk(putPolicy(deny('s3:PutObject', HAS_KEEP_TAG)));
-      injectBefore('put', 'files/a', retag);
+      injectBefore('update', 'files/a', retag);
       await expectOk(olga('PUT', '/files/b'));
       expect((await olga('PUT', '/files/a', { 'x-amz-copy-source': 'files/b' })).status).toBe(503);
     });
@@ -612,7 +631,14 @@ describe('Block Public Access', () => {
     ['BlockPublicAcls', () => olga('PUT', '/files?acl', PUBLIC_ACL)],
     ['BlockPublicPolicy', publicPolicy],
   ])('%s is checked atomically with the update', async (setting, makePublic) => {
-    injectBefore('put', `${BUCKET_PREFIX}files`, () => blockPublicAccess(setting));
+    const publicAccessBlock = {
+      blockPublicAcls: setting === 'BlockPublicAcls',
+      blockPublicPolicy: setting === 'BlockPublicPolicy',
+      ignorePublicAcls: false,
+      restrictPublicBuckets: false,
+    };
+    const block = (): Promise<void> => createPeer().buckets.update('files', () => ({ publicAccessBlock }));
+    injectBefore('update', `${BUCKET_PREFIX}files`, block);
     await expectDenied(makePublic());
   });
 

@@ -270,12 +270,19 @@ test('listings never include reserved keys', async () => {
   }
 });
 
-test('clients cannot set internal attributes through user metadata', async () => {
-  for (const name of ['!parts', '!owner', '!acl']) {
-    const init = { key: ROOT, body: '', headers: { [`x-dht-meta-${name}`]: uploadId } };
-    expect((await gateway.sendWithToken('PUT', '/v1/objects/photos/b.txt', init)).status).toBe(400);
-    const headers = { [`x-amz-meta-${name}`]: uploadId };
-    expect((await gateway.sendWithToken('PUT', '/photos/b.txt', { ...init, headers })).status).toBe(400);
+test('user metadata that is named like an attribute of release 0.2 has no effect', async () => {
+  const acl = JSON.stringify([{ grantee: { group: 'all' }, permission: 'READ' }]);
+  for (const [path, prefix] of [
+    ['/v1/objects/photos/b.txt', 'x-dht-meta-'],
+    ['/photos/b.txt', 'x-amz-meta-'],
+  ] as const) {
+    const headers = { [`${prefix}!parts`]: uploadId, [`${prefix}!acl`]: acl };
+    await gateway.sendWithToken('PUT', path, { key: ROOT, body: 'own', headers });
+    expect(await gateway.send('GET', '/photos/b.txt')).toMatchObject({
+      text: 'own',
+      headers: { 'x-amz-meta-!acl': acl },
+    });
+    expect((await gateway.sendWithToken('GET', '/photos/b.txt')).status).toBe(403);
   }
 });
 

@@ -4,6 +4,7 @@ import { request, ServerResponse, type ClientRequest, type IncomingMessage } fro
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { Exchange } from '../../src/api/http/exchange.ts';
 import { ResponseMemory } from '../../src/api/http/response-memory.ts';
+import { authorizeOwner } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
 const MIB = 2 ** 20;
@@ -149,10 +150,9 @@ test.each(['/files', '/files?versions', '/v1/objects?prefix=files/'])(
 
 test('a listing does not retain user metadata', async () => {
   await gateway.send('PUT', '/files/a', { body: 'x', headers: { 'x-amz-meta-color': 'red' } });
-  const query = { prefix: 'files/', delimiter: null, limit: 1, cursor: null, records: 'all' } as const;
-  const page = JSON.stringify(await gateway.store.objects.list(query));
-  // Stored system attributes have a `!` prefix.
-  expect(page).toContain('!etag');
+  const request = { prefix: '', delimiter: null, limit: 1, after: null };
+  const page = JSON.stringify(await gateway.store.listings.listKeys(authorizeOwner('files', ''), request));
+  expect(page).toContain('etag');
   expect(page).not.toContain('color');
 });
 
@@ -196,8 +196,7 @@ test('the caches of buckets and parsed policies are bounded', async () => {
 });
 
 test('ListParts and ListMultipartUploads reserve memory for a full page even with a lower limit', async () => {
-  const upload = { bucket: 'files', key: 'a', owner: null, contentType: '', meta: [] };
-  const { id } = await gateway.store.uploads.create({ ...upload, storageClass: null, checksum: null });
+  const id = /<UploadId>([^<]+)/.exec((await gateway.send('POST', '/files/a?uploads')).text)?.[1] ?? '';
   const runListing = jest.spyOn(Exchange.prototype, 'runListing');
   await gateway.send('GET', `/files/a?max-parts=1&uploadId=${id}`);
   await gateway.send('GET', '/files?max-uploads=1&uploads');

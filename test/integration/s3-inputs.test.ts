@@ -1,6 +1,7 @@
 /** Tests that a header or parameter that affects an S3 request is honored or rejected, never silently ignored. */
 import { hash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { KEY_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
 type Headers = Readonly<Record<string, string>>;
@@ -35,10 +36,10 @@ async function expectRejected(
   body = '',
   headers: Headers = {},
 ): Promise<void> {
-  // Names under `\0key/` are internal access key records, not objects.
+  // Any request can update the last-used time of its access key.
   const snapshot = (): string[] =>
     [...gateway.registers.entries]
-      .filter(([name]) => !name.startsWith('\0key/'))
+      .filter(([name]) => !name.startsWith(KEY_PREFIX))
       .map(([name, { record }]) => `${name} ${record.version.hlc}`);
   const before = snapshot();
   expect((await gateway.send(method, target, { body, headers })).code).toBe(code);
@@ -63,7 +64,6 @@ describe('writes', () => {
     ['PUT', '/a', { 'x-amz-if-match-size': '1' }, 'NotImplemented', 'tail'],
     ['PUT', '/a', { 'x-amz-copy-source-range': 'bytes=0-1' }, 'InvalidArgument', 'tail'],
     ['PUT', '/a', { 'x-amz-rename-source': 'b' }, 'NotImplemented', 'tail'],
-    ['PUT', '/a', { 'x-amz-meta-!ending': 'yes' }, 'InvalidArgument', 'tail'],
     ['PUT', '/a?partNumber=2', {}, 'InvalidArgument', 'tail'],
     ['PUT', '/a?versionId=null', {}, 'InvalidArgument', 'tail'],
     ['PUT', '/a?tagging', { 'if-match': '"other"' }, 'NotImplemented', TAGGING],
@@ -345,7 +345,7 @@ describe.each(['false', 'true'])('copying an object onto itself (versioning: %s)
   ): Promise<readonly (string | null)[]> {
     const path = `${await createBucket({ 'x-amz-bucket-object-lock-enabled': isVersioned })}/a`;
     gateway.registers.beforeOperation = async (operation, name) => {
-      if (operation !== 'put' || name !== path.slice(1)) return;
+      if (operation !== 'stage' || name !== path.slice(1)) return;
       gateway.registers.beforeOperation = () => Promise.resolve();
       await expectOk(method, path, method === 'PUT' ? 'newer' : '');
     };
@@ -393,7 +393,7 @@ test.each(['current', 'noncurrent', 'behind a delete marker'])(
       'if-match': 'other',
     });
     gateway.registers.beforeOperation = async (operation, name) => {
-      if (operation !== 'put' || name !== path.slice(1)) return;
+      if (operation !== 'stage' || name !== path.slice(1)) return;
       gateway.registers.beforeOperation = () => Promise.resolve();
       await expectOk('PUT', path, 'newer');
     };

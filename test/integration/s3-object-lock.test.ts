@@ -3,9 +3,9 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/g
 import { createHash } from 'node:crypto';
 import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
-import { getAttribute, type Attributes } from '../../src/model/objects/attributes.ts';
+import type { ObjectProtection } from '../../src/model/records/object-version.ts';
 import { DAY_MS } from '../../src/model/buckets/lifecycle-rules.ts';
-import { authorizeOwner } from '../support/object-model-factory.ts';
+import { authorizeOwner, createTestObjectStore } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response, type SignedRequestInit } from '../support/s3-gateway.ts';
 
 const NOW = Date.now();
@@ -46,8 +46,9 @@ async function exists(versionId: string): Promise<boolean> {
   return (await send('HEAD', `/a?versionId=${versionId}`)).status === 200;
 }
 
-async function setAttributes(attributes: Attributes): Promise<void> {
-  await gateway.store.objects.updateAttributes(authorizeOwner(bucket, 'a'), null, () => attributes);
+async function setProtection(protection: Partial<ObjectProtection>): Promise<void> {
+  const update = { event: 'ObjectRetention:Put', change: () => protection } as const;
+  await gateway.store.objects.updateProtection(authorizeOwner(bucket, 'a'), null, update);
 }
 
 beforeAll(async () => {
@@ -144,7 +145,7 @@ describe('PutObjectRetention', () => {
 
   test('replaces an expired retention period', async () => {
     await put();
-    await setAttributes({ 'retention-mode': 'COMPLIANCE', 'retain-until': String(NOW - 1) });
+    await setProtection({ retention: { mode: 'COMPLIANCE', untilMs: NOW - 1 } });
     await expectOk('PUT', '/a?retention', { body: retentionXml('GOVERNANCE', 1) });
   });
 });
@@ -196,16 +197,13 @@ describe('bucket configuration', () => {
   });
 });
 
-test('CopyObject inherits content headers and user metadata, but no lock or internal state', async () => {
+test('CopyObject inherits content headers and user metadata, but no lock or storage class', async () => {
   const inherited = { 'cache-control': 'no-store', 'content-language': 'de', 'x-amz-meta-color': 'red' };
-  await put({ ...inherited, ...retentionHeaders('COMPLIANCE'), ...LEGAL_HOLD });
-  // `ending` is the stored name of the internal flag that marks an object as pending deletion.
-  await setAttributes({ ending: 'yes' });
+  await put({ ...inherited, ...retentionHeaders('COMPLIANCE'), ...LEGAL_HOLD, 'x-amz-storage-class': 'GLACIER' });
   await expectOk('PUT', '/copy', { headers: { 'x-amz-copy-source': `${bucket}/a`, 'cache-control': 'ignored' } });
-  expect((await expectOk('HEAD', '/copy')).headers).toMatchObject(inherited);
-  const copy = await gateway.store.objects.find(authorizeOwner(bucket, 'copy'), null);
-  const names = ['ending', 'modified', 'version', 'legal-hold', 'retain-until'] as const;
-  expect(copy.kind === 'found' && names.filter((name) => getAttribute(copy.record, name) !== null)).toEqual([]);
+  const { headers } = await expectOk('HEAD', '/copy');
+  expect(headers).toMatchObject(inherited);
+  expect(Object.keys(headers).filter((name) => /object-lock|storage-class/.test(name))).toEqual([]);
 });
 
 test.each([
@@ -214,13 +212,14 @@ test.each([
   ['PUT', '?object-lock', lockXml()],
 ])('%s /bucket%s does not apply to a bucket that is re-created after authorization', async (method, query, body) => {
   const { registers, store } = gateway;
+  const peer = createTestObjectStore(registers, 'peer');
   let reads = 0;
   registers.beforeOperation = async (operation, name) => {
     // The first read is for authorization.
     if (operation !== 'get' || name !== BUCKET_PREFIX + bucket || ++reads !== 2) return;
-    await store.buckets.delete(bucket);
+    await peer.buckets.delete(bucket);
     registers.nowMs += 1;
-    await store.buckets.create(bucket, { owner: 'anna', versioning: 'enabled' }, false);
+    await peer.buckets.create(bucket, { owner: 'anna', versioning: 'enabled' }, false);
   };
   expect((await send(method, query, { body })).code).toBe('NoSuchBucket');
   expect(await store.buckets.findUncached(bucket)).toMatchObject({ owner: 'anna', tags: [], objectLock: null });

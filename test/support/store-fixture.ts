@@ -6,24 +6,26 @@ import type { Authorization } from '../../src/model/access/decision.ts';
 import { createAdminUser } from '../../src/model/access/principal.ts';
 import { assertDefined } from '../../src/common/domain/assert.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
-import { ALL_RULES } from '../../src/common/domain/rules.ts';
-import { encodeAttributes, type Attributes } from '../../src/model/objects/attributes.ts';
 import type { BucketSettings } from '../../src/model/buckets/bucket.ts';
 import type { LifecycleRule } from '../../src/model/buckets/lifecycle-rules.ts';
-import { listVersions } from '../../src/model/objects/listings.ts';
+import type { PutObject } from '../../src/model/objects/objects.ts';
+import { NO_PROTECTION, type ObjectProtection, type ObjectVersion } from '../../src/model/records/object-version.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';
-import { readAllBytes, bufferSource } from '../../src/model/uploads/upload-data.ts';
-import type { CompletionResult, Upload } from '../../src/model/uploads/uploads.ts';
-import { NULL_VERSION } from '../../src/model/objects/versions.ts';
+import { readAllBytes } from '../../src/model/uploads/upload-data.ts';
+import type { Upload } from '../../src/model/uploads/upload-records.ts';
 import { EventQueue } from '../simulation/harness/event-queue.ts';
 import { SimClock } from '../simulation/harness/sim-clock.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { createTestObjectStore, authorizeOwner } from './object-model-factory.ts';
 
 export const BUCKET = 'photos';
-export const UNCONDITIONAL = { condition: { kind: 'none' }, opId: null } as const;
-export const WRITE = { ...UNCONDITIONAL, contentType: '', meta: [] } as const;
-export const LEGAL_HOLD = { 'legal-hold': 'ON' } as const;
+export const LEGAL_HOLD = { legalHold: 'ON' } as const;
+/** An unencrypted object without metadata, owner or lock. */
+export const PLAIN_OBJECT = {
+  metadata: { contentType: '', user: [], headers: {} },
+  protection: NO_PROTECTION,
+  encryption: null,
+} as const;
 const NO_QUORUM = { code: 'DHT_ERR_NO_QUORUM', detail: 'injected failure' } as const;
 
 type Hook = MemoryObjects['beforeOperation'];
@@ -33,9 +35,9 @@ export class StoreFixture {
   readonly #events = new EventQueue();
   readonly clock = new SimClock(this.#events);
   /** The node under test. */
-  readonly node = createTestObjectStore(this.registers, ALL_RULES, 'node', this.clock);
+  readonly node = createTestObjectStore(this.registers, 'node', this.clock);
   /** A second node, which the helper methods use. It has its own cache of bucket settings. */
-  readonly peer = createTestObjectStore(this.registers, ALL_RULES, 'peer', this.clock);
+  readonly peer = createTestObjectStore(this.registers, 'peer', this.clock);
 
   static async create(settings: Partial<BucketSettings> = {}): Promise<StoreFixture> {
     const fixture = new StoreFixture();
@@ -76,71 +78,70 @@ export class StoreFixture {
     await this.run(this.peer.buckets.create(BUCKET, { owner: 'bob', ...settings }, false));
   }
 
-  /** Returns an authorization issued by `node`. It becomes invalid if the bucket is deleted and re-created. */
-  async authorize(key = 'a'): Promise<Authorization> {
+  /** Returns an authorization issued by `store`. It becomes invalid if the bucket is deleted and re-created. */
+  async authorize(key: string | null = 'a', store = this.node): Promise<Authorization> {
     const request = { principal: createAdminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
     return assertDefined(
-      await this.node.authorizer.authorize(request, await this.node.buckets.get(BUCKET), key),
+      await store.authorizer.authorize(request, await store.buckets.get(BUCKET), key),
       'authorization',
     );
   }
 
   /** Returns the version ID. */
-  async put(body: string, attributes: Attributes = {}, key = 'a'): Promise<string> {
-    const write = { ...WRITE, meta: encodeAttributes(attributes), body: Buffer.from(body) };
-    const outcome = await this.peer.objects.put(authorizeOwner(BUCKET, key), write);
-    if (outcome.kind !== 'stored') throw new Error(`PutObject failed: ${JSON.stringify(outcome)}`);
-    return outcome.versionId ?? NULL_VERSION;
+  async put(body: string, protection: Partial<ObjectProtection> = {}, key = 'a'): Promise<string> {
+    return (await this.peer.objects.put(authorizeOwner(BUCKET, key), buildPut(body, protection))).version.id;
   }
 
-  /** Returns the version ID of the delete marker. */
+  /** Returns the version ID of the delete marker, or "null" if the bucket is not versioned. */
   async delete(key = 'a'): Promise<string> {
-    const outcome = await this.peer.objects.delete(authorizeOwner(BUCKET, key), UNCONDITIONAL);
-    if (outcome.kind !== 'deleted') throw new Error(`DeleteObject failed: ${JSON.stringify(outcome)}`);
-    return outcome.marker ?? NULL_VERSION;
+    return (await this.peer.objects.delete(authorizeOwner(BUCKET, key), {})).marker?.id ?? 'null';
   }
 
-  async deleteVersion(versionId: string): Promise<void> {
-    await this.peer.objects.deleteVersion(authorizeOwner(BUCKET, 'a'), versionId, () => true);
+  async deleteVersion(versionId: string, key = 'a'): Promise<void> {
+    await this.peer.objects.deleteVersion(authorizeOwner(BUCKET, key), versionId, { bypassesGovernance: false });
   }
 
-  /** Updates a version's attributes. Returns false if it does not exist. */
-  async update(versionId: string | null, attributes: Attributes): Promise<boolean> {
-    return (
-      (await this.peer.objects.updateAttributes(authorizeOwner(BUCKET, 'a'), versionId, () => attributes)) !== null
-    );
+  /** Changes a version's tags, ACL or lock. Returns false if it does not exist. */
+  async update(versionId: string | null, protection: Partial<ObjectProtection>, key = 'a'): Promise<boolean> {
+    const update = { event: 'ObjectTagging:Put', change: () => protection } as const;
+    return (await this.peer.objects.updateProtection(authorizeOwner(BUCKET, key), versionId, update)) !== null;
   }
 
   /** Returns the body, or null if there is no such object. Rejects if a part is missing. */
   async read(versionId: string | null = null, key = 'a'): Promise<string | null> {
-    const readOptions = { consistency: 'linearizable', wantBody: true } as const;
-    const outcome = await this.peer.objects.get(authorizeOwner(BUCKET, key), readOptions, versionId);
-    if (outcome.kind === 'unavailable') throw new Error(outcome.detail);
-    return outcome.kind === 'absent'
-      ? null
-      : String(await readAllBytes(outcome.open({ offset: 0, length: outcome.size })));
+    const options = { consistency: 'linearizable', wantBody: true, versionId, customerKey: null } as const;
+    const found = await this.peer.reader.get(await this.authorize(key, this.peer), options);
+    if (found.kind === 'absent') return null;
+    return String(await readAllBytes(found.open({ offset: 0, length: found.version.content.size })));
   }
 
   /** Returns the body of each version ("marker" for a delete marker), sorted by key and then newest first. */
   async listVersionBodies(): Promise<(string | null)[]> {
-    const request = { bucket: BUCKET, prefix: '', delimiter: null, limit: 1000, after: null };
-    const { versions } = await listVersions(this.registers, request);
-    return await Promise.all(versions.map(async (v) => (v.isMarker ? 'marker' : await this.read(v.versionId, v.key))));
+    const request = { prefix: '', delimiter: null, limit: 1000, after: null };
+    const { versions } = await this.peer.listings.listVersions(await this.authorize(null, this.peer), request);
+    return await Promise.all(
+      versions.map(async ({ key, version }) =>
+        version.kind === 'object' ? await this.read(version.id, key) : 'marker',
+      ),
+    );
   }
 
   /** Starts a multipart upload with one part. */
   async startUpload(body: string, key = 'a'): Promise<Upload> {
-    const { uploads, buckets } = this.peer;
-    const { createdMs: bucketMs } = await buckets.get(BUCKET);
-    const settings = { owner: null, contentType: '', meta: [], storageClass: null, checksum: null };
-    const upload = await uploads.create({ ...settings, bucket: BUCKET, bucketMs, key });
-    await uploads.putPart(upload, 1, createStreamedWrite(body));
+    const { uploads } = this.peer;
+    const upload = await uploads.create(authorizeOwner(BUCKET, key), {
+      ...PLAIN_OBJECT,
+      owner: 'anna',
+      checksum: null,
+    });
+    await uploads.putPart(upload, 1, { body: { data: Buffer.from(body), checksumAlgorithm: null }, customerKey: null });
     return upload;
   }
 
-  complete({ id, key }: Upload, store: ObjectModel = this.peer): Promise<CompletionResult> {
-    const write = { condition: { kind: 'none' }, isIfMatch: false, checksum: null } as const;
-    return store.uploads.complete(authorizeOwner(BUCKET, key), id, [{ number: 1, etag: null, checksum: null }], write);
+  /** Completes an upload with its first part. */
+  complete({ id, key }: Upload, store: ObjectModel = this.peer): Promise<ObjectVersion> {
+    const parts = [{ number: 1, etag: null, checksum: null }];
+    return store.uploads.complete(authorizeOwner(BUCKET, key), id, { parts });
   }
 
   /** Runs `action` once, just before the first matching storage operation. */
@@ -200,9 +201,9 @@ export async function forEachInterleaving(setUp: () => Promise<Race>): Promise<v
   }
 }
 
-/** Returns the fields of a streamed write. */
-export function createStreamedWrite(body: string) {
-  return { ...WRITE, source: bufferSource(Buffer.from(body)), expectedSize: null, verify: () => null };
+export function buildPut(body: string | Buffer, protection: Partial<ObjectProtection> = {}): PutObject {
+  const data = Buffer.from(body);
+  return { ...PLAIN_OBJECT, protection: { ...NO_PROTECTION, ...protection }, body: { data, checksumAlgorithm: null } };
 }
 
 /** Returns an enabled rule that matches every object and has only the given actions. */

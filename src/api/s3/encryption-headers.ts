@@ -89,9 +89,10 @@ export function rejectSseOnRead(request: S3Request): void {
 }
 
 /** Returns alternating header names and values. */
-export function buildEncryptionHeaders(encryption: Encryption | null): string[] {
+export function buildEncryptionHeaders(encryption: Encryption | EncryptionRequest | null): string[] {
   if (encryption === null) return [];
   if (encryption.kind === 'sse-s3') return [SSE_HEADER, ALGORITHM];
   if (encryption.kind === 'sse-kms') return [SSE_HEADER, KMS_ALGORITHM, KMS_KEY_ID_HEADER, encryption.keyId];
-  return [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, encryption.customerKeyMd5];
+  const md5 = 'customerKey' in encryption ? encryption.customerKey.md5 : encryption.customerKeyMd5;
+  return [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, md5];
 }

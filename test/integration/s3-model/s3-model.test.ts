@@ -56,6 +56,8 @@ beforeAll(async () => {
     return output;
   };
   versionId = await createFixture(s3);
+  // The default KMS key is created on first use, and must survive `restoreFixture`.
+  await gateway.store.ciphers.create('bucket/target', { kind: 'sse-kms', keyId: 'aws/s3' });
   const { entries } = gateway.registers;
   const stored = [...entries];
   restoreFixture = async () => {
@@ -94,7 +96,8 @@ async function runScenario(
   await completeStartedUpload(tryOperation, operation, input, output);
   const observed = [output];
   for (const [read, readInput] of readBack) observed.push(await tryOperation(read, readInput));
-  const isVolatile = /VersionId$|UploadId|^LastModified$|^Initiated$|^CreationDate$|^AbortDate$/;
+  // With SSE-KMS and SSE-C, the ETag differs between writes of the same data.
+  const isVolatile = /VersionId$|UploadId|^ETag$|^LastModified$|^Initiated$|^CreationDate$|^AbortDate$/;
   return JSON.stringify(observed, (name, value: unknown) =>
     isVolatile.test(name) && value !== versionId ? '' : name === 'Expiration' && typeof value === 'string' ? '' : value,
   );
