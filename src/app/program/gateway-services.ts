@@ -22,7 +22,7 @@ import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveSecret } from '../../platform/runtime/cluster-secret.ts';
 
 export interface GatewayServicesDeps {
-  /** Returns null until the node has started. */
+  /** Returns null until the node has started and may serve clients. */
   readonly node: () => DhtNode | null;
   /** Returns null if there is no secret or it has not been loaded yet. */
   readonly clusterSecret: () => ClusterSecret | null;
@@ -41,6 +41,8 @@ export interface GatewayServices extends S3Service {
   readonly authRequirement: AuthRequirement;
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
+  /** Returns the keys that wrap the keyring, the active one first. */
+  readonly wrappingKeys: () => readonly Buffer[];
 }
 
 export function createGatewayServices(
@@ -89,6 +91,7 @@ export function createGatewayServices(
     authRequirement: new AuthRequirement(documents),
     keyring,
     kmsKeys,
+    wrappingKeys,
     region: settings.s3Region,
     findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
     getDisplayName: (id) => identities.getDisplayName(id),
@@ -103,7 +106,7 @@ export function createGatewayServices(
 function createLazyRegisters(node: () => DhtNode | null): Registers {
   const notReady: { readonly code: ErrorCode; readonly detail: string } = {
     code: 'DHT_ERR_NOT_READY',
-    detail: 'the node is starting',
+    detail: 'the node is starting or migrating its data',
   };
   const notApplied = Promise.resolve({ kind: 'not-applied', ...notReady } as const);
   return {

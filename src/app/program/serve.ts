@@ -42,6 +42,7 @@ import { isAuthDisabled, withPortHint, openServers, type ServerState, type Serve
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { createInitialUsers, parseInitialUsers, type InitialUser } from './initial-users.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
+import { completeUpgrade } from './upgrade.ts';
 import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
 
 const READY_POLL_MS = 50;
@@ -53,7 +54,14 @@ const AUTH_POLL_MS = 30_000;
 const HEALTH_SAMPLE_MS = 200;
 const MAX_USERS_FILE_BYTES = 1024 * 1024;
 
-const INITIAL_STATE = { node: null, waitReason: null, blockedReason: null, drainReason: null, operatorToken: null };
+const INITIAL_STATE = {
+  node: null,
+  waitReason: null,
+  blockedReason: null,
+  drainReason: null,
+  maintenanceReason: null,
+  operatorToken: null,
+};
 
 export async function serve(parsedSettings: NodeSettings, log: Log): Promise<void> {
   const version = readProgramVersion();
@@ -78,7 +86,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   const services = createGatewayServices(settings, {
     audit: audit?.log ?? null,
     tokens: () => tokens.current ?? [],
-    node: () => state.node,
+    node: () => (state.maintenanceReason === null ? state.node : null),
     clusterSecret: () => secret,
     clock,
     random,
@@ -124,6 +132,13 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   );
   node.setPorts(ports);
   state.node = node;
+  const whenUpgraded = completeUpgrade(node, {
+    wrappingKeys: services.wrappingKeys,
+    onMaintenance: (reason) => (state.maintenanceReason = reason),
+    clock,
+    random: random.fork('migration'),
+    log,
+  });
   const { host, port, nodeId } = node.view();
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { clock, log });
@@ -132,7 +147,8 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   // leave the gateway unauthenticated.
   if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
 
-  startBackgroundWork(settings, node, { services, initialUsers, hasSecret: secret !== null }, { clock, log });
+  const provisioning = { services, initialUsers, hasSecret: secret !== null };
+  void whenUpgraded.then(() => startBackgroundWork(settings, node, provisioning, { clock, log }));
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';

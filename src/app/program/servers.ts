@@ -45,6 +45,8 @@ export interface ServerState {
   blockedReason: string | null;
   /** Why the node is draining, if it is. */
   drainReason: string | null;
+  /** Why the node rejects clients although it has started, if it does. */
+  maintenanceReason: string | null;
   readonly tokens: GatewayTokens;
   operatorToken: string | null;
 }
@@ -208,7 +210,7 @@ function createApps(
     node: () => state.node,
     waitReason: () => state.waitReason,
     startupDelayReason: () => state.blockedReason,
-    drainReason: () => state.drainReason,
+    drainReason: () => state.drainReason ?? state.maintenanceReason,
   };
   const common = { node: () => state.node, clock, log, requestIds, access: createAuthenticator(context) };
   const gateway = createGateway(context, common.access);

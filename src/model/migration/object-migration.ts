@@ -1,0 +1,227 @@
+/**
+ * Converts object keys and multipart uploads. For each key it writes the rows, then replaces the head, which commits the
+ * key, and only then deletes the old noncurrent versions. Head bodies and completed parts stay where they are.
+ */
+import pMap from 'p-map';
+import { formatBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { splitName } from '../buckets/bucket.ts';
+import type { Encryption } from '../encryption/object-cipher.ts';
+import type { ObjectData, Version, VersionIdentity } from '../records/object-version.ts';
+import { encodeHead, encodeUploadRow, encodeVersionRow } from '../records/record-codec.ts';
+import { EMPTY_HEAD, type Head } from '../records/records.ts';
+import { formatRowName, toVersionRow } from '../records/row-names.ts';
+import type { NamedRecord } from '../records/scan.ts';
+import { formatVersionId, NULL_VERSION_ID, toSeq } from '../records/seq.ts';
+import { hasImportedId, hasOwnBody } from '../transaction/key-registers.ts';
+import {
+  encodeManifest,
+  encodeNewUpload,
+  encodePartRow,
+  formatManifestName,
+  formatPartName,
+  formatUploadName,
+  isSpreadPart,
+  MANIFEST_RECORD,
+  parsePartName,
+  type ManifestPart,
+} from '../uploads/upload-records.ts';
+import * as legacy from './legacy-format.ts';
+import type { MigrationStore } from './migration-store.ts';
+
+export interface ObjectMigrationDeps {
+  readonly store: MigrationStore;
+  readonly findBucket: (name: string) => Promise<legacy.LiveBucketRecord | null>;
+  readonly registerKmsKey: (id: string) => Promise<void>;
+}
+
+/** An old record and the identity that its version has from now on. */
+export type SelectedVersion = NamedRecord & VersionIdentity;
+
+const { LEGACY_NAMES, LEGACY_KEY_END } = legacy;
+const CONCURRENCY = 8;
+/** Below the stamp of every later write, and below every bucket generation. */
+const INITIAL_SEQ = toSeq(ZERO_BALLOT);
+
+export class ObjectMigration {
+  readonly #deps: ObjectMigrationDeps;
+
+  constructor(deps: ObjectMigrationDeps) {
+    this.#deps = deps;
+  }
+
+  /** @param mayHaveVersions - False skips the cluster-wide listing of the key's noncurrent versions. */
+  async migrateKey(name: string, mayHaveVersions: boolean): Promise<void> {
+    const { store } = this.#deps;
+    const rows: NamedRecord[] = [];
+    if (mayHaveVersions)
+      for await (const row of store.scan(LEGACY_NAMES.version + name + LEGACY_KEY_END)) rows.push(row);
+    // Read the head last. If it is still old, no other node has started to delete the rows that were listed.
+    const record = (await store.read(name))?.record ?? null;
+    if (record?.value === undefined) await this.#commitKey(name, record, rows);
+    await pMap(rows, (row) => store.delete(row.name), { concurrency: CONCURRENCY });
+  }
+
+  /** Copies an open upload and the latest upload of each part number, and then deletes the old upload record. */
+  async migrateUpload(legacyName: string): Promise<void> {
+    const { store, findBucket } = this.#deps;
+    const upload = (await store.readJson(legacyName)) as legacy.LegacyUpload | null;
+    if (upload === null) return;
+    const bucket = await findBucket(upload.bucket);
+    const manifest = (await store.readJson(LEGACY_NAMES.manifest + upload.id)) as legacy.LegacyManifest | null;
+    const isOpen =
+      bucket !== null && (upload.bucketMs ?? bucket.createdMs) === bucket.createdMs && manifest?.state !== 'aborted';
+    if (isOpen && !(await this.isAttached(upload, upload.id))) await this.#copyUpload(upload, bucket);
+    await store.delete(legacyName);
+  }
+
+  /** Whether a migrated version uses the old parts of this upload. */
+  async isAttached({ bucket, key }: Pick<legacy.LegacyManifest, 'bucket' | 'key'>, id: string): Promise<boolean> {
+    const found = await this.#deps.store.read(formatUploadName({ name: `${bucket}/${key}`, id }));
+    return found !== null && (JSON.parse(found.record.value ?? '{}') as { readonly state?: string }).state !== 'open';
+  }
+
+  async #commitKey(name: string, record: LiveRecord | null, rows: readonly NamedRecord[]): Promise<void> {
+    const { store, findBucket } = this.#deps;
+    const bucket = await findBucket(splitName(name)?.bucket ?? '');
+    const isVersioned = bucket !== null && bucket.versioning !== 'off';
+    const selected = selectVersions(record && { name, record }, rows, isVersioned);
+    const [newest, ...noncurrent] = selected;
+    await pMap(noncurrent, (version) => this.#createRow(name, version), { concurrency: CONCURRENCY });
+    if (newest === undefined)
+      return record === null ? undefined : await store.replace(name, record, { kind: 'delete' }, null);
+    const current = await this.#convertVersion(name, newest);
+    const head: Head = {
+      ...EMPTY_HEAD,
+      current,
+      // Clients may hold the old /v1 ETag, which stays valid as a version token.
+      revision: formatBallot(newest.record.version),
+      nullSeq: selected.find(({ id }) => id === NULL_VERSION_ID)?.seq ?? null,
+      isArchivable: isVersioned,
+      hasAliases: hasImportedId(current),
+      bucket: bucket && { id: bucket.id, generation: INITIAL_SEQ },
+    };
+    const origin = hasOwnBody(current) && newest.name !== name ? { copyOf: newest.name } : null;
+    const body = origin !== null ? 'staged' : hasOwnBody(current) ? 'current' : 'none';
+    await store.replace(name, record, encodeHead(head, body), origin);
+  }
+
+  async #createRow(name: string, selected: SelectedVersion): Promise<void> {
+    const version = await this.#convertVersion(name, selected);
+    const origin = hasOwnBody(version) ? { copyOf: selected.name } : null;
+    const row = encodeVersionRow({ stamp: INITIAL_SEQ, version }, origin === null ? 'none' : 'staged');
+    await this.#deps.store.create(formatRowName(name, toVersionRow(version.seq)), row, origin);
+  }
+
+  async #convertVersion(name: string, { record, seq, id, prev, modifiedMs }: SelectedVersion): Promise<Version> {
+    const identity = { seq, id, prev, modifiedMs };
+    if (legacy.isDeleteMarker(record)) return { kind: 'delete-marker', ...identity };
+    const uploadId = legacy.getUploadId(record);
+    const content = legacy.decodeContent(record);
+    await this.#registerKey(content.encryption);
+    const data: ObjectData = uploadId === null ? { kind: 'body' } : await this.#attachParts(name, uploadId, record);
+    const [metadata, protection] = [legacy.decodeMetadata(record), legacy.decodeProtection(record)];
+    return { kind: 'object', ...identity, content: { ...content, data }, metadata, protection };
+  }
+
+  /** Writes a manifest that names the old part registers. In release 0.2, no two versions shared an upload. */
+  async #attachParts(name: string, uploadId: string, record: LiveRecord): Promise<ObjectData> {
+    const { store } = this.#deps;
+    const { checksum, encryption, etag } = legacy.decodeContent(record);
+    const manifest = (await store.readJson(LEGACY_NAMES.manifest + uploadId)) as legacy.LegacyManifest | null;
+    const parts = (manifest?.parts ?? []).map((part): ManifestPart => ({
+      ...part,
+      checksum: checksum && part.checksum !== null ? { algorithm: checksum.algorithm, value: part.checksum } : null,
+      ...(encryption && { salt: part.unique }),
+      register: legacy.formatLegacyPartName(uploadId, part),
+    }));
+    const { id: manifestId, bytes } = encodeManifest({ parts });
+    const upload = { name, id: uploadId };
+    const row = {
+      stamp: INITIAL_SEQ,
+      state: 'attached',
+      refs: 1,
+      manifestId,
+      parameters: null,
+      isSpread: false,
+      isSwept: true,
+    } as const;
+    await store.create(formatUploadName(upload), encodeUploadRow(row));
+    await store.create(formatManifestName(upload, manifestId), MANIFEST_RECORD, bytes);
+    const isMultipart = legacy.getAttribute(record, 'etag') !== null && etag.includes('-');
+    return { kind: 'upload', uploadId, manifestId, partCount: isMultipart ? parts.length : 0 };
+  }
+
+  async #copyUpload(upload: legacy.LegacyUpload, bucket: legacy.LiveBucketRecord): Promise<void> {
+    const { store } = this.#deps;
+    const parameters = legacy.decodeUpload(upload, bucket);
+    await this.#registerKey(parameters.encryption);
+    const latest = new Map<number, NamedRecord>();
+    for await (const part of store.scan(`${LEGACY_NAMES.part}${upload.id}/`)) {
+      const { number } = parsePartName(part.name);
+      if ((latest.get(number)?.record.version.hlc ?? 0) < part.record.version.hlc) latest.set(number, part);
+    }
+    const ref = { name: `${upload.bucket}/${upload.key}`, id: upload.id };
+    // The collector writes the entry for ListMultipartUploads when it first visits the row.
+    await store.create(formatUploadName(ref), encodeNewUpload(parameters, [...latest.keys()].some(isSpreadPart)));
+    const copyPart = ({ name, record }: NamedRecord): Promise<void> => {
+      const id = parsePartName(name);
+      const { size, etag, checksum } = legacy.decodeContent(record);
+      const { seq, modifiedMs } = legacy.decodeIdentity(record);
+      const part = {
+        size,
+        etag,
+        checksum: checksum && { algorithm: checksum.algorithm, value: checksum.value },
+        seq,
+        modifiedMs,
+      };
+      const row = encodePartRow({ ...part, ...(parameters.encryption && { salt: id.unique }) });
+      return store.create(formatPartName(ref, id), row, { copyOf: name });
+    };
+    await pMap(latest.values(), copyPart, { concurrency: CONCURRENCY });
+  }
+
+  async #registerKey(encryption: Encryption | null): Promise<void> {
+    if (encryption?.kind === 'sse-kms') await this.#deps.registerKmsKey(encryption.keyId);
+  }
+}
+
+/**
+ * Returns the key's versions, newest first. Finishes an interrupted deletion of the current version, and drops the
+ * duplicates and superseded null versions that crashes left behind. Pure.
+ *
+ * @param isVersioned - If false, any noncurrent versions are leftovers of a deleted bucket with the same name.
+ */
+export function selectVersions(
+  head: NamedRecord | null,
+  rows: readonly NamedRecord[],
+  isVersioned: boolean,
+): SelectedVersion[] {
+  const identify = (stored: NamedRecord): SelectedVersion => ({
+    ...stored,
+    ...legacy.decodeIdentity(stored.record),
+    prev: null,
+  });
+  const current = head && identify(head);
+  const kept = current === null || legacy.isBeingDeleted(current.record) ? [] : [current];
+  if (!isVersioned)
+    return kept
+      .filter(({ record }) => !legacy.isDeleteMarker(record))
+      .map((version) => ({ ...version, id: NULL_VERSION_ID }));
+  const older = rows
+    .map(identify)
+    .filter(({ seq }) => seq !== current?.seq)
+    .sort((a, b) => (a.seq < b.seq ? 1 : -1));
+  // The current version stays current even if a row is newer, as after a race. It keeps its ID through an alias.
+  if (kept[0] !== undefined && older[0] !== undefined && older[0].seq > kept[0].seq)
+    kept[0] = { ...kept[0], seq: toSeq({ epoch: 0, hlc: parseInt(older[0].seq, 16) + 1 }) };
+  let hasNull = current?.id === NULL_VERSION_ID;
+  for (const version of older) {
+    const isSuperseded = hasNull && version.id === NULL_VERSION_ID;
+    hasNull ||= version.id === NULL_VERSION_ID;
+    const { legalHold, retention } = legacy.decodeProtection(version.record);
+    if (!isSuperseded) kept.push(version);
+    else if (legalHold === 'ON' || retention !== null) kept.push({ ...version, id: formatVersionId(version.seq) });
+  }
+  return kept.map((version, i) => ({ ...version, prev: kept[i + 1]?.seq ?? null }));
+}
