@@ -1,6 +1,6 @@
 /**
- * Mutants for multipart uploads and the garbage collection of their parts. Each entry is [the injected bug, the original
- * code, its replacement]. "Unavailable" means that a read failed.
+ * Mutants for multipart uploads and the garbage collection of their parts. Each entry is [the injected bug, the
+ * original code, its replacement]. "Unavailable" means that a read failed.
  */
 import { createMutants, type Mutant } from './mutant.ts';
 
@@ -26,7 +26,8 @@ export const MUTANTS: readonly Mutant[] = [
       [
         'a part is confirmed without a quorum read',
         "if (found.kind === 'absent' || found.record.hasWork !== true) return DONE;",
-        "if (found.kind === 'absent') { const rows = new UploadRegisters(registers, ref, true); if (await this.#isInUse(rows, ref.table, rowName)) await rows.confirm(rowName); return DONE; }",
+        "if (found.kind === 'absent') { const rows = new UploadRegisters(registers, ref, true); " +
+          'if (await this.#isInUse(rows, ref.table, rowName)) await rows.confirm(rowName); return DONE; }',
       ],
       [
         'a full disk stops the collector',

@@ -1,4 +1,4 @@
-/** Validates a CompleteMultipartUpload request against the uploaded parts, whose digests are in plaintext here. Pure. */
+/** Validates a CompleteMultipartUpload request against the uploaded parts, with their digests in plaintext. Pure. */
 import { ModelError } from '../../common/domain/model-error.ts';
 import {
   combineChecksums,

@@ -2,8 +2,8 @@
  * Garbage collection of multipart uploads. It visits only rows whose work bit is set, so its cost follows the number of
  * parts that are written and deleted.
  *
- * No part is deleted while its upload is open, and a closed upload never reopens. A sweep of a closed upload finds every
- * part that was written while it was open. A part that arrives later is found through its own work bit. Any number of
+ * No part is deleted while its upload is open, and a closed upload never reopens. A sweep of a closed upload finds
+ * every part that was written while it was open. A later part is found through its own work bit. Any number of
  * nodes may collect the same row, and may be paused or crash at any step. Source: protocol#objects.
  */
 import pMap from 'p-map';
@@ -56,7 +56,7 @@ export class UploadCollector {
   }
 
   /**
-   * Does the work of a row in one of the UPLOAD_TABLES, which it reads from a quorum. A full disk accepts its deletions.
+   * Does the work of a row in one of the UPLOAD_TABLES, which it reads from a quorum. A full disk accepts this.
    *
    * @throws DhtError if a register is unavailable. The row then keeps its work bit, and the caller should retry.
    */

@@ -50,7 +50,7 @@ export async function listUploads(registers: Lister, bucket: BucketRef, query: U
   return { uploads, commonPrefixes, next: null };
 }
 
-/** Yields uploads and common prefixes. The registers cannot group them, because an upload ID may contain the delimiter. */
+/** Yields uploads and common prefixes. The registers cannot group them: an upload ID may contain the delimiter. */
 async function* scanItems(
   registers: Lister,
   bucket: BucketRef,

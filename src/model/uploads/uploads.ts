@@ -383,7 +383,9 @@ export class Uploads {
       const checksum = part.checksum &&
         cipher && { ...part.checksum, value: cipher.revealChecksum(part.checksum.value) };
       if (revealed.push({ ...part, etag, checksum }) % REVEAL_SLICE_PARTS === 0)
-        await new Promise<void>((resolve) => void clock.after(0, resolve));
+        await new Promise<void>((resolve) => {
+          clock.after(0, resolve);
+        });
     }
     return revealed;
   }

@@ -4,7 +4,7 @@ import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/upload-collector.ts';
-import { formatUploadName, type Upload } from '../../../../src/model/uploads/upload-records.ts';
+import { findRowUpload, formatUploadName, type Upload } from '../../../../src/model/uploads/upload-records.ts';
 import { BUCKET, forEachInterleaving, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
 import {
   AUTHZ,
@@ -322,6 +322,20 @@ test('an upload whose creation was interrupted becomes listed, so that it can be
   await expect(createUpload(fixture)).rejects.toThrow('crash');
   await collectAll(fixture);
   expect([listRows(fixture, 'upload-entry').length, listWork(fixture)]).toEqual([1, []]);
+});
+
+test('an entry that a paused creator writes after its tombstone was purged is deleted', async () => {
+  const fixture = await StoreFixture.create();
+  const abort = async (): Promise<void> => {
+    const id = findRowUpload(listRows(fixture, 'upload')[0] ?? '')?.id ?? '';
+    await fixture.node.uploads.abort(await fixture.node.uploads.get(AUTHZ, id));
+    fixture.registers.purgeTombstones();
+  };
+  fixture.runBefore((_operation, name) => name.startsWith(getTablePrefix('upload-entry')), abort);
+  await createUpload(fixture);
+  expect(listRows(fixture, 'upload-entry')).toHaveLength(1);
+  await collectOnce(fixture);
+  expect(listRows(fixture)).toEqual([]);
 });
 
 test('a register of another table is never deleted', async () => {

@@ -98,11 +98,11 @@ describe('CompleteMultipartUpload', () => {
     forEachInterleaving(async () => {
       const fixture = await StoreFixture.create();
       const upload = await fixture.startUpload('data');
-      const results: Record<string, unknown> = {};
+      const results: Record<string, string> = {};
       const record = (name: string, request: Promise<unknown>): Promise<unknown> =>
         request.then(
           () => (results[name] = 'succeeded'),
-          (error: unknown) => (results[name] = (error as { code?: string }).code),
+          (error: unknown) => (results[name] = (error as { code: string }).code),
         );
       const complete = (): Promise<unknown> => record('complete', fixture.complete(upload));
       const abort = (): Promise<unknown> => record('abort', fixture.node.uploads.abort(upload));
