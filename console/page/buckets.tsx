@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 import { apiFetch } from './api.ts';
 import { BucketSettings } from './bucket-settings.tsx';
 import { toFolderHash } from './object-browser.tsx';
-import { formatDate } from './formats.ts';
+import { formatBytes, formatCount, formatDate } from './formats.ts';
 import { toBucketUrl, listBuckets, setVersioning, type BucketInfo } from './objects.ts';
 import { ActionForm, Dialog, Field, Icon, ErrorMessage, useRequest, getFormValue } from './widgets.tsx';
 
@@ -39,6 +39,11 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
               <Icon name={folder === '' ? 'bucket' : 'folder'} />
               <strong>{`${bucket.name}/${folder}`.slice(0, -1)}</strong>
               <small>Created {formatDate(bucket.created)}</small>
+              {bucket.used !== null && folder === '' && (
+                <small title={`As of ${formatDate(bucket.used.counted)}, including noncurrent versions`}>
+                  {formatBytes(bucket.used.bytes)}, {formatCount(bucket.used.objects, 'object')}
+                </small>
+              )}
             </a>
             {/* `may` is the API field that lists the actions that the user may perform on the bucket. */}
             {bucket.may.length > 0 && (

@@ -15,7 +15,7 @@ The \`/v1\` and admin APIs return errors as \`application/problem+json\` with \`
 \`code\`, \`detail\`, \`retryable\` and \`requestId\` (also in the \`x-request-id\` header).
 
 - A failed write also has \`outcome\`: \`not-applied\` if it did not take effect, or \`unknown\` if it may have.
-- A failed precondition also has \`currentEtag\`, which is null if the object does not exist.
+- A failed precondition also has \`currentEtag\` and \`currentVersion\`, which are null if the object does not exist.
 - A 503 response includes \`Retry-After\`.
 - A malformed HTTP request returns \`DHT_ERR_REQUEST_INVALID\` with status 400, 408 (header timeout) or 431 (headers
   larger than 16 KiB).

@@ -47,8 +47,8 @@ const SCHEMAS = {
     retryable: z.boolean(),
     requestId: z.string(),
     outcome: z.enum(['not-applied', 'unknown']).optional().describe('Whether a failed write may have been applied.'),
-    currentEtag: z.string().nullish(),
-    currentVersion: z.string().nullish(),
+    currentEtag: z.string().nullish().describe('After a failed precondition. Null if the object does not exist.'),
+    currentVersion: z.string().nullish().describe('The x-dht-version token that goes with currentEtag.'),
     name: z.string().nullish().describe('For form uploads, the file that failed.'),
     parts: z.array(z.looseObject({})).optional().describe('For form uploads, the result of each part.'),
   }),
@@ -159,7 +159,8 @@ const USER_NAME = pathParameter('The user name.');
 const BUCKET_NAME = pathParameter('The bucket name.');
 const IF_MATCH = headerParameter(
   'If-Match',
-  'Proceed only if the object has one of these ETags, or for "*", if it exists.',
+  'Proceed only if the object has one of these ETags or quoted x-dht-version tokens, or for "*", if it exists. An ' +
+    'ETag depends on the content; only a token detects every write.',
 );
 const IDEMPOTENCY_KEY = headerParameter(
   'Idempotency-Key',
@@ -174,7 +175,7 @@ const READ_PARAMETERS = [
     { enum: ['linearizable', 'one'] },
   ),
   IF_MATCH,
-  headerParameter('If-None-Match', 'Return 304 if the object has one of these ETags.'),
+  headerParameter('If-None-Match', 'Return 304 if the object has one of these ETags or quoted version tokens.'),
   headerParameter('If-Modified-Since', 'Return 304 if the object is not newer. Ignored if If-None-Match is present.'),
   headerParameter('If-Unmodified-Since', 'Return 412 if the object is newer. Ignored if If-Match is present.'),
 ];
@@ -262,12 +263,15 @@ const OBJECT_PATHS: Paths = {
       parameters: [
         ...READ_PARAMETERS,
         headerParameter('Range', 'bytes=a-b, bytes=a- or bytes=-n. Multiple ranges return the whole object.'),
-        headerParameter('If-Range', 'Return the whole object unless it has this ETag. A date never matches.'),
+        headerParameter(
+          'If-Range',
+          'Return the whole object unless it has this ETag or quoted version token, never a date.',
+        ),
       ],
       responses: {
         200: response(
-          'The object, with ETag, x-dht-version, Last-Modified, Repr-Digest, Accept-Ranges, Content-Type and ' +
-            'x-dht-meta-* headers.',
+          'The object, with ETag, x-dht-version, Last-Modified, Accept-Ranges, its stored headers and x-dht-meta-*. ' +
+            'Repr-Digest is omitted for multipart and encrypted objects.',
           BYTES,
         ),
         206: response('The requested range, with Content-Range.', BYTES),
@@ -399,7 +403,7 @@ const USER_AND_BUCKET_PATHS: Paths = {
   '/v1/buckets': {
     get: {
       summary: 'List the buckets that the caller can access',
-      responses: { 200: jsonResponse("The buckets, with the caller's permissions.", 'BucketList') },
+      responses: { 200: jsonResponse("The buckets, with their usage and the caller's permissions.", 'BucketList') },
     },
   },
   '/v1/buckets/{name}/rights': {
@@ -416,7 +420,7 @@ const USER_AND_BUCKET_PATHS: Paths = {
       responses: { 200: jsonResponse('The quota.', 'Quota'), ...BUCKET_NOT_FOUND },
     },
     put: {
-      summary: 'Set the quota of a bucket and start counting its usage',
+      summary: 'Set the quota of a bucket and recount its usage',
       parameters: [BUCKET_NAME],
       requestBody: jsonBody(requests.putQuotaBody),
       responses: { 200: jsonResponse('The new quota.', 'Quota'), ...BUCKET_NOT_FOUND },
@@ -425,6 +429,17 @@ const USER_AND_BUCKET_PATHS: Paths = {
       summary: 'Remove the quota of a bucket',
       parameters: [BUCKET_NAME],
       responses: { 204: response('Removed.'), ...BUCKET_NOT_FOUND },
+    },
+  },
+  '/v1/buckets/{name}/owner': {
+    put: {
+      summary: 'Transfer a bucket to another user (requires the admin role, "own")',
+      parameters: [BUCKET_NAME],
+      requestBody: jsonBody(requests.putOwnerBody),
+      responses: {
+        204: response('Transferred, and effective on all nodes.'),
+        404: problemResponse('The bucket or the user does not exist.'),
+      },
     },
   },
 };

@@ -78,6 +78,8 @@ export const putQuotaBody = z
   .object({ bytes: quotaLimit, objects: quotaLimit })
   .refine(({ bytes, objects }) => bytes !== null || objects !== null, 'Specify bytes, objects, or both');
 
+export const putOwnerBody = z.object({ user: z.string().describe('The name of the new owner.') });
+
 export const permissionsQuery = z.object({
   prefix: percentEncoded(MAX_OBJECT_NAME_BYTES).default('').describe('The key prefix to evaluate.'),
 });

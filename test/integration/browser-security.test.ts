@@ -148,6 +148,7 @@ describe('cross-site request protection', () => {
     ['gateway', 'GET', '/v1/buckets'],
     ['gateway', 'GET', '/v1/buckets/:name/rights'],
     ['gateway', 'PUT', '/v1/buckets/:name/quota'],
+    ['gateway', 'PUT', '/v1/buckets/:name/owner'],
     ['gateway', 'GET', '/'],
     ['gateway', 'PUT', '/none'],
     ['gateway', 'GET', '/none/here'],

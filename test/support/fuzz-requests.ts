@@ -104,6 +104,7 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/buckets',
     '/v1/buckets/:name/rights',
     '/v1/buckets/:name/quota',
+    '/v1/buckets/:name/owner',
     '/',
     '/photos',
     '/photos/a.jpg',

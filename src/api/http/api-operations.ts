@@ -23,6 +23,7 @@ const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^GET \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'GetBucketQuota'],
   [/^PUT \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'PutBucketQuota'],
   [/^DELETE \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'DeleteBucketQuota'],
+  [/^PUT \/v1\/buckets\/(?<bucket>[^/]+)\/owner$/, 'PutBucketOwner'],
   [/^GET \/v1\/users$/, 'ListUsers'],
   [/^GET \/v1\/users\/(?<targetUser>[^/]+)$/, 'GetUser'],
   [/^PUT \/v1\/users\/(?<targetUser>[^/]+)$/, 'PutUser'],

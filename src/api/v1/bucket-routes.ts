@@ -1,29 +1,41 @@
 /**
- * Bucket routes that have no S3 equivalent: the caller's effective permissions (`rights` in the public API) and quotas.
+ * Bucket routes that have no S3 equivalent: the caller's effective permissions (`rights` in the public API), usage,
+ * quotas and ownership transfer.
  */
 import type { Request, RequestHandler, Response, Router } from 'express';
-import type { BucketListJson, BucketSummaryJson, PermissionsJson, QuotaJson } from '../../common/domain/api-types.ts';
+import type { z } from 'zod';
+import type {
+  BucketListJson,
+  BucketSummaryJson,
+  PermissionsJson,
+  QuotaJson,
+  UsageJson,
+} from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
-import { ANONYMOUS, getPrincipalName } from '../../model/access/principal.ts';
-import type { Bucket } from '../../model/buckets/bucket.ts';
+import { ANONYMOUS, createAdminUser, getPrincipalName, ROOT_USER } from '../../model/access/principal.ts';
+import type { Bucket, Usage } from '../../model/buckets/bucket.ts';
+import type { UsageLookup } from '../../model/buckets/usage.ts';
+import type { Identities } from '../../model/identity/identities.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { rejectMissingCredentials, type Authenticator } from '../http/authenticator.ts';
 import { getAudit } from '../http/audit-log.ts';
 import { hasRequestBody } from '../http/body-collector.ts';
-import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
+import { requireRole } from '../http/express-app.ts';
+import { jsonMiddleware, requireStarted, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import { createConditionValues } from '../http/condition-values.ts';
 import { ResponseMemory } from '../http/response-memory.ts';
 import { recheckRequestAccess, runWithRevocationChecks } from '../http/revocation.ts';
-import { anyObject, permissionsQuery, putQuotaBody } from '../request-schemas.ts';
+import { anyObject, permissionsQuery, putOwnerBody, putQuotaBody } from '../request-schemas.ts';
 
 export interface BucketRoutesDeps {
   /** Returns null while the node is starting. */
   readonly store: () => ObjectModel | null;
+  readonly identities: () => Identities | null;
   readonly access: Authenticator;
   readonly requestIds: RequestIds;
   readonly clock: Clock;
@@ -50,6 +62,8 @@ const BUCKET_ACTIONS: readonly Action[] = [
   's3:PutBucketQuota',
   's3:DeleteBucket',
 ];
+/** Either action already reveals the size of the whole bucket. */
+const USAGE_ACTIONS: readonly Action[] = ['s3:GetBucketQuota', 's3:ListBucketVersions'];
 
 export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
   const jsonRoute = jsonMiddleware(deps.requestIds, deps.store);
@@ -75,6 +89,13 @@ export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
     .get(withAuthentication(getQuota))
     .put(withAuthentication(putQuota))
     .delete(withAuthentication(deleteQuota));
+  router.put(
+    '/v1/buckets/:name/owner',
+    requireRole('own', deps),
+    jsonRoute({ schema: putOwnerBody }, (store, request) =>
+      putOwner(store, requireStarted(deps.identities()), request),
+    ),
+  );
 }
 
 /** @throws DhtError if the credentials are missing or invalid. */
@@ -115,12 +136,19 @@ async function listBuckets(
   listingSlots: FairShares,
   responseMemory: ResponseMemory,
 ): Promise<BucketListJson | undefined> {
-  const summarize = (bucket: Bucket): BucketSummaryJson => ({
+  // Read on first use, so that a queued listing does not hold the usage of every bucket.
+  let allUsage: Promise<UsageLookup> | undefined;
+  const findUsage = async (bucket: Bucket): Promise<Usage | null> =>
+    store.authorizer.filterAllowed(caller, bucket, null, USAGE_ACTIONS).length === 0
+      ? null
+      : (await (allUsage ??= store.jobs.getAllUsage()))(bucket);
+  const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => ({
     name: bucket.name,
     created: new Date(bucket.createdMs).toISOString(),
     // `may` (the allowed actions) and `folders` (the listable prefixes) are public field names.
     may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
     folders: findListablePrefixes(store, caller, bucket),
+    used: toUsageJson(await findUsage(bucket)),
   });
   const buckets = await withSlot(listingSlots, caller, 'bucket listings', () =>
     store.buckets.listFor(caller.principal, summarize, () => !res.closed),
@@ -178,7 +206,23 @@ async function deleteQuota(request: BucketRequest): Promise<void> {
 
 async function describeQuota({ store }: BucketRequest, bucket: Bucket): Promise<QuotaJson> {
   const { bytes, objects } = bucket.quota ?? { bytes: null, objects: null };
-  const used = await store.jobs.getUsage(bucket);
-  const usage = used && { bytes: used.bytes, objects: used.objects, counted: new Date(used.countedMs).toISOString() };
-  return { bytes, objects, used: usage };
+  return { bytes, objects, used: toUsageJson(await store.jobs.getUsage(bucket)) };
+}
+
+function toUsageJson(usage: Usage | null): UsageJson | null {
+  return usage && { bytes: usage.bytes, objects: usage.objects, counted: new Date(usage.countedMs).toISOString() };
+}
+
+/** Returns once every node enforces the new ownership. */
+async function putOwner(
+  store: ObjectModel,
+  identities: Identities,
+  { req, name, body: { user: userName } }: JsonRequest<z.infer<typeof putOwnerBody>>,
+): Promise<void> {
+  const user = userName === ROOT_USER ? createAdminUser(ROOT_USER) : await identities.readUser(userName);
+  if (user === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'The user does not exist.');
+  getAudit(req)?.set({ targetUser: user.name });
+  const bucket = await store.buckets.findUncached(name);
+  if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'The bucket does not exist.');
+  await store.buckets.transferOwnership(bucket, user.id ?? user.name);
 }

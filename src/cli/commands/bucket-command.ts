@@ -1,6 +1,6 @@
-/** `dht bucket`: manages buckets and their quotas. */
+/** `dht bucket`: manages buckets, their quotas and their owners. */
 import type { Command } from 'commander';
-import { quotaSchema, type QuotaJson } from '../../common/domain/api-types.ts';
+import { bucketListSchema, quotaSchema, type QuotaJson, type UsageJson } from '../../common/domain/api-types.ts';
 import type { CommandContext } from './command-context.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser, parseByteSize } from './option-parsers.ts';
@@ -13,10 +13,7 @@ interface QuotaFlags {
 }
 
 export function registerBucketCommands(program: Command, context: CommandContext): void {
-  const list = async (): Promise<void> => {
-    const names = await fetchBucketNames(new NodeClient(context));
-    printResult(context, names, names);
-  };
+  const list = (): Promise<void> => listBuckets(context);
   const sendBucketRequest = async (method: 'PUT' | 'DELETE', name: string): Promise<void> => {
     await new NodeClient(context).callGateway(method, `/${encodeURIComponent(name)}`);
   };
@@ -32,7 +29,10 @@ export function registerBucketCommands(program: Command, context: CommandContext
     )
     .option('--clear', 'for the quota subcommand: remove the quota')
     .action(list);
-  bucket.command('list').description('list the buckets that you can access').action(list);
+  bucket
+    .command('list')
+    .description('list the buckets that you can access, with their size and object count')
+    .action(list);
   bucket
     .command('add <name>')
     .description('create a bucket')
@@ -45,6 +45,26 @@ export function registerBucketCommands(program: Command, context: CommandContext
     .command('quota <name>')
     .description('show or replace the quota; omitting --size or --objects removes that limit')
     .action((name: string) => runQuota(context, name, bucket.opts<QuotaFlags>()));
+  bucket
+    .command('transfer <name> <user>')
+    .description('make another user the owner of a bucket (requires the admin role)')
+    .action(async (name: string, user: string) => {
+      await new NodeClient(context).callGateway('PUT', `/v1/buckets/${encodeURIComponent(name)}/owner`, { user });
+    });
+}
+
+async function listBuckets(context: CommandContext): Promise<void> {
+  const { buckets } = await new NodeClient(context).callGatewayJson(bucketListSchema, 'GET', '/v1/buckets');
+  const width = buckets.reduce((max, { name }) => Math.max(max, name.length), 0);
+  printResult(
+    context,
+    buckets.map(({ name, created, used }) => ({ name, created, used })),
+    buckets.map(({ name, used }) => (used === null ? name : `${name.padEnd(width)}  ${formatUsage(used)}`)),
+  );
+}
+
+function formatUsage({ bytes, objects }: UsageJson): string {
+  return `${formatBytes(bytes)}, ${objects} ${objects === 1 ? 'object' : 'objects'}`;
 }
 
 export async function fetchBucketNames(client: NodeClient): Promise<readonly string[]> {
@@ -68,7 +88,8 @@ async function runQuota(context: CommandContext, bucket: string, { size, objects
 
 /** `used.counted` is the API's field name for the time at which usage was measured. */
 function formatQuota({ bytes, objects, used }: QuotaJson): string {
-  if (bytes === null && objects === null) return 'no quota';
+  if (bytes === null && objects === null)
+    return used === null ? 'no quota' : `no quota, ${formatUsage(used)}, as of ${used.counted}`;
   return [
     ...(bytes === null ? [] : [`${used ? `${formatBytes(used.bytes)} of ` : ''}${formatBytes(bytes)}`]),
     ...(objects === null ? [] : [`${used ? `${used.objects} of ` : ''}${objects} objects`]),

@@ -66,11 +66,21 @@ export type KmsKeyJson = InferJson<typeof kmsKeySchema>;
 export const kmsKeyListSchema = z.object({ keys: z.array(kmsKeySchema), cursor: nextCursor });
 export type KmsKeyListJson = InferJson<typeof kmsKeyListSchema>;
 
+const usageSchema = z.object({
+  bytes: int.describe('Includes noncurrent versions and the parts of open multipart uploads.'),
+  objects: int.describe('Includes noncurrent versions.'),
+  counted: timestamp.describe('When the usage was measured.'),
+});
+export type UsageJson = InferJson<typeof usageSchema>;
+
 export const bucketSummarySchema = z.object({
   name: string,
   created: timestamp,
   may: s3Actions,
   folders: strings.describe('Prefixes that the caller may list. "" is the whole bucket.'),
+  used: usageSchema
+    .nullable()
+    .describe('Null until the first count, or if the caller may neither list the whole bucket nor read its quota.'),
 });
 export type BucketSummaryJson = InferJson<typeof bucketSummarySchema>;
 
@@ -83,7 +93,7 @@ export type PermissionsJson = InferJson<typeof permissionsSchema>;
 export const quotaSchema = z.object({
   bytes: int.nullable().describe('Null if unlimited.'),
   objects: int.nullable().describe('Null if unlimited. Includes noncurrent versions.'),
-  used: z.object({ bytes: int, objects: int, counted: timestamp }).nullable().describe('Null until the first count.'),
+  used: usageSchema.nullable().describe('Null until the first count.'),
 });
 export type QuotaJson = InferJson<typeof quotaSchema>;
 
@@ -99,8 +109,8 @@ export const receiptSchema = z.object({
   key: int.describe('Position on the ring.'),
   size: int,
   sha256: string,
-  etag: string,
-  version: string,
+  etag: string.describe('Quoted. The same as in the S3 API.'),
+  version: string.describe('The x-dht-version token, which is unique to this write.'),
   owner: string,
   replicas: z.array(z.object({ node: string, durable: boolean })),
   replicationFactor: int,
@@ -110,7 +120,7 @@ export const receiptSchema = z.object({
 export const sessionSchema = z.object({
   isOpen: boolean.describe('Whether authentication is disabled.'),
   mayRun: boolean.describe('Whether the caller may add and remove nodes.'),
-  user: userSchema.omit({ grants: true }).nullable(),
+  user: userSchema.omit({ id: true, grants: true }).nullable(),
 });
 export type SessionJson = InferJson<typeof sessionSchema>;
 

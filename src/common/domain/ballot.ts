@@ -1,7 +1,7 @@
 /**
  * A Paxos ballot, ordered by (epoch, hlc, nodeId). The epoch is the version of the cluster configuration. It is
  * compared first, so a ballot from a newer configuration is always higher, regardless of clock skew. The ballot of the
- * write that created a value is also the value's version and ETag. Re-proposing a value changes its accepted ballot but
+ * write that created a value is also the value's version. Re-proposing a value changes its accepted ballot but
  * not its version.
  *
  * `hlc` is a hybrid logical clock packed into a safe integer: milliseconds * 1024 + counter, valid until the year 2248.
@@ -54,7 +54,7 @@ export function getBallotWallMs(a: Ballot): number {
   return Math.floor(a.hlc / HLC_STEPS_PER_MS);
 }
 
-/** Formats a ballot as hex `epoch-hlc-nodeId`, as used in ETags and `x-dht-version`. */
+/** Formats a ballot as hex `epoch-hlc-nodeId`, as used in `x-dht-version`. */
 export function formatBallot(a: Ballot): string {
   return `${a.epoch.toString(16)}-${a.hlc.toString(16)}-${a.nodeId}`;
 }

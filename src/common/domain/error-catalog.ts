@@ -110,7 +110,7 @@ export const ERRORS = {
     status: 412,
     retryable: false,
     title: 'The precondition failed',
-    remedy: 'Read the object again and use its current ETag.',
+    remedy: 'Read the object again and use its current ETag or version token.',
   },
   DHT_ERR_TOO_LARGE: {
     status: 413,

@@ -29,7 +29,7 @@ export interface RecordBody {
 }
 
 interface RecordBase {
-  /** The ballot of the write that created this value. Used as the ETag and for conditional writes. */
+  /** The ballot of the write that created this value. Conditional writes compare it. */
   readonly version: Ballot;
   /** The latest MAX_OP_HISTORY operations on this key, oldest first. */
   readonly ops: readonly OpResult[];

@@ -121,7 +121,7 @@ export class Buckets {
    */
   async listFor<T>(
     principal: Principal,
-    summarize: (bucket: Bucket) => T,
+    summarize: (bucket: Bucket) => Promise<T> | T,
     isClientWaiting: () => boolean,
   ): Promise<readonly T[]> {
     if (principal.kind === 'anonymous') return [];
@@ -132,8 +132,9 @@ export class Buckets {
     const summaries: T[] = [];
     await this.#listings.run(user ?? '', 1, async () => {
       if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
-      await this.scan(await this.listNames(), (bucket) => {
-        if (isAdmin(principal) || bucket.owner === user || isGranted(bucket.name)) summaries.push(summarize(bucket));
+      await this.scan(await this.listNames(), async (bucket) => {
+        if (isAdmin(principal) || bucket.owner === user || isGranted(bucket.name))
+          summaries.push(await summarize(bucket));
       });
     });
     return summaries;

@@ -5,9 +5,11 @@
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { USAGE_PREFIX } from '../../common/domain/partition.ts';
 import type { RegisterChange, Registers, RegisterState } from '../../common/domain/register-update.ts';
 import { decodeRow, encodeRow } from '../records/record-codec.ts';
+import { scanRecords } from '../records/scan.ts';
 import type { Seq } from '../records/seq.ts';
 import type { Bucket, StorageAmount, Usage } from './bucket.ts';
 
@@ -35,6 +37,16 @@ export interface Measurement {
   readonly version: Ballot;
 }
 
+type MeasuredBucket = Pick<Bucket, 'name' | 'id' | 'createdMs'>;
+
+/** Returns a bucket's usage, or null if it has not been measured since its creation. */
+export type UsageLookup = (bucket: MeasuredBucket) => Usage | null;
+
+interface Versioned<T> {
+  readonly value: T;
+  readonly version: Ballot;
+}
+
 /**
  * Returns the latest measurement of a bucket, or null if there has been none since its creation.
  *
@@ -42,11 +54,29 @@ export interface Measurement {
  */
 export async function readUsage(
   registers: Pick<Registers, 'get'>,
-  { name, id, createdMs }: Pick<Bucket, 'name' | 'id' | 'createdMs'>,
+  bucket: MeasuredBucket,
 ): Promise<Measurement | null> {
   // The summary is written last. Reading it first ensures that the amounts are at least as new.
   const summary = await readValue<UsageSummary>(registers, USAGE_SUMMARY_NAME);
-  const found = await readValue<UsageRecord>(registers, BUCKET_USAGE_PREFIX + name);
+  return toMeasurement(bucket, summary, await readValue<UsageRecord>(registers, BUCKET_USAGE_PREFIX + bucket.name));
+}
+
+/** Reads the usage of all buckets with one listing. @throws DhtError if the system records have no quorum. */
+export async function readAllUsage(registers: Pick<Registers, 'get' | 'list'>): Promise<UsageLookup> {
+  const summary = await readValue<UsageSummary>(registers, USAGE_SUMMARY_NAME);
+  const records = new Map<string, Versioned<UsageRecord>>();
+  const request = { prefix: BUCKET_USAGE_PREFIX, limit: MAX_LIST_PAGE_SIZE, includesHidden: true };
+  for await (const { name, record } of scanRecords(registers, request))
+    records.set(name, { value: decodeRow<UsageRecord>(record), version: record.version });
+  return (bucket) =>
+    toMeasurement(bucket, summary, records.get(BUCKET_USAGE_PREFIX + bucket.name) ?? null)?.usage ?? null;
+}
+
+function toMeasurement(
+  { id, createdMs }: MeasuredBucket,
+  summary: Versioned<UsageSummary> | null,
+  found: Versioned<UsageRecord> | null,
+): Measurement | null {
   const record = found?.value.bucketId === id ? found : null;
   const isConfirmed = summary !== null && summary.value.countedMs > (record?.value.countedMs ?? createdMs - 1);
   const latest = isConfirmed ? summary : record;
@@ -56,11 +86,10 @@ export async function readUsage(
 }
 
 /** Reads a record that `updateValue` wrote. Returns null if there is none. @throws DhtError without a quorum. */
-// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- The name determines the type.
 export async function readValue<T extends object>(
   registers: Pick<Registers, 'get'>,
   name: string,
-): Promise<{ readonly value: T; readonly version: Ballot } | null> {
+): Promise<Versioned<T> | null> {
   const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
   if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
   return found.kind === 'found' ? { value: decodeRow<T>(found.record), version: found.record.version } : null;

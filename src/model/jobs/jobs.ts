@@ -11,7 +11,7 @@ import type { Meter } from '../../common/ports/meter.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
-import { readUsage } from '../buckets/usage.ts';
+import { readAllUsage, readUsage, type UsageLookup } from '../buckets/usage.ts';
 import type { Documents } from '../documents/documents.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import { UploadCollector } from '../uploads/upload-collector.ts';
@@ -134,6 +134,11 @@ export class Jobs {
    */
   async getUsage(bucket: Bucket): Promise<Usage | null> {
     return (await readUsage(this.#deps.registers, bucket))?.usage ?? null;
+  }
+
+  /** Like `getUsage`, for all buckets at once. */
+  getAllUsage(): Promise<UsageLookup> {
+    return readAllUsage(this.#deps.registers);
   }
 
   /** Measures one bucket's usage now, which takes minutes for a large bucket. Never rejects. */

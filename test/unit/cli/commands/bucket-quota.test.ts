@@ -1,4 +1,4 @@
-/** `dht bucket quota`: size parsing and output. `counted` is the API's field name for the time of measurement. */
+/** `dht bucket`: requests and output. `counted` is the API's field name for the time of measurement. */
 import { expect, test } from '@jest/globals';
 import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
@@ -10,11 +10,16 @@ const QUOTA = {
   used: { bytes: 2 ** 29, objects: 3, counted: '2026-12-20T10:00:00Z' },
 };
 
-async function run(response: object, ...args: string[]): Promise<{ code: number; stdout: string; request: unknown }> {
+const run = (response: object, ...args: string[]) => runBucket(response, 'quota', 'photos', ...args);
+
+async function runBucket(
+  response: object,
+  ...args: string[]
+): Promise<{ code: number; stdout: string; request: unknown }> {
   const adapters = new FakeAdapters();
   adapters.responses = [jsonResponse(200, response)];
   const options = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };
-  const code = await runCommandLine(['bucket', 'quota', 'photos', ...args], adapters.createDeps(), options);
+  const code = await runCommandLine(['bucket', ...args], adapters.createDeps(), options);
   const [request] = adapters.requests;
   const body = request?.body instanceof Uint8Array ? (JSON.parse(request.body.toString()) as unknown) : null;
   return { code, stdout: adapters.stdout, request: request && [request.method, new URL(request.url).pathname, body] };
@@ -46,5 +51,26 @@ test('shows the quota with its usage, and clears it', async () => {
   });
   expect((await run({ ...QUOTA, objects: null, used: null })).stdout).toBe('10.0 GiB, usage not measured yet\n');
   expect((await run({ bytes: null, objects: null, used: null })).stdout).toBe('no quota\n');
+  expect((await run({ ...QUOTA, bytes: null, objects: null })).stdout).toBe(
+    'no quota, 512.0 MiB, 3 objects, as of 2026-12-20T10:00:00Z\n',
+  );
   expect((await run({}, '--clear')).request).toEqual(['DELETE', '/v1/buckets/photos/quota', null]);
+});
+
+test('lists buckets with their usage, if it is known', async () => {
+  const created = '2026-12-01T10:00:00Z';
+  const listed = [
+    { name: 'logs', created, used: QUOTA.used },
+    { name: 'photos', created, used: null },
+  ];
+  const response = { buckets: listed.map((bucket) => ({ ...bucket, may: [], folders: [''] })) };
+  expect((await runBucket(response, 'list')).stdout).toBe('logs    512.0 MiB, 3 objects\nphotos\n');
+  expect(JSON.parse((await runBucket(response, 'list', '--json')).stdout)).toEqual(listed);
+});
+
+test('transfers a bucket', async () => {
+  expect(await runBucket({}, 'transfer', 'photos', 'anna')).toMatchObject({
+    code: EXIT.OK,
+    request: ['PUT', '/v1/buckets/photos/owner', { user: 'anna' }],
+  });
 });

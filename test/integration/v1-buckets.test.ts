@@ -1,0 +1,61 @@
+/** Bucket usage and ownership transfer through /v1. */
+import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import type { BucketListJson } from '../../src/common/domain/api-types.ts';
+import type { Credential } from '../../src/model/identity/identities.ts';
+import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
+
+let gateway: S3Gateway;
+let anna: Credential;
+
+beforeEach(async () => {
+  gateway = await S3Gateway.start();
+  anna = await gateway.addUser('anna', [], true);
+  await gateway.send('PUT', '/photos', { credential: anna });
+  await gateway.send('PUT', '/photos/in/a', { credential: anna, body: 'hello' });
+});
+afterEach(() => gateway.stop());
+
+async function listUsage(credential: Credential): Promise<unknown> {
+  const { buckets } = JSON.parse((await gateway.send('GET', '/v1/buckets', { credential })).text) as BucketListJson;
+  return Object.fromEntries(buckets.map(({ name, used }) => [name, used && [used.bytes, used.objects]]));
+}
+
+async function transfer(credential: Credential, user: string, bucket = 'photos'): Promise<number> {
+  const body = JSON.stringify({ user });
+  return (await gateway.send('PUT', `/v1/buckets/${bucket}/owner`, { credential, body })).status;
+}
+
+const getReadStatus = async (credential: Credential): Promise<number> =>
+  (await gateway.send('GET', '/photos/in/a', { credential })).status;
+
+test('the bucket list has the usage of buckets without a quota', async () => {
+  await gateway.send('PUT', '/empty');
+  expect(await listUsage(ROOT_KEY)).toEqual({ empty: null, photos: null });
+  await gateway.store.jobs.runScan();
+  expect(await listUsage(ROOT_KEY)).toEqual({ empty: [0, 0], photos: [5, 1] });
+});
+
+test('the bucket list hides usage from a user who may list only a prefix', async () => {
+  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', rights: ['list'] }]);
+  const lister = await gateway.addUser('lister', [{ resource: 'photos/', rights: ['list'] }]);
+  await gateway.store.jobs.runScan();
+  expect(await listUsage(limited)).toEqual({ photos: null });
+  for (const credential of [lister, anna]) expect(await listUsage(credential)).toEqual({ photos: [5, 1] });
+});
+
+test('a transfer moves access from the previous owner to the new one', async () => {
+  const bert = await gateway.addUser('bert');
+  expect([await getReadStatus(anna), await getReadStatus(bert)]).toEqual([200, 403]);
+  expect(await transfer(ROOT_KEY, 'bert')).toBe(204);
+  expect([await getReadStatus(anna), await getReadStatus(bert)]).toEqual([403, 200]);
+  expect((await gateway.send('GET', '/photos?acl', { credential: bert })).text).toContain('<DisplayName>bert<');
+  expect(await transfer(ROOT_KEY, 'root')).toBe(204);
+  expect(await getReadStatus(bert)).toBe(403);
+});
+
+test('a transfer requires an administrator, and a bucket and user that exist', async () => {
+  expect(await transfer(anna, 'root')).toBe(401);
+  expect(await transfer(ROOT_KEY, 'missing')).toBe(404);
+  expect(await transfer(ROOT_KEY, 'anna', 'missing')).toBe(404);
+  expect(await getReadStatus(anna)).toBe(200);
+});
