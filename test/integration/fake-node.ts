@@ -11,9 +11,16 @@ import type {
   ListOutcome,
   ListRequest,
 } from '../../src/common/domain/object-operation.ts';
-import type { Registers, UpdateOutcome, UpdateRequest } from '../../src/common/domain/register-update.ts';
+import type {
+  Registers,
+  RegisterWrite,
+  UpdateOutcome,
+  UpdateRequest,
+} from '../../src/common/domain/register-update.ts';
 import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
 import { isReservedName } from '../../src/common/domain/reserved-name.ts';
+import { decodeHead, encodeHead } from '../../src/model/records/record-codec.ts';
+import type { ObjectVersion } from '../../src/model/records/object-version.ts';
 import { EventLog } from '../../src/node/status/event-log.ts';
 import type {
   CapacityView,
@@ -33,6 +40,9 @@ import { buildNodeView } from '../support/builders.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
 
 const NODE_ID = 'ab'.repeat(16) as NodeId;
+
+/** An outcome for `nextUpdate`. Its status, 507, is distinct from the gateway's own rejections. */
+export const DISK_FULL: UpdateOutcome = { kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'full' };
 
 export class FakeNode implements NodeService {
   readonly events = new EventLog(1);
@@ -127,7 +137,10 @@ export class FakeNode implements NodeService {
   /** Makes every get return the record of `name`, but with the given size and body reader. */
   stubDownload(name: string, size: number, open: (range: ByteRange) => BodyReader): void {
     const { record } = assertDefined(this.storedObjects.get(name), `object ${name}`);
-    const resized = { ...record, body: { ...record.body, size } };
+    const head = decodeHead(record);
+    const current = head.current as ObjectVersion;
+    const change = encodeHead({ ...head, current: { ...current, content: { ...current.content, size } } }, 'none');
+    const resized = { ...record, value: (change as RegisterWrite).value, body: { ...record.body, size } };
     this.nextGet = { kind: 'found', record: resized, body: null, open, isStalePossible: false };
   }
 

@@ -12,6 +12,7 @@ import {
   RENEWED_CERTIFICATE_KEY,
 } from '../support/gateway-certificate.ts';
 import { waitUntil } from '../support/real-cluster.ts';
+import { DISK_FULL } from './fake-node.ts';
 import { HttpFixture, readProblem } from './http-fixture.ts';
 
 const ANNA_TOKEN = 'anna-token-0123456789';
@@ -76,20 +77,20 @@ describe('gateway with bearer tokens', () => {
     await fixture.stop();
     fixture = await HttpFixture.start({ tokens: TOKENS, requestsMax: 4 });
     const resolvers: (() => void)[] = [];
-    fixture.node.nextPut = () =>
+    fixture.node.nextUpdate = () =>
       new Promise((resolve) => {
         resolvers.push(() => {
-          resolve({ kind: 'precondition-failed', current: null });
+          resolve(DISK_FULL);
         });
       });
-    const pendingRequests = Array.from({ length: 3 }, () =>
-      fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA_TOKEN) }),
+    const pendingRequests = Array.from({ length: 3 }, (_, i) =>
+      fixture.fetchObject(`x${i}`, { method: 'PUT', body: 'hello', ...bearer(ANNA_TOKEN) }),
     );
     while (resolvers.length < 3) await new Promise((resolve) => setImmediate(resolve));
     expect((await fixture.fetchObject('x', bearer(ANNA_TOKEN))).status).toBe(503);
     expect((await fixture.fetchObject('x', bearer(BERT_TOKEN))).status).toBe(404);
     for (const resolve of resolvers) resolve();
-    for (const { status } of await Promise.all(pendingRequests)) expect(status).toBe(412);
+    for (const { status } of await Promise.all(pendingRequests)) expect(status).toBe(507);
     expect((await fixture.fetchObject('x', bearer(ANNA_TOKEN))).status).toBe(404);
   });
 
@@ -105,7 +106,7 @@ describe('gateway with bearer tokens', () => {
         ).status,
       ).toBeLessThan(300);
     }
-    const [anna, bert, bertOld] = fixture.node.puts.map((request) => request.opId);
+    const [anna, bert, bertOld] = fixture.node.updates.map((request) => request.opId);
     expect(anna).not.toBe(bert);
     expect(bert).toBe(bertOld);
   });
@@ -242,7 +243,7 @@ describe('admin port with bearer tokens', () => {
       expect([path, await getStatus(path, bearer(ANNA_TOKEN))]).toEqual([path, 401]);
       expect([path, await getStatus(path, bearer(OPERATOR_TOKEN))]).toEqual([path, 200]);
     }
-    fixture.node.storedObjects.clear();
+    fixture.node.registers.entries.clear();
     expect(await getStatus('/v1/node?files=true', bearer(ANNA_TOKEN))).toBe(200);
   });
 

@@ -16,7 +16,6 @@ import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
-import type { ObjectService } from '../../src/common/domain/object-operation.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
 import { createTestEncryption } from '../support/test-encryption.ts';
@@ -122,11 +121,13 @@ export class HttpFixture {
       progress,
       formatErrorResponse: (code: string) => encodeRawProblem(code, requestIds.next()),
     };
-    const registers: ObjectService = (service ?? fixture.node).objects;
+    const registers = (service ?? fixture.node).objects;
+    // The fixture never starts the background jobs, which alone read the local replica.
+    const localReplica = new MemoryReplica(fixture.node.registers);
     const documents = new Documents(registers);
     const { keyring, kmsKeys, ciphers } = createTestEncryption(registers, { clock });
     const store = new ObjectModel(
-      { registers, clock, random: new NodeRandom(), log, meter, localReplica: new MemoryReplica(registers), ciphers },
+      { registers, clock, random: new NodeRandom(), log, meter, localReplica, ciphers },
       createJobsOptions(),
     );
     const identities = new Identities({
@@ -318,6 +319,7 @@ export interface ProblemJson {
   readonly requestId: string;
   readonly outcome?: string;
   readonly currentEtag?: string | null;
+  readonly currentVersion?: string | null;
 }
 
 /**

@@ -59,7 +59,7 @@ describe('form upload', () => {
       { name: 'empty.txt', size: 0 },
     ]);
     expect(getStoredBody('häuser/dach "rot".jpg')).toBe('JPEG');
-    expect(fixture.node.puts[0]?.contentType).toBe('image/jpeg; q="1"');
+    expect([...fixture.node.storedObjects.values()][0]?.record.contentType).toBe('image/jpeg; q="1"');
   });
 
   test.each([
@@ -161,11 +161,11 @@ describe('form upload', () => {
   });
 
   test('continues after a file that the cluster rejected without reading it', async () => {
-    const { putStream } = fixture.node.objects;
-    fixture.node.objects.putStream = (request) =>
-      request.name.startsWith('rejected')
+    const { stage } = fixture.node.objects;
+    fixture.node.objects.stage = (name, data) =>
+      name.startsWith('rejected')
         ? Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'alone' })
-        : putStream(request);
+        : stage(name, data);
     const results = await uploadForm(
       file('rejected', Buffer.alloc(MIB)),
       file('rejected-2', Buffer.alloc(MIB)),
@@ -179,7 +179,7 @@ describe('form upload', () => {
   });
 
   test('returns the status of the first failed file if no file is stored', async () => {
-    fixture.node.objects.putStream = ({ name }) =>
+    fixture.node.objects.stage = (name) =>
       Promise.resolve({
         kind: 'not-applied',
         code: name === 'first' ? 'DHT_ERR_DISK_FULL' : 'DHT_ERR_NO_QUORUM',
@@ -416,7 +416,7 @@ describe('fuzzed form', () => {
   test('is parsed identically for any chunking', async () => {
     const random = new SimRandom('form-1');
     for (let run = 0; run < 60; run++) {
-      fixture.node.storedObjects.clear();
+      fixture.node.registers.entries.clear();
       const maxChunkSize = [1, 3, 50, 2000][run % 4] ?? 1;
       const response = await fixture.sendRaw(encodeChunked(validForm, () => 1 + random.intBelow(maxChunkSize)));
       expect(response).toMatch(/^HTTP\/1\.1 207 /);

@@ -91,6 +91,13 @@ describe('range request', () => {
     expect(Buffer.from(await response.arrayBuffer()).equals(LARGE_BODY.subarray(first, last + 1))).toBe(true);
   });
 
+  test('with If-Range is honored for the current version token, but not after an identical overwrite', async () => {
+    const headers = { range: 'bytes=0-1', 'if-range': `"${(await get({})).headers.get('x-dht-version') ?? ''}"` };
+    expect((await get(headers)).status).toBe(206);
+    await fixture.fetchObject('small', { method: 'PUT', body: SMALL_BODY });
+    expect((await get(headers)).status).toBe(200);
+  });
+
   test('with If-Range is honored only for a strong match of the current ETag', async () => {
     expect((await get({ range: 'bytes=0-1', 'if-range': etag })).status).toBe(206);
     for (const validator of ['"other"', `W/${etag}`, LAST_MODIFIED, LATER_DATE, 'nonsense'])
@@ -192,14 +199,10 @@ describe('large download', () => {
   test.each(['short', 'long'])('aborts the response if the stored body is too %s', async (mismatch) => {
     const outcome = await fixture.node.objects.get({ name: 'large', consistency: 'linearizable', wantBody: true });
     if (outcome.kind !== 'found') throw new Error('Object not found');
-    fixture.node.nextGet = {
-      ...outcome,
-      open: () => outcome.open({ offset: 0, length: mismatch === 'short' ? LARGE_BODY.length - 1 : LARGE_BODY.length }),
-      record: {
-        ...outcome.record,
-        body: { ...outcome.record.body, size: mismatch === 'short' ? LARGE_BODY.length : LARGE_BODY.length - 1 },
-      },
-    };
+    const missingBytes = mismatch === 'short' ? 1 : 0;
+    fixture.node.stubDownload('large', LARGE_BODY.length - 1 + missingBytes, () =>
+      outcome.open({ offset: 0, length: LARGE_BODY.length - missingBytes }),
+    );
     await expect(get({}, 'large').then((response) => response.arrayBuffer())).rejects.toThrow();
   });
 
@@ -259,16 +262,19 @@ describe('large download', () => {
 describe('listing', () => {
   const list = (query: string): Promise<Response> => fetch(`http://127.0.0.1:${fixture.port}/v1/objects${query}`);
 
-  test('returns keys with size, ETag and modification time, and a cursor if truncated', async () => {
+  test('returns keys with size, ETag, version and modification time, and a cursor if truncated', async () => {
+    const describeObject = async (name: string, size: number): Promise<unknown> => {
+      const { headers } = await fixture.fetchObject(name, { method: 'HEAD' });
+      const version = headers.get('x-dht-version');
+      return { name, size, etag: headers.get('etag'), version, modified: '2023-11-14T22:13:20.000Z' };
+    };
     expect(await (await list('')).json()).toEqual({
-      objects: [
-        { name: 'large', size: LARGE_BODY.length, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' },
-        { name: 'small', size: 10, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' },
-      ],
+      objects: [await describeObject('large', LARGE_BODY.length), await describeObject('small', 10)],
       commonPrefixes: [],
     });
-    expect(await (await list('?limit=1')).json()).toMatchObject({ objects: [{ name: 'large' }], cursor: 'large' });
-    expect(await (await list('?limit=1&cursor=large')).json()).toMatchObject({ objects: [{ name: 'small' }] });
+    const page = (await (await list('?limit=1')).json()) as { readonly cursor: string };
+    expect(page).toMatchObject({ objects: [{ name: 'large' }] });
+    expect(await (await list(`?limit=1&cursor=${page.cursor}`)).json()).toMatchObject({ objects: [{ name: 'small' }] });
     expect(fixture.node.lists[0]).toMatchObject({ prefix: '', delimiter: null, limit: 1000, cursor: null });
   });
 

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import * as net from 'node:net';
 import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
+import type { BodySource } from '../../src/common/domain/object-operation.ts';
 import { readProblem } from './http-fixture.ts';
 import { fixture, restartFixture } from './per-test-fixture.ts';
 
@@ -36,13 +37,12 @@ describe('large upload', () => {
       size: LARGE_BODY.length,
       sha256: createHash('sha256').update(LARGE_BODY).digest('hex'),
     });
-    expect(fixture.node.streams[0]).toMatchObject({
-      expectedSize: LARGE_BODY.length,
+    expect(fixture.node.streams[0]?.size).toBe(LARGE_BODY.length);
+    expect(fixture.node.storedObjects.get('x')?.record).toMatchObject({
       contentType: 'text/plain',
       meta: [['color', 'blue']],
-      condition: { kind: 'absent' },
     });
-    expect(fixture.node.streams[0]?.opId).toMatch(/^[0-9a-f]{32}$/);
+    expect(fixture.node.updates[0]?.opId).toMatch(/^[0-9a-f]{32}$/);
     expect(getStoredBody('x')?.equals(LARGE_BODY)).toBe(true);
     expect((await put('x', LARGE_BODY, { 'if-none-match': '*' })).status).toBe(412);
     expect((await put('x', LARGE_BODY)).status).toBe(200);
@@ -51,7 +51,7 @@ describe('large upload', () => {
   test('streams a chunked body regardless of its size', async () => {
     for (const length of [1, MAX_INLINE_BODY_BYTES, MAX_INLINE_BODY_BYTES + 1, LARGE_BODY.length]) {
       expect((await putChunked(`${length}`, LARGE_BODY.subarray(0, length))).status).toBe(201);
-      expect(fixture.node.streams.at(-1)?.expectedSize).toBeNull();
+      expect(fixture.node.streams.at(-1)?.size).toBeNull();
       expect(getStoredBody(`${length}`)?.equals(LARGE_BODY.subarray(0, length))).toBe(true);
     }
   });
@@ -118,7 +118,7 @@ describe('large upload', () => {
     expect(await fixture.sendRaw(Buffer.concat([Buffer.from(requestHeaders), LARGE_BODY]))).toMatch(
       /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 201 /,
     );
-    fixture.node.objects.putStream = () =>
+    fixture.node.objects.stage = () =>
       Promise.resolve({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'alone' });
     const rejection = await fixture.sendRaw(requestHeaders.replace('Connection: close\r\n', ''));
     expect(rejection).toMatch(/^HTTP\/1\.1 503 /);
@@ -126,8 +126,8 @@ describe('large upload', () => {
   });
 
   test('sends a response and keeps the connection usable after rejecting an upload midway', async () => {
-    fixture.node.objects.putStream = async ({ source }) => {
-      await source.next();
+    fixture.node.objects.stage = async (_name, source) => {
+      await (source as BodySource).next();
       return { kind: 'not-applied', code: 'DHT_ERR_DISK_FULL', detail: 'full' };
     };
     const get = 'GET /v1/objects/none HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n';
@@ -171,8 +171,8 @@ describe('slow or misbehaving clients', () => {
         'dht_gateway_aborted_transfers_total{transfer="upload"} 1',
       )
     );
-    await expect(fixture.node.streams[0]?.source.next()).rejects.toThrow('aborted');
-    expect(fixture.node.puts).toEqual([]);
+    await expect(fixture.node.streams[0]?.next()).rejects.toThrow('aborted');
+    expect(fixture.node.updates).toEqual([]);
   });
 
   test('backpressure applies if the client sends faster than the cluster writes', async () => {
@@ -215,7 +215,7 @@ describe('slow or misbehaving clients', () => {
   ])('a client that %s is disconnected', async (_label, bytes) => {
     await restartFixture({ progress: { intervalMs: 20, sentBytesMin: 1, stalledChecksMax: 3 } });
     expect(await fixture.sendRaw(bytes)).toBe('');
-    expect(fixture.node.puts).toEqual([]);
+    expect(fixture.node.updates).toEqual([]);
     expect((await put('y', LARGE_BODY)).status).toBe(201);
   });
 

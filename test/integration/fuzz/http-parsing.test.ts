@@ -175,7 +175,7 @@ describe('connection', () => {
   ])('rejects an unsupported method, upgrade or expectation: %j', async (bytes) => {
     for (const status of parseStatuses(await fixture.sendRaw(bytes, { end: true })))
       expect(status).toBeGreaterThanOrEqual(400);
-    expect(fixture.node.puts).toEqual([]);
+    expect(fixture.node.updates).toEqual([]);
     await expectAlive();
   });
 });
@@ -230,7 +230,7 @@ describe('object key', () => {
   test('round-trips through PUT, GET and listing, or is rejected with a DHT_ERR_NAME code', async () => {
     await fc.assert(
       fc.asyncProperty(names, async (name) => {
-        fixture.node.storedObjects.clear();
+        fixture.node.registers.entries.clear();
         const isAllowed =
           Buffer.byteLength(name) <= MAX_OBJECT_NAME_BYTES &&
           !name.includes('\0') &&
