@@ -430,9 +430,9 @@ export class StoreState {
         visitBucket: (index) => {
           objects += tree.countBucketObjects(index);
         },
-        visitPartialBucket: (span) => {
+        visitPartialBucket: (span, sign) => {
           this.index.scan(span, null, (_key, { kind, isHidden }) => {
-            if (kind === 'object' && !isHidden) objects++;
+            if (kind === 'object' && !isHidden) objects += sign;
             return 'continue';
           });
         },

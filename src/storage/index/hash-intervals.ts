@@ -3,6 +3,7 @@
  * partial bucket at either end. Positions are hash ring positions scaled to 48 bits, of which the top 16 select the
  * bucket. If the ring has fewer than 2^16 positions, no bucket is partial.
  */
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { positionToBucket, type Span } from './bucket-table.ts';
 import { BUCKETS_PER_PAGE } from './hash-tree.ts';
 
@@ -12,8 +13,8 @@ export interface IntervalVisitor {
   /** Visits a whole page. If null, pages are visited bucket by bucket. */
   readonly visitPage: ((page: number) => void) | null;
   readonly visitBucket: (bucket: number) => void;
-  /** Visits a span of positions that covers only part of a bucket. */
-  readonly visitPartialBucket: (span: Span) => void;
+  /** Visits a span of positions that covers only part of a bucket. With `sign` -1, the span is to be subtracted. */
+  readonly visitPartialBucket: (span: Span, sign: 1 | -1) => void;
 }
 
 /** Visits the tree nodes that cover the spans, restricted to `page` if it is not null. */
@@ -34,7 +35,11 @@ export function visitIntervals(spans: readonly Span[], page: number | null, visi
       const bucketEnd = (bucket + 1) * POSITIONS_PER_BUCKET - 1;
       const end = Math.min(bucketEnd, last);
       if (isBucketStart && end === bucketEnd) visitor.visitBucket(bucket);
-      else visitor.visitPartialBucket({ first: position, last: end });
+      else if (position === SYSTEM_POSITION) {
+        // All system records lie at the first position of this bucket, so it is cheaper to subtract the rest.
+        visitor.visitBucket(bucket);
+        visitor.visitPartialBucket({ first: end + 1, last: bucketEnd }, -1);
+      } else visitor.visitPartialBucket({ first: position, last: end }, 1);
       position = end + 1;
     }
   }
