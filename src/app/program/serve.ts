@@ -147,8 +147,8 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   // leave the gateway unauthenticated.
   if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
 
-  const provisioning = { services, initialUsers, hasSecret: secret !== null };
-  void whenUpgraded.then(() => startBackgroundWork(settings, node, provisioning, { clock, log }));
+  const provisioning = { services, initialUsers, hasSecret: secret !== null, whenUpgraded };
+  startBackgroundWork(settings, node, provisioning, { clock, log });
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
@@ -162,15 +162,19 @@ async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): 
   return parseInitialUsers((await files.read(usersFile, MAX_USERS_FILE_BYTES)).toString('utf8'));
 }
 
+interface Provisioning {
+  readonly services: GatewayServices;
+  readonly initialUsers: readonly InitialUser[];
+  readonly hasSecret: boolean;
+  /** Provisioning before the migration would create a second keyring. */
+  readonly whenUpgraded: Promise<void>;
+}
+
 /** Starts background work, and creates the configured users and buckets once the node is ready. */
 function startBackgroundWork(
   { buckets, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
   node: DhtNode,
-  {
-    services,
-    initialUsers,
-    hasSecret,
-  }: { readonly services: GatewayServices; readonly initialUsers: readonly InitialUser[]; readonly hasSecret: boolean },
+  { services, initialUsers, hasSecret, whenUpgraded }: Provisioning,
   { clock, log }: { readonly clock: NodeClock; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
@@ -205,7 +209,7 @@ function startBackgroundWork(
   if (rootAccessKey === null && gatewayTokensFile === null && !anonymous) pollAuthMode();
   store.start();
   void node.whenTerminated.then(() => store.stop());
-  provisionWhenReady();
+  void whenUpgraded.then(provisionWhenReady);
 }
 
 interface ExitDeps {

@@ -2,9 +2,9 @@
  * The one-time migration of data written by release 0.2. Nothing outside this directory knows the old format, so it can
  * be deleted together with its one caller once no supported upgrade needs it.
  *
- * One node runs the phases below through quorum operations and checkpoints its progress in a system record. Every step is
- * idempotent, so any node can resume after a crash, and two nodes that briefly both run it do no harm. No node serves
- * clients until the record says that the migration is done. Source: protocol#migration.
+ * One node runs the phases below through quorum operations and checkpoints its progress in a system record. Every step
+ * is idempotent, so any node can resume after a crash, and two nodes that briefly both run it do no harm. No node
+ * serves clients until the record says that the migration is done. Source: protocol#migration.
  */
 import pMap from 'p-map';
 import { LRUCache } from 'lru-cache';

@@ -1,6 +1,6 @@
 /**
- * Converts object keys and multipart uploads. For each key it writes the rows, then replaces the head, which commits the
- * key, and only then deletes the old noncurrent versions. Head bodies and completed parts stay where they are.
+ * Converts object keys and multipart uploads. For each key it writes the rows, then replaces the head, which commits
+ * the key, and only then deletes the old noncurrent versions. Head bodies and completed parts stay where they are.
  */
 import pMap from 'p-map';
 import { formatBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
