@@ -1,0 +1,131 @@
+/**
+ * Encodes heads and rows as register records. The value is JSON. The content type and user metadata of a version use
+ * the record's own fields, where they need no escaping.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES } from '../../common/domain/limits.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { RegisterChange, RegisterWrite } from '../../common/domain/register-update.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import {
+  NO_PROTECTION,
+  type DeleteMarker,
+  type ObjectDraft,
+  type ObjectMetadata,
+  type ObjectVersion,
+  type Version,
+} from './object-version.ts';
+import { EMPTY_HEAD, hasUndeliveredChanges, type Head, type UploadRow, type VersionRow } from './records.ts';
+
+/** Leaves room in a record for a pending change and for events. */
+const MAX_METADATA_BYTES = 24 * 1024;
+
+type StoredVersion =
+  | DeleteMarker
+  | (Omit<ObjectVersion, 'metadata' | 'protection'> & {
+      readonly headers: ObjectMetadata['headers'];
+      readonly protection: Partial<ObjectVersion['protection']>;
+    });
+
+/** Returns a tombstone for a head that has neither a version nor any work. */
+export function encodeHead(head: Head, body: RegisterWrite['body']): RegisterChange {
+  const { current } = head;
+  const hasWork = head.pending.length > 0 || hasUndeliveredChanges(head);
+  if (current === null && !hasWork) return { kind: 'delete' };
+  const value = JSON.stringify({ ...omitDefaults(head, EMPTY_HEAD), current: current && toStored(current) });
+  return toWrite(value, current, body, hasWork, current?.kind !== 'object');
+}
+
+/** Encodes a head without versions that must exist for a moment. A background job removes it if it stays empty. */
+export function encodePlaceholderHead(head: Head): RegisterWrite {
+  return toWrite(JSON.stringify(omitDefaults(head, EMPTY_HEAD)), null, 'none', true, true);
+}
+
+/** @throws DhtError DHT_ERR_DATA_DAMAGED, like every decoder here, if the record is not in this format. */
+export function decodeHead(record: LiveRecord): Head {
+  const stored = decodeRow<Partial<Omit<Head, 'current'>> & { readonly current?: StoredVersion | null }>(record);
+  return { ...EMPTY_HEAD, ...stored, current: stored.current ? fromStored(stored.current, record) : null };
+}
+
+export function encodeVersionRow({ stamp, version }: VersionRow, body: RegisterWrite['body']): RegisterWrite {
+  return toWrite(JSON.stringify({ stamp, version: toStored(version) }), version, body, false, false);
+}
+
+export function decodeVersionRow(record: LiveRecord): VersionRow {
+  const { stamp, version } = decodeRow<{ readonly stamp: string; readonly version: StoredVersion }>(record);
+  return { stamp, version: fromStored(version, record) };
+}
+
+export function encodeUploadRow(row: UploadRow): RegisterWrite {
+  return encodeRow(row, { hasWork: row.state === 'garbage' || (row.state === 'attached' && !row.isSwept) });
+}
+
+/** Encodes a row that holds no version. */
+export function encodeRow(
+  row: object,
+  { hasWork = false, body = 'none' }: Partial<Pick<RegisterWrite, 'hasWork' | 'body'>> = {},
+): RegisterWrite {
+  return toWrite(JSON.stringify(row), null, body, hasWork, false);
+}
+
+// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- The table determines the type.
+export function decodeRow<Row extends object>({ value }: LiveRecord): Row {
+  if (value === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record has the format of release 0.2.');
+  return JSON.parse(value) as Row;
+}
+
+/** Returns the approximate stored size in bytes of a version's metadata, tags and ACL. */
+export function measureMetadata({ metadata, protection }: Pick<ObjectDraft, 'metadata' | 'protection'>): number {
+  let bytes = Buffer.byteLength(metadata.contentType + JSON.stringify([metadata.headers, protection]));
+  for (const [name, value] of metadata.user) bytes += Buffer.byteLength(name + value);
+  return bytes;
+}
+
+/** @throws ModelError InvalidRequest if the metadata does not fit in a record. */
+export function checkMetadataSize(object: Pick<ObjectDraft, 'metadata' | 'protection'>): void {
+  const { contentType, user } = object.metadata;
+  const isTooLarge =
+    Buffer.byteLength(contentType) > MAX_CONTENT_TYPE_BYTES ||
+    user.some((entry) => entry.some((text) => Buffer.byteLength(text) > MAX_META_BYTES)) ||
+    measureMetadata(object) > MAX_METADATA_BYTES;
+  if (isTooLarge)
+    throw new ModelError(
+      'InvalidRequest',
+      `The object's headers, tags and ACL are too large (limits: ${MAX_CONTENT_TYPE_BYTES} bytes for the content ` +
+        `type, ${MAX_META_BYTES} per value, ${MAX_METADATA_BYTES} in total).`,
+    );
+}
+
+function toWrite(
+  value: string,
+  version: Version | null,
+  body: RegisterWrite['body'],
+  hasWork: boolean,
+  isHidden: boolean,
+): RegisterWrite {
+  const { contentType = '', user: meta = [] } = version?.kind === 'object' ? version.metadata : {};
+  return { kind: 'write', value, contentType, meta, body, hasWork, isHidden };
+}
+
+function toStored(version: Version): StoredVersion {
+  if (version.kind !== 'object') return version;
+  const { kind, seq, id, prev, modifiedMs, content, metadata } = version;
+  const protection = omitDefaults(version.protection, NO_PROTECTION);
+  return { kind, seq, id, prev, modifiedMs, content, headers: metadata.headers, protection };
+}
+
+function fromStored(stored: StoredVersion, { contentType, meta }: LiveRecord): Version {
+  if (stored.kind !== 'object') return stored;
+  const { kind, seq, id, prev, modifiedMs, content, headers } = stored;
+  const protection = { ...NO_PROTECTION, ...stored.protection };
+  return { kind, seq, id, prev, modifiedMs, content, metadata: { contentType, user: meta, headers }, protection };
+}
+
+function omitDefaults<T extends object>(object: T, defaults: T): Partial<T> {
+  const result: Partial<T> = {};
+  for (const key in object) {
+    const value = object[key];
+    if (value !== defaults[key] && !(Array.isArray(value) && value.length === 0)) result[key] = value;
+  }
+  return result;
+}

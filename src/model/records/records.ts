@@ -1,0 +1,125 @@
+/**
+ * The records of one object key. Every change to the key commits by one compare-and-swap on its head. All other
+ * registers are rows, and writing a row never changes the key's versions. All property names are part of the stored
+ * format. Source: protocol#objects.
+ */
+import type { ObjectProtection, Version, VersionIdentity } from './object-version.ts';
+import type { RowId } from './row-names.ts';
+import type { Seq } from './seq.ts';
+
+/** Identifies a bucket among those that have had its name, and the revision of its settings. */
+export interface BucketStamp {
+  readonly id: Seq;
+  readonly generation: Seq;
+}
+
+/** A committed change to a row. It holds absolute values, so applying it again is harmless. */
+export type PendingChange =
+  | { readonly kind: 'delete'; readonly row: RowId }
+  | { readonly kind: 'protect'; readonly row: RowId; readonly set: Partial<ObjectProtection> }
+  | { readonly kind: 'upload'; readonly row: RowId; readonly set: UploadState };
+
+/** Named as in [S3] "Event notification types and destinations". */
+export type EventType =
+  | `ObjectCreated:${'Put' | 'Post' | 'Copy' | 'CompleteMultipartUpload'}`
+  | `${'ObjectRemoved' | 'LifecycleExpiration'}:${'Delete' | 'DeleteMarkerCreated'}`
+  | `ObjectTagging:${'Put' | 'Delete'}`
+  | `Object${'Acl' | 'Retention' | 'LegalHold'}:Put`;
+
+export interface OutboxEvent {
+  /** The sequencer: it increases with each commit to the key. */
+  readonly seq: Seq;
+  readonly type: EventType;
+  readonly bucketId: Seq;
+  readonly versionId: string;
+  /** Null for a delete marker. The ETag is in its stored form, which may be encrypted. */
+  readonly object: { readonly size: number; readonly etag: string } | null;
+  /** The canonical user ID of the requester, or null for an anonymous client. */
+  readonly principal: string | null;
+  /** The IDs of the subscriptions that have not yet received the event. */
+  readonly subscriptions: readonly string[];
+}
+
+export interface Head {
+  /** Null if the key has no versions. */
+  readonly current: Version | null;
+  /** The formatted ballot of the last change to `current`. It is the `x-dht-version` token. */
+  readonly revision: string;
+  /** The latest null version, which may since have been deleted. */
+  readonly nullSeq: Seq | null;
+  /** If false, no writer can be copying `current` to a row, so destroying it needs no tombstone there. */
+  readonly isArchivable: boolean;
+  /** Some version may have an imported ID. */
+  readonly hasAliases: boolean;
+  /** Null for a /v1 object that was written outside any bucket. */
+  readonly bucket: BucketStamp | null;
+  readonly pending: readonly PendingChange[];
+  /** Oldest first. */
+  readonly events: readonly OutboxEvent[];
+  /** For each `latest-state` subscription that has yet to see it, the last commit to the key. */
+  readonly dirty: Readonly<Record<string, Seq>>;
+}
+
+export const EMPTY_HEAD: Head = {
+  current: null,
+  revision: '',
+  nullSeq: null,
+  isArchivable: false,
+  hasAliases: false,
+  bucket: null,
+  pending: [],
+  events: [],
+  dirty: {},
+};
+
+/** A row's stamp is the version of the head on whose behalf it was last written. */
+export interface Stamped {
+  readonly stamp: Seq;
+}
+
+export interface VersionRow extends Stamped {
+  readonly version: Version;
+}
+
+export interface AliasRow extends Stamped {
+  readonly seq: Seq;
+}
+
+export interface EventSegment {
+  readonly events: readonly OutboxEvent[];
+}
+
+/** The part of an upload row that only the key's transactions change. */
+export interface UploadState {
+  readonly state: 'open' | 'attached' | 'garbage';
+  /** The number of versions whose data is this upload. */
+  readonly refs: number;
+  /** Null if the upload was never completed. */
+  readonly manifestId: string | null;
+  /**
+   * The version that completing the upload created, for a repeated request. A plan sets it to null, and the commit
+   * fills it in. Later changes omit it, so it stays.
+   */
+  readonly completion?: VersionIdentity | null;
+}
+
+export interface UploadRow<Parameters = unknown> extends Stamped, UploadState {
+  /** The parameters of CreateMultipartUpload. */
+  readonly parameters: Parameters;
+  /** Some parts may be stored outside the key's partition. Set before the first such part is written. */
+  readonly isSpread: boolean;
+  /** The upload is attached, and the parts and manifests that it does not use have been deleted. */
+  readonly isSwept: boolean;
+}
+
+export function hasUndeliveredChanges({ events, dirty }: Head): boolean {
+  return events.length > 0 || Object.keys(dirty).length > 0;
+}
+
+/** Applies the head's pending changes to a noncurrent version that was read from its row. Null means deleted. */
+export function overlayPending({ pending }: Head, row: RowId, version: Version): Version | null {
+  const change = pending.find((candidate) => candidate.row.table === row.table && candidate.row.id === row.id);
+  if (change?.kind === 'delete') return null;
+  if (change?.kind !== 'protect' || version.kind !== 'object') return version;
+  return { ...version, protection: { ...version.protection, ...change.set } };
+}

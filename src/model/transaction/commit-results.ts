@@ -1,0 +1,71 @@
+/** Interprets a commit for the client and for the bucket's quota. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { isOutcomeUnknown } from '../../common/domain/register-update.ts';
+import type { Bucket, StorageAmount } from '../buckets/bucket.ts';
+import type { QuotaReservation, Quotas } from '../buckets/quotas.ts';
+import type { MarkerDraft, ObjectDraft, Version } from '../records/object-version.ts';
+import { measureMetadata } from '../records/record-codec.ts';
+import { assignIdentity } from './next-head.ts';
+import type { ImportedIdentity } from './plans.ts';
+import type { Commit } from './transaction.ts';
+
+/** Approximate bytes that a record takes besides its name and metadata. */
+const RECORD_OVERHEAD_BYTES = 256;
+
+/** Returns the version that a commit added. If an earlier attempt made the commit, it is rebuilt from the request. */
+export function getAddedVersion(
+  { change, ballot, bucket }: Commit,
+  draft: ObjectDraft | MarkerDraft,
+  imported: ImportedIdentity | null,
+): Version {
+  const replayed = { draft, imported, isNull: bucket?.versioning !== 'enabled', prev: null };
+  return assignIdentity(change?.current.kind === 'added' ? change.current : replayed, ballot);
+}
+
+/** Returns what a version counts toward usage. `object` is null for a delete marker. */
+export function measureVersion(
+  name: string,
+  size: number,
+  object: Pick<ObjectDraft, 'metadata' | 'protection'> | null,
+): StorageAmount {
+  return {
+    bytes: size,
+    objects: object === null ? 0 : 1,
+    // Computed on demand, because most buckets have no quota.
+    get metadataBytes() {
+      return RECORD_OVERHEAD_BYTES + Buffer.byteLength(name) + (object === null ? 0 : measureMetadata(object));
+    },
+  };
+}
+
+/**
+ * Runs a write within the bucket's quota. The reservation is null if there is no quota.
+ *
+ * @throws ModelError QuotaExceeded.
+ */
+export async function withReservation<T>(
+  quotas: Quotas,
+  bucket: Bucket | null,
+  amount: StorageAmount,
+  write: (reservation: QuotaReservation | null) => Promise<T>,
+): Promise<T> {
+  if (bucket === null || bucket.quota === null) return await write(null);
+  const reservation = await quotas.reserve(bucket, amount);
+  let isStored = true;
+  try {
+    return await write(reservation);
+  } catch (error) {
+    isStored = error instanceof DhtError && isOutcomeUnknown(error.code);
+    throw error;
+  } finally {
+    reservation.settle(isStored);
+  }
+}
+
+/** Credits the version that a commit destroyed to its bucket's quota. */
+export function releaseDestroyed(quotas: Quotas, name: string, commit: Commit | null): void {
+  const version = commit?.change?.destroyed;
+  if (!version || !commit.bucket?.quota) return;
+  const object = version.kind === 'object' ? version : null;
+  quotas.release(commit.bucket, measureVersion(name, object?.content.size ?? 0, object));
+}

@@ -1,0 +1,74 @@
+/** The checks that a transaction repeats on the version that it is about to change: access and preconditions. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
+import type { Authorization } from '../access/decision.ts';
+import type { Bucket } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import { snapshotAccess, type Version } from '../records/object-version.ts';
+import { revealEtag, type Guard } from './plans.ts';
+
+/** A condition on the version that a write replaces or deletes. */
+export interface Precondition {
+  /** Equal for equivalent conditions. It tells a retry from another write with the same idempotency key. */
+  readonly id: string;
+  /**
+   * @param version - Null if there is none.
+   * @param revision - The `x-dht-version` token of the current version.
+   */
+  readonly holds: (version: Version | null, revision: string) => boolean;
+}
+
+export class PreconditionFailedError extends ModelError {
+  /** The version on which the precondition failed, or null if there was none. */
+  readonly version: Version | null;
+  readonly revision: string;
+
+  constructor(version: Version | null, revision: string) {
+    super('PreconditionFailed', 'At least one of the preconditions you specified did not hold.');
+    this.version = version;
+    this.revision = revision;
+  }
+}
+
+/**
+ * Returns the guard for a request.
+ *
+ * @param scope - With `key`, the request replaces whatever is current, so an authorization that depended on an object
+ *   is void once that object is gone. With `version`, a missing version is simply not changed.
+ */
+export function createGuard(authz: Authorization, precondition: Precondition | null, scope: 'key' | 'version'): Guard {
+  return function* (version, { head }) {
+    const isExempt = scope === 'version' && version?.kind !== 'object';
+    if (!isExempt && !isStillAuthorized(authz, version)) throw createAccessChangedError();
+    if (precondition === null || (scope === 'version' && version === null)) return;
+    const revealed = yield* revealEtag(version);
+    if (!precondition.holds(revealed, head.revision)) throw new PreconditionFailedError(revealed, head.revision);
+  };
+}
+
+/** Whether the owner, ACL and tags that the authorization depends on are unchanged. */
+export function isStillAuthorized({ objectSnapshot }: Authorization, version: Version | null): boolean {
+  return (
+    objectSnapshot === undefined || objectSnapshot === (version?.kind === 'object' ? snapshotAccess(version) : null)
+  );
+}
+
+/** Retryable: the next attempt is authorized against the new state. */
+export function createAccessChangedError(): DhtError {
+  return new DhtError('DHT_ERR_OVERLOADED', "the object's permissions changed during the request");
+}
+
+/**
+ * Returns the cached settings of the authorized bucket, or null for a /v1 name outside any bucket.
+ *
+ * @throws ModelError NoSuchBucket if the bucket was deleted or re-created after authorization.
+ */
+export async function findAuthorizedBucket(
+  buckets: Pick<Buckets, 'find'>,
+  { bucket: name, bucketId }: Authorization,
+): Promise<Bucket | null> {
+  if (name === null) return null;
+  const bucket = await buckets.find(name);
+  if (bucket === null || bucket.id !== (bucketId ?? bucket.id)) throw createNoSuchBucketError(name);
+  return bucket;
+}

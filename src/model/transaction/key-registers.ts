@@ -1,0 +1,238 @@
+/** Reads and writes the head and rows of one object key. Every method throws DhtError if it cannot reach a quorum. */
+import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
+import type {
+  RegisterChange,
+  Registers,
+  RegisterState,
+  StagedBody,
+  UpdateRequest,
+} from '../../common/domain/register-update.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { withProtection, type Version } from '../records/object-version.ts';
+import {
+  decodeHead,
+  decodeRow,
+  decodeVersionRow,
+  encodeHead,
+  encodePlaceholderHead,
+  encodeRow,
+  encodeUploadRow,
+  encodeVersionRow,
+} from '../records/record-codec.ts';
+import {
+  EMPTY_HEAD,
+  type AliasRow,
+  type Head,
+  type PendingChange,
+  type Stamped,
+  type UploadRow,
+} from '../records/records.ts';
+import { formatRowName, toAliasRow, toVersionRow, type RowId } from '../records/row-names.ts';
+import { scanRecords } from '../records/scan.ts';
+import { formatVersionId, NULL_VERSION_ID, toSeq, type Seq } from '../records/seq.ts';
+
+export type FoundRegister = Extract<GetOutcome, { kind: 'found' }>;
+
+/** A head as it was read. `found` is null if the key has none, and `head` is then empty. */
+export interface HeadSnapshot {
+  readonly head: Head;
+  readonly found: FoundRegister | null;
+}
+
+export const KEEP: RegisterChange = { kind: 'keep' };
+const DELETE: RegisterChange = { kind: 'delete' };
+
+export class KeyRegisters {
+  /** The key's full name, "bucket/key". */
+  readonly name: string;
+  readonly #registers: Registers;
+  readonly #freesSpace: boolean;
+
+  /** @param freesSpace - The writes are steps of freeing space or revoking access, which a full disk must accept. */
+  constructor(registers: Registers, name: string, freesSpace = false) {
+    this.#registers = registers;
+    this.name = name;
+    this.#freesSpace = freesSpace;
+  }
+
+  async readHead(wantBody = false, consistency: GetRequest['consistency'] = 'linearizable'): Promise<HeadSnapshot> {
+    const found = await this.#read({ name: this.name, consistency, wantBody });
+    return { head: found === null ? EMPTY_HEAD : decodeHead(found.record), found };
+  }
+
+  async isHeadUnchanged(snapshot: HeadSnapshot): Promise<boolean> {
+    const found = await this.#read({ name: this.name, consistency: 'linearizable', wantBody: false });
+    return isUnchanged(found?.record ?? null, snapshot);
+  }
+
+  readRow(row: RowId, wantBody = false): Promise<FoundRegister | null> {
+    return this.#read({ name: formatRowName(this.name, row), consistency: 'linearizable', wantBody });
+  }
+
+  async readVersion(seq: Seq): Promise<Version | null> {
+    const found = await this.readRow(toVersionRow(seq));
+    return found && decodeVersionRow(found.record).version;
+  }
+
+  /** Returns the newest version row at or below `seq`. */
+  async readNewestVersion(seq: Seq): Promise<Version | null> {
+    const prefix = formatRowName(this.name, { table: 'version', id: '' });
+    const from = { name: formatRowName(this.name, toVersionRow(seq)), isInclusive: true };
+    const { value } = await scanRecords(this.#registers, { prefix, from, limit: 1 }).next();
+    return value === undefined ? null : decodeVersionRow(value.record).version;
+  }
+
+  async readAlias(versionId: string): Promise<Seq | null> {
+    const found = await this.readRow(toAliasRow(versionId));
+    return found && decodeRow<AliasRow>(found.record).seq;
+  }
+
+  async readUpload<Parameters>(id: string): Promise<UploadRow<Parameters> | null> {
+    const found = await this.readRow({ table: 'upload', id });
+    return found && decodeRow<UploadRow<Parameters>>(found.record);
+  }
+
+  /** Applies the head's pending changes to their rows. Any number of callers may do so, at any later time. */
+  async applyPending({ head, found }: HeadSnapshot): Promise<void> {
+    if (found !== null) await this.applyChanges(head.pending, found.record.version);
+  }
+
+  /** @param headVersion - The version of a head that lists these changes. */
+  async applyChanges(pending: readonly PendingChange[], headVersion: Ballot): Promise<void> {
+    const stamp = toSeq(headVersion);
+    await Promise.all(
+      pending.map((change) =>
+        this.updateRow(change.row, (state) => applyChange(change, stamp, state), { above: headVersion }),
+      ),
+    );
+  }
+
+  /**
+   * Copies the current version to its row. Returns false, after raising the head's version, if a tombstone may be
+   * newer than the head. Creating the row regardless could resurrect a version that has since been deleted.
+   */
+  async archiveCurrent(snapshot: HeadSnapshot, current: Version, found: FoundRegister): Promise<boolean> {
+    const stamp = toSeq(found.record.version);
+    const row = toVersionRow(current.seq);
+    const body = hasOwnBody(current) ? await this.copyBody(this.name, found, formatRowName(this.name, row)) : null;
+    const record = encodeVersionRow({ stamp, version: current }, body === null ? 'none' : 'staged');
+    let fence = await this.#createRow(row, stamp, record, body);
+    if (fence === null && hasImportedId(current))
+      fence = await this.#createRow(toAliasRow(current.id), stamp, encodeRow({ stamp, seq: current.seq }), null);
+    if (fence !== null) await this.replaceHead(snapshot, snapshot.head, fence);
+    return fence === null;
+  }
+
+  /** Copies the head's events to a segment row, so that the next commit can drop them from the head. */
+  async spillEvents({ head: { events } }: HeadSnapshot, headVersion: Ballot): Promise<void> {
+    const segment = encodeRow({ events }, { hasWork: true });
+    await this.updateRow({ table: 'events', id: toSeq(headVersion) }, ({ record }) => (record ? KEEP : segment));
+  }
+
+  /** Replaces the head if it is unchanged, keeping its body. Must not change the key's versions. */
+  async replaceHead(snapshot: HeadSnapshot, head: Head, above?: Ballot): Promise<void> {
+    const replacement = snapshot.found === null ? encodePlaceholderHead(head) : encodeHead(head, 'current');
+    await this.#update(this.name, (state) => (isUnchanged(getLiveRecord(state), snapshot) ? replacement : KEEP), {
+      ...(above && { above }),
+    });
+  }
+
+  /**
+   * Removes finished work from the head, and tombstones a head that is then empty. Must not change the key's versions.
+   *
+   * @param trim - Returns null to change nothing. `isSameVersion` is false if the head changed after `version`.
+   */
+  async trimHead(version: Ballot, trim: (head: Head, isSameVersion: boolean) => Head | null): Promise<void> {
+    await this.#update(this.name, (state) => {
+      const record = getLiveRecord(state);
+      const head = record && trim(decodeHead(record), equalBallots(record.version, version));
+      return head === null ? KEEP : encodeHead(head, 'current');
+    });
+  }
+
+  /** Applies an idempotent change to a row. */
+  updateRow(row: RowId, change: UpdateRequest['change'], options?: UpdateOptions): Promise<void> {
+    return this.#update(formatRowName(this.name, row), change, options);
+  }
+
+  /** Stages the body of one of the key's registers for another one, without rewriting a large body. */
+  async copyBody(sourceName: string, { record, body }: FoundRegister, name: string): Promise<StagedBody> {
+    const request = { sourceName, source: record, bytes: body, name, freesSpace: this.#freesSpace };
+    const outcome = await this.#registers.copyBody(request);
+    if (outcome.kind !== 'staged') throw new DhtError(outcome.code, outcome.detail);
+    return outcome.body;
+  }
+
+  /** Returns null if the row exists afterward, or else the ballot that the head's version must exceed. */
+  async #createRow(row: RowId, stamp: Seq, write: RegisterChange, body: StagedBody | null): Promise<Ballot | null> {
+    const result = { fence: null as Ballot | null, isProposed: false };
+    const change = (state: RegisterState): RegisterChange => {
+      const record = getLiveRecord(state);
+      const deletedAt = state.record?.version ?? state.watermark;
+      result.fence = record === null && toSeq(deletedAt) >= stamp ? deletedAt : null;
+      if (result.fence !== null || (record !== null && getStamp(record) >= stamp)) return KEEP;
+      result.isProposed = true;
+      return write;
+    };
+    try {
+      await this.updateRow(row, change, { body });
+    } finally {
+      if (body !== null && !result.isProposed) this.#registers.discardBody(body);
+    }
+    return result.fence;
+  }
+
+  async #read(request: GetRequest): Promise<FoundRegister | null> {
+    const outcome = await this.#registers.get(request);
+    if (outcome.kind === 'unavailable') throw new DhtError(outcome.code, outcome.detail);
+    return outcome.kind === 'found' ? outcome : null;
+  }
+
+  async #update(name: string, change: UpdateRequest['change'], options?: UpdateOptions): Promise<void> {
+    const request = { ...options, name, change, opId: null, isIdempotent: true, freesSpace: this.#freesSpace };
+    const outcome = await this.#registers.update(request);
+    if (outcome.kind === 'not-applied') throw new DhtError(outcome.code, outcome.detail);
+    // None of these writes changes the key's versions, so the client's request has definitely not been applied.
+    if (outcome.kind === 'unknown') throw new DhtError('DHT_ERR_NO_QUORUM', 'too few replicas replied');
+  }
+}
+
+type UpdateOptions = Pick<UpdateRequest, 'above' | 'body'>;
+
+export function getLiveRecord({ record }: RegisterState): LiveRecord | null {
+  return record?.kind === 'object' ? record : null;
+}
+
+export function isUnchanged(record: LiveRecord | null, { found }: HeadSnapshot): boolean {
+  return record === null || found === null ? record === found : equalBallots(record.version, found.record.version);
+}
+
+export function hasOwnBody(version: Version): boolean {
+  return version.kind === 'object' && version.content.data.kind === 'body';
+}
+
+export function hasImportedId({ id, seq }: Version): boolean {
+  return id !== NULL_VERSION_ID && id !== formatVersionId(seq);
+}
+
+function getStamp(record: LiveRecord): Seq {
+  return decodeRow<Partial<Stamped>>(record).stamp ?? '';
+}
+
+function applyChange(change: PendingChange, stamp: Seq, state: RegisterState): RegisterChange {
+  const record = getLiveRecord(state);
+  // A writer may have been paused while later commits changed the row.
+  if (record !== null && getStamp(record) >= stamp) return KEEP;
+  if (change.kind === 'delete') {
+    // Even a missing row needs a tombstone above the stamp, which stops a paused writer from archiving the version.
+    const isFenced = state.record?.kind === 'tombstone' && toSeq(state.record.version) > stamp;
+    return isFenced ? KEEP : DELETE;
+  }
+  if (record === null) return KEEP;
+  if (change.kind === 'upload') return encodeUploadRow({ ...decodeRow<UploadRow>(record), ...change.set, stamp });
+  const { version } = decodeVersionRow(record);
+  if (version.kind !== 'object') return KEEP;
+  return encodeVersionRow({ stamp, version: withProtection(version, change.set) }, 'current');
+}

@@ -1,0 +1,79 @@
+/** Builds the head that commits a planned change, including its outbox entries. Pure. Source: protocol#outbox. */
+import { formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import type { Bucket } from '../buckets/bucket.ts';
+import type { Version } from '../records/object-version.ts';
+import type { EventType, Head, OutboxEvent, PendingChange } from '../records/records.ts';
+import { formatVersionId, NULL_VERSION_ID, toSeq } from '../records/seq.ts';
+import type { Change, NewVersion } from './plans.ts';
+
+/** Describes a change to the outbox's consumers. */
+export interface EventSource {
+  /** A function if the type depends on whether the change created a delete marker. */
+  readonly type: EventType | ((change: Change) => EventType);
+  /** The canonical user ID of the requester, or null for an anonymous client. */
+  readonly principal: string | null;
+}
+
+/** Bytes of JSON. A head with more events is spilled to a segment row before the next commit. */
+const MAX_HEAD_EVENT_BYTES = 8 * 1024;
+
+export function isOutboxFull({ events }: Head): boolean {
+  return events.length > 0 && Buffer.byteLength(JSON.stringify(events)) >= MAX_HEAD_EVENT_BYTES;
+}
+
+/** @param head - If its outbox is full, the caller must have spilled the events. */
+export function buildNextHead(
+  head: Head,
+  bucket: Bucket | null,
+  change: Change,
+  source: EventSource | null,
+  ballot: Ballot,
+): Head {
+  const next = change.current;
+  const added = next.kind === 'added' ? assignIdentity(next, ballot) : null;
+  const current = 'version' in next ? next.version : next.kind === 'unchanged' ? head.current : added;
+  const isNullAdded = added?.id === NULL_VERSION_ID;
+  const committed: Head = {
+    current,
+    revision: next.kind === 'unchanged' ? head.revision : formatBallot(ballot),
+    nullSeq: isNullAdded ? added.seq : head.nullSeq,
+    isArchivable: added === null ? next.kind === 'promoted' || head.isArchivable : !isNullAdded,
+    hasAliases: head.hasAliases || (next.kind === 'added' && next.imported !== null && !isNullAdded),
+    bucket: bucket === null ? null : { id: bucket.id, generation: bucket.generation },
+    pending: added === null ? change.pending : change.pending.map((pending) => recordCompletion(pending, added)),
+    events: isOutboxFull(head) ? [] : head.events,
+    dirty: head.dirty,
+  };
+  const subject = added ?? change.subject;
+  if (bucket === null || bucket.subscriptions.length === 0 || source === null || subject === null) return committed;
+  const event = {
+    seq: toSeq(ballot),
+    type: typeof source.type === 'string' ? source.type : source.type(change),
+    bucketId: bucket.id,
+    versionId: subject.id,
+    object: subject.kind === 'object' ? { size: subject.content.size, etag: subject.content.etag } : null,
+    principal: source.principal,
+  };
+  return publish(committed, bucket, event);
+}
+
+export function assignIdentity({ draft, isNull, prev, imported }: NewVersion, ballot: Ballot): Version {
+  const seq = toSeq(ballot);
+  const id = imported?.versionId ?? (isNull ? NULL_VERSION_ID : formatVersionId(seq));
+  return { ...draft, seq, id, prev, modifiedMs: imported?.modifiedMs ?? getBallotWallMs(ballot) };
+}
+
+function recordCompletion(change: PendingChange, { seq, id, prev, modifiedMs }: Version): PendingChange {
+  if (change.kind !== 'upload' || change.set.completion !== null) return change;
+  return { ...change, set: { ...change.set, completion: { seq, id, prev, modifiedMs } } };
+}
+
+function publish(head: Head, bucket: Bucket, event: Omit<OutboxEvent, 'subscriptions'>): Head {
+  const subscriptions: string[] = [];
+  const dirty = { ...head.dirty };
+  for (const { id, kind } of bucket.subscriptions)
+    if (kind === 'events') subscriptions.push(id);
+    else dirty[id] = event.seq;
+  const events = subscriptions.length === 0 ? head.events : [...head.events, { ...event, subscriptions }];
+  return { ...head, events, dirty };
+}

@@ -1,0 +1,334 @@
+/**
+ * The S3 semantics of every change to an object key. A plan is pure: it yields the rows that it needs, and returns the
+ * change to commit, or null to change nothing. It throws ModelError if the request must be rejected. transaction.ts runs
+ * plans. Source: protocol#objects.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
+import type { Bucket } from '../buckets/bucket.ts';
+import { DAY_MS } from '../buckets/lifecycle-rules.ts';
+import { isProtectedEtag, type Ciphers } from '../encryption/object-cipher.ts';
+import {
+  isLocked,
+  withProtection,
+  type MarkerDraft,
+  type ObjectDraft,
+  type ObjectProtection,
+  type ObjectVersion,
+  type Retention,
+  type Version,
+} from '../records/object-version.ts';
+import { checkMetadataSize } from '../records/record-codec.ts';
+import type { Head, PendingChange, UploadState } from '../records/records.ts';
+import { toAliasRow, toVersionRow } from '../records/row-names.ts';
+import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
+import { hasImportedId, hasOwnBody, type KeyRegisters } from './key-registers.ts';
+
+export type Plan<T> = Generator<(key: KeyRegisters, ciphers: Ciphers) => Promise<unknown>, T, unknown>;
+
+export interface PlanContext {
+  /** Has no pending changes, or they have been applied. */
+  readonly head: Head;
+  /** At least as new as the settings of the head's last commit. Null for a /v1 object outside any bucket. */
+  readonly bucket: Bucket | null;
+  readonly nowMs: number;
+}
+
+/** The attributes that an import carries over from another store. */
+export interface ImportedIdentity {
+  /** Any opaque string, or "null". */
+  readonly versionId: string;
+  /** Unix milliseconds. */
+  readonly modifiedMs: number;
+}
+
+export interface NewVersion {
+  readonly draft: ObjectDraft | MarkerDraft;
+  readonly isNull: boolean;
+  readonly prev: Seq | null;
+  readonly imported: ImportedIdentity | null;
+}
+
+export interface Change {
+  /** The next current version. `promoted` is a noncurrent version; its row stays. */
+  readonly current:
+    | ({ readonly kind: 'added' } & NewVersion)
+    | { readonly kind: 'promoted' | 'updated'; readonly version: Version }
+    | { readonly kind: 'unchanged' | 'none' };
+  /** Where the next head gets its body: from the request, the head itself, or the row of a noncurrent version. */
+  readonly body: 'staged' | 'current' | 'none' | { readonly seq: Seq };
+  /** The current version becomes noncurrent. */
+  readonly archives: boolean;
+  readonly pending: readonly PendingChange[];
+  readonly destroyed: Version | null;
+  /** The existing version that an event about this change describes. */
+  readonly subject: Version | null;
+}
+
+/** Decides on the version that a request addresses, which is null if it does not exist. May throw ModelError. */
+export type Guard = (version: Version | null, context: PlanContext) => Plan<void>;
+
+export interface AddOperation {
+  readonly draft: ObjectDraft | MarkerDraft;
+  /** Checks the current version. */
+  readonly guard: Guard;
+  readonly imported?: ImportedIdentity | null;
+  /**
+   * For a copy within the key, the source as the caller read it. With `isShared`, the new version takes its content
+   * from the source, and no data is rewritten.
+   */
+  readonly source?: { readonly versionId: string | null; readonly version: ObjectVersion; readonly isShared: boolean };
+}
+
+const NO_CHANGE = { current: { kind: 'unchanged' }, body: 'current', archives: false, destroyed: null } as const;
+const YEAR_DAYS = 365;
+
+/** PutObject, CopyObject, CompleteMultipartUpload, or the creation of a delete marker. */
+export function* planAdd(context: PlanContext, operation: AddOperation): Plan<Change> {
+  const { head, bucket } = context;
+  const { guard, imported = null, source } = operation;
+  const { current } = head;
+  const original = source === undefined ? null : yield* findUnchangedSource(head, source);
+  const shared = source?.isShared === true ? original : null;
+  const draft = completeDraft(context, operation, shared);
+  const refs = new ReferenceChanges();
+  yield* refs.add(draft, shared === null);
+  yield* guard(current, context);
+
+  const isNull = imported === null ? bucket?.versioning !== 'enabled' : imported.versionId === NULL_VERSION_ID;
+  if (imported !== null && !isNull) yield* checkImportable(context, imported.versionId);
+  const victim = isNull ? yield* findVersion(head, NULL_VERSION_ID) : null;
+  const deletions = victim === null ? [] : yield* destroy(context, victim, refs, 'none');
+  const replacesCurrent = victim !== null && victim === current;
+  return {
+    current: { kind: 'added', draft, isNull, imported, prev: replacesCurrent ? current.prev : (current?.seq ?? null) },
+    body:
+      shared !== null
+        ? locateBody(head, shared)
+        : draft.kind === 'object' && draft.content.data.kind === 'body'
+          ? 'staged'
+          : 'none',
+    archives: current !== null && !replacesCurrent,
+    pending: [...deletions, ...refs.toPending()],
+    destroyed: victim,
+    subject: null,
+  };
+}
+
+/** DeleteObject without a version ID. */
+export function* planDelete(
+  context: PlanContext,
+  guard: Guard,
+  imported: ImportedIdentity | null,
+): Plan<Change | null> {
+  const isVersioned = context.bucket !== null && context.bucket.versioning !== 'off';
+  if (isVersioned) return yield* planAdd(context, { draft: { kind: 'delete-marker' }, guard, imported });
+  return yield* planDeleteVersion(context, null, guard, 'none');
+}
+
+/**
+ * Permanently deletes a version. If it was current, the newest noncurrent version becomes current.
+ *
+ * @param versionId - Null for the current version.
+ */
+export function* planDeleteVersion(
+  context: PlanContext,
+  versionId: string | null,
+  guard: Guard,
+  bypass: LockBypass,
+): Plan<Change | null> {
+  const { head } = context;
+  const victim = yield* findRequestedVersion(head, versionId);
+  yield* guard(victim, context);
+  if (victim === null) return null;
+  const refs = new ReferenceChanges();
+  const pending = [...(yield* destroy(context, victim, refs, bypass)), ...refs.toPending()];
+  const change = { ...NO_CHANGE, pending, destroyed: victim, subject: victim };
+  if (victim !== head.current) return change;
+  const { prev } = victim;
+  const version = prev === null ? null : yield* read((key) => key.readNewestVersion(prev));
+  if (version === null) return { ...change, current: { kind: 'none' }, body: 'none' };
+  return { ...change, current: { kind: 'promoted', version }, body: locateBody(head, version) };
+}
+
+/** Changes the tags, ACL, retention or legal hold of a version. Changes nothing for a delete marker. */
+export function* planProtect(
+  context: PlanContext,
+  versionId: string | null,
+  guard: Guard,
+  change: (version: ObjectVersion) => Partial<ObjectProtection>,
+): Plan<Change | null> {
+  const target = yield* findRequestedVersion(context.head, versionId);
+  yield* guard(target, context);
+  if (target?.kind !== 'object') return null;
+  const set = change(target);
+  const version = withProtection(target, set);
+  checkMetadataSize(version);
+  return target === context.head.current
+    ? { ...NO_CHANGE, current: { kind: 'updated', version }, pending: [], subject: version }
+    : { ...NO_CHANGE, pending: [{ kind: 'protect', row: toVersionRow(target.seq), set }], subject: version };
+}
+
+/** AbortMultipartUpload. It commits through the head, so exactly one of Abort and Complete wins. */
+export function* planAbort(uploadId: string): Plan<Change> {
+  yield* requireOpenUpload(uploadId);
+  const pending = closeUpload(uploadId, { state: 'garbage', refs: 0, manifestId: null });
+  return { ...NO_CHANGE, pending, subject: null };
+}
+
+/** `all` is only for the leftovers of a deleted bucket. */
+export type LockBypass = 'none' | 'governance' | 'all';
+
+/** The only function that may destroy a version. Returns the row deletions that must commit with it. */
+function* destroy(
+  { head, nowMs }: PlanContext,
+  victim: Version,
+  refs: ReferenceChanges,
+  bypass: LockBypass,
+): Plan<PendingChange[]> {
+  if (bypass !== 'all' && isLocked(victim, nowMs, bypass === 'governance'))
+    throw new ModelError('ObjectLocked', 'Access Denied because object protected by object lock.');
+  yield* refs.remove(victim);
+  if (victim === head.current && !head.isArchivable) return [];
+  const rows = [toVersionRow(victim.seq), ...(hasImportedId(victim) ? [toAliasRow(victim.id)] : [])];
+  return rows.map((row) => ({ kind: 'delete', row }));
+}
+
+/** Returns the version with this ID, or null. */
+export function* findVersion(head: Head, id: string): Plan<Version | null> {
+  const { current } = head;
+  if (current === null || current.id === id) return current;
+  const alias = head.hasAliases && id !== NULL_VERSION_ID ? yield* read((key) => key.readAlias(id)) : null;
+  const seq = alias ?? (id === NULL_VERSION_ID ? head.nullSeq : parseVersionId(id));
+  const version = seq === null ? null : yield* findBySeq(head, seq);
+  return version?.id === id ? version : null;
+}
+
+export function* findBySeq({ current }: Head, seq: Seq): Plan<Version | null> {
+  if (current === null || current.seq === seq) return current;
+  return yield* read((key) => key.readVersion(seq));
+}
+
+/** Returns the version with its ETag decrypted, for comparison with a precondition. The result must not be stored. */
+export function* revealEtag(version: Version | null): Plan<Version | null> {
+  if (version?.kind !== 'object' || !isProtectedEtag(version.content.etag)) return version;
+  const etag = yield* read((key, ciphers) => ciphers.revealEtag(key.name, version.content.etag));
+  return { ...version, content: { ...version.content, etag } };
+}
+
+/** @throws ModelError InvalidArgument if no version has this ID, and no version that it might have had looks like it. */
+export function checkMissingVersionId({ hasAliases }: Head, id: string): void {
+  if (!hasAliases && !isWellFormedVersionId(id))
+    throw new ModelError('InvalidArgument', 'Invalid version id specified', {
+      ArgumentName: 'versionId',
+      ArgumentValue: id,
+    });
+}
+
+export async function runPlan<T>(plan: Plan<T>, key: KeyRegisters, ciphers: Ciphers): Promise<T> {
+  let step = plan.next();
+  while (step.done !== true) step = plan.next(await step.value(key, ciphers));
+  return step.value;
+}
+
+export function* read<T>(load: (key: KeyRegisters, ciphers: Ciphers) => Promise<T>): Plan<T> {
+  return (yield load) as T;
+}
+
+function* findRequestedVersion(head: Head, id: string | null): Plan<Version | null> {
+  if (id === null) return head.current;
+  const version = yield* findVersion(head, id);
+  if (version === null) checkMissingVersionId(head, id);
+  return version;
+}
+
+/** Clients copy in place to change metadata. That must not restore data or tags that were concurrently replaced. */
+function* findUnchangedSource(head: Head, source: NonNullable<AddOperation['source']>): Plan<ObjectVersion> {
+  const found = yield* findRequestedVersion(head, source.versionId);
+  const isSame =
+    found?.kind === 'object' &&
+    found.seq === source.version.seq &&
+    JSON.stringify(found.protection) === JSON.stringify(source.version.protection);
+  if (!isSame) throw new ModelError('SourceChanged', 'The object was modified while being copied onto itself.');
+  return found;
+}
+
+function* checkImportable({ head, bucket }: PlanContext, versionId: string): Plan<void> {
+  if (bucket === null || bucket.versioning === 'off')
+    throw new ModelError('InvalidRequest', 'Only a versioned bucket can import a version ID.');
+  if ((yield* findVersion(head, versionId)) !== null)
+    throw new ModelError('OperationAborted', `Version ${versionId} already exists.`);
+}
+
+/** Applies the bucket's settings as of the commit, which can be hours after the request began. */
+function completeDraft(
+  { bucket, nowMs }: PlanContext,
+  { draft, imported = null }: AddOperation,
+  shared: ObjectVersion | null,
+): ObjectDraft | MarkerDraft {
+  if (draft.kind !== 'object') return draft;
+  const content = shared?.content ?? draft.content;
+  // A multipart upload keeps the encryption that it was created with.
+  const isNewUpload = shared === null && content.data.kind === 'upload';
+  if (content.encryption === null && bucket !== null && bucket.encryption !== null && !isNewUpload)
+    throw new DhtError('DHT_ERR_OVERLOADED', 'default encryption was enabled during the request');
+  const retention = draft.protection.retention ?? (imported === null ? getDefaultRetention(bucket, nowMs) : null);
+  if (shared === null && retention === draft.protection.retention) return draft;
+  return { ...draft, content, protection: { ...draft.protection, retention } };
+}
+
+function getDefaultRetention(bucket: Bucket | null, nowMs: number): Retention | null {
+  const rule = bucket?.objectLock?.default ?? null;
+  if (rule === null) return null;
+  return { mode: rule.mode, untilMs: nowMs + (rule.unit === 'Years' ? rule.count * YEAR_DAYS : rule.count) * DAY_MS };
+}
+
+function locateBody({ current }: Head, version: Version): Change['body'] {
+  if (!hasOwnBody(version)) return 'none';
+  return version === current ? 'current' : { seq: version.seq };
+}
+
+function* requireOpenUpload(uploadId: string): Plan<void> {
+  if ((yield* read((key) => key.readUpload(uploadId)))?.state !== 'open') throw createNoSuchUploadError();
+}
+
+function closeUpload(id: string, set: UploadState): PendingChange[] {
+  return [
+    { kind: 'upload', row: { table: 'upload', id }, set },
+    { kind: 'delete', row: { table: 'upload-entry', id } },
+  ];
+}
+
+/** Counts the versions that share an upload, through one plan. An upload without references is garbage. */
+class ReferenceChanges {
+  readonly #completions: PendingChange[] = [];
+  readonly #counts = new Map<string, { readonly manifestId: string; refs: number }>();
+
+  /** @param isCompletion - The version is the first to use its upload, which must be open. */
+  *add(draft: ObjectDraft | MarkerDraft, isCompletion: boolean): Plan<void> {
+    if (draft.kind !== 'object' || draft.content.data.kind !== 'upload') return;
+    const { uploadId, manifestId } = draft.content.data;
+    if (!isCompletion) return yield* this.#adjust(uploadId, manifestId, 1);
+    yield* requireOpenUpload(uploadId);
+    this.#completions.push(...closeUpload(uploadId, { state: 'attached', refs: 1, manifestId, completion: null }));
+  }
+
+  *remove(version: Version): Plan<void> {
+    if (version.kind !== 'object' || version.content.data.kind !== 'upload') return;
+    yield* this.#adjust(version.content.data.uploadId, version.content.data.manifestId, -1);
+  }
+
+  toPending(): PendingChange[] {
+    const updates = [...this.#counts].map(([id, { manifestId, refs }]): PendingChange => {
+      const set = { state: refs > 0 ? 'attached' : 'garbage', refs, manifestId } as const;
+      return { kind: 'upload', row: { table: 'upload', id }, set };
+    });
+    return [...this.#completions, ...updates];
+  }
+
+  *#adjust(uploadId: string, manifestId: string, delta: number): Plan<void> {
+    const refs = this.#counts.get(uploadId)?.refs ?? (yield* read((key) => key.readUpload(uploadId)))?.refs;
+    // Without its row, the upload's data is already lost. That must not prevent deleting the version.
+    if (refs !== undefined) this.#counts.set(uploadId, { manifestId, refs: refs + delta });
+  }
+}

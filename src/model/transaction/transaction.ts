@@ -1,0 +1,385 @@
+/**
+ * Commits every change to an object key:
+ *
+ *   1. Read the head, and apply its pending row changes. That is the only crash recovery.
+ *   2. Run the plan, which reads the rows that it needs.
+ *   3. If the current version becomes noncurrent, copy it to its row.
+ *   4. Compare-and-swap the head. On a mismatch, start over. After an unknown outcome, undo nothing.
+ *   5. Confirm that the bucket still exists, and apply the new pending changes.
+ *
+ * A plan that needs no rows runs inside the Paxos round instead, so an unversioned PUT is one write.
+ * Source: protocol#objects.
+ */
+import { hash } from 'node:crypto';
+import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
+import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
+import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
+import type { Registers, StagedBody, UpdateOutcome, UpdateRequest } from '../../common/domain/register-update.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { splitName, type Bucket } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import type { Ciphers } from '../encryption/object-cipher.ts';
+import { decodeHead, encodeHead } from '../records/record-codec.ts';
+import { EMPTY_HEAD, type Head } from '../records/records.ts';
+import { formatRowName, toVersionRow } from '../records/row-names.ts';
+import { getLiveRecord, isUnchanged, KEEP, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
+import { buildNextHead, isOutboxFull, type EventSource } from './next-head.ts';
+import { planDeleteVersion, runPlan, type Change, type Guard, type Plan, type PlanContext } from './plans.ts';
+
+export interface TransactionDeps {
+  readonly registers: Registers;
+  readonly buckets: Pick<Buckets, 'findUncached' | 'confirmExists' | 'getIdState'>;
+  readonly ciphers: Ciphers;
+  readonly clock: Clock;
+  /** Throws DhtError DHT_ERR_OVERLOADED if the bucket's outbox backlog is over its limit. */
+  readonly checkBacklog: (bucket: Bucket) => Promise<void>;
+}
+
+export interface TransactionRequest {
+  /** The key's full name, "bucket/key". */
+  readonly name: string;
+  /** The bucket for which the request was authorized, possibly with stale settings. Null outside any bucket. */
+  readonly bucket: Bucket | null;
+  readonly plan: (context: PlanContext) => Plan<Change | null>;
+  /** Null if consumers of the outbox need not see the change. */
+  readonly event: EventSource | null;
+  /** The transaction discards the body unless it may have been committed. */
+  readonly body?: StagedBody | null;
+  /** Lets a client's retry find the result of its earlier attempt. */
+  readonly identity?: WriteIdentity | null;
+  /** The change frees space or revokes access, so neither a full disk nor an outbox backlog blocks it. */
+  readonly freesSpace?: boolean;
+  readonly isClientWaiting?: IsClientWaiting | undefined;
+}
+
+export interface Commit {
+  /** Null if an earlier attempt by the client made the commit. */
+  readonly change: Change | null;
+  readonly ballot: Ballot;
+  /** The settings under which the change was planned. */
+  readonly bucket: Bucket | null;
+  /** The key had no current object. */
+  readonly isCreated: boolean;
+  readonly receipt: WriteReceipt;
+}
+
+/** Each restart means that another request made progress, so only extreme contention reaches this limit. */
+const MAX_ATTEMPTS = 64;
+/** A request that succeeds without a change, such as a delete of an absent key, is correct after any earlier attempt. */
+const NO_OP = { kind: 'keep', ignoresEarlierAttempt: true } as const;
+const RESTART = Symbol('restart');
+const CONFLICT = Symbol('conflict');
+
+/** The result of a plan: a change, a rejection, or neither. */
+type Decision = { readonly change: Change | null; readonly error?: Error };
+
+export class Transactions {
+  readonly #deps: TransactionDeps;
+
+  constructor(deps: TransactionDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Plans and commits one change.
+   *
+   * @returns Null if the plan changed nothing.
+   * @throws ModelError from the plan, or DhtError. Only DHT_ERR_OUTCOME_UNKNOWN and DHT_ERR_EARLIER_TRY_UNKNOWN leave
+   *   open that the change was committed.
+   */
+  run(request: TransactionRequest): Promise<Commit | null> {
+    return new Transaction(this.#deps, request).run();
+  }
+
+  /** Fails early if the guard rejects the current version, which spares the client the upload of a large body. */
+  async check({ name, bucket }: Pick<TransactionRequest, 'name' | 'bucket'>, guard: Guard): Promise<void> {
+    const key = new KeyRegisters(this.#deps.registers, name);
+    const { head } = await key.readHead();
+    if (head.bucket !== null && head.bucket.id !== bucket?.id) return;
+    const plan = guard(head.current, { head, bucket, nowMs: this.#deps.clock.wallNow() });
+    await runPlan(plan, key, this.#deps.ciphers);
+  }
+
+  /** Destroys the versions that a write left behind when it lost a race with DeleteBucket. Changes no other key. */
+  async purge(name: string): Promise<void> {
+    const key = new KeyRegisters(this.#deps.registers, name, true);
+    for (;;) {
+      const snapshot = await key.readHead();
+      const { current, bucket } = snapshot.head;
+      if (current === null || bucket === null) return;
+      if ((await this.#deps.buckets.getIdState(getBucketName(name), bucket.id)) !== 'deleted') return;
+      await purgeCurrent(this.#deps, key, snapshot);
+    }
+  }
+}
+
+class Transaction {
+  readonly #deps: TransactionDeps;
+  readonly #request: TransactionRequest;
+  readonly #key: KeyRegisters;
+  #bucket: Bucket | null;
+  /** Any of these rounds may turn out to be the one that took effect. */
+  readonly #proposals: { readonly ballot: Ballot; readonly change: Change }[] = [];
+  #mayUseBody = false;
+
+  constructor(deps: TransactionDeps, request: TransactionRequest) {
+    this.#deps = deps;
+    this.#request = request;
+    this.#key = new KeyRegisters(deps.registers, request.name, request.freesSpace);
+    this.#bucket = request.bucket;
+  }
+
+  async run(): Promise<Commit | null> {
+    const { name, bucket, body = null, freesSpace = false } = this.#request;
+    try {
+      if (bucket !== null && bucket.subscriptions.length > 0 && !freesSpace) await this.#deps.checkBacklog(bucket);
+      const commit = await this.#deps.registers.serialize(name, (onConflict) => this.#commit(onConflict));
+      if (commit !== null) await this.#confirmBucket(commit);
+      return commit;
+    } finally {
+      if (body !== null && !this.#mayUseBody) this.#deps.registers.discardBody(body);
+    }
+  }
+
+  async #commit(onConflict: () => Promise<void>): Promise<Commit | null> {
+    const bucket = this.#bucket;
+    const inRound = bucket === null || bucket.versioning === 'off' ? await this.#commitInRound() : RESTART;
+    return inRound === RESTART ? await this.#retry(onConflict) : inRound;
+  }
+
+  /** Plans inside the Paxos round. Returns RESTART if the change involves any other register. */
+  async #commitInRound(): Promise<Commit | null | typeof RESTART> {
+    let decision = null as Decision | null;
+    const outcome = await this.#update(this.#request.body, (state, ballot) => {
+      try {
+        const record = getLiveRecord(state);
+        const head = record === null ? EMPTY_HEAD : decodeHead(record);
+        const isSettled = head.pending.length === 0 && !isOutboxFull(head) && this.#isBucketCurrent(head);
+        const step = isSettled ? this.#plan(head).next() : null;
+        decision = step?.done === true && !needsRows(step.value) ? { change: step.value } : null;
+        if (decision === null) return KEEP;
+        return decision.change === null ? NO_OP : this.#propose(head, decision.change, ballot);
+      } catch (error) {
+        decision = { change: null, error: error as Error };
+        return KEEP;
+      }
+    });
+    if (outcome.kind === 'written') return await this.#finish(outcome);
+    if (decision?.error) throw decision.error;
+    return decision === null ? RESTART : null;
+  }
+
+  async #retry(onConflict: () => Promise<void>): Promise<Commit | null> {
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const snapshot = await this.#key.readHead(this.#request.body !== undefined);
+      const bucketState = await this.#checkBucket(snapshot.head);
+      if (bucketState === 'purge') {
+        await purgeCurrent(this.#deps, this.#key, snapshot);
+        attempt--;
+        continue;
+      }
+      const result = await this.#attempt(snapshot);
+      if (result === CONFLICT) await onConflict();
+      else if (result !== RESTART) return result;
+    }
+    throw new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent writes to the object.');
+  }
+
+  async #attempt(snapshot: HeadSnapshot): Promise<Commit | null | typeof RESTART | typeof CONFLICT> {
+    const { head, found } = snapshot;
+    await this.#key.applyPending(snapshot);
+    // Rows can change while a key goes from no head to no head, so a compare-and-swap on absence would not cover them.
+    if (found === null && needsReads(this.#plan(head))) {
+      await this.#key.replaceHead(snapshot, head);
+      return RESTART;
+    }
+    const { change, error } = await decide(this.#plan(head), this.#key, this.#deps.ciphers);
+    if (change === null) return await this.#concludeUnchanged(snapshot, error);
+    if (change.archives && !head.isArchivable) {
+      await this.#key.replaceHead(snapshot, { ...head, isArchivable: true });
+      return RESTART;
+    }
+    let link: StagedBody | null;
+    try {
+      if (change.archives && head.current !== null && found !== null)
+        if (!(await this.#key.archiveCurrent(snapshot, head.current, found))) return CONFLICT;
+      if (found !== null && isOutboxFull(head)) await this.#key.spillEvents(snapshot, found.record.version);
+      link = await linkBody(this.#key, change);
+    } catch (failure) {
+      // A concurrent commit may have dropped the body that was to be copied.
+      if (await this.#key.isHeadUnchanged(snapshot)) throw failure;
+      return CONFLICT;
+    }
+    const outcome = await this.#update(link ?? this.#request.body, (state, ballot) =>
+      isUnchanged(getLiveRecord(state), snapshot) ? this.#propose(head, change, ballot) : KEEP,
+    );
+    if (outcome.kind === 'written') return await this.#finish(outcome);
+    if (link !== null) this.#deps.registers.discardBody(link);
+    return CONFLICT;
+  }
+
+  /** A result that changes nothing is valid only if the rows that it was based on belong to this head. */
+  async #concludeUnchanged(snapshot: HeadSnapshot, error?: Error): Promise<Commit | null | typeof CONFLICT> {
+    if (!(await this.#key.isHeadUnchanged(snapshot))) return CONFLICT;
+    if (this.#request.identity?.opId) {
+      // The client's own earlier attempt may be why the plan rejects this one. Only a Paxos round can find that out.
+      const outcome = await this.#update(null, () => (error ? KEEP : NO_OP));
+      if (outcome.kind === 'written') return await this.#finish(outcome);
+    }
+    if (error) throw error;
+    return null;
+  }
+
+  #plan(head: Head): Plan<Change | null> {
+    return this.#request.plan({ head, bucket: this.#bucket, nowMs: this.#deps.clock.wallNow() });
+  }
+
+  #propose(head: Head, change: Change, ballot: Ballot): ReturnType<UpdateRequest['change']> {
+    const next = buildNextHead(head, this.#bucket, change, this.#request.event, ballot);
+    // The head's pending changes may include the new version's identity, which the plan could not know.
+    this.#proposals.push({ ballot, change: { ...change, pending: next.pending } });
+    return encodeHead(next, typeof change.body === 'string' ? change.body : 'staged');
+  }
+
+  async #update(
+    body: StagedBody | null | undefined,
+    change: UpdateRequest['change'],
+  ): Promise<Extract<UpdateOutcome, { kind: 'written' | 'kept' }>> {
+    const { name, identity, isClientWaiting, freesSpace = false } = this.#request;
+    const outcome = await this.#deps.registers.update({
+      ...identity,
+      opId: identity?.opId ? scopeOperationId(identity.opId, this.#bucket) : null,
+      name,
+      change,
+      body: body ?? null,
+      freesSpace,
+      ...(isClientWaiting && { isClientWaiting }),
+    });
+    this.#mayUseBody = outcome.kind === 'written' || outcome.kind === 'unknown';
+    if (outcome.kind === 'written' || outcome.kind === 'kept') return outcome;
+    throw new DhtError(outcome.code, outcome.detail);
+  }
+
+  async #finish({ version, isCreated, receipt }: Extract<UpdateOutcome, { kind: 'written' }>): Promise<Commit> {
+    const change = this.#proposals.find(({ ballot }) => equalBallots(ballot, version))?.change ?? null;
+    // An earlier attempt made the commit, with a body of its own.
+    if (change === null) this.#mayUseBody = false;
+    if (change !== null && change.pending.length > 0) await settle(this.#key, change, version);
+    return { change, ballot: version, bucket: this.#bucket, isCreated, receipt };
+  }
+
+  /** Whether the head's last commit used this bucket, and settings that are no newer than this request's. */
+  #isBucketCurrent({ current, bucket: stamp }: Head): boolean {
+    const bucket = this.#bucket;
+    if (stamp === null) return bucket === null || current === null;
+    return stamp.id === bucket?.id && stamp.generation <= bucket.generation;
+  }
+
+  /** Reloads stale settings, so that they cannot destroy what was written or locked under newer ones. */
+  async #checkBucket(head: Head): Promise<'proceed' | 'purge'> {
+    if (this.#isBucketCurrent(head)) return 'proceed';
+    const { buckets } = this.#deps;
+    const name = getBucketName(this.#request.name);
+    if (this.#bucket !== null) {
+      const bucket = await buckets.findUncached(name);
+      if (bucket?.id !== this.#bucket.id) throw createNoSuchBucketError(name);
+      this.#bucket = bucket;
+    }
+    // A bucket adopts the /v1 objects that were written under its name before it was created.
+    if (head.current === null || head.bucket === null || head.bucket.id === this.#bucket?.id) return 'proceed';
+    const state = await buckets.getIdState(name, head.bucket.id);
+    if (state === 'deleted') return 'purge';
+    throw state === 'live'
+      ? new DhtError('DHT_ERR_OVERLOADED', 'the bucket was created during the request')
+      : new DhtError('DHT_ERR_DATA_DAMAGED', 'The object belongs to a bucket of which the cluster has no record.');
+  }
+
+  /** DeleteBucket may have scanned this key before the commit. Nothing is rolled back: the leftover is invisible. */
+  async #confirmBucket({ bucket, change }: Commit): Promise<void> {
+    if (bucket === null) return;
+    const addsContent = change === null || change.current.kind === 'added' || bucket.subscriptions.length > 0;
+    if (!addsContent) return;
+    const exists = await this.#deps.buckets.confirmExists(bucket).catch((error: unknown) => {
+      if (error instanceof DhtError) return null;
+      throw error;
+    });
+    if (exists === true) return;
+    const detail = exists === null ? 'the bucket could not be confirmed' : 'the bucket was deleted concurrently';
+    throw new DhtError('DHT_ERR_OUTCOME_UNKNOWN', detail);
+  }
+}
+
+// eslint-disable-next-line require-yield -- A guard is a plan, and this one reads nothing.
+export const allowAny: Guard = function* () {};
+
+/** Destroys the current version of a deleted bucket's key, unless the head has changed. */
+async function purgeCurrent(deps: TransactionDeps, key: KeyRegisters, snapshot: HeadSnapshot): Promise<void> {
+  const { head } = snapshot;
+  await key.applyPending(snapshot);
+  const plan = planDeleteVersion({ head, bucket: null, nowMs: 0 }, null, allowAny, 'all');
+  const { change, error } = await decide(plan, key, deps.ciphers);
+  if (change === null) throw error ?? new Error('A purge must destroy a version.');
+  const outcome = await deps.registers.update({
+    name: key.name,
+    opId: null,
+    isIdempotent: true,
+    freesSpace: true,
+    change: (state, ballot) => {
+      if (!isUnchanged(getLiveRecord(state), snapshot)) return KEEP;
+      // No request can read the promoted version, so it needs no body.
+      const next = buildNextHead(head, null, change, null, ballot);
+      return encodeHead({ ...next, bucket: head.bucket, events: [], dirty: {} }, 'none');
+    },
+  });
+  if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError('DHT_ERR_NO_QUORUM', outcome.detail);
+}
+
+async function decide(plan: Plan<Change | null>, key: KeyRegisters, ciphers: Ciphers): Promise<Decision> {
+  try {
+    return { change: await runPlan(plan, key, ciphers) };
+  } catch (error) {
+    return { change: null, error: error as Error };
+  }
+}
+
+function needsReads(plan: Plan<unknown>): boolean {
+  try {
+    return plan.next().done !== true;
+  } catch {
+    // The plan rejects the request without reading any row. Running it again reports why.
+    return false;
+  }
+}
+
+function needsRows(change: Change | null): boolean {
+  return change !== null && (change.archives || typeof change.body !== 'string');
+}
+
+async function linkBody(key: KeyRegisters, { body }: Change): Promise<StagedBody | null> {
+  if (typeof body === 'string') return null;
+  const row = toVersionRow(body.seq);
+  const found = await key.readRow(row, true);
+  if (found === null) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record of a noncurrent version is missing.');
+  return await key.copyBody(formatRowName(key.name, row), found, key.name);
+}
+
+/** Applies a commit's row changes now, so that listings of uploads reflect it. A background job covers a failure. */
+async function settle(key: KeyRegisters, { pending }: Change, version: Ballot): Promise<void> {
+  try {
+    await key.applyChanges(pending, version);
+    await key.trimHead(version, (head, isSameVersion) => (isSameVersion ? { ...head, pending: [] } : null));
+  } catch (error) {
+    if (!(error instanceof DhtError)) throw error;
+  }
+}
+
+/** A retry must not find an attempt that was committed to an earlier bucket of the same name. */
+function scopeOperationId(opId: OpId, bucket: Bucket | null): OpId {
+  return bucket === null ? opId : (hash('sha256', bucket.id + opId, 'hex').slice(0, ID_HEX_LENGTH) as OpId);
+}
+
+function getBucketName(name: string): string {
+  return splitName(name)?.bucket ?? '';
+}
