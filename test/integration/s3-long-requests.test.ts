@@ -71,7 +71,8 @@ describe.each([
     async () => {
       const upload = await createUpload();
       const { etag = '' } = (await gateway.send('PUT', `${upload}&partNumber=1`, { body: 'data' })).headers;
-      const body = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part></CompleteMultipartUpload>`;
+      const part = `<Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
+      const body = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
       return () => gateway.send('POST', upload, { body });
     },
   ],

@@ -113,8 +113,8 @@ export class Exchange implements EvictableRequest {
   }
 
   /**
-   * Keeps the connection alive until `respond` is called (keep-alive.ts). The audit log and the metrics record the status
-   * that is passed to `respond`, even if the client has been sent 200. A later call replaces the headers.
+   * Keeps the connection alive until `respond` is called (keep-alive.ts). The audit log and the metrics record the
+   * status that is passed to `respond`, even if the client has been sent 200. A later call replaces the headers.
    */
   keepAlive({ headers, ...timing }: KeepAliveOptions): void {
     const options = { ...timing, headers: [...headers, ...this.browserHeaders] };

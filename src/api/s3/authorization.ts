@@ -133,7 +133,7 @@ export async function authorizeNewObject(
   if (acl !== null) checkObjectAcl(request, bucket, acl);
   const isWriterOwned = owner !== bucket.owner;
   const storedAcl = bucket.access.hasAcls ? acl : null;
-  // An ACL has a grant for the owner. If the bucket is transferred, that grant is ignored only if the owner is recorded.
+  // An ACL has a grant for the owner. After a bucket transfer, that grant is ignored only if the owner is recorded.
   return { owner: isWriterOwned || storedAcl !== null ? owner : null, isWriterOwned, acl: storedAcl };
 }
 

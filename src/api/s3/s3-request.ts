@@ -207,8 +207,8 @@ export class S3Request {
 
   /**
    * Keeps the connection alive during a long copy or multipart completion. If the handler has not responded after a few
-   * seconds, the client gets status 200 and whitespace. The document of `respondXml`, or an Error document if the handler
-   * throws, then follows in the body. Call it after the request has been read, validated and authorized.
+   * seconds, the client gets status 200 and whitespace. The document of `respondXml`, or an Error document if the
+   * handler throws, then follows in the body. Call it after the request has been read, validated and authorized.
    *
    * @param headers - The response headers that are already known. Any others are lost if the response starts early.
    * @param createsVersion - The response would have an x-amz-version-id header, which only the commit determines.
