@@ -69,7 +69,7 @@ export function journey(): void {
   verify('GET with a matching If-None-Match returns 304', get({ 'if-none-match': etag }).status === 304);
   verify(
     'GET with a mismatched If-Match returns 412',
-    get({ 'if-match': '"1-1-00000000000000000000000000000000"' }).status === 412,
+    get({ 'if-match': '"00000000000000000000000000000000"' }).status === 412,
   );
 
   const rangeResponse = get({ range: `bytes=${RANGE_START}-${RANGE_END}` });
@@ -87,9 +87,11 @@ export function journey(): void {
       get({ range: 'bytes=0-9', 'if-range': etag }).status === 206,
     );
 
-  const overwriteResponse = put(3, { 'if-match': etag });
+  // Over /v1, the version token makes If-Match an exact compare-and-swap.
+  const ifMatch = api === 'v1' ? `"${toHttpResponse(createResponse).header('x-dht-version') ?? ''}"` : etag;
+  const overwriteResponse = put(3, { 'if-match': ifMatch });
   verify('PUT with a matching If-Match overwrites', overwriteResponse.status === 200);
-  verify('PUT with a stale If-Match returns 412', put(4, { 'if-match': etag }).status === 412);
+  verify('PUT with a stale If-Match returns 412', put(4, { 'if-match': ifMatch }).status === 412);
   if (api === 'v1')
     verify(
       'GET with a stale If-Range returns the full body',

@@ -64,7 +64,7 @@ describe('NodeLocalFiles', () => {
   });
 
   test('checking for a partial download creates nothing', async () => {
-    expect(await (await files.resolveTarget(['a', 'b', 'c.txt'])).findPartialEtag()).toBeNull();
+    expect(await (await files.resolveTarget(['a', 'b', 'c.txt'])).findPartialVersion()).toBeNull();
     expect(fs.readdirSync('.')).toEqual([]);
   });
 
@@ -84,7 +84,7 @@ describe('NodeLocalFiles', () => {
       ['up', 'new', 'x'],
     ]) {
       const target = await files.resolveTarget(segments);
-      await expect(target.findPartialEtag()).rejects.toThrow('is a symlink to outside');
+      await expect(target.findPartialVersion()).rejects.toThrow('is a symlink to outside');
       await expect(target.openPartial('1')).rejects.toThrow('is a symlink to outside');
     }
     fs.writeFileSync('../outside', 'kept');
@@ -198,7 +198,7 @@ describe('NodeLocalFiles', () => {
       const one = await (await files.resolveTarget(['x'])).openPartial(etags[0]);
       await one.append(Buffer.from('one'));
       const target = await files.resolveTarget(['d', 'x']);
-      expect(await target.findPartialEtag()).toBeNull();
+      expect(await target.findPartialVersion()).toBeNull();
       const two = await target.openPartial(etags[1]);
       await two.append(Buffer.from('2'));
       await one.finish();
@@ -244,8 +244,8 @@ describe('NodeLocalFiles', () => {
     const part = await target.openPartial('1-a');
     await part.append(Buffer.from('half'));
     await part.abandon('keep');
-    expect(await target.findPartialEtag()).toBe('1-a');
-    expect(await (await resolveTarget('f.b')).findPartialEtag()).toBeNull();
+    expect(await target.findPartialVersion()).toBe('1-a');
+    expect(await (await resolveTarget('f.b')).findPartialVersion()).toBeNull();
     const second = await target.openPartial('1-a');
     const existingData = await second.openExisting();
     expect([second.size, (await existingData.next())?.toString(), await existingData.next()]).toEqual([
@@ -267,7 +267,7 @@ describe('NodeLocalFiles', () => {
   test('ignores files that resemble partial downloads, and rejects reserved target names', async () => {
     const others = ['.f.0123abc.part', '.f.1-a.part', '.f.part'];
     for (const name of others) fs.writeFileSync(name, 'precious');
-    expect(await (await resolveTarget('f')).findPartialEtag()).toBeNull();
+    expect(await (await resolveTarget('f')).findPartialVersion()).toBeNull();
     await save(await resolveTarget('f'), 'x');
     expect(fs.readdirSync('.')).toEqual([...others, 'f']);
     const message = '.f.1-a.dht-part is reserved for partial downloads; use -o with another name';
@@ -277,7 +277,7 @@ describe('NodeLocalFiles', () => {
       await resolveTarget('.f.1-a.dht-part'),
       await resolveTarget('link'),
     ]) {
-      await expect(target.findPartialEtag()).rejects.toThrow(message);
+      await expect(target.findPartialVersion()).rejects.toThrow(message);
       await expect(target.openPartial('2-b')).rejects.toThrow(message);
     }
     fs.rmSync('link');

@@ -92,7 +92,7 @@ interface Slot {
   expectation: Expectation;
   history: VersionHistory;
   writesSinceAudit: number;
-  /** ETag of the last acknowledged or observed version, or null if the object is absent. */
+  /** Entity tag of the last acknowledged or observed version, or null if the object is absent. */
   etag: string | null;
   /** If false, the object must be read before it is written again. */
   isFresh: boolean;

@@ -1,5 +1,5 @@
 /**
- * Persists the canary's state as one object, using compare-and-swap on its ETag. Once another canary instance saves or
+ * Persists the canary's state as one object, using compare-and-swap on its version. Once another canary instance saves or
  * deletes the state, this instance is superseded: all of its later saves fail.
  *
  * Saves requested while another save is in flight are coalesced. A save with an unknown outcome counts as failed. If
@@ -94,7 +94,7 @@ export class CanaryStateStore {
     const response = await this.#requests.put(this.#name, body, formatContentDigest(body), this.#condition);
     if (response.kind === 'conflict') return 'conflict';
     if (response.kind !== 'ok') return 'failed';
-    // Without an ETag, use one that never matches, so that the next save conflicts and rereads the state.
+    // Without an entity tag, use one that never matches, so that the next save conflicts and rereads the state.
     this.#condition = { kind: 'etag', etag: response.etag ?? '"unknown"' };
     return 'ok';
   }

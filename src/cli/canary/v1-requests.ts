@@ -20,7 +20,10 @@ import {
 } from '../../common/ports/http-client.ts';
 import type { Random } from '../../common/ports/random.ts';
 
-/** `versionId` identifies the S3 object version or delete marker. It is null over /v1. */
+/**
+ * `versionId` identifies the S3 object version or delete marker. It is null over /v1. `etag` is the value for If-Match:
+ * the ETag over S3, and the quoted version token over /v1.
+ */
 export type CanaryReadResult =
   | { readonly kind: 'body'; readonly body: Buffer; readonly etag: string; readonly versionId: string | null }
   | { readonly kind: 'absent'; readonly versionId: string | null }
@@ -77,7 +80,7 @@ export class V1Requests {
     }
     const { status, headers, body } = response;
     if (status === 200 && headers.has(VERSION_HEADER))
-      return { kind: 'body', body, etag: headers.get('etag') ?? '', versionId: null };
+      return { kind: 'body', body, etag: toEntityTag(headers), versionId: null };
     if (parseProblem(body)?.code === 'DHT_ERR_NOT_FOUND') return { kind: 'absent', versionId: null };
     return { kind: status >= 500 ? 'unavailable' : 'error', reason: describeResponse(response) };
   }
@@ -164,13 +167,18 @@ function toWriteResult(method: 'PUT' | 'DELETE', response: HttpResponse): Canary
   const { status, headers, body } = response;
   const isApplied =
     method === 'DELETE' ? status === 204 : (status === 200 || status === 201) && headers.has(VERSION_HEADER);
-  if (isApplied) return { kind: 'ok', etag: headers.get('etag') ?? null, versionId: null };
+  if (isApplied) return { kind: 'ok', etag: method === 'DELETE' ? null : toEntityTag(headers), versionId: null };
   const problem = parseProblem(body);
   if (problem?.code === 'DHT_ERR_PRECONDITION_FAILED') return { kind: 'conflict' };
   const reason = describeResponse(response);
   if (problem?.outcome === 'not-applied') return { kind: status >= 500 ? 'unavailable' : 'error', reason };
   // A 3xx or 4xx is a definite rejection. With any other status, the write may have been applied.
   return { kind: status >= 300 && status < 500 && problem?.outcome !== 'unknown' ? 'error' : 'unknown', reason };
+}
+
+/** Unlike the ETag, the version token also changes when an object is overwritten with the same content. */
+function toEntityTag(headers: HttpResponse['headers']): string {
+  return `"${headers.get(VERSION_HEADER) ?? ''}"`;
 }
 
 function describeResponse({ status, body }: HttpResponse): string {

@@ -15,30 +15,29 @@ export class FileSink implements DownloadSink {
     this.#target = target;
   }
 
-  resume(): Promise<{ readonly etag: string; readonly file: OpenFile } | null> {
+  resume(): Promise<{ readonly version: string; readonly file: OpenFile } | null> {
     return wrapSaveErrors(async () => {
-      const unquotedEtag = await this.#target.findPartialEtag();
-      if (unquotedEtag === null) return null;
-      this.#partial = await this.#target.openPartial(unquotedEtag);
+      const version = await this.#target.findPartialVersion();
+      if (version === null) return null;
+      this.#partial = await this.#target.openPartial(version);
       this.#size = this.#partial.size;
       const file = await this.#partial.openExisting();
       const next = () => file.next().catch(throwSaveError);
       return {
-        etag: `"${unquotedEtag}"`,
+        version,
         file: { size: file.size, next, close: () => file.close().catch(throwSaveError) },
       };
     });
   }
 
-  begin(etag: string): Promise<void> {
+  begin(version: string): Promise<void> {
     return wrapSaveErrors(async () => {
       await this.#partial?.abandon('drop');
       this.#partial = null;
-      const unquotedEtag = /^"([^"]*)"$/.exec(etag)?.[1] ?? '';
-      let partial = await this.#target.openPartial(unquotedEtag);
+      let partial = await this.#target.openPartial(version);
       if (partial.size > 0) {
         await partial.abandon('drop');
-        partial = await this.#target.openPartial(unquotedEtag);
+        partial = await this.#target.openPartial(version);
       }
       this.#partial = partial;
       this.#size = 0;

@@ -1,10 +1,11 @@
 /**
  * Resumable download of one object.
  *
- * An interrupted download, including one left by an earlier command, resumes with Range and If-Range. If the object was
- * overwritten in the meantime, the server returns the new version in full and the download restarts. The result is
- * verified against Repr-Digest when that header is present. On a mismatch, a download that reused a partial file
- * restarts once; any other download fails.
+ * An interrupted download, including one left by an earlier command, resumes with Range and If-Range. The validator is
+ * the `x-dht-version` token, because two versions can have the same ETag. If the object was overwritten in the
+ * meantime, the server returns the new version in full and the download restarts. The result is verified against
+ * Repr-Digest when that header is present. On a mismatch, a download that reused a partial file restarts once; any
+ * other download fails.
  */
 import { createHash, type Hash } from 'node:crypto';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -17,10 +18,10 @@ import type { NodeClient } from './node-client.ts';
 
 /** The destination of a download. Methods throw CommandFailure. */
 export interface DownloadSink {
-  /** Returns the partial file left by an earlier command, and the ETag of its object version. */
-  resume(): Promise<{ readonly etag: string; readonly file: OpenFile } | null>;
+  /** Returns the partial file left by an earlier command, and its `x-dht-version` token. */
+  resume(): Promise<{ readonly version: string; readonly file: OpenFile } | null>;
   /** Starts writing the given object version at offset 0. */
-  begin(etag: string): Promise<void>;
+  begin(version: string): Promise<void>;
   append(bytes: Buffer): Promise<void>;
   finish(): Promise<void>;
   abort(partialData: 'keep' | 'drop'): Promise<void>;
@@ -49,7 +50,8 @@ export class Download {
   readonly #deps: DownloadDeps;
   readonly #key: string;
   readonly #sink: DownloadSink;
-  #etag = '';
+  #version = '';
+  #etag: string | null = null;
   #offset = 0;
   #hash: Hash = createHash('sha256');
   /** Whether the data includes a partial file from an earlier command. */
@@ -74,22 +76,22 @@ export class Download {
       }
       await this.#sink.finish();
     } catch (error) {
-      await this.#sink.abort(error instanceof ChecksumMismatchError || this.#etag === '' ? 'drop' : 'keep');
+      await this.#sink.abort(error instanceof ChecksumMismatchError || this.#version === '' ? 'drop' : 'keep');
       throw error;
     }
-    return { size: this.#offset, sha256: this.#hash.digest('hex'), etag: this.#etag === '' ? null : this.#etag };
+    return { size: this.#offset, sha256: this.#hash.digest('hex'), etag: this.#etag };
   }
 
   async #resume(): Promise<void> {
     const partial = await this.#sink.resume();
     if (partial === null) return;
-    const { etag, file } = partial;
+    const { version, file } = partial;
     try {
       for (let bytes = await file.next(); bytes !== null; bytes = await file.next()) this.#recordChunk(bytes);
     } finally {
       await file.close();
     }
-    this.#etag = etag;
+    this.#version = version;
     this.#isResumed = this.#offset > 0;
   }
 
@@ -99,7 +101,7 @@ export class Download {
     try {
       response = await this.#deps.client.get(
         this.#key,
-        this.#offset === 0 ? {} : { range: `bytes=${this.#offset}-`, 'if-range': this.#etag },
+        this.#offset === 0 ? {} : { range: `bytes=${this.#offset}-`, 'if-range': `"${this.#version}"` },
       );
     } catch (error) {
       if (
@@ -113,16 +115,17 @@ export class Download {
         return error as CommandFailure;
       throw error;
     }
-    const etag = response.headers.get('etag') ?? '';
+    const version = response.headers.get('x-dht-version') ?? '';
+    this.#etag = response.headers.get('etag') ?? null;
     const digest = /sha-256=:([^:]+):/.exec(response.headers.get('repr-digest') ?? '')?.[1];
     // Verify that the response is from a dht node. Multipart and encrypted objects have a version header but no digest.
-    if (digest === undefined && !response.headers.has('x-dht-version')) {
+    if (digest === undefined && version === '') {
       response.body.cancel();
       throw new CommandFailure(EXIT.ERROR, `${this.#key}: the response did not come from a dht node; check the URL`);
     }
     const isContinuation =
       response.status === 206 &&
-      etag === this.#etag &&
+      version === this.#version &&
       response.headers.get('content-range')?.startsWith(`bytes ${this.#offset}-`) === true;
     if (!isContinuation) {
       if (response.status === 206) {
@@ -131,8 +134,8 @@ export class Download {
         throw new CommandFailure(EXIT.ERROR, `${this.#key}: unexpected 206 response to a request without Range`);
       }
       if (this.#offset > 0) this.#restart();
-      this.#etag = etag;
-      await this.#sink.begin(etag);
+      this.#version = version;
+      await this.#sink.begin(version);
     }
     this.#deps.onTotal?.(this.#offset + Number(response.headers.get('content-length') ?? 0));
     const failure = await this.#receive(response);
@@ -171,7 +174,7 @@ export class Download {
   #restart(): 'restart' {
     this.#deps.onBytes(-this.#offset);
     this.#offset = 0;
-    this.#etag = '';
+    this.#version = '';
     this.#hash = createHash('sha256');
     this.#isResumed = false;
     return 'restart';

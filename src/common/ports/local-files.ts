@@ -33,10 +33,10 @@ export interface SkippedFile {
 /** The target of a download. */
 export interface FileTarget {
   readonly path: string;
-  /** Returns the unquoted ETag of a partial file from an earlier download, if any. */
-  findPartialEtag(): Promise<string | null>;
-  /** Opens or creates the partial file with this ETag, and removes partial files with other ETags. */
-  openPartial(etag: string): Promise<PartialFile>;
+  /** Returns the `x-dht-version` token of a partial file from an earlier download, if any. */
+  findPartialVersion(): Promise<string | null>;
+  /** Opens or creates the partial file of this version, and removes those of other versions. */
+  openPartial(version: string): Promise<PartialFile>;
 }
 
 /** A temporary file in the target's directory, used until the download completes. */

@@ -1,11 +1,11 @@
 /**
- * Resumable downloads. Data is written to a partial file, `.NAME.ETAG.dht-part`, in the target directory and renamed
- * into place when complete. An existing target keeps its owner and permissions. If a rename cannot preserve those, or
- * the target has other hard links, the target is overwritten in place instead.
+ * Resumable downloads. Data is written to a partial file, `.NAME.VERSION.dht-part`, in the target directory and
+ * renamed into place when complete. An existing target keeps its owner and permissions. If a rename cannot preserve
+ * those, or the target has other hard links, the target is overwritten in place instead.
  *
- * ETAG identifies the object version. Storing it in the file name prevents a resumed download from mixing versions,
+ * VERSION is the `x-dht-version` token. Storing it in the file name prevents a resumed download from mixing versions,
  * without a separate metadata file. Concurrent downloads of one version write the same bytes at the same offsets. If
- * the ETag is not valid in a file name, a random string is used and the download cannot be resumed.
+ * the version is not valid in a file name, a random string is used and the download cannot be resumed.
  *
  * Partial files are recognized only by their names. To avoid confusion with real files, objects are never
  * saved under such a name, and directory uploads skip such files.
@@ -18,10 +18,10 @@ import type { FileTarget, OpenFile, PartialFile } from '../../common/ports/local
 import { openForReading, FILE_CHUNK_BYTES, readFileChunk } from './open-file.ts';
 import { SavedFiles } from './saved-files.ts';
 
-const ETAG_PATTERN = /^[0-9A-Za-z-]{1,80}$/;
-const NO_ETAG_PREFIX = 'untagged~';
+const VERSION_PATTERN = /^[0-9A-Za-z-]{1,80}$/;
+const NO_VERSION_PREFIX = 'untagged~';
 const PARTIAL_SUFFIX = '.dht-part';
-/** Longer base names are truncated and hashed to keep the partial file name, with its ETag, within 255 bytes. */
+/** Longer base names are truncated and hashed to keep the partial file name, with its version, within 255 bytes. */
 const MAX_BASE_LENGTH = 40;
 const HASH_DIGITS = 8;
 const PERMISSION_MASK = 0o777;
@@ -62,21 +62,21 @@ export class NodeFileTarget implements FileTarget {
     this.#prefix = `.${shortBase}.`;
   }
 
-  async findPartialEtag(): Promise<string | null> {
+  async findPartialVersion(): Promise<string | null> {
     const file = await this.#resolveTarget('lookup');
-    return file === null ? null : ((await this.#listEtags(path.dirname(file)))[0] ?? null);
+    return file === null ? null : ((await this.#listVersions(path.dirname(file)))[0] ?? null);
   }
 
-  async openPartial(etag: string): Promise<PartialFile> {
+  async openPartial(version: string): Promise<PartialFile> {
     const file = (await this.#resolveTarget('create')) ?? this.path;
     const directory = path.dirname(file);
     return await this.#savedFiles.runExclusive(async () => {
-      for (const other of await this.#listEtags(directory)) {
-        if (other !== etag) await fs.rm(path.join(directory, this.#formatPartialName(other)), { force: true });
+      for (const other of await this.#listVersions(directory)) {
+        if (other !== version) await fs.rm(path.join(directory, this.#formatPartialName(other)), { force: true });
       }
-      let partialPath = path.join(directory, this.#formatPartialName(etag));
-      if (!ETAG_PATTERN.test(etag) || (await this.#savedFiles.findDisplayPath(partialPath)) !== null)
-        partialPath = path.join(directory, this.#formatPartialName(NO_ETAG_PREFIX + randomBytes(6).toString('hex')));
+      let partialPath = path.join(directory, this.#formatPartialName(version));
+      if (!VERSION_PATTERN.test(version) || (await this.#savedFiles.findDisplayPath(partialPath)) !== null)
+        partialPath = path.join(directory, this.#formatPartialName(NO_VERSION_PREFIX + randomBytes(6).toString('hex')));
       return await NodePartialFile.open(partialPath, { file, displayPath: this.path, savedFiles: this.#savedFiles });
     });
   }
@@ -89,20 +89,23 @@ export class NodeFileTarget implements FileTarget {
     return file;
   }
 
-  #formatPartialName(etag: string): string {
-    return this.#prefix + etag + PARTIAL_SUFFIX;
+  #formatPartialName(version: string): string {
+    return this.#prefix + version + PARTIAL_SUFFIX;
   }
 
-  /** Lists the ETags of existing partial files, excluding those that this command is writing for other objects. */
-  async #listEtags(directory: string): Promise<readonly string[]> {
-    const etags: string[] = [];
+  /** Lists the versions of existing partial files, excluding those that this command is writing for other objects. */
+  async #listVersions(directory: string): Promise<readonly string[]> {
+    const versions: string[] = [];
     for (const name of await fs.readdir(directory)) {
       if (!name.startsWith(this.#prefix) || !name.endsWith(PARTIAL_SUFFIX)) continue;
-      const etag = name.slice(this.#prefix.length, -PARTIAL_SUFFIX.length);
-      if (ETAG_PATTERN.test(etag) && (await this.#savedFiles.findDisplayPath(path.join(directory, name))) === null)
-        etags.push(etag);
+      const version = name.slice(this.#prefix.length, -PARTIAL_SUFFIX.length);
+      if (
+        VERSION_PATTERN.test(version) &&
+        (await this.#savedFiles.findDisplayPath(path.join(directory, name))) === null
+      )
+        versions.push(version);
     }
-    return etags;
+    return versions;
   }
 }
 

@@ -54,6 +54,7 @@ interface ObservedObject {
 
 interface GatewayResponse {
   readonly status: number;
+  /** The quoted `x-dht-version` token. Unlike the ETag, it makes If-Match an exact compare-and-swap. */
   readonly etag: string | null;
   readonly body: Buffer;
 }
@@ -269,7 +270,8 @@ export class RegisterClient implements WorkloadClient {
     };
     try {
       const response = await sendRequest(request, pickTimeoutMs(this.#random, this.#deps));
-      return { kind: 'response', response: { ...response, etag: response.headers.get('etag') ?? null } };
+      const version = response.headers.get('x-dht-version');
+      return { kind: 'response', response: { ...response, etag: version === undefined ? null : `"${version}"` } };
     } catch (error) {
       if (!(error instanceof NoResponseError)) throw error;
       return { kind: error.mayHaveArrived ? 'broken' : 'not-sent', reason: error.message };

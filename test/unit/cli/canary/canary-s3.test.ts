@@ -8,7 +8,7 @@ import { NO_FINDINGS, type Findings } from '../../../../src/cli/canary/canary-st
 import { Canary, type CanaryOptions } from '../../../../src/cli/canary/canary.ts';
 import { cleanUpBucket } from '../../../../src/cli/canary/cleanup.ts';
 import { S3Client } from '../../../../src/cli/canary/s3-client.ts';
-import { UPLOAD_PREFIX, VERSION_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import {
   NoResponseError,
@@ -25,6 +25,8 @@ jest.setTimeout(120_000);
 
 const BUCKET = 'dht-canary';
 const OBJECT_COUNT = 3;
+const VERSION_PREFIX = getTablePrefix('version');
+const OPEN_UPLOAD_PREFIX = getTablePrefix('upload-entry');
 
 let gateway: S3Gateway;
 let client: S3Client;
@@ -245,7 +247,7 @@ test('deletes only its own unused objects and multipart uploads', async () => {
   await stop(canary);
   const unrelatedKeys = ['canary/1-not-ours', 'canary/1-not-ours', 'canary/other/1', 'canary/other/1'];
   expect(await listKeys()).toEqual(unrelatedKeys);
-  expect(listStoredNames(UPLOAD_PREFIX)).toHaveLength(2);
+  expect(listStoredNames(OPEN_UPLOAD_PREFIX)).toHaveLength(2);
 
   const restarted = start().canary;
   await waitForVersionDeletes(5);
@@ -253,7 +255,7 @@ test('deletes only its own unused objects and multipart uploads', async () => {
   await client.stageUpload('canary/0', body);
   expect(await cleanUpBucket(client, 'canary/')).toMatchObject({ kind: 'clean' });
   expect(await listKeys()).toEqual(unrelatedKeys);
-  expect(listStoredNames(UPLOAD_PREFIX)).toHaveLength(2);
+  expect(listStoredNames(OPEN_UPLOAD_PREFIX)).toHaveLength(2);
 });
 
 test('deletes nothing when it cannot save its state', async () => {

@@ -14,6 +14,7 @@ import { chance } from '../../../simulation/harness/sim-random.ts';
 
 export interface FakeStoredObject {
   readonly body: Buffer;
+  /** The quoted version token. */
   readonly etag: string;
 }
 
@@ -87,7 +88,7 @@ export class FakeCanaryCluster implements HttpClient {
       const returnedObject = this.interceptRead(name, stored);
       return returnedObject === null
         ? buildErrorResponse(404, { code: 'DHT_ERR_NOT_FOUND' })
-        : buildResponse(200, { etag: returnedObject.etag, 'x-dht-version': returnedObject.etag }, returnedObject.body);
+        : buildResponse(200, buildVersionHeaders(returnedObject.etag), returnedObject.body);
     }
     const isPreconditionMet =
       (headers['if-match'] === undefined || headers['if-match'] === stored?.etag) &&
@@ -101,7 +102,7 @@ export class FakeCanaryCluster implements HttpClient {
     }
     return buildResponse(
       method === 'DELETE' ? 204 : 200,
-      method === 'DELETE' ? {} : { etag, 'x-dht-version': etag },
+      method === 'DELETE' ? {} : buildVersionHeaders(etag),
       Buffer.alloc(0),
     );
   }
@@ -113,4 +114,9 @@ function buildResponse(status: number, headers: Readonly<Record<string, string>>
 
 function buildErrorResponse(status: number, value: unknown): HttpResponse {
   return buildResponse(status, {}, Buffer.from(JSON.stringify(value)));
+}
+
+/** Every object has the same ETag, which never matches, so that a client must use the version token. */
+function buildVersionHeaders(quotedToken: string): Record<string, string> {
+  return { etag: '"content"', 'x-dht-version': quotedToken.replaceAll('"', '') };
 }

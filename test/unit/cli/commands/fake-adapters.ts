@@ -31,7 +31,7 @@ export class FakeAdapters {
   stderr = '';
   readonly inputFiles = new Map<string, Buffer>();
   readonly outputFiles = new Map<string, Buffer>();
-  /** Partial downloads, keyed by "PATH ETAG". */
+  /** Partial downloads, keyed by "PATH VERSION". */
   readonly partialFiles = new Map<string, Buffer>();
   /** Data written to pipes, by path. */
   readonly streams = new Map<string, Buffer>();
@@ -94,15 +94,16 @@ export class FakeAdapters {
   }
 
   #createFileTarget(path: string): FileTarget {
-    const parseEtag = (key: string): string | null => (key.startsWith(`${path} `) ? key.slice(path.length + 1) : null);
+    const parseVersion = (key: string): string | null =>
+      key.startsWith(`${path} `) ? key.slice(path.length + 1) : null;
     return {
       path,
-      findPartialEtag: () =>
-        Promise.resolve([...this.partialFiles.keys()].map(parseEtag).find((etag) => etag !== null) ?? null),
-      openPartial: (etag): Promise<PartialFile> => {
+      findPartialVersion: () =>
+        Promise.resolve([...this.partialFiles.keys()].map(parseVersion).find((version) => version !== null) ?? null),
+      openPartial: (version): Promise<PartialFile> => {
         for (const key of this.partialFiles.keys())
-          if (parseEtag(key) !== null && parseEtag(key) !== etag) this.partialFiles.delete(key);
-        const key = `${path} ${etag}`;
+          if (parseVersion(key) !== null && parseVersion(key) !== version) this.partialFiles.delete(key);
+        const key = `${path} ${version}`;
         let bytes = this.partialFiles.get(key) ?? Buffer.alloc(0);
         const size = bytes.length;
         return Promise.resolve({

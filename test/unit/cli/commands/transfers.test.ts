@@ -34,16 +34,18 @@ function acceptUpload(request: HttpRequest): FakeResponse {
 /** Returns a handler that serves an object, with support for Range and If-Range. */
 function serveObject(
   body: Buffer,
-  etag: string,
+  quotedVersion: string,
   options: { readonly failAfterBytes?: number; readonly digestSource?: Buffer } = {},
 ): (request: HttpRequest) => FakeResponse {
   return ({ headers }) => {
-    const isRange = headers['range'] !== undefined && headers['if-range'] === etag;
+    const isRange = headers['range'] !== undefined && headers['if-range'] === quotedVersion;
     const from = isRange ? Number(/^bytes=(\d+)-$/.exec(headers['range'] ?? '')?.[1]) : 0;
     if (from >= body.length && isRange)
       return jsonResponse(416, { code: 'DHT_ERR_RANGE_NOT_SATISFIABLE', retryable: false });
     const responseHeaders = new Map([
-      ['etag', etag],
+      // The same for every version, so that only the version token can tell them apart.
+      ['etag', '"content"'],
+      ['x-dht-version', quotedVersion.replaceAll('"', '')],
       ['repr-digest', `sha-256=:${sha256(options.digestSource ?? body, 'base64')}:`],
     ]);
     if (isRange) responseHeaders.set('content-range', `bytes ${from}-${body.length - 1}/${body.length}`);
@@ -267,6 +269,7 @@ describe('dht rm', () => {
       name,
       size: 1,
       etag: '"1"',
+      version: '1',
       modified: '2024-01-01T00:00:00Z',
     }));
     adapters.handler = (request) =>
@@ -396,7 +399,13 @@ describe('dht get', () => {
   test('-r downloads all pages into subdirectories', async () => {
     const page = (names: readonly string[], cursor?: string): FakeResponse =>
       jsonResponse(200, {
-        objects: names.map((name) => ({ name, size: 1, etag: '"1"', modified: '2024-01-01T00:00:00.000Z' })),
+        objects: names.map((name) => ({
+          name,
+          size: 1,
+          etag: '"1"',
+          version: '1',
+          modified: '2024-01-01T00:00:00.000Z',
+        })),
         commonPrefixes: [],
         cursor,
       });
@@ -429,8 +438,8 @@ describe('dht get', () => {
 describe('dht ls', () => {
   const firstPage = {
     objects: [
-      { name: 'a\x1b', size: 1536, etag: '"1"', modified: '2024-05-06T07:08:09.123Z' },
-      { name: 'c', size: 5, etag: '"2"', modified: '2024-05-06T07:08:09.000Z' },
+      { name: 'a\x1b', size: 1536, etag: '"1"', version: '1', modified: '2024-05-06T07:08:09.123Z' },
+      { name: 'c', size: 5, etag: '"2"', version: '1', modified: '2024-05-06T07:08:09.000Z' },
     ],
     commonPrefixes: ['b/'],
     cursor: 'C=',
