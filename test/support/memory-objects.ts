@@ -1,7 +1,7 @@
 /**
- * In-memory `Registers` that behave like a fully available cluster, including versions, tombstones, watermarks, operation
- * history and listings. Updates run the production state machine against one replica. Failures occur only when a test
- * injects them.
+ * In-memory `Registers` that behave like a fully available cluster, including versions, tombstones, watermarks,
+ * operation history and listings. Updates run the production state machine against one replica. Failures occur only
+ * when a test injects them.
  */
 import { hash } from 'node:crypto';
 import {
@@ -229,7 +229,8 @@ export class MemoryObjects implements Registers {
     this.costs.listings++;
     const { prefix, delimiter, limit, cursor, records = 'none', includesHidden = false } = request;
     const cursorPosition = cursor === null ? null : parseCursor(cursor);
-    if (cursor !== null && cursorPosition === null) throw new Error('Invalid cursor.');
+    if (cursor !== null && cursorPosition === null)
+      return { kind: 'failed', code: 'DHT_ERR_REQUEST_INVALID', detail: 'Invalid cursor.' };
     const from = cursorPosition === null ? (request.from ?? null) : getResumeBound(cursorPosition);
     const isInRange = (name: string): boolean => {
       if (!name.startsWith(prefix) || (cursorPosition !== null && from === null)) return false;
