@@ -81,7 +81,7 @@ export type NotApplied = Extract<WriteFailure, { kind: 'not-applied' }>;
 export type UpdateOutcome =
   | {
       readonly kind: 'written';
-      /** The ballot of the round that took effect: any round of this update or, with an `opId`, of an earlier attempt. */
+      /** The ballot of the round that took effect: of this update or, with an `opId`, of an earlier attempt. */
       readonly version: Ballot;
       /** The register had no record, a tombstone or a hidden record. */
       readonly isCreated: boolean;
@@ -120,9 +120,9 @@ export interface Registers extends ObjectService {
    * Runs a multi-step change after earlier ones for the same name on this node. After `onConflict`, it also takes turns
    * with other nodes. This only prevents starvation: `work` must be safe under any concurrency.
    *
-   * While `work` runs, every `update` of that name on this node counts as one of its steps and skips the queue. Frequent
-   * single updates of the same name should therefore also run inside `serialize`. `work` may serialize other names, but
-   * not its own.
+   * While `work` runs, every `update` of that name on this node counts as one of its steps and skips the queue.
+   * Frequent single updates of the same name should therefore also run inside `serialize`. `work` may serialize other
+   * names, but not its own.
    *
    * @throws DhtError if the queue is full or the wait exceeds the operation deadline, or whatever `work` throws.
    */

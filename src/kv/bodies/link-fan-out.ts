@@ -1,6 +1,6 @@
 /**
- * Asks every replica to stage a hard link to a large body that it already stores. One link is enough to proceed, because
- * the other replicas can download the body from that node when they receive the ACCEPT (R6).
+ * Asks every replica to stage a hard link to a large body that it already stores. One link is enough to proceed,
+ * because the other replicas can download the body from that node when they receive the ACCEPT (R6).
  * Source: protocol#large-bodies.
  */
 import type { NodeId } from '../../common/domain/ids.ts';

@@ -1,5 +1,5 @@
 /**
- * Builds the record that a CASPaxos round proposes, from the highest accepted value and the result of a change function.
+ * Builds the record that a CASPaxos round proposes, from the highest accepted value and the requested change.
  *
  * A record's `version` is the ballot of the round that proposes it. Its `ops` lists the last MAX_OP_HISTORY operations,
  * including deletes, so that a retried write can detect that it was already applied. Its `historyWatermark` is the

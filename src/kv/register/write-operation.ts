@@ -265,8 +265,8 @@ export class WriteOperation {
   #findBallotToExceed({ above }: UpdateIntent, { record, watermark }: RegisterState): Ballot | null {
     // Keep the timestamps of a key's versions increasing, even when a higher epoch already orders the ballots.
     if (record !== null && record.version.hlc >= this.#ballot.hlc) return record.version;
-    // The watermark stands for a purged version, and a skewed clock may have raised it. Replicas would reject the ACCEPT
-    // (R6), which could make the outcome unknown (R9), whereas retrying now costs one round.
+    // The watermark stands for a purged version, and a skewed clock may have raised it. Replicas would reject the
+    // ACCEPT (R6), which could make the outcome unknown (R9), whereas retrying now costs one round.
     const floor = record === null ? maxBallot(above, watermark) : above;
     return compareBallots(toUpperBoundBallot(floor), this.#ballot) >= 0 ? floor : null;
   }

@@ -1,6 +1,6 @@
 /**
- * Prepares bodies for the updates that commit them. An inline body stays in memory and travels with PREPARE. A large one
- * is streamed to its replicas (a fan-out), or hard-linked there from another register's body.
+ * Prepares bodies for the updates that commit them. An inline body stays in memory and travels with PREPARE. A large
+ * one is streamed to its replicas (a fan-out), or hard-linked there from another register's body.
  *
  * All uploads share one memory budget for lagging replicas. With more concurrent uploads, a lagging replica is dropped
  * sooner. Source: protocol#large-bodies, R6.

@@ -79,7 +79,7 @@ export class RegisterWriter {
     return this.#scheduler.run(name, 'multi-step', createDeadline(this.#context), work);
   }
 
-  /** Re-proposes the key's current value above `minBallot`. Resolves to true once a value, or its absence, is chosen. */
+  /** Re-proposes the key's current value above `minBallot`. Resolves to true once it, or its absence, is chosen. */
   writeBack(name: string, minBallot: Ballot): Promise<boolean> {
     return new Promise((resolve) => {
       this.runWriteBack(name, minBallot, createDeadline(this.#context), (outcome) => {

@@ -49,7 +49,9 @@ export class TurnQueues {
       const now = clock.monotonicNow();
       const timeoutMs = Math.ceil(Math.min(waitMs, elapsedMs(now, holder.expiresAt)));
       entry.expiresAt = plusMs(now, timeoutMs + TURN_LEASE_MS);
-      await this.#sleeper.withTimeout(new Promise<void>((resolve) => (entry.wake = resolve)), timeoutMs);
+      const { promise: whenWoken, resolve } = Promise.withResolvers<void>();
+      entry.wake = resolve;
+      await this.#sleeper.withTimeout(whenWoken, timeoutMs);
     }
     entry.expiresAt = plusMs(clock.monotonicNow(), TURN_LEASE_MS);
     return this.#prune(name)[0] === entry;

@@ -208,7 +208,8 @@ const prematureCleanup: Script = async (scenario) => {
     () => other.program()?.layout()?.phase === 'stable' && other.program()?.layout()?.members.length === 3,
     'the rebalance completes',
   );
-  await scenario.sleep(3000);
+  // Long enough for a cleanup pass in which every request to the new replica times out.
+  await scenario.sleep(8000);
   if (leavingNode.isGone() && isObjectMissing())
     scenario.sim.fail(`${leavingNode.name} cleaned up its replica before ${newReplica.name} had the object`);
   for (const node of nodes) if (node !== newReplica) scenario.heal(newReplica, node);
