@@ -127,7 +127,7 @@ export const MUTANTS: readonly Mutant[] = [
     [...AUTHORIZER_TESTS, ...API_TESTS],
     [
       ['authorizer: a missing key is revealed', 'return mayList ?', 'return true ?'],
-      ['authorizer: list permission allows reads', '|| record !== null', ''],
+      ['authorizer: list permission allows reads', '|| version !== null', ''],
       ['authorizer: list permission allows creating objects', "|| OBJECT_PERMISSIONS[query.action] !== 'READ'", ''],
       ['authorizer: any tag key matches', 'EXISTING_TAG + tag === name', 'true'],
       ['authorizer: conditions on existing tags are deferred', '{ ...request, isProvisional: false }', 'request'],
@@ -137,16 +137,13 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/objects/authorizer.ts', ROUTE_TESTS, [
     ['authorizer: /v1 lists denied buckets', 'return hidden;', 'return new Set();'],
   ]),
-  ...createMutants('src/model/objects/objects.ts', API_TESTS, [
-    ['recheck: skipped for reads', "outcome.kind !== 'found' || isStillAuthorized(authz, outcome.record)", 'true'],
-    [
-      'recheck: skipped for metadata updates',
-      'if (!isStillAuthorized(authz, record)) throw new DhtError(ACCESS_CHANGED.code, ACCESS_CHANGED.detail); const',
-      'const',
-    ],
-    ['recheck: skipped for version deletes', 'versionId, ifStillAuthorized,', 'versionId, mayDelete,'],
-    ['recheck: skipped for unversioned writes', 'mayReplace(authz, record)', 'true'],
-    ['recheck: skipped for versioned writes', 'mayReplace(authz, live)', 'true'],
+  ...createMutants('src/model/objects/object-reader.ts', API_TESTS, [
+    ['recheck: skipped for reads', 'isStillAuthorized(authz, stored.version)', 'true'],
+  ]),
+  ...createMutants('src/model/transaction/plans.ts', API_TESTS, [
+    ['recheck: skipped for metadata updates', 'yield* guard(target, context);', ''],
+    ['recheck: skipped for version deletes', 'yield* guard(victim, context);', ''],
+    ['recheck: skipped for writes', 'yield* guard(current, context);', ''],
   ]),
   ...createMutants('src/api/s3/authorization.ts', API_TESTS, [
     [

@@ -6,58 +6,63 @@
  */
 import { createMutants, type Mutant } from './mutant.ts';
 
+const TESTS = ['test/unit/model/buckets/delete-bucket.test.ts'];
+
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants(
-    'src/model/objects/find-first.ts',
-    ['test/unit/model/objects/delete-bucket.test.ts'],
+  ...createMutants('src/model/records/scan.ts', TESTS, [
+    ['an empty page ends the listing', 'while (cursor !== null)', 'while (false)'],
     [
-      ['an empty page ends the listing', 'while (cursor !== null)', 'while (false)'],
-      ['a failed page counts as empty', 'throw new DhtError(page.code, page.detail);', 'return null;'],
+      'a failed page counts as empty',
+      'throw new DhtError(page.code, page.detail);',
+      "return { kind: 'page', objects: [], commonPrefixes: [], cursor: null };",
     ],
-  ),
-  ...createMutants(
-    'src/model/buckets/buckets.ts',
-    ['test/unit/model/objects/delete-bucket.test.ts', 'test/unit/model/objects/races.test.ts'],
+  ]),
+  ...createMutants('src/model/buckets/buckets.ts', TESTS, [
+    ['the emptiness check ignores delete markers', 'includesHidden: true', 'includesHidden: false'],
+    ['the emptiness check ignores adopted objects', '(bucket === null || bucket.id === id)', 'bucket?.id === id'],
+    ['a bucket that is not empty is deleted', 'if (await this.#hasVersions(name, id))', 'if (false)'],
+    ['a non-empty bucket is not reopened', 'await this.#reopen(name); throw error;', 'throw error;'],
+    ['a bucket reopened before the listing is deleted', "bucket.state !== 'closing'", 'false'],
     [
-      ['the emptiness check ignores current objects', '[`${name}/`,', '['],
-      ['the emptiness check ignores noncurrent versions', ', `${VERSION_PREFIX}${name}/`]', ']'],
-      ['a bucket that is not empty is deleted', 'if (!(await this.#isEmpty(name)))', 'if (false)'],
-      ['a non-empty bucket is not reopened', 'await this.#reopen(name); throw error;', 'throw error;'],
-      ['a bucket reopened before the listing is deleted', "parseBucket(closing).state !== 'closing'", 'false'],
-      [
-        'a bucket reopened after the listing is deleted',
-        "{ kind: 'version', versions: [closing.version] }",
-        "{ kind: 'none' }",
-      ],
-      ['a write to a closing bucket is acknowledged', "parseBucket(document).state === 'open'", 'true'],
-      [
-        'a write to a deleted bucket is acknowledged',
-        'if (document === null) return false;',
-        'if (document === null) return true;',
-      ],
-      ['a write does not cancel a stalled deletion', 'return await this.#reopen(name);', 'return true;'],
-      ['a write is acknowledged although reopening failed', 'return reopened !== null;', 'return true;'],
-      ['an update applies to a re-created bucket', 'document.createdMs !== target.createdMs', 'false'],
-      [
-        'a name is reused while the old bucket is cached',
-        'await this.#waitForCacheExpiry(); return await documents.write(',
-        'return await documents.write(',
-      ],
-      ['CreateBucket replaces a concurrently created bucket', "{ kind: 'absent' }", "{ kind: 'none' }"],
+      'a bucket reopened after the listing is deleted',
+      "{ kind: 'version', versions: [closing.version] }",
+      "{ kind: 'none' }",
     ],
-  ),
-  ...createMutants(
-    'src/model/objects/objects.ts',
-    ['test/unit/model/objects/delete-bucket.test.ts'],
+    ['a write does not cancel a stalled deletion', '? await this.#reopen(name) :', "? { ...record, state: 'open' } :"],
     [
-      ['an authorization applies to a re-created bucket', 'bucketCreatedMs === bucket.createdMs', 'true'],
-      ['a version of another bucket is deleted', "if (bucket === 'gone') throw toDhtError(NO_BUCKET);", ''],
-      ['a version of another bucket is updated', "(await this.#findBucket(authz)) === 'gone'", 'false'],
-      ['a write does not recheck that its bucket exists', '!(await buckets.confirmExists(bucket.name))', 'false'],
-      ['a rollback deletes another object', "{ kind: 'version', versions: [version] }", "{ kind: 'none' }"],
-      ['a rollback deletes another null version', 'getVersionHlc(record) === version.hlc', 'true'],
+      'a write to a deleted bucket is acknowledged',
+      "record?.state === 'open' ? record.id",
+      'record !== null ? record.id',
     ],
-  ),
+    [
+      'an update applies to a re-created bucket',
+      "bucket === null || (typeof target !== 'string' && bucket.id !== target.id)",
+      'bucket === null',
+    ],
+    [
+      'a name is reused while the old bucket is cached',
+      'clock.wallNow() - previous.deletedMs < RECENT_DELETION_MS',
+      'false',
+    ],
+    ['CreateBucket replaces a concurrently created bucket', "{ kind: 'absent' }", "{ kind: 'none' }"],
+    [
+      'CreateBucket replaces a concurrently re-created bucket',
+      "{ kind: 'version', versions: [deleted.version] }",
+      "{ kind: 'none' }",
+    ],
+    ['an unknown bucket ID counts as deleted', '|| id < record.firstId', ''],
+  ]),
+  ...createMutants('src/model/transaction/guards.ts', TESTS, [
+    ['an authorization applies to a re-created bucket', 'bucket.id !== (bucketId ?? bucket.id)', 'false'],
+  ]),
+  ...createMutants('src/model/transaction/transaction.ts', TESTS, [
+    ['a write does not recheck that its bucket exists', 'if (commit !== null) await this.#confirmBucket(commit);', ''],
+    ['a paused write commits to a re-created bucket', 'bucket?.id !== this.#bucket.id', 'false'],
+    ['the versions of a deleted bucket are inherited', "return 'purge';", "return 'proceed';"],
+  ]),
+  ...createMutants('src/model/objects/object-reader.ts', TESTS, [
+    ['the objects of another bucket are readable', 'if (!isOwnBucket)', 'if (false)'],
+  ]),
   ...createMutants(
     'src/api/s3/operations/delete-bucket.ts',
     ['test/integration/s3-object-lock.test.ts'],

@@ -87,6 +87,12 @@ export class StoreFixture {
     );
   }
 
+  /** Authorizes a /v1 write, which is outside any bucket unless the first segment of the name is one. */
+  async authorizeName(name = `${BUCKET}/a`): Promise<Authorization> {
+    const request = { principal: createAdminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
+    return assertDefined(await this.peer.authorizer.authorizeName(request, name), 'authorization');
+  }
+
   /** Returns the version ID. */
   async put(body: string, protection: Partial<ObjectProtection> = {}, key = 'a'): Promise<string> {
     return (await this.peer.objects.put(authorizeOwner(BUCKET, key), buildPut(body, protection))).version.id;
@@ -204,6 +210,16 @@ export async function forEachInterleaving(setUp: () => Promise<Race>): Promise<v
 export function buildPut(body: string | Buffer, protection: Partial<ObjectProtection> = {}): PutObject {
   const data = Buffer.from(body);
   return { ...PLAIN_OBJECT, protection: { ...NO_PROTECTION, ...protection }, body: { data, checksumAlgorithm: null } };
+}
+
+/** Returns a PUT of unknown length that runs `whileUploading` before its body arrives. */
+export function buildStreamedPut(body: string, whileUploading?: () => Promise<unknown>): PutObject {
+  const chunks = [Buffer.from(body)];
+  const next = async (): Promise<Buffer | null> => {
+    if (chunks.length > 0) await whileUploading?.();
+    return chunks.shift() ?? null;
+  };
+  return { ...PLAIN_OBJECT, body: { data: { next }, checksumAlgorithm: null } };
 }
 
 /** Returns an enabled rule that matches every object and has only the given actions. */

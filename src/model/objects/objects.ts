@@ -7,7 +7,7 @@ import type { Registers } from '../../common/domain/register-update.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Authorization } from '../access/decision.ts';
 import { getCanonicalId } from '../access/principal.ts';
-import type { Bucket } from '../buckets/bucket.ts';
+import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
 import type { Ciphers, EncryptionRequest, ObjectCipher } from '../encryption/object-cipher.ts';
@@ -30,7 +30,12 @@ import {
   type BodyInput,
 } from '../transaction/body-pipeline.ts';
 import { getAddedVersion, measureVersion, releaseDestroyed, withReservation } from '../transaction/commit-results.ts';
-import { createGuard, findAuthorizedBucket, type Precondition } from '../transaction/guards.ts';
+import {
+  createBucketCreatedError,
+  createGuard,
+  findAuthorizedBucket,
+  type Precondition,
+} from '../transaction/guards.ts';
 import {
   planAdd,
   planDelete,
@@ -221,7 +226,8 @@ export class Objects {
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const guard = createGuard(authz, precondition, 'key');
     const encryption = request.encryption ?? bucket?.encryption ?? null;
-    const cipher = encryption === null ? null : await this.#deps.ciphers.create(authz.name, encryption);
+    const cipher =
+      encryption === null ? null : await this.#deps.ciphers.create(authz.name, encryption, request.identity?.opId);
     const size = getDeclaredSize(request.body);
     // A retry must reach the Paxos round, because its own earlier attempt may be what fails the precondition.
     if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !request.identity?.opId)
@@ -241,8 +247,7 @@ export class Objects {
         data: salt === null ? { kind: 'body' } : { kind: 'body', salt },
       };
       const draft: ObjectDraft = { kind: 'object', content, metadata, protection };
-      // The settings may have changed while the body arrived.
-      const currentBucket = await findAuthorizedBucket(this.#deps.buckets, authz).catch((error: unknown) => {
+      const currentBucket = await this.#recheckBucket(authz, request.body).catch((error: unknown) => {
         this.#deps.registers.discardBody(body.staged);
         throw error;
       });
@@ -257,6 +262,16 @@ export class Objects {
     });
   }
 
+  /** Returns the bucket's settings, which may have changed while the body arrived. */
+  async #recheckBucket(authz: Authorization, { data }: BodyInput): Promise<Bucket | null> {
+    const { buckets } = this.#deps;
+    // A slow /v1 upload must not enter a bucket that was created over its name. Absence is never cached, so a buffered
+    // body is spared this read.
+    const location = authz.bucket === null && !Buffer.isBuffer(data) ? splitName(authz.name) : null;
+    if (location !== null && (await buckets.find(location.bucket)) !== null) throw createBucketCreatedError();
+    return await findAuthorizedBucket(buckets, authz);
+  }
+
   async #share(
     authz: Authorization,
     source: NonNullable<AddOperation['source']>,
@@ -269,13 +284,19 @@ export class Objects {
     const guard = createGuard(authz, request.precondition ?? null, 'key');
     const draft: ObjectDraft = { kind: 'object', content, metadata, protection };
     // Without versioning, the copy replaces its source and takes no additional space.
-    const size = bucket?.versioning === 'off' ? 0 : content.size;
-    const commit = await withReservation(this.#deps.quotas, bucket, measureVersion(authz.name, size, request), () =>
-      this.#run(authz, bucket, {
-        plan: (context) => planAdd(context, { draft, guard, source }),
-        event: 'ObjectCreated:Copy',
-        isClientWaiting: request.isClientWaiting,
-      }),
+    const keptBytes = bucket?.versioning === 'off' ? content.size : 0;
+    const amount = measureVersion(authz.name, content.size - keptBytes, request);
+    const commit = await withReservation(this.#deps.quotas, bucket, amount, () =>
+      this.#run(
+        authz,
+        bucket,
+        {
+          plan: (context) => planAdd(context, { draft, guard, source }),
+          event: 'ObjectCreated:Copy',
+          isClientWaiting: request.isClientWaiting,
+        },
+        keptBytes,
+      ),
     );
     return toWriteResult(commit, draft, null, content, '');
   }
@@ -304,10 +325,11 @@ export class Objects {
     request: Omit<TransactionRequest, 'name' | 'bucket' | 'event'> & {
       readonly event: NonNullable<TransactionRequest['event']>['type'];
     },
+    keptBytes = 0,
   ): Promise<Commit | null> {
     const event = { type: request.event, principal: getCanonicalId(principal) };
     const commit = await this.#deps.transactions.run({ ...request, name, bucket, event });
-    releaseDestroyed(this.#deps.quotas, name, commit);
+    releaseDestroyed(this.#deps.quotas, name, commit, keptBytes);
     return commit;
   }
 }

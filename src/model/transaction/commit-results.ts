@@ -62,10 +62,14 @@ export async function withReservation<T>(
   }
 }
 
-/** Credits the version that a commit destroyed to its bucket's quota. */
-export function releaseDestroyed(quotas: Quotas, name: string, commit: Commit | null): void {
+/**
+ * Credits the version that a commit destroyed to its bucket's quota.
+ *
+ * @param keptBytes - Its data that the new version took over without reserving it.
+ */
+export function releaseDestroyed(quotas: Quotas, name: string, commit: Commit | null, keptBytes = 0): void {
   const version = commit?.change?.destroyed;
   if (!version || !commit.bucket?.quota) return;
   const object = version.kind === 'object' ? version : null;
-  quotas.release(commit.bucket, measureVersion(name, object?.content.size ?? 0, object));
+  quotas.release(commit.bucket, measureVersion(name, (object?.content.size ?? 0) - keptBytes, object));
 }

@@ -58,6 +58,11 @@ export function createAccessChangedError(): DhtError {
   return new DhtError('DHT_ERR_OVERLOADED', "the object's permissions changed during the request");
 }
 
+/** Retryable: the next attempt is authorized for the new bucket. */
+export function createBucketCreatedError(): DhtError {
+  return new DhtError('DHT_ERR_OVERLOADED', 'the bucket was created during the request');
+}
+
 /**
  * Returns the cached settings of the authorized bucket, or null for a /v1 name outside any bucket.
  *

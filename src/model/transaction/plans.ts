@@ -123,6 +123,7 @@ export function* planDelete(
 ): Plan<Change | null> {
   const isVersioned = context.bucket !== null && context.bucket.versioning !== 'off';
   if (isVersioned) return yield* planAdd(context, { draft: { kind: 'delete-marker' }, guard, imported });
+  if (imported !== null) throw new ModelError('InvalidRequest', 'Only a versioned bucket can import a delete marker.');
   return yield* planDeleteVersion(context, null, guard, 'none');
 }
 

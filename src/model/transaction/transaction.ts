@@ -24,6 +24,7 @@ import type { Ciphers } from '../encryption/object-cipher.ts';
 import { decodeHead, encodeHead } from '../records/record-codec.ts';
 import { EMPTY_HEAD, type Head } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
+import { createBucketCreatedError } from './guards.ts';
 import { getLiveRecord, isUnchanged, KEEP, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
 import { buildNextHead, isOutboxFull, type EventSource } from './next-head.ts';
 import { planDeleteVersion, runPlan, type Change, type Guard, type Plan, type PlanContext } from './plans.ts';
@@ -67,7 +68,7 @@ export interface Commit {
 
 /** Each restart means that another request made progress, so only extreme contention reaches this limit. */
 const MAX_ATTEMPTS = 64;
-/** A request that succeeds without a change, such as a delete of an absent key, is correct after any earlier attempt. */
+/** Success without a change, as for a delete of an absent key, is correct after any earlier attempt. */
 const NO_OP = { kind: 'keep', ignoresEarlierAttempt: true } as const;
 const RESTART = Symbol('restart');
 const CONFLICT = Symbol('conflict');
@@ -152,10 +153,12 @@ class Transaction {
   /** Plans inside the Paxos round. Returns RESTART if the change involves any other register. */
   async #commitInRound(): Promise<Commit | null | typeof RESTART> {
     let decision = null as Decision | null;
+    let strayVersion = null as Ballot | null;
     const outcome = await this.#update(this.#request.body, (state, ballot) => {
       try {
         const record = getLiveRecord(state);
         const head = record === null ? EMPTY_HEAD : decodeHead(record);
+        strayVersion = record !== null && record.value === undefined ? record.version : null;
         const isSettled = head.pending.length === 0 && !isOutboxFull(head) && this.#isBucketCurrent(head);
         const step = isSettled ? this.#plan(head).next() : null;
         decision = step?.done === true && !needsRows(step.value) ? { change: step.value } : null;
@@ -168,6 +171,8 @@ class Transaction {
     });
     if (outcome.kind === 'written') return await this.#finish(outcome);
     if (decision?.error) throw decision.error;
+    // A leftover of release 0.2 is an empty head (decodeHead), which a delete would otherwise leave in place.
+    if (strayVersion !== null) await this.#key.trimHead(strayVersion, (head, isSame) => (isSame ? head : null));
     return decision === null ? RESTART : null;
   }
 
@@ -212,12 +217,14 @@ class Transaction {
       if (await this.#key.isHeadUnchanged(snapshot)) throw failure;
       return CONFLICT;
     }
-    const outcome = await this.#update(link ?? this.#request.body, (state, ballot) =>
-      isUnchanged(getLiveRecord(state), snapshot) ? this.#propose(head, change, ballot) : KEEP,
-    );
-    if (outcome.kind === 'written') return await this.#finish(outcome);
-    if (link !== null) this.#deps.registers.discardBody(link);
-    return CONFLICT;
+    try {
+      const outcome = await this.#update(link ?? this.#request.body, (state, ballot) =>
+        isUnchanged(getLiveRecord(state), snapshot) ? this.#propose(head, change, ballot) : KEEP,
+      );
+      return outcome.kind === 'written' ? await this.#finish(outcome) : CONFLICT;
+    } finally {
+      if (link !== null && !this.#mayUseBody) this.#deps.registers.discardBody(link);
+    }
   }
 
   /** A result that changes nothing is valid only if the rows that it was based on belong to this head. */
@@ -292,7 +299,7 @@ class Transaction {
     const state = await buckets.getIdState(name, head.bucket.id);
     if (state === 'deleted') return 'purge';
     throw state === 'live'
-      ? new DhtError('DHT_ERR_OVERLOADED', 'the bucket was created during the request')
+      ? createBucketCreatedError()
       : new DhtError('DHT_ERR_DATA_DAMAGED', 'The object belongs to a bucket of which the cluster has no record.');
   }
 

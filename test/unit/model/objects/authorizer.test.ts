@@ -1,13 +1,8 @@
 import { expect, test } from '@jest/globals';
 import type { Action } from '../../../../src/model/access/actions.ts';
 import { ANONYMOUS, type Principal } from '../../../../src/model/access/principal.ts';
-import { Documents } from '../../../../src/model/documents/documents.ts';
-import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
-import { encodeAttributes } from '../../../../src/model/objects/attributes.ts';
-import { newBucket, type BucketSettings } from '../../../../src/model/buckets/bucket.ts';
-import { Buckets } from '../../../../src/model/buckets/buckets.ts';
-import { Authorizer } from '../../../../src/model/objects/authorizer.ts';
-import { MemoryObjects } from '../../../support/memory-objects.ts';
+import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
+import { BUCKET, StoreFixture } from '../../../support/store-fixture.ts';
 
 const BERT: Principal = {
   kind: 'user',
@@ -24,20 +19,12 @@ async function isAllowed(
   key: string,
   settings: Partial<BucketSettings>,
 ): Promise<boolean> {
-  const registers = new MemoryObjects();
-  const documents = new Documents(registers);
-  const buckets = new Buckets({ documents, objects: registers, clock: new NodeClock(), isSingleNode: () => true });
-  await buckets.create('photos', { ...newBucket('anna'), ...settings }, true);
-  const meta = encodeAttributes({ tags: '[["color","red"]]' });
-  const condition = { kind: 'none' } as const;
-  await registers.put({ name: 'photos/a', body: Buffer.from('a'), contentType: '', meta, condition, opId: null });
+  const fixture = await StoreFixture.create(settings);
+  await fixture.put('a', { tags: [['color', 'red']] });
   const conditionValues = (name: string): readonly string[] =>
     name === 'aws:username' && principal.kind === 'user' ? [principal.name] : [];
-  const bucket = await buckets.get('photos');
-  return (
-    (await new Authorizer({ buckets, registers }).authorize({ principal, action, conditionValues }, bucket, key)) !==
-    null
-  );
+  const { authorizer, buckets } = fixture.node;
+  return (await authorizer.authorize({ principal, action, conditionValues }, await buckets.get(BUCKET), key)) !== null;
 }
 
 const policy = (Effect: string, Action: string, Condition: object): Partial<BucketSettings> => ({

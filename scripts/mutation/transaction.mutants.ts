@@ -1,0 +1,63 @@
+/** Mutants for the rules in protocol#objects. Each entry is [injected bug, original code, replacement]. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['races', 'version-protection', 'costs', 'imports'].map(
+  (name) => `test/unit/model/transaction/${name}.test.ts`,
+);
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/model/transaction/transaction.ts', TESTS, [
+    [
+      'the commit is unconditional',
+      'isUnchanged(getLiveRecord(state), snapshot) ? this.#propose',
+      'true ? this.#propose',
+    ],
+    ['pending changes are dropped', 'await this.#key.applyPending(snapshot);', ''],
+    [
+      'the current version is not archived',
+      'change.archives && head.current !== null',
+      'false && head.current !== null',
+    ],
+    ['a null version is archived without being marked', 'change.archives && !head.isArchivable', 'false'],
+    ['a failure to archive is ignored', 'head.current, found)))', 'head.current, found).catch(() => true)))'],
+    [
+      'a result without a change is not revalidated',
+      'if (!(await this.#key.isHeadUnchanged(snapshot))) return CONFLICT;',
+      '',
+    ],
+    ['stale settings are used', '&& stamp.generation <= bucket.generation', ''],
+    ['an operation ID applies across buckets', 'bucket.id + opId', 'opId'],
+    ['an unused link is kept', 'link !== null && !this.#mayUseBody', 'false'],
+  ]),
+  ...createMutants('src/model/transaction/key-registers.ts', TESTS, [
+    [
+      'an old pending change overwrites a newer one',
+      'if (record !== null && getStamp(record) >= stamp) return KEEP;',
+      '',
+    ],
+    ['an old archive overwrites a newer one', '|| (record !== null && getStamp(record) >= stamp)', ''],
+    ['a missing row gets no tombstone', 'isFenced ? KEEP', 'record === null ? KEEP'],
+    ['an archive ignores tombstones', 'toSeq(deletedAt) >= stamp', 'false'],
+    ['an archive ignores the watermark', '?? state.watermark', '?? { ...state.watermark, epoch: 0 }'],
+    ['a refused archive counts as done', 'return fence === null;', 'return true;'],
+    [
+      'an unavailable record counts as missing',
+      "if (outcome.kind === 'unavailable') throw new DhtError(outcome.code, outcome.detail);",
+      '',
+    ],
+  ]),
+  ...createMutants('src/model/transaction/plans.ts', TESTS, [
+    ['DeleteObjectVersion ignores its condition', 'yield* guard(victim, context);', ''],
+    ['an imported delete marker deletes an unversioned object', 'if (imported !== null) throw', 'if (false) throw'],
+    ['an imported ID can be used twice', '(yield* findVersion(head, versionId)) !== null', 'false'],
+  ]),
+  ...createMutants('src/model/objects/object-reader.ts', TESTS, [
+    ['a read ignores pending changes', 'overlayPending(head, row,', 'overlayPending({ ...head, pending: [] }, row,'],
+    ['a miss is not revalidated', 'if (!(await key.isHeadUnchanged(snapshot))) continue;', ''],
+  ]),
+  ...createMutants('src/model/objects/objects.ts', TESTS, [
+    ['a slow upload ignores that a bucket was created', 'throw createBucketCreatedError();', ';'],
+    ['a slow upload uses its initial settings', 'this.#run(authz, currentBucket,', 'this.#run(authz, bucket,'],
+    ['a self-copy frees quota', 'commit, keptBytes);', 'commit);'],
+  ]),
+];

@@ -1,0 +1,210 @@
+/** Reads object versions. Reads never help writers: they overlay the head's pending changes instead. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { BodyReader, ByteRange, GetRequest } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
+import type { Authorization } from '../access/decision.ts';
+import { splitName } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } from '../encryption/object-cipher.ts';
+import type { DeleteMarker, ObjectVersion, Version } from '../records/object-version.ts';
+import { decodeVersionRow } from '../records/record-codec.ts';
+import { overlayPending, type Head } from '../records/records.ts';
+import { toVersionRow } from '../records/row-names.ts';
+import { NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
+import { createAccessChangedError, createBucketCreatedError, isStillAuthorized } from '../transaction/guards.ts';
+import { KeyRegisters, type FoundRegister } from '../transaction/key-registers.ts';
+import { checkMissingVersionId } from '../transaction/plans.ts';
+import type { UploadData } from '../uploads/upload-data.ts';
+
+export interface ObjectReaderDeps {
+  readonly registers: Registers;
+  readonly buckets: Pick<Buckets, 'getIdState'>;
+  readonly ciphers: Ciphers;
+  readonly uploadData: Pick<UploadData, 'open'>;
+}
+
+export interface ReadOptions extends Omit<GetRequest, 'name'> {
+  /** Null for the current version. */
+  readonly versionId: string | null;
+  /** Required for an SSE-C object. */
+  readonly customerKey: CustomerKey | null;
+}
+
+export interface FoundMetadata {
+  readonly kind: 'found';
+  /** The key's full name, "bucket/key". */
+  readonly name: string;
+  /** Its ETag is in plaintext. The checksum value of an encrypted version is empty, unless it was opened by `get`. */
+  readonly version: ObjectVersion;
+  /** The `x-dht-version` token of the key's current version. */
+  readonly revision: string;
+  readonly isStalePossible: boolean;
+}
+
+export interface FoundObject extends FoundMetadata {
+  readonly requestedVersionId: string | null;
+  readonly cipher: ObjectCipher | null;
+  /** Hex. Null for a multipart or encrypted object, whose plaintext has no stored SHA-256. */
+  readonly sha256: string | null;
+  /** The plaintext of an inline object, if it was requested. */
+  readonly body: Buffer | null;
+  /** Does no I/O until the first `next`. */
+  readonly open: (range: ByteRange) => BodyReader;
+}
+
+export interface Absent {
+  readonly kind: 'absent';
+  /** The delete marker that was found, if any. */
+  readonly marker: DeleteMarker | null;
+}
+
+interface StoredVersion {
+  readonly version: Version;
+  readonly revision: string;
+  /** The head or row that holds the version and its body. */
+  readonly register: FoundRegister;
+}
+
+const ABSENT: Absent = { kind: 'absent', marker: null };
+/** A lookup is repeated only if it finds nothing while the key is being changed. */
+const MAX_ATTEMPTS = 16;
+const METADATA_ONLY = { consistency: 'linearizable', wantBody: false } as const;
+
+/** Every method throws DhtError if the key's replicas have no quorum. */
+export class ObjectReader {
+  readonly #deps: ObjectReaderDeps;
+
+  constructor(deps: ObjectReaderDeps) {
+    this.#deps = deps;
+  }
+
+  /** Opens a version. @throws ModelError InvalidRequest for a wrong SSE-C key, KmsKeyDisabled, or InvalidArgument. */
+  async get(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
+    const { name } = authz;
+    const stored = checkAccess(authz, await this.#read(name, authz.bucketId ?? null, options.versionId, options));
+    if (stored?.version.kind !== 'object') return toAbsent(stored);
+    const { register, revision } = stored;
+    const { encryption, data, size } = stored.version.content;
+    const needsCipher = encryption !== null || options.customerKey !== null;
+    const cipher = needsCipher ? await this.#deps.ciphers.open(name, encryption, options.customerKey) : null;
+    const version =
+      cipher === null ? stored.version : await revealDigests(this.#deps.ciphers, name, stored.version, cipher);
+    const { isStalePossible } = register;
+    const found = {
+      kind: 'found',
+      name,
+      version,
+      revision,
+      isStalePossible,
+      requestedVersionId: options.versionId,
+      cipher,
+    } as const;
+    if (data.kind === 'upload')
+      return {
+        ...found,
+        sha256: null,
+        body: null,
+        open: (range) => this.#deps.uploadData.open(name, data, range, cipher),
+      };
+    if (cipher === null)
+      return { ...found, sha256: register.record.body.sha256, body: register.body, open: register.open };
+    const { salt = '' } = data;
+    const body = register.body && cipher.decryptBytes(register.body, salt);
+    return { ...found, sha256: null, body, open: (range) => cipher.decryptRange(register.open, size, salt, range) };
+  }
+
+  /** Returns object metadata only. Does not require the SSE-C key. */
+  async find(authz: Authorization, versionId: string | null): Promise<FoundMetadata | Absent> {
+    const { name } = authz;
+    const stored = checkAccess(authz, await this.#read(name, authz.bucketId ?? null, versionId, METADATA_ONLY));
+    if (stored?.version.kind !== 'object') return toAbsent(stored);
+    const version = await revealDigests(this.#deps.ciphers, name, stored.version, null);
+    return { kind: 'found', name, version, revision: stored.revision, isStalePossible: false };
+  }
+
+  /** Returns the version on which an authorization depends, or null if it is missing or is a delete marker. */
+  async findForAuthorization(name: string, bucketId: Seq, versionId: string | null): Promise<ObjectVersion | null> {
+    const stored = await this.#read(name, bucketId, versionId, METADATA_ONLY, false);
+    return stored?.version.kind === 'object' ? stored.version : null;
+  }
+
+  async #read(
+    name: string,
+    bucketId: Seq | null,
+    id: string | null,
+    { consistency, wantBody }: Omit<GetRequest, 'name'>,
+    rejectsInvalidId = true,
+  ): Promise<StoredVersion | null> {
+    const key = new KeyRegisters(this.#deps.registers, name);
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const snapshot = await key.readHead(wantBody, consistency);
+      const { head, found } = snapshot;
+      const { current, revision } = head;
+      const isOwnBucket = head.bucket === null || head.bucket.id === bucketId;
+      if (current !== null && found !== null) {
+        if (!isOwnBucket) return await this.#hideForeignKey(name, head);
+        if (id === null || id === current.id) return { version: current, revision, register: found };
+        const noncurrent = await readNoncurrent(key, head, id, wantBody);
+        if (noncurrent !== null) return noncurrent;
+        // The row may be missing only because the version became current after the head was read.
+        if (!(await key.isHeadUnchanged(snapshot))) continue;
+      }
+      if (id !== null && rejectsInvalidId) checkMissingVersionId(head, id);
+      return null;
+    }
+    throw new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent writes to the object.');
+  }
+
+  /** Handles a key that was written to a bucket other than the one for which the request was authorized. */
+  async #hideForeignKey(name: string, { bucket }: Head): Promise<null> {
+    const state = await this.#deps.buckets.getIdState(splitName(name)?.bucket ?? '', bucket?.id ?? '');
+    if (state === 'deleted') return null;
+    throw state === 'live'
+      ? createBucketCreatedError()
+      : new DhtError('DHT_ERR_DATA_DAMAGED', 'The object belongs to a bucket of which the cluster has no record.');
+  }
+}
+
+/** Decrypts a version's ETag and, if `cipher` is given, its checksum. The result must not be stored. */
+export async function revealDigests(
+  ciphers: Ciphers,
+  name: string,
+  version: ObjectVersion,
+  cipher: ObjectCipher | null,
+): Promise<ObjectVersion> {
+  const { content } = version;
+  if (content.encryption === null) return version;
+  const etag = isProtectedEtag(content.etag) ? await ciphers.revealEtag(name, content.etag) : content.etag;
+  const checksum = content.checksum && {
+    ...content.checksum,
+    value: cipher?.revealChecksum(content.checksum.value) ?? '',
+  };
+  return { ...version, content: { ...content, etag, checksum } };
+}
+
+async function readNoncurrent(
+  key: KeyRegisters,
+  head: Head,
+  id: string,
+  wantBody: boolean,
+): Promise<StoredVersion | null> {
+  const alias = head.hasAliases && id !== NULL_VERSION_ID ? await key.readAlias(id) : null;
+  const seq = alias ?? (id === NULL_VERSION_ID ? head.nullSeq : parseVersionId(id));
+  if (seq === null) return null;
+  const row = toVersionRow(seq);
+  const register = await key.readRow(row, wantBody);
+  const version = register && overlayPending(head, row, decodeVersionRow(register.record).version);
+  return register !== null && version?.id === id ? { version, revision: head.revision, register } : null;
+}
+
+/** Rechecks access, because the object may have been overwritten since authorization. */
+function checkAccess(authz: Authorization, stored: StoredVersion | null): StoredVersion | null {
+  if (stored?.version.kind !== 'object' || isStillAuthorized(authz, stored.version)) return stored;
+  // The authorization only permitted learning that the key is missing, which it was at that time.
+  if (authz.objectSnapshot === null) return null;
+  throw createAccessChangedError();
+}
+
+function toAbsent(stored: StoredVersion | null): Absent {
+  return stored?.version.kind === 'delete-marker' ? { kind: 'absent', marker: stored.version } : ABSENT;
+}
