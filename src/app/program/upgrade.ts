@@ -22,37 +22,52 @@ const READY_POLL_MS = 50;
 const PROGRESS_POLL_MS = 1_000;
 const REASON = 'migrating the data of release 0.2';
 
-/** Resolves once the cluster's data is in the current format. Never rejects. */
+/**
+ * Resolves once the cluster's data is in the current format. Never rejects.
+ *
+ * Only a node with an upgraded data directory has to wait, because such nodes admit no new member until the migration
+ * is done (request-router.ts).
+ */
 export async function completeUpgrade(node: DhtNode, deps: UpgradeDeps): Promise<void> {
   const { onMaintenance, clock, log } = deps;
-  const hasLegacyData = node.store.legacyFormat !== null;
-  if (hasLegacyData) onMaintenance(REASON);
+  if (node.store.legacyFormat === null) return;
+  // A node without a layout has no data of any cluster.
+  if (node.store.layout() !== null) {
+    onMaintenance(REASON);
+    await migrate(node, deps);
+    log.info('Migration complete');
+    onMaintenance(null);
+  }
+  const clearFlag = (): void => {
+    node.store.clearLegacyFormat().catch(() => clock.after(PROGRESS_POLL_MS, clearFlag));
+  };
+  clearFlag();
+}
+
+async function migrate(node: DhtNode, deps: UpgradeDeps): Promise<void> {
+  const { onMaintenance, clock, log } = deps;
   const migration = createMigration(node, deps);
   for (let lastError = ''; ;) {
-    const isReady = node.readiness().isOk;
+    const readiness = node.readiness();
     try {
-      const progress = isReady ? await migration.advance(hasLegacyData) : undefined;
-      if (progress === null) break;
-      if (progress !== undefined) onMaintenance(`${REASON}: ${progress}`);
+      const progress = readiness.isOk ? await migration.advance() : readiness.reason;
+      if (progress === null) return;
+      onMaintenance(`${REASON}: ${progress}`);
     } catch (error) {
-      if (hasLegacyData) onMaintenance(`${REASON}: ${String(error)}`);
-      if (hasLegacyData && String(error) !== lastError)
-        log.warn('Migration interrupted; retrying', { detail: String(error) });
+      onMaintenance(`${REASON}: ${String(error)}`);
+      if (String(error) !== lastError) log.warn('Migration interrupted; retrying', { detail: String(error) });
       lastError = String(error);
     }
     await new Promise<void>((resolve) => {
-      clock.after(isReady ? PROGRESS_POLL_MS : READY_POLL_MS, resolve);
+      clock.after(readiness.isOk ? PROGRESS_POLL_MS : READY_POLL_MS, resolve);
     });
   }
-  if (hasLegacyData) log.info('Migration complete');
-  onMaintenance(null);
-  // If this fails, the next start finds the migration done and tries again.
-  await node.store.clearLegacyFormat().catch(() => undefined);
 }
 
-function createMigration(node: DhtNode, { wrappingKeys, clock, random, log }: UpgradeDeps): Migration {
+function createMigration(node: DhtNode, { wrappingKeys, onMaintenance, clock, random, log }: UpgradeDeps): Migration {
   const { kmsKeys } = createEncryptionServices({ documents: new Documents(node.objects), clock, random, wrappingKeys });
   return new Migration({
+    onProgress: (progress) => onMaintenance(`${REASON}: ${progress}`),
     registers: node.objects,
     registerKmsKey: (id) => kmsKeys.registerLegacyKey(id),
     isResponsible: () => {

@@ -120,9 +120,9 @@ export function isDeleteMarker(record: Attributed): boolean {
   return getAttribute(record, 'deleted') !== null;
 }
 
-/** A genuine deletion flag comes with `modified`. CopyObject could inherit the flag, but never that attribute. */
-export function isBeingDeleted(record: Attributed): boolean {
-  return getAttribute(record, 'ending') !== null && getAttribute(record, 'modified') !== null;
+/** Whether the row is the empty record that the deletion of a current version wrote just before its tombstone. */
+export function isPlaceholder(record: Attributed): boolean {
+  return getAttribute(record, 'filed') === '0';
 }
 
 /** Returns the ID of the upload that holds the version's data, or null if the record has its own body. */

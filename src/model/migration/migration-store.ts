@@ -53,8 +53,17 @@ export class MigrationStore {
     await this.#update(name, ({ record }) => (record === null ? write : KEEP), origin);
   }
 
-  /** Replaces a record that is unchanged. If `expected` is null, writes a register that has no live record. */
-  async replace(name: string, expected: LiveRecord | null, write: RegisterChange, origin: BodyOrigin): Promise<void> {
+  /**
+   * Replaces a record that is unchanged. If `expected` is null, writes a register that has no live record.
+   *
+   * @returns False if the register holds something else, which can be this very write after a lost reply.
+   */
+  async replace(
+    name: string,
+    expected: LiveRecord | null,
+    write: RegisterChange,
+    origin: BodyOrigin,
+  ): Promise<boolean> {
     const change: UpdateRequest['change'] = ({ record }) => {
       const isUnchanged =
         record?.kind === 'object'
@@ -62,19 +71,20 @@ export class MigrationStore {
           : expected === null;
       return isUnchanged ? write : KEEP;
     };
-    await this.#update(name, change, origin);
+    return await this.#update(name, change, origin);
   }
 
   async delete(name: string): Promise<void> {
     await this.#update(name, ({ record }) => (record?.kind === 'object' ? { kind: 'delete' } : KEEP), null);
   }
 
-  async #update(name: string, change: UpdateRequest['change'], origin: BodyOrigin): Promise<void> {
+  async #update(name: string, change: UpdateRequest['change'], origin: BodyOrigin): Promise<boolean> {
     const body = origin === null ? null : await this.#stage(name, origin);
     // Writes without a copied body replace records that are then deleted, so a nearly full disk can afford them.
     const freesSpace = origin === null || Buffer.isBuffer(origin);
     const outcome = await this.#registers.update({ name, change, body, freesSpace, opId: null, isIdempotent: true });
     if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
+    return outcome.kind === 'written';
   }
 
   /** The old register is at another ring position, so its body cannot be linked. */

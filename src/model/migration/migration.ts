@@ -42,6 +42,8 @@ export interface MigrationDeps {
   readonly registerKmsKey: (id: string) => Promise<void>;
   /** Whether this node should do the work now: it owns the system records, which have all their replicas. */
   readonly isResponsible: () => boolean;
+  /** Called with a description of the progress before each batch that this node converts. */
+  readonly onProgress: (description: string) => void;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -102,37 +104,23 @@ export class Migration {
   /**
    * Does whatever this node can do now. Call it until it returns null.
    *
-   * @param hasLegacyData - This node's data directory was written by release 0.2.
-   * @returns A description of the progress, or null if the cluster needs no migration or has finished it.
+   * @returns A description of the progress, or null once the migration is done.
    * @throws DhtError if a quorum is unavailable. Calling it again resumes the migration.
    */
-  async advance(hasLegacyData: boolean): Promise<string | null> {
+  async advance(): Promise<string | null> {
     let progress = await this.#readProgress();
-    // A node with an empty disk can join before any upgraded node has recorded that a migration is due.
-    if (progress === null && !hasLegacyData && !(await this.#hasLegacyCredentials())) return null;
     while (progress?.phase !== 'done' && this.#deps.isResponsible()) {
+      this.#deps.onProgress(describeProgress(progress));
       if (progress === null)
         await this.#documents.write(PROGRESS_NAME, INITIAL_PROGRESS, { kind: 'absent' }, { freesSpace: true });
       else await this.#runBatch(progress.phase, progress);
       progress = await this.#readProgress();
     }
-    if (progress?.phase === 'done') return null;
-    return progress === null
-      ? 'waiting for a stable cluster layout'
-      : `${progress.phase}, ${progress.records} records so far`;
+    return progress?.phase === 'done' ? null : describeProgress(progress);
   }
 
   async #readProgress(): Promise<Progress | null> {
     return ((await this.#documents.read(PROGRESS_NAME))?.value ?? null) as Progress | null;
-  }
-
-  async #hasLegacyCredentials(): Promise<boolean> {
-    const found = await Promise.all([
-      this.#store.read(LEGACY_NAMES.keyring),
-      this.#store.read(LEGACY_NAMES.authRequired),
-    ]);
-    // The migration may have started and deleted them since the progress was read.
-    return found.some((register) => register !== null) || (await this.#readProgress()) !== null;
   }
 
   /** Converts the next registers of a phase and checkpoints the progress. */
@@ -188,7 +176,7 @@ export class Migration {
       case 'buckets':
         return this.#moveDocuments(LEGACY_NAMES.bucket, async (id, value, { record }) => {
           const bucket = decodeBucket(id, value, record.createdMs);
-          if (bucket.encryption?.kind === 'sse-kms') await this.#deps.registerKmsKey(bucket.encryption.keyId);
+          if (bucket.encryption?.kind === 'sse-kms') await this.#registerDefaultKey(bucket.encryption.keyId);
           await this.#create(BUCKET_PREFIX + id, bucket);
         });
       case 'versions':
@@ -243,6 +231,14 @@ export class Migration {
     return this.#store.create(name, record, Buffer.from(JSON.stringify(value)));
   }
 
+  /** A cluster without a secret could name a default key, although it could never encrypt anything with it. */
+  async #registerDefaultKey(id: string): Promise<void> {
+    await this.#deps.registerKmsKey(id).catch(async (error: unknown) => {
+      const lacksSecret = error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED';
+      if (!lacksSecret || (await this.#store.read(KEYRING_NAME)) !== null) throw error;
+    });
+  }
+
   async #createKeyring(keyring: object): Promise<void> {
     await this.#create(KEYRING_NAME, keyring);
     if (JSON.stringify(await this.#store.readJson(KEYRING_NAME)) !== JSON.stringify(keyring))
@@ -267,6 +263,12 @@ export class Migration {
     this.#buckets.set(name, cached);
     return cached.record;
   }
+}
+
+function describeProgress(progress: Progress | null): string {
+  return progress === null
+    ? 'waiting for a stable cluster layout'
+    : `${progress.phase}, ${progress.records} records so far`;
 }
 
 function getPartUploadId(partName: string): string {

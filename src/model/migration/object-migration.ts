@@ -4,6 +4,7 @@
  */
 import pMap from 'p-map';
 import { formatBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Encryption } from '../encryption/object-cipher.ts';
@@ -18,6 +19,7 @@ import {
   encodeManifest,
   encodeNewUpload,
   encodePartRow,
+  encodeUploadEntry,
   formatManifestName,
   formatPartName,
   formatUploadName,
@@ -38,8 +40,12 @@ export interface ObjectMigrationDeps {
 /** An old record and the identity that its version has from now on. */
 export type SelectedVersion = NamedRecord & VersionIdentity;
 
+/** The number of versions that use each upload, by upload ID. */
+type UploadRefs = ReadonlyMap<string, number>;
+
 const { LEGACY_NAMES, LEGACY_KEY_END } = legacy;
 const CONCURRENCY = 8;
+const MAX_ATTEMPTS = 8;
 /** Below the stamp of every later write, and below every bucket generation. */
 const INITIAL_SEQ = toSeq(ZERO_BALLOT);
 
@@ -53,13 +59,18 @@ export class ObjectMigration {
   /** @param mayHaveVersions - False skips the cluster-wide listing of the key's noncurrent versions. */
   async migrateKey(name: string, mayHaveVersions: boolean): Promise<void> {
     const { store } = this.#deps;
-    const rows: NamedRecord[] = [];
-    if (mayHaveVersions)
-      for await (const row of store.scan(LEGACY_NAMES.version + name + LEGACY_KEY_END)) rows.push(row);
-    // Read the head last. If it is still old, no other node has started to delete the rows that were listed.
-    const record = (await store.read(name))?.record ?? null;
-    if (record?.value === undefined) await this.#commitKey(name, record, rows);
-    await pMap(rows, (row) => store.delete(row.name), { concurrency: CONCURRENCY });
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const rows: NamedRecord[] = [];
+      if (mayHaveVersions)
+        for await (const row of store.scan(LEGACY_NAMES.version + name + LEGACY_KEY_END)) rows.push(row);
+      // Read the head last. If it is still old, no other node has started to delete the rows that were listed.
+      const record = (await store.read(name))?.record ?? null;
+      // The commit fails if its Paxos round finds an interrupted write that only a minority of the replicas has.
+      if (record?.value === undefined && !(await this.#commitKey(name, record, rows))) continue;
+      await pMap(rows, (row) => store.delete(row.name), { concurrency: CONCURRENCY });
+      return;
+    }
+    throw new DhtError('DHT_ERR_CONFLICT', 'An object keeps changing during the migration.');
   }
 
   /** Copies an open upload and the latest upload of each part number, and then deletes the old upload record. */
@@ -71,7 +82,9 @@ export class ObjectMigration {
     const manifest = (await store.readJson(LEGACY_NAMES.manifest + upload.id)) as legacy.LegacyManifest | null;
     const isOpen =
       bucket !== null && (upload.bucketMs ?? bucket.createdMs) === bucket.createdMs && manifest?.state !== 'aborted';
-    if (isOpen && !(await this.isAttached(upload, upload.id))) await this.#copyUpload(upload, bucket);
+    // A missing manifest proves nothing once another node has deleted the upload record, because manifests go later.
+    if (isOpen && !(await this.isAttached(upload, upload.id)) && (await store.read(legacyName)) !== null)
+      await this.#copyUpload(upload, bucket);
     await store.delete(legacyName);
   }
 
@@ -81,16 +94,17 @@ export class ObjectMigration {
     return found !== null && (JSON.parse(found.record.value ?? '{}') as { readonly state?: string }).state !== 'open';
   }
 
-  async #commitKey(name: string, record: LiveRecord | null, rows: readonly NamedRecord[]): Promise<void> {
+  /** Returns false if the head is no longer `record`. */
+  async #commitKey(name: string, record: LiveRecord | null, rows: readonly NamedRecord[]): Promise<boolean> {
     const { store, findBucket } = this.#deps;
     const bucket = await findBucket(splitName(name)?.bucket ?? '');
     const isVersioned = bucket !== null && bucket.versioning !== 'off';
     const selected = selectVersions(record && { name, record }, rows, isVersioned);
     const [newest, ...noncurrent] = selected;
-    await pMap(noncurrent, (version) => this.#createRow(name, version), { concurrency: CONCURRENCY });
-    if (newest === undefined)
-      return record === null ? undefined : await store.replace(name, record, { kind: 'delete' }, null);
-    const current = await this.#convertVersion(name, newest);
+    const refs = countUploadRefs(selected);
+    await pMap(noncurrent, (version) => this.#createRow(name, version, refs), { concurrency: CONCURRENCY });
+    if (newest === undefined) return record === null || (await store.replace(name, record, { kind: 'delete' }, null));
+    const current = await this.#convertVersion(name, newest, refs);
     const head: Head = {
       ...EMPTY_HEAD,
       current,
@@ -103,29 +117,34 @@ export class ObjectMigration {
     };
     const origin = hasOwnBody(current) && newest.name !== name ? { copyOf: newest.name } : null;
     const body = origin !== null ? 'staged' : hasOwnBody(current) ? 'current' : 'none';
-    await store.replace(name, record, encodeHead(head, body), origin);
+    return await store.replace(name, record, encodeHead(head, body), origin);
   }
 
-  async #createRow(name: string, selected: SelectedVersion): Promise<void> {
-    const version = await this.#convertVersion(name, selected);
+  async #createRow(name: string, selected: SelectedVersion, refs: UploadRefs): Promise<void> {
+    const version = await this.#convertVersion(name, selected, refs);
     const origin = hasOwnBody(version) ? { copyOf: selected.name } : null;
     const row = encodeVersionRow({ stamp: INITIAL_SEQ, version }, origin === null ? 'none' : 'staged');
     await this.#deps.store.create(formatRowName(name, toVersionRow(version.seq)), row, origin);
   }
 
-  async #convertVersion(name: string, { record, seq, id, prev, modifiedMs }: SelectedVersion): Promise<Version> {
+  async #convertVersion(
+    name: string,
+    { record, seq, id, prev, modifiedMs }: SelectedVersion,
+    refs: UploadRefs,
+  ): Promise<Version> {
     const identity = { seq, id, prev, modifiedMs };
     if (legacy.isDeleteMarker(record)) return { kind: 'delete-marker', ...identity };
     const uploadId = legacy.getUploadId(record);
     const content = legacy.decodeContent(record);
     await this.#registerKey(content.encryption);
-    const data: ObjectData = uploadId === null ? { kind: 'body' } : await this.#attachParts(name, uploadId, record);
+    const data: ObjectData =
+      uploadId === null ? { kind: 'body' } : await this.#attachParts(name, uploadId, record, refs.get(uploadId) ?? 1);
     const [metadata, protection] = [legacy.decodeMetadata(record), legacy.decodeProtection(record)];
     return { kind: 'object', ...identity, content: { ...content, data }, metadata, protection };
   }
 
-  /** Writes a manifest that names the old part registers. In release 0.2, no two versions shared an upload. */
-  async #attachParts(name: string, uploadId: string, record: LiveRecord): Promise<ObjectData> {
+  /** Writes a manifest that names the old part registers. */
+  async #attachParts(name: string, uploadId: string, record: LiveRecord, refs: number): Promise<ObjectData> {
     const { store } = this.#deps;
     const { checksum, encryption, etag } = legacy.decodeContent(record);
     const manifest = (await store.readJson(LEGACY_NAMES.manifest + uploadId)) as legacy.LegacyManifest | null;
@@ -140,7 +159,7 @@ export class ObjectMigration {
     const row = {
       stamp: INITIAL_SEQ,
       state: 'attached',
-      refs: 1,
+      refs,
       manifestId,
       parameters: null,
       isSpread: false,
@@ -162,8 +181,8 @@ export class ObjectMigration {
       if ((latest.get(number)?.record.version.hlc ?? 0) < part.record.version.hlc) latest.set(number, part);
     }
     const ref = { name: `${upload.bucket}/${upload.key}`, id: upload.id };
-    // The collector writes the entry for ListMultipartUploads when it first visits the row.
     await store.create(formatUploadName(ref), encodeNewUpload(parameters, [...latest.keys()].some(isSpreadPart)));
+    await store.create(formatUploadName(ref, 'upload-entry'), encodeUploadEntry(parameters));
     const copyPart = ({ name, record }: NamedRecord): Promise<void> => {
       const id = parsePartName(name);
       const { size, etag, checksum } = legacy.decodeContent(record);
@@ -186,9 +205,17 @@ export class ObjectMigration {
   }
 }
 
+/** A repeated CompleteMultipartUpload could create a second version from the same parts. */
+function countUploadRefs(versions: readonly NamedRecord[]): UploadRefs {
+  const refs = new Map<string, number>();
+  for (const id of versions.flatMap(({ record }) => legacy.getUploadId(record) ?? []))
+    refs.set(id, (refs.get(id) ?? 0) + 1);
+  return refs;
+}
+
 /**
- * Returns the key's versions, newest first. Finishes an interrupted deletion of the current version, and drops the
- * duplicates and superseded null versions that crashes left behind. Pure.
+ * Returns the key's versions, newest first. Drops the duplicates, placeholders and superseded null versions that crashes
+ * left behind. A version whose deletion was interrupted stays: it was still readable, and no client was told otherwise.
  *
  * @param isVersioned - If false, any noncurrent versions are leftovers of a deleted bucket with the same name.
  */
@@ -203,12 +230,13 @@ export function selectVersions(
     prev: null,
   });
   const current = head && identify(head);
-  const kept = current === null || legacy.isBeingDeleted(current.record) ? [] : [current];
+  const kept = current === null ? [] : [current];
   if (!isVersioned)
     return kept
       .filter(({ record }) => !legacy.isDeleteMarker(record))
       .map((version) => ({ ...version, id: NULL_VERSION_ID }));
   const older = rows
+    .filter(({ record }) => !legacy.isPlaceholder(record))
     .map(identify)
     .filter(({ seq }) => seq !== current?.seq)
     .sort((a, b) => (a.seq < b.seq ? 1 : -1));

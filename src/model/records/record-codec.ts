@@ -41,8 +41,12 @@ export function encodePlaceholderHead(head: Head): RegisterWrite {
   return toWrite(JSON.stringify(omitDefaults(head, EMPTY_HEAD)), null, 'none', true, true);
 }
 
-/** @throws DhtError DHT_ERR_DATA_DAMAGED, like every decoder here, if the record is not in this format. */
+/**
+ * A record without a value counts as a head without versions. It is a write of release 0.2 that reached only a minority
+ * of the replicas, so it was never acknowledged or read, and the migration did not see it.
+ */
 export function decodeHead(record: LiveRecord): Head {
+  if (record.value === undefined) return EMPTY_HEAD;
   const stored = decodeRow<Partial<Omit<Head, 'current'>> & { readonly current?: StoredVersion | null }>(record);
   return { ...EMPTY_HEAD, ...stored, current: stored.current ? fromStored(stored.current, record) : null };
 }
@@ -68,6 +72,7 @@ export function encodeRow(
   return toWrite(JSON.stringify(row), null, body, hasWork, false);
 }
 
+/** @throws DhtError DHT_ERR_DATA_DAMAGED if the record is not in this format. */
 // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- The table determines the type.
 export function decodeRow<Row extends object>({ value }: LiveRecord): Row {
   if (value === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record has the format of release 0.2.');

@@ -69,7 +69,8 @@ export function buildCore(
     { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp, isRestorePending },
     tuning,
   );
-  const router = new RequestRouter({ member, replication, repair, getSystemRecords, capacity });
+  const isMigrating = (): boolean => store.legacyFormat !== null;
+  const router = new RequestRouter({ member, replication, repair, getSystemRecords, capacity, isMigrating });
   const halt = (): void => {
     transfers.sleeper.stop();
     for (const component of [repair, member, replication]) component.stop();

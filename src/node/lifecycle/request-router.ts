@@ -29,6 +29,8 @@ export interface RequestRouterDeps {
   readonly repair: Repair;
   readonly getSystemRecords: () => SystemRecordService;
   readonly capacity: () => Promise<CapacityReply>;
+  /** Whether the cluster may still have data in the format of an earlier release. */
+  readonly isMigrating: () => boolean;
 }
 
 export class RequestRouter implements RequestHandler {
@@ -73,11 +75,15 @@ export class RequestRouter implements RequestHandler {
   ): PeerReply | Promise<PeerReply> {
     const { member, replication, repair, getSystemRecords, capacity } = this.#deps;
     switch (request.kind) {
+      case 'join':
+        // A node with an empty disk would not know to reject clients. It repeats its request until it is a member.
+        return this.#deps.isMigrating()
+          ? { kind: 'join-reply', state: 'accepted', detail: '' }
+          : member.handle(from, request, epoch);
       case 'ping':
       case 'probe':
       case 'who-are-you':
       case 'find-successor':
-      case 'join':
       case 'leave':
       case 'notify':
       case 'layout-fetch':

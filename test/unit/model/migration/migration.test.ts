@@ -1,0 +1,334 @@
+import { describe, expect, test } from '@jest/globals';
+import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import type { Registers } from '../../../../src/common/domain/register-update.ts';
+import type { Authorization } from '../../../../src/model/access/decision.ts';
+import {
+  AUTH_REQUIRED_NAME,
+  KEY_PREFIX,
+  KEYRING_NAME,
+  USER_PREFIX,
+} from '../../../../src/model/documents/reserved-names.ts';
+import type { ObjectModel } from '../../../../src/model/object-model.ts';
+import { NO_PROTECTION } from '../../../../src/model/records/object-version.ts';
+import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/upload-collector.ts';
+import { EventQueue } from '../../../simulation/harness/event-queue.ts';
+import { SimClock } from '../../../simulation/harness/sim-clock.ts';
+import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
+import { createMigration, formatId, LegacyCluster, nullVersion, versioned, type Attributes } from './legacy-cluster.ts';
+
+const MARKER = { deleted: 'marker' };
+const [COMPLETED, OPEN, ABORTED, ORPHANED, OUTLIVED] = ['a', 'b', 'c', 'd', 'e'].map((digit) => digit.repeat(32)) as [
+  string,
+  string,
+  string,
+  string,
+  string,
+];
+const [ID1, ID2, ID3] = [formatId(1), formatId(2), formatId(3)];
+const PAGE = { prefix: '', delimiter: null, limit: 1000, after: null };
+
+async function authorize(model: ObjectModel, bucket: string, key = ''): Promise<Authorization> {
+  return Object.assign(authorizeOwner(bucket, key), { bucketId: (await model.buckets.find(bucket))?.id });
+}
+
+/** Returns "KEY ID DATA" for each version, with the first bytes of the data read by version ID. */
+async function readVersions(model: ObjectModel, bucket: string): Promise<string[]> {
+  const lines: string[] = [];
+  for (const { key, version } of (await model.listings.listVersions(await authorize(model, bucket), PAGE)).versions) {
+    const options = { versionId: version.id, customerKey: null, consistency: 'linearizable', wantBody: true } as const;
+    const found = await model.reader.get(await authorize(model, bucket, key), options);
+    let data = found.kind === 'absent' && found.marker !== null ? 'marker' : '';
+    const reader = found.kind === 'found' ? found.open({ offset: 0, length: found.version.content.size }) : null;
+    for (let chunk = await reader?.next(); chunk; chunk = await reader?.next()) data += chunk.toString();
+    lines.push(`${key} ${version.id} ${data.slice(0, 12)}`);
+  }
+  return lines;
+}
+
+async function putNew(model: ObjectModel, bucket: string, key: string): Promise<string> {
+  const { version } = await model.objects.put(await authorize(model, bucket, key), {
+    body: { data: Buffer.from('new'), checksumAlgorithm: null },
+    metadata: { contentType: '', user: [], headers: {} },
+    protection: NO_PROTECTION,
+    encryption: null,
+  });
+  return version.id;
+}
+
+async function deleteVersion(model: ObjectModel, key: string, id: string): Promise<void> {
+  await model.objects.deleteVersion(await authorize(model, 'vers', key), id, { bypassesGovernance: false });
+}
+
+describe('the leftovers of a crash in release 0.2', () => {
+  type Stored = readonly [body: string, attributes: Attributes];
+  const cases: [title: string, head: Stored | null, rows: Stored[], expected: string[]][] = [
+    [
+      'a copy of the current version',
+      ['new', versioned(2)],
+      [
+        ['stale', versioned(2)],
+        ['one', versioned(1)],
+      ],
+      [`${ID2} new`, `${ID1} one`],
+    ],
+    [
+      'the row of a promoted version',
+      ['one', versioned(1)],
+      [['one', { ...versioned(1), returning: 'yes' }]],
+      [`${ID1} one`],
+    ],
+    [
+      'an interrupted deletion',
+      ['two', { ...versioned(2), ending: 'yes' }],
+      [['one', { ...versioned(1), returning: 'yes' }]],
+      [`${ID2} two`, `${ID1} one`],
+    ],
+    [
+      'the placeholder of a deleted version',
+      ['one', versioned(1)],
+      [['', { ...versioned(2), filed: '0' }]],
+      [`${ID1} one`],
+    ],
+    [
+      'a null version under a current one',
+      ['three', nullVersion(3)],
+      [
+        ['two', versioned(2)],
+        ['one', nullVersion(1)],
+      ],
+      ['null three', `${ID2} two`],
+    ],
+    [
+      'two noncurrent null versions',
+      ['', { ...versioned(3), ...MARKER }],
+      [
+        ['two', nullVersion(2)],
+        ['one', nullVersion(1)],
+      ],
+      [`${ID3} marker`, 'null two'],
+    ],
+    ['a row that is newer than the head', ['one', versioned(1)], [['two', versioned(2)]], [`${ID1} one`, `${ID2} two`]],
+    [
+      'rows without a head',
+      null,
+      [
+        ['two', versioned(2)],
+        ['one', versioned(1)],
+      ],
+      [`${ID2} two`, `${ID1} one`],
+    ],
+  ];
+
+  test.each(cases)('%s', async (_title, head, rows, expected) => {
+    const cluster = new LegacyCluster();
+    await cluster.putBucket('vers', 'enabled');
+    if (head !== null) await cluster.put('vers/k', ...head);
+    for (const row of rows) await cluster.putNoncurrent('vers/k', ...row);
+    await cluster.migrate();
+    const model = createTestObjectStore(cluster.registers);
+    const lines = expected.map((line) => `k ${line}`);
+    expect(await readVersions(model, 'vers')).toEqual(lines);
+    expect(cluster.listLegacyNames()).toEqual([]);
+
+    // Every version survives becoming noncurrent, and then current again.
+    lines.unshift(`k ${await putNew(model, 'vers', 'k')} new`);
+    while (lines.length > 0) {
+      expect(await readVersions(model, 'vers')).toEqual(lines);
+      await deleteVersion(model, 'k', lines.shift()?.split(' ')[1] ?? '');
+    }
+    expect(await readVersions(model, 'vers')).toEqual([]);
+  });
+
+  test('a superseded null version that is locked gets an ID', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putBucket('vers', 'enabled', { objectLock: { default: null } });
+    await cluster.put('vers/k', 'two', nullVersion(2));
+    await cluster.putNoncurrent('vers/k', 'one', { ...nullVersion(1), 'legal-hold': 'ON' });
+    await cluster.migrate();
+    const model = createTestObjectStore(cluster.registers);
+    await expect(deleteVersion(model, 'k', ID1)).rejects.toThrow(/lock/i);
+    expect(await readVersions(model, 'vers')).toEqual(['k null two', `k ${ID1} one`]);
+  });
+
+  test('an unversioned bucket inherits no markers or noncurrent versions from a deleted one', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putBucket('plain', 'off', { state: 'closing' });
+    await cluster.put('plain/k', 'two', versioned(2));
+    await cluster.putNoncurrent('plain/k', 'one', versioned(1));
+    await cluster.put('plain/marker', '', { ...versioned(3), ...MARKER });
+    await cluster.migrate();
+    expect(await readVersions(createTestObjectStore(cluster.registers), 'plain')).toEqual(['k null two']);
+    expect(cluster.listLegacyNames()).toEqual([]);
+  });
+
+  test('two versions of one upload keep its parts until both are deleted', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putBucket('vers', 'enabled');
+    const parts = await cluster.putManifest('vers/k', COMPLETED, ['ab', 'cd']);
+    await cluster.put('vers/k', '', { ...versioned(2), ...parts });
+    await cluster.putNoncurrent('vers/k', '', { ...versioned(1), ...parts });
+    await cluster.migrate();
+    const model = createTestObjectStore(cluster.registers);
+    await deleteVersion(model, 'k', ID2);
+    await collectGarbage(cluster);
+    expect(await readVersions(model, 'vers')).toEqual([`k ${ID1} abcd`]);
+    await deleteVersion(model, 'k', ID1);
+    await collectGarbage(cluster);
+    expect(cluster.listLegacyNames()).toEqual([]);
+  });
+});
+
+/** Runs the background jobs on a node whose clock is past the retention of any garbage. */
+async function collectGarbage({ registers }: LegacyCluster): Promise<void> {
+  const clock = Object.assign(new SimClock(new EventQueue()), {
+    wallNow: () => registers.nowMs + 2 * GARBAGE_RETENTION_MS,
+  });
+  await createTestObjectStore(registers, 'collector', clock).jobs.runDueWork();
+}
+
+describe('an interrupted migration', () => {
+  const DOCUMENTS = {
+    [KEYRING_NAME]: { key: 'wrapped' },
+    [AUTH_REQUIRED_NAME]: { root: 'root-key' },
+    [`${USER_PREFIX}anna`]: { id: 'anna', name: 'anna' },
+    [`${KEY_PREFIX}anna-key`]: { id: 'anna-key', user: 'anna', createdMs: 1 },
+  };
+
+  async function createCluster(): Promise<LegacyCluster> {
+    const cluster = new LegacyCluster();
+    await cluster.putDocument('vault', { key: 'wrapped' });
+    await cluster.putDocument('closed', { root: 'root-key' });
+    await cluster.putDocument('user/anna', { name: 'anna' });
+    await cluster.putDocument('key/anna-key', { id: 'anna-key', user: 'anna', createdMs: 1 });
+    await cluster.putDocument('deleted-user/bob', {});
+    await cluster.putBucket('vers', 'enabled');
+    await cluster.put('vers/k', '', { ...versioned(3), ...MARKER });
+    await cluster.putNoncurrent('vers/k', '', {
+      ...versioned(2),
+      ...(await cluster.putManifest('vers/k', COMPLETED, ['ab', 'cd'])),
+    });
+    await cluster.putNoncurrent('vers/k', Buffer.alloc(MAX_INLINE_BODY_BYTES + 1, 'L'), nullVersion(1));
+    await cluster.putPart(COMPLETED, 2, 'unused');
+    await cluster.putUpload('vers/k', COMPLETED);
+    await cluster.put('vers/only', 'only');
+    await cluster.putUpload('vers/open', OPEN);
+    await cluster.putPart(OPEN, 17, 'superseded');
+    await cluster.putPart(OPEN, 17, 'latest');
+    await cluster.putUpload('vers/aborted', ABORTED);
+    await cluster.putManifest('vers/aborted', ABORTED, ['x'], 'aborted');
+    await cluster.putPart(ORPHANED, 1, 'x');
+    await cluster.putUpload('vers/outlived', OUTLIVED, { bucketMs: 1 });
+    return cluster;
+  }
+
+  async function expectMigrated(cluster: LegacyCluster): Promise<void> {
+    const model = createTestObjectStore(cluster.registers);
+    for (const [name, value] of Object.entries(DOCUMENTS))
+      expect((await model.documents.read(name))?.value).toEqual(value);
+    expect(cluster.listLegacyNames().map((name) => name.slice(0, -17))).toEqual([
+      `\0part/${COMPLETED}/00001`,
+      `\0part/${COMPLETED}/00002`,
+    ]);
+    await collectGarbage(cluster);
+    for (const [key, id] of [
+      ['k', COMPLETED],
+      ['aborted', ABORTED],
+      ['outlived', OUTLIVED],
+    ] as const)
+      expect(await model.uploads.find(await authorize(model, 'vers', key), id)).toBeNull();
+    const parts = [{ number: 17, etag: null, checksum: null }];
+    const { id } = await model.uploads.complete(await authorize(model, 'vers', 'open'), OPEN, { parts });
+    expect(await readVersions(model, 'vers')).toEqual([
+      `k ${ID3} marker`,
+      `k ${ID2} abcd`,
+      `k null ${'L'.repeat(12)}`,
+      'only null only',
+      `open ${id} latest`,
+    ]);
+  }
+
+  /** Runs the test for each register operation of the migration, with a hook that is called from that one on. */
+  async function forEachOperation(
+    run: (cluster: LegacyCluster, interrupt: (hook: () => Promise<void>) => Registers) => Promise<void>,
+  ): Promise<void> {
+    for (let step = 0, count = Infinity; count > step - 1; step++) {
+      const cluster = await createCluster();
+      const registers = cluster.registers.connect();
+      count = 0;
+      const interrupt = (hook: () => Promise<void>): Registers => {
+        const wrap =
+          <A extends unknown[], R>(operation: (...args: A) => Promise<R>) =>
+          async (...args: A): Promise<R> => {
+            if (count++ >= step) await hook();
+            return await operation(...args);
+          };
+        return {
+          ...registers,
+          get: wrap(registers.get.bind(registers)),
+          list: wrap(registers.list.bind(registers)),
+          stage: wrap(registers.stage.bind(registers)),
+          update: wrap(registers.update.bind(registers)),
+        };
+      };
+      await run(cluster, interrupt);
+      await expectMigrated(cluster);
+    }
+  }
+
+  test('resumes after a crash before any register operation', async () => {
+    await forEachOperation(async (cluster, interrupt) => {
+      const crashing = interrupt(() => Promise.reject(new Error('Crashed.')));
+      await createMigration(crashing)
+        .advance()
+        .catch(() => undefined);
+      await cluster.migrate();
+    });
+  });
+
+  test('is unharmed by a node that pauses before any register operation while another one finishes', async () => {
+    await forEachOperation(async (cluster, interrupt) => {
+      let other: Promise<void> | null = null;
+      const pausing = interrupt(() => (other ??= cluster.migrate()));
+      await createMigration(pausing)
+        .advance()
+        .catch((error: unknown) => expect(error).toMatchObject({ code: 'DHT_ERR_CONFLICT' }));
+    });
+  });
+});
+
+describe('a write of release 0.2 that reached only a minority of the replicas', () => {
+  test('is migrated if it surfaces between the read of its key and the commit', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putBucket('plain', 'off');
+    await cluster.put('plain/k', 'acknowledged');
+    cluster.registers.beforeOperation = async (operation, name) => {
+      if (operation !== 'update' || name !== 'plain/k') return;
+      cluster.registers.beforeOperation = () => Promise.resolve();
+      await cluster.put('plain/k', 'surfaced');
+    };
+    await cluster.migrate();
+    expect(await readVersions(createTestObjectStore(cluster.registers), 'plain')).toEqual(['k null surfaced']);
+  });
+
+  test.each(['off', 'enabled'])(
+    'is hidden, and can be replaced or deleted, afterward (versioning %s)',
+    async (versioning) => {
+      const cluster = new LegacyCluster();
+      await cluster.putBucket('any', versioning);
+      await cluster.migrate();
+      for (const name of ['any/a', 'any/b']) await cluster.put(name, 'stray');
+      const model = createTestObjectStore(cluster.registers);
+      expect(await readVersions(model, 'any')).toEqual([]);
+      const id = await putNew(model, 'any', 'a');
+      await model.objects.delete(await authorize(model, 'any', 'b'), {});
+      expect(await readVersions(model, 'any')).toContain(`a ${id} new`);
+      expect(cluster.listLegacyNames()).toEqual([]);
+    },
+  );
+});
+
+test('a cluster without a secret is migrated even if a bucket names a KMS key', async () => {
+  const cluster = new LegacyCluster();
+  await cluster.putBucket('plain', 'off', { encryption: { keyName: 'green' } });
+  expect(await createMigration(cluster.registers, () => []).advance()).toBeNull();
+});
