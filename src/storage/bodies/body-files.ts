@@ -347,7 +347,10 @@ export class BodyFiles {
   /** Removes orphans that are at least `minAgeMs` old. */
   async #removeOrphans(minAgeMs: number): Promise<void> {
     const { clock, log } = this.#deps;
-    for (const [bodyId, orphanedAt] of [...this.#orphans]) {
+    for (const bodyId of [...this.#orphans.keys()]) {
+      // A link or a resumed transfer may have committed the body while earlier orphans were being removed.
+      const orphanedAt = this.#orphans.get(bodyId);
+      if (orphanedAt === undefined) continue;
       if (elapsedMs(orphanedAt, clock.monotonicNow()) < minAgeMs || this.#isInUse(bodyId)) continue;
       this.#orphans.delete(bodyId);
       this.#unlinksInFlight.add(bodyId);
