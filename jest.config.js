@@ -14,6 +14,7 @@ const SLOW_TESTS = [
   'test/e2e/chaos/oracle.test.ts',
   'test/e2e/chord-exercise/real-processes.test.ts',
   'test/e2e/histories/real-processes.test.ts',
+  'test/e2e/upgrade/fixture.test.ts',
   'test/integration/background-jobs.test.ts',
   'test/integration/crash/every-crash-point.test.ts',
   'test/integration/fuzz/peer-requests.test.ts',
@@ -39,6 +40,7 @@ const SLOW_TESTS = [
   'test/unit/chaos/cluster-nemesis.test.ts',
   'test/unit/cli/commands/tool-arguments.test.ts',
   'test/unit/kv/replication/listing-costs.test.ts',
+  'test/unit/model/migration/migration.test.ts',
   'test/unit/model/objects/listing-costs.test.ts',
 ];
 

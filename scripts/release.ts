@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { requireProgram } from '../test/e2e/clients/installed.ts';
+import { requireOldCommit } from '../test/e2e/upgrade/old-build.ts';
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 
 interface Suite {
@@ -65,6 +66,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
       if (process.getuid?.() !== 0) throw new Error('The full-disk scenario needs root.');
     },
     commands: [['test/e2e/chaos/main.ts', '--all']],
+  },
+  upgrade: {
+    description: 'upgrades clusters of three and five nodes from release 0.2; needs the full git history',
+    checkPrerequisites: requireOldCommit,
+    commands: [['test/e2e/upgrade/main.ts'], ['test/e2e/upgrade/main.ts', '--nodes', '5', '--skip-gc']],
   },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',

@@ -1,0 +1,36 @@
+/** Builds the last commit that is guaranteed to be upgradable from the data format of release 0.2. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+
+const OLD_COMMIT = '0d3cf88';
+const ROOT = path.resolve(import.meta.dirname, '../../..');
+const SOURCES = ['bin', 'src', 'package.json', 'tsconfig.json', 'tsconfig.build.json'];
+
+/** @throws Error if this clone lacks the commit. */
+export function requireOldCommit(): void {
+  if (spawnSync('git', ['cat-file', '-e', `${OLD_COMMIT}^{commit}`], { cwd: ROOT }).status !== 0)
+    throw new Error(`Commit ${OLD_COMMIT} is missing. Run "git fetch --unshallow".`);
+}
+
+/** Returns the path of the old launcher. The build is cached, and uses the dependencies of this checkout. */
+export function buildOldRelease(): string {
+  requireOldCommit();
+  const cache = process.env['XDG_CACHE_HOME'] ?? path.join(os.homedir(), '.cache');
+  const directory = path.join(cache, 'dht', OLD_COMMIT);
+  const marker = path.join(directory, 'complete');
+  const modules = path.join(directory, 'node_modules');
+  const isBuilt = existsSync(marker);
+  rmSync(isBuilt ? modules : directory, { recursive: true, force: true });
+  mkdirSync(directory, { recursive: true });
+  symlinkSync(path.join(ROOT, 'node_modules'), modules);
+  if (!isBuilt) {
+    const input = execFileSync('git', ['archive', OLD_COMMIT, ...SOURCES], { cwd: ROOT, maxBuffer: 2 ** 28 });
+    execFileSync('tar', ['-x', '-C', directory], { input });
+    const compile = [path.join(modules, 'typescript/bin/tsc'), '-p', 'tsconfig.build.json', '--noCheck'];
+    execFileSync(process.execPath, compile, { cwd: directory, stdio: 'inherit' });
+    writeFileSync(marker, '');
+  }
+  return path.join(directory, 'bin/dht.js');
+}
