@@ -224,6 +224,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         state,
         verifyOwnership,
         syncUnlinks: () => this.#bodies.syncUnlinks(),
+        waitUnlessStalled: (work) => space.waitUnlessStalled(work),
         onCorruption: (detail, key) => {
           this.#reportCorruption(detail, key);
         },

@@ -44,6 +44,8 @@ export interface CheckpointWriterDeps {
   readonly state: StoreState;
   /** Makes the removal of unreferenced body files durable. */
   readonly syncUnlinks: () => Promise<void>;
+  /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL if log writes are blocked on disk space. */
+  readonly waitUnlessStalled: (work: Promise<void>) => Promise<void>;
   /** Awaited after each write, with the number of bytes written. Rejects when the store is closing. */
   readonly throttle: (bytes: number) => Promise<void>;
 }
@@ -175,9 +177,10 @@ class CheckpointWriter {
     // The segment list comes last, because a batch that precedes the checkpoint may still create a segment. No segment
     // is removed while a checkpoint is being written.
     const { position } = this.#boundary;
-    await this.#waitForDurableLog();
+    // A blocked log may need the very space that this file occupies, so the checkpoint gives up instead of waiting.
+    await this.#deps.waitUnlessStalled(this.#waitForDurableLog());
     // Only log replay tells a deleted body from an orphan, which is kept for a day. The checkpoint ends that replay.
-    await this.#deps.syncUnlinks();
+    await this.#deps.waitUnlessStalled(this.#deps.syncUnlinks());
     const segments = log.segments.all().filter((segment) => segment.position < position);
     await this.#writeItems(file, 'segments', segments, (writer, segment) => {
       writer.u32(segment.number);

@@ -54,6 +54,8 @@ export interface LogMaintenanceDeps {
   readonly verifyOwnership: () => Promise<void>;
   /** Makes the removal of unreferenced body files durable. */
   readonly syncUnlinks: () => Promise<void>;
+  /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL if log writes are blocked on disk space. */
+  readonly waitUnlessStalled: (work: Promise<void>) => Promise<void>;
   readonly onFailure: (error: unknown) => void;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
@@ -229,14 +231,14 @@ export class LogMaintenance {
 
   /** Returns false if the log has failed. */
   async #checkpoint(): Promise<boolean> {
-    const { disk, log, state, clock, verifyOwnership, syncUnlinks } = this.#deps;
+    const { disk, log, state, clock, verifyOwnership, syncUnlinks, waitUnlessStalled } = this.#deps;
     await verifyOwnership();
     // Checkpoints are named by log position, so advance an idle log with a no-op record (an empty `drop-registers`).
     if (log.durablePosition === (this.#newestCheckpoint?.position ?? 0))
       log.append({ kind: 'drop-registers', keys: [] }, null, 'none');
     const start = clock.monotonicNow();
     const result = await writeCheckpoint(
-      { disk, log, state, syncUnlinks, throttle: (bytes) => this.#throttle(bytes) },
+      { disk, log, state, syncUnlinks, waitUnlessStalled, throttle: (bytes) => this.#throttle(bytes) },
       this.#options,
     );
     if (result === null) return false;

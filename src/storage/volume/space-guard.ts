@@ -114,6 +114,7 @@ export class SpaceGuard {
   #ballastBytes = 0;
   /** Number of blocked log writes. */
   #blockedWrites = 0;
+  readonly #stallListeners = new Set<() => void>();
   readonly #timers = new Set<Timer>();
   #ballastWrite: Promise<void> | null = null;
   #isClosed = false;
@@ -210,6 +211,7 @@ export class SpaceGuard {
         if (!isWaiting) {
           isWaiting = true;
           this.#blockedWrites++;
+          for (const onStall of this.#stallListeners) onStall();
           this.#deps.log.error('Volume is full; log writes are blocked until space is freed', {
             directory: this.#options.directory,
           });
@@ -222,6 +224,15 @@ export class SpaceGuard {
         this.#deps.log.info('Log writes resumed');
       }
     }
+  }
+
+  /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL as soon as log writes are blocked on disk space. */
+  async waitUnlessStalled(work: Promise<void>): Promise<void> {
+    const { promise: whenStalled, reject } = Promise.withResolvers<never>();
+    const onStall = (): void => reject(new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log'));
+    if (this.isStalled) onStall();
+    this.#stallListeners.add(onStall);
+    await Promise.race([whenStalled, work]).finally(() => this.#stallListeners.delete(onStall));
   }
 
   async close(): Promise<void> {
