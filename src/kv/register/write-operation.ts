@@ -225,8 +225,10 @@ export class WriteOperation {
       return this.#finish({ kind: 'earlier-attempt-unknown' });
     if (change.kind === 'keep') return this.#finishOnceChosen(unchanged, false);
     const failure = change.kind === 'write' ? validateWrite(change, intent.body) : null;
-    if (failure !== null) return this.#finishOnceChosen({ kind: 'invalid', failure }, false);
-    return this.#proposeChange(intent, change, state);
+    if (failure === null) return this.#proposeChange(intent, change, state);
+    // Only the history can rule out that an earlier round of this update took effect.
+    if (intent.opId === null && this.hasProposed) return this.#finish({ kind: 'unknown' });
+    return this.#finishOnceChosen({ kind: 'invalid', failure }, false);
   }
 
   /**

@@ -1,7 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { withFingerprint } from '../../../../src/common/domain/ids.ts';
+import { MAX_RECORD_VALUE_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
+import type { RegisterChange } from '../../../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { MAX_OP_HISTORY, type ObjectRecord, type OpResult } from '../../../../src/common/domain/stored-object.ts';
 import type { UpdateIntent, WriteIntent } from '../../../../src/kv/register/proposal.ts';
@@ -311,6 +313,15 @@ describe('a retry after an ACCEPT was sent', () => {
     const operation = startRetry({ ...buildIntent(), opId: null, change: () => changes.pop() ?? { kind: 'keep' } });
     operation.onPrepareReply(A, buildPromise());
     expect(operation.onPrepareReply(B, buildPromise())).toEqual({ kind: 'finished', result: { kind: 'unknown' } });
+  });
+  test('has an unknown outcome if it is idempotent and its second change is invalid', () => {
+    const write = { kind: 'write', contentType: '', meta: [], body: 'none', hasWork: false, isHidden: false } as const;
+    const values = [''];
+    const change = (): RegisterChange => ({ ...write, value: values.pop() ?? 'x'.repeat(MAX_RECORD_VALUE_BYTES + 1) });
+    const operation = startRetry({ ...buildIntent(), opId: null, change });
+    operation.onPrepareReply(A, buildPromise(buildAcceptedValue(10)));
+    const step = operation.onPrepareReply(B, buildPromise(buildAcceptedValue(10)));
+    expect(step).toEqual({ kind: 'finished', result: { kind: 'unknown' } });
   });
   test('supersedes its first attempt before reporting a failed precondition', () => {
     const operation = startRetry(buildIntent({ kind: 'version', versions: [ballot(5)] }), buildAcceptedValue(5));
