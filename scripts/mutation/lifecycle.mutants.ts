@@ -65,7 +65,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['a rule with an upper size bound aborts uploads', '|| sizeBelow !== null', ''],
       ['a disabled rule aborts uploads', 'return isEnabled &&', 'return'],
       ['an abort ignores the prefix', '&& key.startsWith(prefix)', ''],
-      ['an abort ignores DaysAfterInitiation', 'addLifecycleDays(begunMs, abortUploadsDays, dayMs)', 'begunMs'],
+      ['an abort ignores DaysAfterInitiation', 'addLifecycleDays(initiatedMs, abortUploadsDays, dayMs)', 'initiatedMs'],
     ],
   ),
   ...createMutants(

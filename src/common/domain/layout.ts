@@ -79,7 +79,7 @@ export interface Layout {
   readonly recoveries: readonly RecoveryRecord[];
   /**
    * Set only in the transitional layout of a recovery in which the system records had lost their quorum. Their replicas
-   * must restore them from the survivors' copies before serving them (kv/system/system-restore.ts).
+   * must restore them from the survivors' copies before serving them (repair/system/system-restore.ts).
    */
   readonly restoresSystemRecords?: true;
 }
