@@ -35,7 +35,15 @@ const MODULES = {
   access: 'src/model/access',
   documents: 'src/model/documents',
   identity: 'src/model/identity',
+  encryption: 'src/model/encryption',
+  records: 'src/model/records',
+  buckets: 'src/model/buckets',
+  transaction: 'src/model/transaction',
+  uploads: 'src/model/uploads',
   objects: 'src/model/objects',
+  jobs: 'src/model/jobs',
+  migration: 'src/model/migration',
+  model: 'src/model/object-model.ts',
   api: 'src/api',
   canary: 'src/cli/canary',
   commands: 'src/cli/commands',
@@ -58,7 +66,16 @@ const RANKS: readonly (readonly Module[])[] = [
   ['bodies', 'driver'],
   ['replication', 'repair'],
   ['status', 'canary', 'documents'],
-  ['lifecycle', 'objects', 'identity'],
+  ['lifecycle', 'identity'],
+  ['encryption'],
+  ['records'],
+  ['buckets'],
+  ['transaction'],
+  ['uploads'],
+  ['objects'],
+  ['jobs'],
+  ['migration'],
+  ['model'],
   ['api', 'commands', 'config', 'kubernetes', 'metrics', 'runtime'],
   ['program'],
   ['main', 'simulator'],
@@ -67,6 +84,8 @@ const RANKS: readonly (readonly Module[])[] = [
 const upToRank = (rank: number): readonly Module[] => RANKS.slice(0, rank + 1).flat();
 
 const COMMON = ['domain', 'encoding', 'ports', 'pacing'] as const;
+const MODEL_BASE = [...COMMON, 'access', 'documents', 'encryption', 'records'] as const;
+const MODEL_WRITES = [...MODEL_BASE, 'buckets', 'transaction', 'uploads'] as const;
 const KV_DEPENDENCIES = [...COMMON, 'protocol', 'ring', 'layout', 'register', 'storage', 'peer'] as const;
 
 const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
@@ -89,19 +108,27 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   repair: [...KV_DEPENDENCIES, 'bodies'],
   status: ['domain', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
   documents: ['domain', 'ports'],
-  objects: [...COMMON, 'access', 'register', 'documents'],
+  encryption: ['domain', 'ports', 'documents', 'identity'],
   identity: ['domain', 'ports', 'access', 'documents'],
+  records: ['domain', 'encoding', 'access', 'encryption'],
+  buckets: MODEL_BASE,
+  transaction: [...MODEL_BASE, 'buckets'],
+  uploads: [...MODEL_BASE, 'buckets', 'transaction'],
+  objects: MODEL_WRITES,
+  jobs: [...MODEL_WRITES, 'objects'],
+  migration: [...MODEL_WRITES, 'identity'],
+  model: [...MODEL_WRITES, 'objects', 'jobs'],
   lifecycle: upToRank(7),
   canary: ['domain', 'ports'],
-  api: [...COMMON, 'access', 'status', 'documents', 'objects', 'identity'],
+  api: [...MODEL_WRITES, 'status', 'identity', 'objects', 'jobs', 'model'],
   kubernetes: ['domain', 'ports', 'status'],
   metrics: ['domain', 'ports'],
   runtime: ['domain', 'ports', 'pacing'],
   config: ['domain', 'ports', 'access'],
   commands: ['domain', 'ports', 'canary'],
-  program: upToRank(9),
-  main: upToRank(10),
-  simulator: upToRank(8),
+  program: upToRank(18),
+  main: upToRank(19),
+  simulator: upToRank(17),
 };
 
 /** The modules that may import each package. Unlisted packages are forbidden everywhere. */
@@ -113,9 +140,9 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   'cli-progress': ['commands', 'runtime'],
   commander: ['commands', 'config', 'program'],
   express: ['api'],
-  'lru-cache': ['documents', 'objects', 'api'],
+  'lru-cache': ['documents', 'buckets', 'uploads', 'jobs', 'migration', 'api'],
   'mime-types': ['commands'],
-  'p-map': ['commands', 'canary', 'objects', 'api'],
+  'p-map': ['commands', 'canary', 'documents', 'identity', 'uploads', 'objects', 'jobs', 'migration', 'api'],
   pino: ['runtime'],
   'prom-client': ['metrics'],
   sax: ['api', 'canary'],
@@ -143,11 +170,12 @@ const PURE_MODULES: ReadonlySet<string> = new Set(
 /** Required by express. eslint.config.js allows only type imports from node:http. */
 const API_MODULES: ReadonlySet<string> = new Set(['node:http', 'node:stream', 'node:stream/promises']);
 
-/** Extra imports allowed in the simulator: Node I/O in its command-line entry points, and two test support files. */
+/** The simulator may also import these Node modules and test support files. */
 const SIMULATOR_EXCEPTIONS = [
   /\/swarm-main\.ts node:child_process$/,
   /\/main\.ts node:fs$/,
-  /\/support\/(?:tool-arguments|memory-objects)\.ts$/,
+  /\/s3\/history\.ts node:async_hooks$/,
+  /\/support\/(?:tool-arguments|memory-objects|memory-replica|register-replica|test-encryption)\.ts$/,
 ];
 
 interface Import {
@@ -259,6 +287,7 @@ describe('the import checker', () => {
     ['of the same rank', 'src/kv/replication/a.ts', '../repair/b.ts'],
     ['of an unlisted lower rank', 'src/storage/log/a.ts', '../../rpc/protocol/b.ts'],
     ['of a nested module of a higher rank', 'src/cluster/membership/a.ts', './driver/b.ts'],
+    ['of the migration by the model', 'src/model/object-model.ts', './migration/b.ts'],
     ['of the simulator', 'src/app/main.ts', '../../test/simulation/harness/b.ts'],
     ['of the runtime by the simulator', 'test/simulation/harness/a.ts', '../../../src/platform/runtime/b.ts'],
     ['of the entry point', 'src/node/lifecycle/a.ts', '../../app/main.ts'],
