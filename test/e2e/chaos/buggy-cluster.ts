@@ -2,7 +2,7 @@
  * A fake cluster for testing that the chaos checks (oracle.ts) detect bugs. It runs the real HTTP gateway on an
  * in-memory store, with at most one injected bug.
  */
-import { VERSION_PREFIX } from '../../../src/model/documents/reserved-names.ts';
+import { getTablePrefix } from '../../../src/model/records/row-names.ts';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 import type { ChaosNode, ChaosCluster } from './chaos-cluster.ts';
@@ -22,6 +22,7 @@ export const INJECTED_BUGS = [
 ] as const;
 export type InjectedBug = (typeof INJECTED_BUGS)[number];
 
+const VERSION_PREFIX = getTablePrefix('version');
 const NODE_COUNT = 3;
 /** The bug triggers on every nth eligible call. */
 const BUG_PERIOD = 3;
@@ -157,33 +158,24 @@ export class BuggyCluster implements ChaosCluster {
   #injectBug(): void {
     const service = this.#gateway.registers;
     const stored = service.entries;
-    const [put, get, remove] = [service.put.bind(service), service.get.bind(service), service.delete.bind(service)];
+    const get = service.get.bind(service);
     const previousEntries: typeof stored = new Map();
     const isWorkloadKey = (name: string): boolean => /^(\w+\/)?(k|set)\//.test(name);
-    const revertWrite = (name: string): void => {
-      const previousEntry = previousEntries.get(name);
+    const isWriteLost = (name: string): boolean => {
+      const isVersionRow = name.startsWith(VERSION_PREFIX);
+      if (stored.get(name)?.record.kind === 'tombstone')
+        return this.#bug === 'resurrected-delete' && (isWorkloadKey(name) || isVersionRow);
+      if (isVersionRow) return this.#shouldTrigger('lost-noncurrent-version');
+      return isWorkloadKey(name) && this.#shouldTrigger('lost-write');
+    };
+    service.interceptUpdate = ({ name }, apply) => {
+      const previousEntry = stored.get(name);
+      const outcome = apply();
+      if (outcome.kind !== 'written') return outcome;
+      if (previousEntry !== undefined) previousEntries.set(name, previousEntry);
+      if (!isWriteLost(name)) return outcome;
       if (previousEntry === undefined) stored.delete(name);
       else stored.set(name, previousEntry);
-    };
-    const savePrevious = (name: string): void => {
-      const current = stored.get(name);
-      if (current !== undefined) previousEntries.set(name, current);
-    };
-    service.put = async (request) => {
-      const { name } = request;
-      savePrevious(name);
-      const outcome = await put(request);
-      if (outcome.kind !== 'stored') return outcome;
-      if (isWorkloadKey(name) && this.#shouldTrigger('lost-write')) revertWrite(name);
-      if (name.startsWith(VERSION_PREFIX) && this.#shouldTrigger('lost-noncurrent-version')) revertWrite(name);
-      return outcome;
-    };
-    service.delete = async (request) => {
-      const { name } = request;
-      savePrevious(name);
-      const outcome = await remove(request);
-      if (this.#bug === 'resurrected-delete' && (isWorkloadKey(name) || name.startsWith(VERSION_PREFIX)))
-        revertWrite(name);
       return outcome;
     };
     service.get = async (request) => {
