@@ -23,7 +23,7 @@ const ROLES = {
 const USERS_PATH = '/gateway/v1/users';
 const KEYS_PATH = '/gateway/v1/keys';
 
-const NEW_USER: User = { name: '', grants: [], mayCreateBuckets: true, roles: [] };
+const NEW_USER: User = { name: '', id: '', grants: [], mayCreateBuckets: true, roles: [] };
 
 export function Users(): JSX.Element {
   const users = useRequest(() => fetchJson<{ readonly users: readonly User[] }>(USERS_PATH), []);

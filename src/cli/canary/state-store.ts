@@ -1,5 +1,5 @@
 /**
- * Persists the canary's state as one object, using compare-and-swap on its version. Once another canary instance saves or
+ * Persists the canary's state as one object, using compare-and-swap. Once another canary instance saves or
  * deletes the state, this instance is superseded: all of its later saves fail.
  *
  * Saves requested while another save is in flight are coalesced. A save with an unknown outcome counts as failed. If
