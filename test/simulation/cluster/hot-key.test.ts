@@ -63,7 +63,7 @@ test.each<[string, readonly Writer[]]>([
 ])('64 writers on three nodes all succeed with %s', async (_, writers) => {
   await runOnThreeNodes(async (scenario, nodes) => {
     const getRegisters = (i: number): Registers =>
-      scenario.getProgram(assertDefined(nodes[i % nodes.length], 'a node')).service.objects;
+      scenario.getInstance(assertDefined(nodes[i % nodes.length], 'a node')).service.objects;
     const outcomes: string[] = [];
     const finishedOn: number[] = [];
     let attempts = 0;

@@ -15,7 +15,7 @@ export const REFRESH_MS = NODE_TUNING.systemCopy.intervalMs + 1_000;
 export const FAILURE_DETECTION_MS = 12_000;
 
 export function getDocuments(scenario: Scenario, node: SimNode): Documents {
-  return new Documents(scenario.getProgram(node).service.objects);
+  return new Documents(scenario.getInstance(node).service.objects);
 }
 
 export async function write(scenario: Scenario, node: SimNode, name: string, value: unknown): Promise<void> {
@@ -33,7 +33,7 @@ export async function read(scenario: Scenario, node: SimNode, name: string): Pro
 
 export function get(scenario: Scenario, node: SimNode, name: string): Promise<GetOutcome> {
   const request = { name: SYSTEM_PREFIX + name, consistency: 'linearizable', wantBody: true } as const;
-  return scenario.getProgram(node).service.objects.get(request);
+  return scenario.getInstance(node).service.objects.get(request);
 }
 
 /** Splits the nodes into the replicas of the system records and the others. */
@@ -57,6 +57,6 @@ export async function recoverFrom(scenario: Scenario, survivors: readonly SimNod
   }
   for (const node of survivors) node.start();
   await scenario.sleep(FAILURE_DETECTION_MS);
-  const { service } = scenario.getProgram(assertDefined(survivors[0], 'a survivor'));
+  const { service } = scenario.getInstance(assertDefined(survivors[0], 'a survivor'));
   expect(await service.recover(true)).toMatchObject({ kind: 'recovered' });
 }

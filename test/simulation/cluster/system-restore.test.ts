@@ -33,7 +33,7 @@ describe('a single survivor', () => {
       await remove(scenario, writer, 'revoked');
       await getDocuments(scenario, writer).write(`${SYSTEM_PREFIX}hidden`, 1, { kind: 'none' }, { isHidden: true });
       await scenario.sleep(REFRESH_MS);
-      const lastEpoch = scenario.getProgram(writer).status().epoch;
+      const lastEpoch = scenario.getInstance(writer).status().epoch;
 
       await recoverFrom(scenario, [survivor]);
       // These requests race the restore. They must wait for it instead of finding the record absent.
@@ -64,7 +64,7 @@ describe('a single survivor', () => {
       survivor.disk.flipBit(path, 100, 0);
       await recoverFrom(scenario, [survivor]);
       expect(await get(scenario, survivor, 'auth-required')).toMatchObject({ kind: 'unavailable' });
-      expect(scenario.getProgram(survivor).layout()?.phase).toBe('moving');
+      expect(scenario.getInstance(survivor).layout()?.phase).toBe('moving');
       survivor.disk.remove(path);
       survivor.kill();
       survivor.start();
@@ -91,7 +91,7 @@ describe('several survivors', () => {
       await remove(scenario, writer, 'deleted');
       await write(scenario, writer, 'created', 'new');
       await scenario.sleep(2 * REFRESH_MS);
-      expect(scenario.getProgram(writer).store.totals().tombstones).toBe('tombstoneGc' in tuning ? 0 : 1);
+      expect(scenario.getInstance(writer).store.totals().tombstones).toBe('tombstoneGc' in tuning ? 0 : 1);
       await recoverFrom(scenario, [stale, fresh]);
       await scenario.waitUntilQuiescent();
       const names = ['changed', 'deleted', 'kept', 'created'];
@@ -121,8 +121,8 @@ describe('several survivors', () => {
       await recoverFrom(scenario, survivors);
       at(others, 1).destroyPermanently();
       await scenario.sleep(FAILURE_DETECTION_MS);
-      expect(scenario.getProgram(at(others, 0)).layout()?.restoresSystemRecords).toBe(true);
-      expect(await scenario.getProgram(at(others, 0)).service.recover(true)).toMatchObject({ kind: 'recovered' });
+      expect(scenario.getInstance(at(others, 0)).layout()?.restoresSystemRecords).toBe(true);
+      expect(await scenario.getInstance(at(others, 0)).service.recover(true)).toMatchObject({ kind: 'recovered' });
       expect(await read(scenario, at(others, 0), 'keyring')).toBe('key');
       await scenario.waitUntilQuiescent();
     });
