@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { formatSettingsDocument } from '../../src/app/config/settings-help.ts';
-import { renderErrorsDocument } from '../../src/api/errors-document.ts';
+import { renderErrorsDocument } from './errors-document.ts';
 
 const DOCS = path.resolve(import.meta.dirname, '../../docs');
 

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { ERRORS } from '../../src/common/domain/error-catalog.ts';
-import { renderErrorsDocument } from '../../src/api/errors-document.ts';
+import { renderErrorsDocument } from '../../scripts/generate/errors-document.ts';
 import { buildOpenApiDocument, type OpenApiDocument } from '../../src/api/openapi-document.ts';
 import { readProblem } from './http-fixture.ts';
 import { fixture, restartFixture } from './per-test-fixture.ts';

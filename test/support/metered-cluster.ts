@@ -26,7 +26,7 @@ export class MeteredCluster {
   }
 
   nodeId(node: SimNode): string {
-    return this.scenario.getProgram(node).service.view().nodeId;
+    return this.scenario.getInstance(node).service.view().nodeId;
   }
 
   async run(steps: (nodes: readonly [SimNode, SimNode, SimNode]) => Promise<void>): Promise<void> {

@@ -15,13 +15,13 @@ import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../simulation/harness/checkers/bodies.ts';
 import { checkLinearizability } from '../simulation/harness/checkers/linearizability.ts';
 import { OBJECT_MODEL } from '../simulation/harness/checkers/object-model.ts';
-import { createDhtProgram } from '../simulation/harness/dht-program.ts';
+import { createDhtInstance } from '../simulation/harness/dht-program.ts';
 import { History } from '../simulation/harness/history.ts';
 import { SimCluster } from '../simulation/harness/sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
 import type { Meter } from '../../src/common/ports/meter.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
-import type { NodeProgram, SimNode } from '../simulation/harness/sim-node.ts';
+import type { NodeInstance, SimNode } from '../simulation/harness/sim-node.ts';
 import { Simulation } from '../simulation/harness/simulation.ts';
 import { buildPut } from './builders.ts';
 
@@ -50,7 +50,7 @@ export class Scenario {
       { clock: this.sim.clock, random: this.sim.random.fork('network') },
       { ...HEALTHY_NETWORK, ...transit },
     );
-    const startProgram = createDhtProgram({
+    const startInstance = createDhtInstance({
       ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
       tuning: {
         ...NODE_TUNING,
@@ -71,8 +71,8 @@ export class Scenario {
       {
         sim: this.sim,
         network: this.network,
-        startProgram: (adapters, address) =>
-          startProgram({ ...adapters, meter: this.createMeter(`${address.host}:${address.port}`) }, address),
+        startInstance: (adapters, address) =>
+          startInstance({ ...adapters, meter: this.createMeter(`${address.host}:${address.port}`) }, address),
       },
       { disk: { capacityBytes: 2 ** 30, syncLatency: sync, otherLatency: { minMs: 0, maxMs: 0 } } },
     );
@@ -127,13 +127,13 @@ export class Scenario {
     this.network.heal(b.name, a.name);
   }
 
-  getProgram(node: SimNode): NodeProgram {
-    return assertDefined(node.program(), `the process of ${node.name}`);
+  getInstance(node: SimNode): NodeInstance {
+    return assertDefined(node.instance(), `the process of ${node.name}`);
   }
 
   /** Returns the names of the object's replicas in preference order, according to this node's layout. */
   findReplicas(name: string, node: SimNode): readonly string[] {
-    const layout = assertDefined(this.getProgram(node).layout(), 'a layout');
+    const layout = assertDefined(this.getInstance(node).layout(), 'a layout');
     const { new: replicas } = findReplicaSets(layout, hasher(name, layout.keyBits));
     return replicas.map(
       (nodeId) =>
@@ -166,7 +166,7 @@ export class Scenario {
       condition: { kind: 'none' },
     });
     const bytes = Buffer.from(body);
-    const outcome = this.getProgram(coordinator).service.objects.put(
+    const outcome = this.getInstance(coordinator).service.objects.put(
       buildPut(name, bytes, { contentType: 'text/plain', condition, opId }),
     );
     return outcome.then((result) => {
@@ -185,7 +185,7 @@ export class Scenario {
       kind: 'delete',
       condition: { kind: 'none' },
     });
-    return this.getProgram(coordinator)
+    return this.getInstance(coordinator)
       .service.objects.delete({ name, condition: { kind: 'none' }, opId })
       .then((result) => {
         this.sim.note('client', `delete ${name} through ${coordinator.name}: ${result.kind}`);
@@ -199,7 +199,7 @@ export class Scenario {
   /** Returns the body as text, or null if the object is absent. Throws if it is unavailable. */
   async get(coordinator: SimNode, name: string): Promise<string | null> {
     const operationIndex = this.#history.invoke(coordinator.name, name, { kind: 'get' });
-    const result = await this.getProgram(coordinator).service.objects.get({
+    const result = await this.getInstance(coordinator).service.objects.get({
       name,
       consistency: 'linearizable',
       wantBody: true,
@@ -217,7 +217,7 @@ export class Scenario {
 
   /** Fails the scenario if the node has an object's metadata without its data. */
   async checkBodies(node: SimNode): Promise<void> {
-    for (const violation of await checkBodies(node.name, this.getProgram(node).store, () => false))
+    for (const violation of await checkBodies(node.name, this.getInstance(node).store, () => false))
       this.sim.fail(violation);
   }
 }

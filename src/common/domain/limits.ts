@@ -25,7 +25,7 @@ export const BODY_STALL_TIMEOUT_MS = 30_000;
 /** Maximum entries per listing page. */
 export const MAX_LIST_PAGE_SIZE = 1000;
 /** Maximum size of a frame header (protocol#frames). */
-export const MAX_FRAME_HEAD_BYTES = 64 * 1024;
+export const MAX_FRAME_METADATA_BYTES = 64 * 1024;
 /** Maximum size of a frame body (protocol#frames). */
 export const MAX_FRAME_BODY_BYTES = 1024 * 1024;
 /** Maximum combined size of user metadata names and values, as in S3. */
@@ -63,7 +63,7 @@ export function assertLimits(): void {
   assert(CHUNK_BYTES <= MAX_FRAME_BODY_BYTES, 'a chunk must fit in one frame');
   assert(MAX_OBJECT_NAME_BYTES + 128 <= MAX_NAME_BYTES, 'names must leave room for internal suffixes');
   assert(
-    MAX_NAME_BYTES + MAX_META_BYTES + MAX_CONTENT_TYPE_BYTES < MAX_FRAME_HEAD_BYTES / 4,
+    MAX_NAME_BYTES + MAX_META_BYTES + MAX_CONTENT_TYPE_BYTES < MAX_FRAME_METADATA_BYTES / 4,
     'a record must fit in a frame header',
   );
   assert(PING_TIMEOUT_MS <= PING_INTERVAL_MS, 'a ping must time out before the next one is due');

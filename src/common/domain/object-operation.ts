@@ -51,8 +51,6 @@ export interface WriteIdentity {
    * set it if the content changes between retries.
    */
   readonly fingerprint?: string;
-  /** The operation ID that nodes running release 0.1 assign to the same write. */
-  readonly legacyOpId?: OpId;
   /** Unix time in milliseconds of the client's first attempt, if known. */
   readonly firstSentMs?: number | null;
 }

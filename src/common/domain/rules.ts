@@ -52,7 +52,7 @@ export interface Rules {
   readonly jointQuorum: boolean;
   /** R4, L7: a quorum in the old replica set alone is not enough. */
   readonly requiresNewSetQuorum: boolean;
-  /** R10: repair transfers a record only with its body, within one epoch, and never below a promised ballot. */
+  /** R10: a replica stores a repaired record only if its ballot is at least the one that the replica has promised. */
   readonly repairRespectsPromise: boolean;
   /** R11: catch-up transfers promises as well as records. A record with a ballot below the promise is re-proposed. */
   readonly catchUpKeepsPromises: boolean;

@@ -24,8 +24,6 @@ import type { OnReplace, WriteCondition } from '../../common/domain/object-opera
 export interface PutIntent {
   readonly kind: 'put';
   readonly opId: OpId;
-  /** The operation ID under which a node running release 0.1 may have applied the same write. */
-  readonly legacyOpId?: OpId | undefined;
   readonly condition: WriteCondition;
   readonly body: RecordBody;
   readonly contentType: string;
@@ -36,7 +34,6 @@ export interface PutIntent {
 export interface DeleteIntent {
   readonly kind: 'delete';
   readonly opId: OpId;
-  readonly legacyOpId?: OpId | undefined;
   readonly condition: WriteCondition;
   readonly onReplace?: OnReplace | undefined;
 }
@@ -48,7 +45,7 @@ export interface IdentityIntent {
 
 export type WriteIntent = PutIntent | DeleteIntent | IdentityIntent;
 
-type OpIds = 'opId' | 'legacyOpId' | 'onReplace';
+type OpIds = 'opId' | 'onReplace';
 
 type PutWrite = Omit<PutIntent, OpIds | 'body'> & { readonly body: Pick<RecordBody, 'sha256'> };
 

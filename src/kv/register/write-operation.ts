@@ -218,7 +218,7 @@ export class WriteOperation {
   #decideChange(intent: PutIntent | DeleteIntent, current: ObjectRecord | null): WriteStep {
     const ops = findLongestHistory(current?.ops ?? [], this.#histories ?? []);
     if (this.#rules.idempotentRetry) {
-      const existingOp = ops.find((op) => op.opId === intent.opId || op.opId === intent.legacyOpId);
+      const existingOp = ops.find((op) => op.opId === intent.opId);
       if (existingOp !== undefined) {
         // An earlier request with the same operation ID may have made this proposal. Treat it as made by this
         // operation.

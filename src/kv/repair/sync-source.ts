@@ -9,7 +9,7 @@ import { compareBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ball
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { MAX_RECORDS_HEAD_BYTES, measureTransferredRecord } from '../../rpc/protocol/transfer-messages.ts';
+import { MAX_RECORDS_METADATA_BYTES, measureTransferredRecord } from '../../rpc/protocol/transfer-messages.ts';
 import type {
   PageReply,
   PageRequest,
@@ -101,7 +101,7 @@ export class SyncSource {
           const item: TransferredRecord = { ...record, bodyOffset: bodyBytes, bodyLength: bytes.length };
           headerBytes += measureTransferredRecord(item);
           isFull =
-            headerBytes > MAX_RECORDS_HEAD_BYTES ||
+            headerBytes > MAX_RECORDS_METADATA_BYTES ||
             (bodyBytes + bytes.length > MAX_FRAME_BODY_BYTES && records.length > 0);
           if (isFull) break;
           records.push(item);

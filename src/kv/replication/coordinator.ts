@@ -37,7 +37,7 @@ import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { HybridClock } from '../register/hybrid-clock.ts';
-import { computeWriteFingerprint, isConditionMet, type DeleteIntent, type WriteIntent } from '../register/proposal.ts';
+import { computeWriteFingerprint, isConditionMet, type WriteIntent } from '../register/proposal.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
@@ -247,7 +247,7 @@ export class Coordinator {
     const clockError = this.#checkClientClock(request);
     if (clockError !== null) return Promise.resolve(this.#recordFailure(clockError));
     const write = { kind: 'put', condition, body, contentType, meta } as const;
-    const intent: WriteIntent = { ...write, ...this.#assignOpIds(request, write), onReplace };
+    const intent: WriteIntent = { ...write, opId: this.#assignOpId(request, write), onReplace };
     return new Promise((resolve) => {
       this.#write(
         name,
@@ -279,7 +279,7 @@ export class Coordinator {
     return new Promise((resolve) => {
       this.#write(
         name,
-        { ...write, ...this.#assignOpIds(request, write), onReplace: request.onReplace },
+        { ...write, opId: this.#assignOpId(request, write), onReplace: request.onReplace },
         null,
         this.#getRequester(request),
         (outcome) => {
@@ -387,12 +387,9 @@ export class Coordinator {
     });
   }
 
-  #assignOpIds(
-    { opId, legacyOpId, fingerprint }: ClientWrite,
-    write: Parameters<typeof computeWriteFingerprint>[0],
-  ): Pick<DeleteIntent, 'opId' | 'legacyOpId'> {
-    if (opId === null) return { opId: this.#context.random.hex(16) as OpId, legacyOpId: undefined };
-    return { opId: withFingerprint(opId, fingerprint ?? computeWriteFingerprint(write)), legacyOpId };
+  #assignOpId({ opId, fingerprint }: ClientWrite, write: Parameters<typeof computeWriteFingerprint>[0]): OpId {
+    if (opId === null) return this.#context.random.hex(16) as OpId;
+    return withFingerprint(opId, fingerprint ?? computeWriteFingerprint(write));
   }
 
   #getRequester({ opId, firstSentMs = null, isClientWaiting = CLIENT_ALWAYS_WAITING }: ClientWrite): WriteRequester {

@@ -265,7 +265,7 @@ export class FrameStream {
     }
     const kind = findMembershipKind(frame.type);
     if (kind !== null)
-      this.#deps.meters.gossip.record('in', kind, FRAME_HEADER_BYTES + frame.head.length + frame.body.length);
+      this.#deps.meters.gossip.record('in', kind, FRAME_HEADER_BYTES + frame.metadata.length + frame.body.length);
     this.#events.onFrame(frame);
   }
 

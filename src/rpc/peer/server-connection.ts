@@ -148,10 +148,14 @@ export class ServerConnection {
     if (this.#isFull()) this.#frames.pause();
   }
 
-  async #processRequest(request: PeerRequest, { reqId, epoch, head, body }: Frame, remainingMs: number): Promise<void> {
+  async #processRequest(
+    request: PeerRequest,
+    { reqId, epoch, metadata, body }: Frame,
+    remainingMs: number,
+  ): Promise<void> {
     const peer = this.#frames.peer;
     if (peer === null) return;
-    const bytes = head.length + body.length;
+    const bytes = metadata.length + body.length;
     this.#requestsInFlight++;
     this.#bytesInFlight += bytes;
     const reply: PeerReply = await this.#deps.handler.handle<RequestKind>(peer, request, remainingMs, epoch);

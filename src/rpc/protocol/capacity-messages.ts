@@ -12,7 +12,7 @@ const sample = field.struct({
 /** Disk usage at one point in time. */
 export type CapacitySample = field.ValueOf<typeof sample>;
 
-/** Maximum samples per reply. This many fill less than half of the maximum size of a frame head. */
+/** Maximum samples per reply. This many fill less than half of the maximum size of frame metadata. */
 export const MAX_CAPACITY_SAMPLES = 1_000;
 const SAMPLE_BYTES = 24;
 

@@ -1,5 +1,5 @@
 /**
- * Encodes messages as frames and decodes them. A frame consists of a fixed-size header, a `head` (the encoded message
+ * Encodes messages as frames and decodes them. A frame consists of a fixed-size header, metadata (the encoded message
  * fields) and an optional `body` (raw payload).
  *
  * Invariants: decode(encode(m)) equals m. For any input, decoding never throws and allocates at most a small multiple
@@ -48,19 +48,19 @@ export function encodeMessage(message: PeerMessage, envelope: Envelope): EncodeO
   const writer = new BinaryWriter(INITIAL_BUFFER_BYTES);
   writer.zeros(FRAME_HEADER_BYTES);
   const body = codec.write(writer, message);
-  const headerAndHead = writer.finish();
-  const headBytes = headerAndHead.length - FRAME_HEADER_BYTES;
-  if (headBytes > codec.headBytesMax || body.length > codec.bodyBytesMax) {
+  const headerAndMetadata = writer.finish();
+  const metadataBytes = headerAndMetadata.length - FRAME_HEADER_BYTES;
+  if (metadataBytes > codec.metadataBytesMax || body.length > codec.bodyBytesMax) {
     return {
       kind: 'too-large',
-      detail: `${message.kind} is too large (head ${headBytes} bytes, body ${body.length} bytes)`,
+      detail: `${message.kind} is too large (metadata ${metadataBytes} bytes, body ${body.length} bytes)`,
     };
   }
-  writeFrameHeader(headerAndHead, body, codec.type, envelope);
+  writeFrameHeader(headerAndMetadata, body, codec.type, envelope);
   return {
     kind: 'encoded',
-    chunks: body.length === 0 ? [headerAndHead] : [headerAndHead, body],
-    bytes: headerAndHead.length + body.length,
+    chunks: body.length === 0 ? [headerAndMetadata] : [headerAndMetadata, body],
+    bytes: headerAndMetadata.length + body.length,
   };
 }
 
@@ -72,7 +72,7 @@ export function decodeMessage(frame: Frame): DecodeOutcome {
   const codec = CODECS_BY_TYPE[frame.type];
   if (codec === undefined) return { kind: 'malformed', detail: `frame type ${frame.type} is not a message` };
   try {
-    return { kind: 'message', message: codec.read(new BinaryReader(frame.head), frame.body) };
+    return { kind: 'message', message: codec.read(new BinaryReader(frame.metadata), frame.body) };
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
     return { kind: 'malformed', detail: `frame type ${frame.type}: ${error.message}` };

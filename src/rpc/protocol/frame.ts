@@ -1,9 +1,9 @@
 /**
- * Framing of the peer protocol. A frame has three parts: a fixed 40-byte big-endian header, a "head" that holds the
+ * Framing of the peer protocol. A frame has three parts: a fixed 40-byte big-endian header, metadata that holds the
  * message's small fields, and a body that holds object data, layouts or long lists. The header fields, with sizes in
  * bytes, are:
  *
- * magic(2) ver(1) type(1) flags(2) reserved(2) reqId(8) epoch(8) timeoutMs(4) headLen(4) bodyLen(4) crc32(4)
+ * magic(2) ver(1) type(1) flags(2) reserved(2) reqId(8) epoch(8) timeoutMs(4) metaLen(4) bodyLen(4) crc32(4)
  *
  * The CRC covers the whole frame, with the CRC field set to zero. The 16-bit TCP checksum misses some corruption, and
  * without TLS nothing else would detect it. `flags` and `reserved` are written as 0 and ignored on read.
@@ -19,13 +19,13 @@ export const FRAME_HEADER_BYTES = 40;
 
 const MAGIC = 0xd470;
 const FRAME_VERSION = 1;
-const HEAD_LENGTH_OFFSET = 28;
+const METADATA_LENGTH_OFFSET = 28;
 const BODY_LENGTH_OFFSET = 32;
 const CRC_OFFSET = 36;
 const EMPTY = Buffer.alloc(0);
 
 export interface FrameLimits {
-  readonly headBytesMax: number;
+  readonly metadataBytesMax: number;
   readonly bodyBytesMax: number;
   /** Set if the receiver frees the body buffer explicitly, which allows the buffer to come from the chunk pool. */
   readonly freesBody?: true;
@@ -48,12 +48,12 @@ export interface Frame extends Envelope {
   readonly kind: 'frame';
   readonly type: number;
   /** A view into the read buffer, valid only until the next call to `next()`. */
-  readonly head: Buffer;
+  readonly metadata: Buffer;
   /** Owned by the receiver; empty if absent. A large body has its own backing buffer, which the receiver may free. */
   readonly body: Buffer;
 }
 
-export type InvalidReason = 'magic' | 'version' | 'type' | 'number' | 'head-length' | 'body-length' | 'crc';
+export type InvalidReason = 'magic' | 'version' | 'type' | 'number' | 'metadata-length' | 'body-length' | 'crc';
 
 export type FrameResult =
   | Frame
@@ -66,24 +66,24 @@ const NEED_MORE: FrameResult = { kind: 'need-more' };
 /**
  * Writes the frame header, including the CRC. The caller must have checked the size limits.
  *
- * @param headerAndHead - `FRAME_HEADER_BYTES` of space for the header, followed by the encoded head.
+ * @param headerAndMetadata - `FRAME_HEADER_BYTES` of space for the header, followed by the encoded metadata.
  */
-export function writeFrameHeader(headerAndHead: Buffer, body: Uint8Array, type: number, envelope: Envelope): void {
-  headerAndHead.writeUInt16BE(MAGIC, 0);
-  headerAndHead[2] = FRAME_VERSION;
-  headerAndHead[3] = type;
-  setU32(headerAndHead, 4, 0);
-  setU64(headerAndHead, 8, envelope.reqId);
-  setU64(headerAndHead, 16, envelope.epoch);
-  setU32(headerAndHead, 24, envelope.timeoutMs);
-  setU32(headerAndHead, HEAD_LENGTH_OFFSET, headerAndHead.length - FRAME_HEADER_BYTES);
-  setU32(headerAndHead, BODY_LENGTH_OFFSET, body.length);
-  setU32(headerAndHead, CRC_OFFSET, 0);
-  setU32(headerAndHead, CRC_OFFSET, combineChecksum(headerAndHead, body));
+export function writeFrameHeader(headerAndMetadata: Buffer, body: Uint8Array, type: number, envelope: Envelope): void {
+  headerAndMetadata.writeUInt16BE(MAGIC, 0);
+  headerAndMetadata[2] = FRAME_VERSION;
+  headerAndMetadata[3] = type;
+  setU32(headerAndMetadata, 4, 0);
+  setU64(headerAndMetadata, 8, envelope.reqId);
+  setU64(headerAndMetadata, 16, envelope.epoch);
+  setU32(headerAndMetadata, 24, envelope.timeoutMs);
+  setU32(headerAndMetadata, METADATA_LENGTH_OFFSET, headerAndMetadata.length - FRAME_HEADER_BYTES);
+  setU32(headerAndMetadata, BODY_LENGTH_OFFSET, body.length);
+  setU32(headerAndMetadata, CRC_OFFSET, 0);
+  setU32(headerAndMetadata, CRC_OFFSET, combineChecksum(headerAndMetadata, body));
 }
 
 interface PartialFrame {
-  readonly headerAndHead: Buffer;
+  readonly headerAndMetadata: Buffer;
   readonly body: Buffer;
   /** Bytes received so far, including the header. */
   filled: number;
@@ -136,9 +136,9 @@ export class FrameDecoder {
       if (this.#partial !== null) {
         const frame = this.#partial;
         this.#fill(frame, chunk);
-        if (frame.filled < frame.headerAndHead.length + frame.body.length) continue;
+        if (frame.filled < frame.headerAndMetadata.length + frame.body.length) continue;
         this.#partial = null;
-        return this.#finishFrame(frame.headerAndHead, frame.body);
+        return this.#finishFrame(frame.headerAndMetadata, frame.body);
       }
       if (this.#headerFilled > 0 || available < FRAME_HEADER_BYTES) {
         const missingBytes = FRAME_HEADER_BYTES - this.#headerFilled;
@@ -147,9 +147,9 @@ export class FrameDecoder {
         if (this.#validateHeader(this.#header, 0) === null) break;
         this.#headerFilled = 0;
         const frame = this.#allocatePartial(this.#header, 0);
-        frame.filled = this.#header.copy(frame.headerAndHead);
-        if (frame.headerAndHead.length + frame.body.length === FRAME_HEADER_BYTES)
-          return this.#finishFrame(frame.headerAndHead, frame.body);
+        frame.filled = this.#header.copy(frame.headerAndMetadata);
+        if (frame.headerAndMetadata.length + frame.body.length === FRAME_HEADER_BYTES)
+          return this.#finishFrame(frame.headerAndMetadata, frame.body);
         this.#partial = frame;
         continue;
       }
@@ -161,41 +161,41 @@ export class FrameDecoder {
         continue;
       }
       const end = this.#offset + bytes;
-      const headerAndHead = chunk.subarray(this.#offset, end - bodyBytes);
+      const headerAndMetadata = chunk.subarray(this.#offset, end - bodyBytes);
       const body = bodyBytes === 0 ? EMPTY : copyToPooledBuffer(chunk.subarray(end - bodyBytes, end));
       this.#advance(chunk, bytes);
-      return this.#finishFrame(headerAndHead, body);
+      return this.#finishFrame(headerAndMetadata, body);
     }
     return this.#failure ?? NEED_MORE;
   }
 
   /** Allocates buffers for the frame whose validated header starts at `offset`. */
   #allocatePartial(buffer: Buffer, offset: number): PartialFrame {
-    const headerAndHeadBytes = FRAME_HEADER_BYTES + getU32(buffer, offset + HEAD_LENGTH_OFFSET);
+    const headerAndMetadataBytes = FRAME_HEADER_BYTES + getU32(buffer, offset + METADATA_LENGTH_OFFSET);
     const bodyBytes = getU32(buffer, offset + BODY_LENGTH_OFFSET);
     if (bodyBytes < MIN_UNSHARED_BUFFER_BYTES) {
-      const frameBuffer = Buffer.allocUnsafe(headerAndHeadBytes + bodyBytes);
+      const frameBuffer = Buffer.allocUnsafe(headerAndMetadataBytes + bodyBytes);
       return {
-        headerAndHead: frameBuffer.subarray(0, headerAndHeadBytes),
-        body: frameBuffer.subarray(headerAndHeadBytes),
+        headerAndMetadata: frameBuffer.subarray(0, headerAndMetadataBytes),
+        body: frameBuffer.subarray(headerAndMetadataBytes),
         filled: 0,
       };
     }
     const isPooled = this.#limits[buffer[offset + 3] ?? 0]?.freesBody === true;
     const body = isPooled ? allocateChunk(bodyBytes) : Buffer.allocUnsafeSlow(bodyBytes);
-    return { headerAndHead: Buffer.allocUnsafe(headerAndHeadBytes), body, filled: 0 };
+    return { headerAndMetadata: Buffer.allocUnsafe(headerAndMetadataBytes), body, filled: 0 };
   }
 
   #fill(frame: PartialFrame, chunk: Buffer): void {
-    const { headerAndHead, body } = frame;
+    const { headerAndMetadata, body } = frame;
     frame.filled +=
-      frame.filled < headerAndHead.length
-        ? this.#copy(chunk, headerAndHead, frame.filled, headerAndHead.length - frame.filled)
+      frame.filled < headerAndMetadata.length
+        ? this.#copy(chunk, headerAndMetadata, frame.filled, headerAndMetadata.length - frame.filled)
         : this.#copy(
             chunk,
             body,
-            frame.filled - headerAndHead.length,
-            body.length - (frame.filled - headerAndHead.length),
+            frame.filled - headerAndMetadata.length,
+            body.length - (frame.filled - headerAndMetadata.length),
           );
   }
 
@@ -227,29 +227,32 @@ export class FrameDecoder {
     // Integers of 2^53 and above would lose precision.
     if (getU32(buffer, offset + 8) >= 2 ** 21 || getU32(buffer, offset + 16) >= 2 ** 21)
       return this.#fail('number', 'integer exceeds the safe range');
-    const headBytes = getU32(buffer, offset + HEAD_LENGTH_OFFSET);
+    const metadataBytes = getU32(buffer, offset + METADATA_LENGTH_OFFSET);
     const bodyBytes = getU32(buffer, offset + BODY_LENGTH_OFFSET);
-    if (headBytes > limits.headBytesMax)
-      return this.#fail('head-length', `head of ${headBytes} bytes exceeds the limit for frame type ${type}`);
+    if (metadataBytes > limits.metadataBytesMax)
+      return this.#fail(
+        'metadata-length',
+        `metadata of ${metadataBytes} bytes exceeds the limit for frame type ${type}`,
+      );
     if (bodyBytes > limits.bodyBytesMax)
       return this.#fail('body-length', `body of ${bodyBytes} bytes exceeds the limit for frame type ${type}`);
-    return FRAME_HEADER_BYTES + headBytes + bodyBytes;
+    return FRAME_HEADER_BYTES + metadataBytes + bodyBytes;
   }
 
-  #finishFrame(headerAndHead: Buffer, body: Buffer): FrameResult {
-    const crc = getU32(headerAndHead, CRC_OFFSET);
-    setU32(headerAndHead, CRC_OFFSET, 0);
-    if (combineChecksum(headerAndHead, body) !== crc) {
+  #finishFrame(headerAndMetadata: Buffer, body: Buffer): FrameResult {
+    const crc = getU32(headerAndMetadata, CRC_OFFSET);
+    setU32(headerAndMetadata, CRC_OFFSET, 0);
+    if (combineChecksum(headerAndMetadata, body) !== crc) {
       this.#fail('crc', 'frame checksum mismatch');
       return this.#failure ?? NEED_MORE;
     }
     return {
       kind: 'frame',
-      type: headerAndHead[3] ?? 0,
-      reqId: getU64(headerAndHead, 8),
-      epoch: getU64(headerAndHead, 16),
-      timeoutMs: getU32(headerAndHead, 24),
-      head: headerAndHead.subarray(FRAME_HEADER_BYTES),
+      type: headerAndMetadata[3] ?? 0,
+      reqId: getU64(headerAndMetadata, 8),
+      epoch: getU64(headerAndMetadata, 16),
+      timeoutMs: getU32(headerAndMetadata, 24),
+      metadata: headerAndMetadata.subarray(FRAME_HEADER_BYTES),
       body,
     };
   }

@@ -22,7 +22,7 @@ import type { BootPosition, Channel } from './message.ts';
 
 export const HELLO_TYPE = 1;
 export const REJECTION_TYPE = 2;
-export const HELLO_LIMITS: FrameLimits = { headBytesMax: 4096, bodyBytesMax: 0 };
+export const HELLO_LIMITS: FrameLimits = { metadataBytesMax: 4096, bodyBytesMax: 0 };
 
 const channel = field.oneOf<Channel>(['control', 'data', 'body']);
 const MAX_DETAIL_CHARS = 500;
@@ -89,7 +89,7 @@ export type HelloOutcome =
 
 /** Decodes a HELLO or a rejection. Any other frame type is reported as malformed. */
 export function decodeHello(frame: Frame): HelloOutcome {
-  const reader = new BinaryReader(frame.head);
+  const reader = new BinaryReader(frame.metadata);
   try {
     if (frame.type === HELLO_TYPE) return { kind: 'hello', hello: readHello(reader, frame.epoch) };
     if (frame.type === REJECTION_TYPE)

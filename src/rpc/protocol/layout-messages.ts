@@ -14,17 +14,18 @@ interface LayoutAccept {
   readonly value: Layout;
 }
 
-const DEFAULTS = { minVersion: 3, headBytesMax: 1024 } as const;
+const DEFAULTS = { minVersion: 3, metadataBytesMax: 1024 } as const;
 const prepareState = field.oneOf(['promised', 'rejected']);
 
-/** The ballot is stored in the frame head and the layout in the frame body. */
+/** The ballot is stored in the frame metadata and the layout in the frame body. */
 const acceptedLayout: field.BodyCodec<{ readonly ballot: Ballot; readonly value: Layout } | null> = {
   isBody: true,
-  write: (head, accepted) => {
-    head.optional(accepted?.ballot ?? null, field.ballot.write);
-    return field.optionalLayout.write(head, accepted?.value ?? null);
+  write: (metadata, accepted) => {
+    metadata.optional(accepted?.ballot ?? null, field.ballot.write);
+    return field.optionalLayout.write(metadata, accepted?.value ?? null);
   },
-  read: (head, body) => (head.bool() ? { ballot: head.ballot(), value: field.layout.read(head, body) } : null),
+  read: (metadata, body) =>
+    metadata.bool() ? { ballot: metadata.ballot(), value: field.layout.read(metadata, body) } : null,
 };
 
 export const LAYOUT_MESSAGES = defineMessages({

@@ -1,5 +1,5 @@
 /** Membership messages: pings, gossip, joins and leaves. They use the control connection. */
-import { MAX_FRAME_HEAD_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { MAX_FRAME_METADATA_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
@@ -27,7 +27,6 @@ export type GossipEntry = field.ValueOf<typeof gossipEntry>;
  * A node's gossiped state. The higher incarnation wins. At equal incarnations, the precedence is left > down > suspect
  * > restarting > alive.
  */
-export type GossipState = GossipEntry['state'];
 
 const health = field.struct({
   /** The local health score from the Lifeguard extension of SWIM, from 0 (healthy) to 8. */
@@ -51,7 +50,7 @@ export const SLOWDOWN_UNIT = 25;
 /** The disk-related subset of `NodeHealth`. */
 export type DiskHealth = Pick<NodeHealth, 'diskUsed' | 'space' | 'isDiskSlow'>;
 
-const MAX_RANGE_ENDS = MAX_FRAME_HEAD_BYTES / 8;
+const MAX_RANGE_ENDS = MAX_FRAME_METADATA_BYTES / 8;
 const gossip = field.list(gossipEntry, MAX_MEMBERS, 41);
 const weight = field.checked(field.f64, 'weight', (value) => value > 0 && value < Infinity);
 

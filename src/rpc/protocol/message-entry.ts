@@ -2,7 +2,7 @@
  * The definition of a message kind: its wire type, fields and protocol version, and for requests the channel and
  * allowed replies. All message types, codecs and lookup tables are derived from these definitions.
  */
-import { MAX_FRAME_BODY_BYTES, MAX_FRAME_HEAD_BYTES } from '../../common/domain/limits.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_FRAME_METADATA_BYTES } from '../../common/domain/limits.ts';
 import type { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { NO_BODY, type BodyCodec, type Codec, type Fields, type FieldValues } from './message-fields.ts';
@@ -18,8 +18,8 @@ export interface MessageEntry<In, Out = In> {
   readonly type: number;
   /** The oldest supported protocol version that includes this message (domain/protocol-versions.ts). */
   readonly minVersion: number;
-  /** Defaults to `MAX_FRAME_HEAD_BYTES`. */
-  readonly headBytesMax: number;
+  /** Defaults to `MAX_FRAME_METADATA_BYTES`. */
+  readonly metadataBytesMax: number;
   /** Defaults to `MAX_FRAME_BODY_BYTES` if a field is stored in the frame body, and to 0 otherwise. */
   readonly bodyBytesMax: number;
   /**
@@ -27,14 +27,14 @@ export interface MessageEntry<In, Out = In> {
    * after the reply is sent, unless the reply is an error (`fault`). A reply's body is freed after use.
    */
   readonly freesBody?: true;
-  /** Writes the message's fields to the frame head and returns its bulk data as the frame body. */
-  readonly write: (head: BinaryWriter, message: In) => Uint8Array;
+  /** Writes the message's fields to the frame metadata and returns its bulk data as the frame body. */
+  readonly write: (metadata: BinaryWriter, message: In) => Uint8Array;
   /**
    * Decodes the message, which may retain `body`.
    *
    * @throws DecodeError if the input is malformed.
    */
-  readonly read: (head: BinaryReader, body: Buffer) => Out;
+  readonly read: (metadata: BinaryReader, body: Buffer) => Out;
 }
 
 export interface RequestOptions<Kind = string> {
@@ -78,19 +78,19 @@ function buildEntry(
 ): MessageEntry<never, unknown> {
   const codecs = Object.entries(fields) as [string, Codec<unknown> | BodyCodec<unknown>][];
   return {
-    headBytesMax: MAX_FRAME_HEAD_BYTES,
+    metadataBytesMax: MAX_FRAME_METADATA_BYTES,
     bodyBytesMax: codecs.some(([, codec]) => codec.isBody) ? MAX_FRAME_BODY_BYTES : 0,
-    write: (head, message: Record<string, unknown>) => {
+    write: (metadata, message: Record<string, unknown>) => {
       let body = NO_BODY;
       for (const [name, codec] of codecs) {
-        if (codec.isBody) body = codec.write(head, message[name]);
-        else codec.write(head, message[name]);
+        if (codec.isBody) body = codec.write(metadata, message[name]);
+        else codec.write(metadata, message[name]);
       }
       return body;
     },
-    read: (head, body) => {
+    read: (metadata, body) => {
       const message: Record<string, unknown> = { kind };
-      for (const [name, codec] of codecs) message[name] = codec.read(head, body);
+      for (const [name, codec] of codecs) message[name] = codec.read(metadata, body);
       validate?.(message as never);
       return message;
     },

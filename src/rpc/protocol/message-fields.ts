@@ -1,7 +1,7 @@
 /**
  * Codecs for message fields. Each one defines a field's type, encoding and limits.
  *
- * A frame has a `head` with the message's fields in a fixed order, and a body with bulk data. Newer builds may append
+ * A frame has metadata with the message's fields in a fixed order, and a body with bulk data. Newer builds may append
  * fields, which older readers ignore. Any other change requires a new protocol version.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
@@ -18,11 +18,11 @@ import { readRecord, writeRecord } from '../../common/encoding/record-encoding.t
 
 export * from '../../common/encoding/field-codecs.ts';
 
-/** Codec for the field that is stored in the frame body. `write` returns the body and may also write to the head. */
+/** Codec for the field that is stored in the frame body. `write` returns the body and may also write metadata. */
 export interface BodyCodec<In, Out = In> {
   readonly isBody: true;
-  readonly write: (head: BinaryWriter, value: In) => Uint8Array;
-  readonly read: (head: BinaryReader, body: Buffer) => Out;
+  readonly write: (metadata: BinaryWriter, value: In) => Uint8Array;
+  readonly read: (metadata: BinaryReader, body: Buffer) => Out;
 }
 
 export type Fields = Readonly<Record<string, Codec<never, unknown> | BodyCodec<never, unknown>>>;
@@ -82,22 +82,22 @@ export const accepted: Codec<{ readonly ballot: Ballot; readonly record: ObjectR
 /** The frame body itself, which is not copied. */
 export const rawBody: BodyCodec<Buffer> = { isBody: true, write: (_, body) => body, read: (_, body) => body };
 
-/** Like `rawBody`, with a flag in the head that distinguishes an absent body from an empty body. */
+/** Like `rawBody`, with a flag in the metadata that distinguishes an absent body from an empty body. */
 export const optionalBody: BodyCodec<Buffer | null> = {
   isBody: true,
-  write: (head, body) => {
-    head.bool(body !== null);
+  write: (metadata, body) => {
+    metadata.bool(body !== null);
     return body ?? NO_BODY;
   },
-  read: (head, body) => {
-    if (head.bool()) return body;
+  read: (metadata, body) => {
+    if (metadata.bool()) return body;
     if (body.length > 0) throw new DecodeError(`unexpected body of ${body.length} bytes`);
     return null;
   },
 };
 
 /**
- * A list in the frame body, which has a larger size limit than the head.
+ * A list in the frame body, which has a larger size limit than the metadata.
  *
  * @param typicalItemBytes - Determines the initial buffer size.
  */
@@ -135,5 +135,5 @@ export const layout: BodyCodec<Layout> = {
 export const optionalLayout: BodyCodec<Layout | null> = {
   isBody: true,
   write: (_, value) => (value === null ? NO_BODY : encodeLayouts(value)),
-  read: (head, body) => (body.length === 0 ? null : layout.read(head, body)),
+  read: (metadata, body) => (body.length === 0 ? null : layout.read(metadata, body)),
 };

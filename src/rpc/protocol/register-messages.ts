@@ -80,7 +80,7 @@ export interface ReadReply {
   readonly body: Buffer | null;
 }
 
-/** Maximum keys per `ballots` request, chosen so that the reply fits in `MAX_FRAME_HEAD_BYTES`. */
+/** Maximum keys per `ballots` request, chosen so that the reply fits in `MAX_FRAME_METADATA_BYTES`. */
 export const MAX_BALLOT_KEYS = 1024;
 
 const prepareState = field.oneOf(['promised', 'rejected']);
@@ -251,7 +251,7 @@ export const REGISTER_MESSAGES = defineMessages({
   'stale-epoch': {
     type: 0x46,
     minVersion: 3,
-    headBytesMax: 1024,
+    metadataBytesMax: 1024,
     fields: { epoch: field.u64, layout: field.optionalLayout },
   },
 });

@@ -1,9 +1,9 @@
 /**
  * Peer RPC messages that transfer data between replicas: object bodies, pages of keys, records, and acknowledgments
- * (`receipts`). A frame has a small header section (`head`) and a larger body, which carries long lists.
+ * (`receipts`). A frame has a small metadata section and a larger body, which carries long lists.
  */
 import { ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import { MAX_FRAME_HEAD_BYTES } from '../../common/domain/limits.ts';
+import { MAX_FRAME_METADATA_BYTES } from '../../common/domain/limits.ts';
 import { type BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
@@ -17,7 +17,6 @@ const pageEntry = field.struct({
   size: field.u64,
 });
 /** Summary of one key's Paxos state, sufficient to determine which replica has the newest record. */
-export type PageEntry = field.ValueOf<typeof pageEntry>;
 
 const transferredRecord = field.struct({
   key: field.key,
@@ -44,8 +43,8 @@ export const MAX_PAGE_ENTRIES = 8192;
 export const MAX_RECORD_KEYS = 8192;
 export const MAX_RECEIPTS = 16_384;
 
-/** Maximum total size of the records in the head of a `records-reply`. */
-export const MAX_RECORDS_HEAD_BYTES = MAX_FRAME_HEAD_BYTES - 64;
+/** Maximum total size of the records in the metadata of a `records-reply`. */
+export const MAX_RECORDS_METADATA_BYTES = MAX_FRAME_METADATA_BYTES - 64;
 
 /** Returns the encoded size of a record in a `records-reply`, which the sender uses to fill a frame. */
 export function measureTransferredRecord(item: TransferredRecord): number {

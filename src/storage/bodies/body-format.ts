@@ -5,8 +5,8 @@
  *   table  = CRC32 of each chunk, 4 bytes each
  *   footer = magic 8 | crc 4 | version 4 | body size 8 | chunk size 4 | zeros 4 | body ID 16 | SHA-256 of the body 32
  *
- * The body starts at offset 0, so body offsets equal file offsets. The footer CRC covers the table and the rest of the
- * footer, which allows each chunk to be verified independently. A file is written under `staging/` and then renamed to
+ * The body starts at offset 0, so body offsets equal file offsets. Each chunk can be verified on its own, and
+ * the footer CRC covers the table and the rest of the footer. A file is written under `staging/` and then renamed to
  * `bodies/ab/cd/<body ID>`. Body IDs are random, so paths never contain client input. Integers are big-endian and CRCs
  * are CRC32 (IEEE).
  *

@@ -5,7 +5,7 @@
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
-import { createDhtProgram } from '../../simulation/harness/dht-program.ts';
+import { createDhtInstance } from '../../simulation/harness/dht-program.ts';
 import { SimCluster } from '../../simulation/harness/sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../../simulation/harness/sim-network.ts';
 import type { SimNode } from '../../simulation/harness/sim-node.ts';
@@ -23,7 +23,7 @@ export class SimulatedRing implements ExerciseRing {
   constructor(sim: Simulation) {
     this.#sim = sim;
     const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
-    const startProgram = createDhtProgram({
+    const startInstance = createDhtInstance({
       ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
       tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
       outAfterMs: 600_000,
@@ -31,7 +31,7 @@ export class SimulatedRing implements ExerciseRing {
       rules: ALL_RULES,
     });
     this.#cluster = new SimCluster(
-      { sim, network, startProgram },
+      { sim, network, startInstance },
       { disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 2 }, otherLatency: { minMs: 0, maxMs: 0 } } },
     );
   }
@@ -44,30 +44,31 @@ export class SimulatedRing implements ExerciseRing {
       bootstrapExpect: 1,
     });
     this.#nodes.set(name, node);
-    if (!(await this.#sim.waitUntil(() => node.program() !== null, 1000, 10))) throw new Error(`${name} did not start`);
+    if (!(await this.#sim.waitUntil(() => node.instance() !== null, 1000, 10)))
+      throw new Error(`${name} did not start`);
   }
 
   async getState(name: string): Promise<ChordNodeState> {
-    const { service } = this.#getProgram(name);
+    const { service } = this.#getInstance(name);
     const { files, backUpFiles } = await service.files(null, 1000);
     return { ...service.view(), files, backUpFiles };
   }
 
   async put(gateway: string, file: string, body: Buffer): Promise<void> {
-    const { objects } = this.#getProgram(gateway).service;
+    const { objects } = this.#getInstance(gateway).service;
     const outcome = await objects.put(buildPut(file, body, { contentType: 'text/plain' }));
     if (outcome.kind !== 'stored') throw new Error(`put ${file} through ${gateway}: ${JSON.stringify(outcome)}`);
   }
 
   async get(gateway: string, file: string): Promise<Buffer | null> {
-    const { objects } = this.#getProgram(gateway).service;
+    const { objects } = this.#getInstance(gateway).service;
     const outcome = await objects.get({ name: file, consistency: 'linearizable', wantBody: true });
     if (outcome.kind === 'unavailable') throw new Error(`get ${file} through ${gateway}: ${outcome.detail}`);
     return outcome.kind === 'found' ? outcome.body : null;
   }
 
   async leave(name: string): Promise<void> {
-    const outcome = await this.#getProgram(name).service.leave();
+    const outcome = await this.#getInstance(name).service.leave();
     if (outcome.kind !== 'leaving') throw new Error(`${name} cannot leave: ${outcome.detail}`);
   }
 
@@ -91,8 +92,8 @@ export class SimulatedRing implements ExerciseRing {
     }
   }
 
-  #getProgram(name: string): NonNullable<ReturnType<SimNode['program']>> {
-    const program = this.#nodes.get(name)?.program() ?? null;
+  #getInstance(name: string): NonNullable<ReturnType<SimNode['program']>> {
+    const program = this.#nodes.get(name)?.instance() ?? null;
     if (program === null) throw new Error(`${name} is not running`);
     return program;
   }

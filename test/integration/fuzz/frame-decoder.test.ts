@@ -3,7 +3,7 @@
  * malformed frames with valid checksums, and oversized counts and lengths. Decoding must terminate, must not throw, and
  * must not buffer more than its input (invariant I24).
  *
- * A frame consists of a fixed header, a "head" (the message's small fields) and a body.
+ * A frame consists of a fixed header, a "metadata" (the message's small fields) and a body.
  */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../support/property-testing.ts';
@@ -124,12 +124,12 @@ describe('frame with a valid checksum', () => {
         (message, mutations, shouldMutateHead) => {
           const bytes = encodeFrame(message);
           const type = bytes[3] ?? 0;
-          const headBytes = bytes.readUInt32BE(28);
-          let head = bytes.subarray(FRAME_HEADER_BYTES, FRAME_HEADER_BYTES + headBytes);
-          let body = bytes.subarray(FRAME_HEADER_BYTES + headBytes);
-          if (shouldMutateHead) head = mutations.reduce(applyMutation, head);
+          const metadataBytes = bytes.readUInt32BE(28);
+          let metadata = bytes.subarray(FRAME_HEADER_BYTES, FRAME_HEADER_BYTES + metadataBytes);
+          let body = bytes.subarray(FRAME_HEADER_BYTES + metadataBytes);
+          if (shouldMutateHead) metadata = mutations.reduce(applyMutation, metadata);
           else body = mutations.reduce(applyMutation, body);
-          const framePrefix = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), head]);
+          const framePrefix = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), metadata]);
           writeFrameHeader(framePrefix, body, type, ENVELOPE);
           const { messages, frames, isInvalid } = decodeStream([Buffer.concat([framePrefix, body])]);
           expect(frames + Number(isInvalid)).toBe(1);
@@ -148,16 +148,16 @@ describe('frame with a valid checksum', () => {
       const type = encodeFrame(fc.sample(arbitrary, { numRuns: 1, seed: 2 })[0] as PeerMessage)[3] ?? 0;
       const limits = FRAME_LIMITS[type];
       for (const fill of [0x00, 0x01, 0x7f, 0xff]) {
-        const head = Buffer.alloc(limits?.headBytesMax ?? 0, fill);
+        const metadata = Buffer.alloc(limits?.metadataBytesMax ?? 0, fill);
         const body = Buffer.alloc(limits?.bodyBytesMax ?? 0, fill);
         const startMs = performance.now();
         const before = process.memoryUsage();
-        const outcome = decodeMessage({ kind: 'frame', ...ENVELOPE, type, head, body });
+        const outcome = decodeMessage({ kind: 'frame', ...ENVELOPE, type, metadata, body });
         const after = process.memoryUsage();
         expect(['message', 'malformed']).toContain(outcome.kind);
         // A list item takes at least one byte on the wire and a few hundred bytes in memory.
         expect(after.heapUsed + after.arrayBuffers - before.heapUsed - before.arrayBuffers).toBeLessThan(
-          400 * (head.length + body.length) + 8 * 2 ** 20,
+          400 * (metadata.length + body.length) + 8 * 2 ** 20,
         );
         expect(performance.now() - startMs).toBeLessThan(5_000);
       }

@@ -29,25 +29,25 @@ async function putOnLeavingNodeOnly({ scenario, leavingNode, others, name }: Fix
   await scenario.sleep(50);
   leavingNode.crash();
   leavingNode.start();
-  await scenario.waitUntil(() => leavingNode.program() !== null, 'the leaving node is up');
+  await scenario.waitUntil(() => leavingNode.instance() !== null, 'the leaving node is up');
 }
 
 /** Keeps the leaving node down during the rebalance, so that the new replicas cannot stream its record. */
 async function leaveWithoutCatchUp({ scenario, leavingNode, others: [other] }: Fixture): Promise<void> {
   const indexEntry = assertDefined(
-    scenario.getProgram(leavingNode).store.getSummary(objectKey('the name', KEY_BITS)),
+    scenario.getInstance(leavingNode).store.getSummary(objectKey('the name', KEY_BITS)),
     'the record',
   );
   expect(indexEntry.kind).toBe('object');
   for (const node of scenario.cluster.nodes()) if (node !== leavingNode) scenario.heal(leavingNode, node);
   await scenario.waitUntil(
-    () => leavingNode.program()?.service.view().state === 'serving',
+    () => leavingNode.instance()?.service.view().state === 'serving',
     'the leaving node is serving',
   );
-  await scenario.getProgram(leavingNode).service.leave();
-  await scenario.waitUntil(() => other.program()?.layout()?.phase === 'moving', 'the rebalance starts');
+  await scenario.getInstance(leavingNode).service.leave();
+  await scenario.waitUntil(() => other.instance()?.layout()?.phase === 'moving', 'the rebalance starts');
   leavingNode.crash();
-  await scenario.waitUntil(() => other.program()?.layout()?.phase === 'stable', 'the rebalance completes');
+  await scenario.waitUntil(() => other.instance()?.layout()?.phase === 'stable', 'the rebalance completes');
   leavingNode.start();
 }
 

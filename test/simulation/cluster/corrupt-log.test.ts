@@ -21,15 +21,15 @@ async function readAll(scenario: Scenario, coordinator: SimNode): Promise<void> 
 describe('a node with a corrupt log', () => {
   test('rejoins as a new member and is repopulated if the other nodes have a quorum for every range', async () => {
     await runScenario(async (scenario, [a, b, c]) => {
-      const oldNodeId = scenario.getProgram(c).service.view().nodeId;
+      const oldNodeId = scenario.getInstance(c).service.view().nodeId;
       c.crash();
       expect(c.corruptLog()).toBe(true);
       c.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.getProgram(c).service.view().nodeId).not.toBe(oldNodeId);
-      expect(scenario.getProgram(a).service.view().clusterId).toBe(scenario.getProgram(c).service.view().clusterId);
+      expect(scenario.getInstance(c).service.view().nodeId).not.toBe(oldNodeId);
+      expect(scenario.getInstance(a).service.view().clusterId).toBe(scenario.getInstance(c).service.view().clusterId);
       await scenario.waitUntil(
-        () => scenario.getProgram(c).store.totals().objects === OBJECT_KEYS.length,
+        () => scenario.getInstance(c).store.totals().objects === OBJECT_KEYS.length,
         'all objects are replicated to the node',
       );
       // Stop another node so that reads depend on the rebuilt replica.
@@ -42,7 +42,7 @@ describe('a node with a corrupt log', () => {
 
   test('does not start or modify its disk while another member is down', async () => {
     await runScenario(async (scenario, [a, b, c]) => {
-      const oldNodeId = scenario.getProgram(c).service.view().nodeId;
+      const oldNodeId = scenario.getInstance(c).service.view().nodeId;
       b.crash();
       c.crash();
       c.corruptLog();
@@ -50,13 +50,13 @@ describe('a node with a corrupt log', () => {
       c.expectExits(true);
       c.start();
       await scenario.sleep(60_000);
-      expect(c.program()).toBeNull();
+      expect(c.instance()).toBeNull();
       for (const [path, bytes] of disk) expect(c.disk.snapshot().get(path)?.equals(bytes)).toBe(true);
       b.start();
-      await scenario.waitUntil(() => c.program() !== null, 'the node starts once its peers are up');
+      await scenario.waitUntil(() => c.instance() !== null, 'the node starts once its peers are up');
       c.expectExits(false);
       await scenario.waitUntilQuiescent();
-      expect(scenario.getProgram(c).service.view().nodeId).not.toBe(oldNodeId);
+      expect(scenario.getInstance(c).service.view().nodeId).not.toBe(oldNodeId);
       await readAll(scenario, a);
     });
   });
@@ -71,7 +71,7 @@ describe('a node with a corrupt log', () => {
       }
       await scenario.sleep(60_000);
       for (const node of [b, c]) {
-        expect(node.program()).toBeNull();
+        expect(node.instance()).toBeNull();
         node.crash();
         node.expectExits(false);
       }

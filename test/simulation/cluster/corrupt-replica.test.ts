@@ -26,7 +26,7 @@ function injectCorruption(node: SimNode, text: string): number {
 
 // `unhealed` is the API's field name for corrupt objects not yet repaired.
 const getScrubStats = (scenario: Scenario, node: SimNode): { unhealed: number; corrupt: number } =>
-  scenario.getProgram(node).service.view().storage.scrub;
+  scenario.getInstance(node).service.view().storage.scrub;
 
 const waitForDetection = (scenario: Scenario, node: SimNode): Promise<void> =>
   scenario.waitUntil(() => getScrubStats(scenario, node).corrupt > 0, 'the scrub detects the corruption');
@@ -70,7 +70,7 @@ describe('corruption on one replica', () => {
       const name = 'a name that is easy to find';
       await scenario.put(nodeA, name, SMALL_BODY);
       await scenario.sleep(1_000);
-      const nodeId = scenario.getProgram(nodeC).service.view().nodeId;
+      const nodeId = scenario.getInstance(nodeC).service.view().nodeId;
       expect(injectCorruption(nodeC, name)).toBeGreaterThan(0);
       await waitForDetection(scenario, nodeC);
       await waitForRepair(scenario, nodeC);
@@ -78,7 +78,7 @@ describe('corruption on one replica', () => {
       nodeC.kill();
       nodeC.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.getProgram(nodeC).service.view().nodeId).toBe(nodeId);
+      expect(scenario.getInstance(nodeC).service.view().nodeId).toBe(nodeId);
       expect(await scenario.get(nodeC, name)).toBe(SMALL_BODY);
     });
   });
@@ -89,7 +89,7 @@ describe('corruption on one replica', () => {
       const body = Buffer.alloc(300 * 1024, 'x');
       body.write(marker, 200 * 1024);
       const source = new TestSource(body, body.length);
-      const outcome = await scenario.getProgram(nodeA).service.objects.putStream(buildStreamingPut('large', source));
+      const outcome = await scenario.getInstance(nodeA).service.objects.putStream(buildStreamingPut('large', source));
       expect(outcome.kind).toBe('stored');
       await scenario.sleep(2_000);
       expect(injectCorruption(nodeC, marker)).toBe(1);

@@ -38,14 +38,14 @@ describe('a cluster near its index memory limit', () => {
     await runScenario(async (scenario, [a, b, c]) => {
       const count = await fillIndex(scenario, a);
       expect(count).toBeGreaterThan(30);
-      const { objects } = scenario.getProgram(b).service;
+      const { objects } = scenario.getInstance(b).service;
       const write = { name: 'new', contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
       expect(await objects.put({ ...write, body: Buffer.alloc(1) })).toMatchObject({
         kind: 'not-applied',
         code: 'DHT_ERR_INDEX_FULL',
         detail: expect.stringContaining('--index-memory'),
       });
-      expect(scenario.getProgram(c).service.view().storage.detail).toContain('Writes to new keys fail with 507');
+      expect(scenario.getInstance(c).service.view().storage.detail).toContain('Writes to new keys fail with 507');
       expect(await scenario.put(b, makeLongKey(0), 'replaced')).toBe('stored');
       expect(await scenario.get(c, makeLongKey(0))).toBe('replaced');
       for (let n = 1; n < 15; n++) expect(await scenario.remove(a, makeLongKey(n))).toBe('deleted');
@@ -61,8 +61,8 @@ describe('a cluster near its index memory limit', () => {
       await fillIndex(scenario, a);
       for (const other of [a, b]) scenario.heal(other, c);
       await scenario.sleep(60_000);
-      expect(scenario.getProgram(c).service.ring().repair.underReplicatedObjects).toBe(0);
-      expect(scenario.getProgram(c).store.totals().objects).toBe(scenario.getProgram(a).store.totals().objects);
+      expect(scenario.getInstance(c).service.ring().repair.underReplicatedObjects).toBe(0);
+      expect(scenario.getInstance(c).store.totals().objects).toBe(scenario.getInstance(a).store.totals().objects);
       await scenario.waitUntilQuiescent();
     });
   });

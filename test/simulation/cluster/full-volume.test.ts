@@ -17,7 +17,7 @@ function putLarge(scenario: Scenario, coordinator: SimNode, name: string, onRead
       return Promise.resolve(remaining-- > 0 ? Buffer.alloc(128 * 1024, remaining) : null);
     },
   };
-  return scenario.getProgram(coordinator).service.objects.putStream(buildStreamingPut(name, source));
+  return scenario.getInstance(coordinator).service.objects.putStream(buildStreamingPut(name, source));
 }
 
 describe('a cluster with nearly full volumes', () => {
@@ -31,8 +31,8 @@ describe('a cluster with nearly full volumes', () => {
       expect(await scenario.put(c, 'file 2', 'content')).toBe('stored');
       await scenario.sleep(1000);
       for (const node of [a, b, c]) await scenario.checkBodies(node);
-      expect(scenario.getProgram(c).service.view().storage.level).toBe('full');
-      expect(scenario.getProgram(a).service.ring().warnings.join()).toContain('Nearly full: node:3');
+      expect(scenario.getInstance(c).service.view().storage.level).toBe('full');
+      expect(scenario.getInstance(a).service.ring().warnings.join()).toContain('Nearly full: node:3');
     });
   });
 
@@ -46,8 +46,8 @@ describe('a cluster with nearly full volumes', () => {
       await scenario.sleep(20_000);
       for (const other of [a, b]) scenario.heal(other, c);
       await scenario.sleep(60_000);
-      expect(scenario.getProgram(c).service.view().storage.level).not.toBe('ample');
-      expect(scenario.getProgram(c).service.ring().repair.underReplicatedObjects).toBe(0);
+      expect(scenario.getInstance(c).service.view().storage.level).not.toBe('ample');
+      expect(scenario.getInstance(c).service.ring().repair.underReplicatedObjects).toBe(0);
       await scenario.waitUntilQuiescent();
     });
   });
@@ -69,8 +69,11 @@ describe('a cluster with nearly full volumes', () => {
       expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(100);
       expect((await scenario.get(b, 'file'))?.length).toBe(50_000);
       expect(
-        (await scenario.getProgram(c).service.objects.delete({ name: 'file', condition: { kind: 'none' }, opId: null }))
-          .kind,
+        (
+          await scenario
+            .getInstance(c)
+            .service.objects.delete({ name: 'file', condition: { kind: 'none' }, opId: null })
+        ).kind,
       ).toBe('deleted');
       for (const node of [b, c]) node.fillVolume(null);
       await scenario.sleep(PROPAGATION_MS + 10_000);

@@ -43,13 +43,13 @@ class Clients {
     condition = UNCONDITIONAL,
     firstSentMs: number | null = null,
   ): Promise<PutOutcome> {
-    const { objects } = this.scenario.getProgram(coordinator).service;
+    const { objects } = this.scenario.getInstance(coordinator).service;
     return objects.put(buildPut('file', text, { contentType: 'text/plain', condition, opId, firstSentMs }));
   }
 
   remove(coordinator: SimNode, opId: OpId): Promise<DeleteOutcome> {
     return this.scenario
-      .getProgram(coordinator)
+      .getInstance(coordinator)
       .service.objects.delete({ name: 'file', condition: UNCONDITIONAL, opId });
   }
 
@@ -69,7 +69,7 @@ class Clients {
 
   async readText(): Promise<string | null> {
     const outcome = await this.scenario
-      .getProgram(this.node(0))
+      .getInstance(this.node(0))
       .service.objects.get({ name: 'file', consistency: 'linearizable', wantBody: true });
     if (outcome.kind === 'found') return String(outcome.body);
     expect(outcome.kind).toBe('absent');
@@ -191,7 +191,7 @@ describe('a write retried with the same idempotency key', () => {
         await clients.put(clients.node(0), RETRIED_OP_ID, 'original', IF_ABSENT, sentAt);
         await clients.remove(clients.node(1), 'b'.repeat(32) as OpId);
         await scenario.waitUntil(
-          () => nodes.every((node) => scenario.getProgram(node).store.totals().tombstones === 0),
+          () => nodes.every((node) => scenario.getInstance(node).store.totals().tombstones === 0),
           'the tombstone is purged',
         );
         expect(await clients.put(clients.node(2), RETRIED_OP_ID, 'original', IF_ABSENT, sentAt)).toMatchObject({
@@ -210,12 +210,12 @@ describe('a write retried with the same idempotency key', () => {
       await clients.writeOthers(2);
       const newNodes = ['node:4', 'node:5', 'node:6'].map((name) => scenario.addNode(name, NODE_NAMES, 3));
       await scenario.waitUntil(
-        () => newNodes.every((node) => (node.program()?.layout()?.members.length ?? 0) === 6),
+        () => newNodes.every((node) => (node.instance()?.layout()?.members.length ?? 0) === 6),
         'the new nodes have joined',
       );
       await scenario.waitUntilQuiescent();
       for (const node of nodes) {
-        await scenario.getProgram(node).service.leave();
+        await scenario.getInstance(node).service.leave();
         await scenario.waitUntil(() => node.isGone() && !node.isUp(), 'the node has left');
         await scenario.waitUntilQuiescent();
       }

@@ -13,7 +13,7 @@ const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 const REBALANCE_ABORT_WAIT_MS = 12_000;
 
 function getLayout(node: SimNode): Layout | null {
-  return node.program()?.layout() ?? null;
+  return node.instance()?.layout() ?? null;
 }
 
 function listMemberNames(node: SimNode): readonly string[] {
@@ -26,7 +26,7 @@ describe('an interrupted rebalance', () => {
       const leavingNode = assertDefined(nodes[3], 'a node');
       const otherNode = assertDefined(nodes[0], 'a node');
       await scenario.put(otherNode, 'file', 'content');
-      await scenario.getProgram(leavingNode).service.leave();
+      await scenario.getInstance(leavingNode).service.leave();
       await scenario.waitUntil(() => getLayout(otherNode)?.phase === 'moving', 'the rebalance starts');
       leavingNode.crash();
       leavingNode.start();
@@ -41,7 +41,7 @@ describe('an interrupted rebalance', () => {
     await runOnNodes(4, async (scenario, nodes) => {
       const wipedNode = assertDefined(nodes[3], 'a node');
       const otherNode = assertDefined(nodes[0], 'a node');
-      const oldNodeId = scenario.getProgram(wipedNode).service.view().nodeId;
+      const oldNodeId = scenario.getInstance(wipedNode).service.view().nodeId;
       wipedNode.wipe(NODE_NAMES.slice(0, 3));
       wipedNode.start();
       await scenario.waitUntil(() => getLayout(wipedNode)?.phase === 'moving', 'the rebalance starts');
@@ -59,7 +59,7 @@ describe('an interrupted rebalance', () => {
     await runOnNodes(4, async (scenario, nodes) => {
       const joiningNode = scenario.addNode('node:5', NODE_NAMES, 1);
       await scenario.waitUntil(() => getLayout(joiningNode)?.phase === 'moving', 'the rebalance starts');
-      expect(await scenario.getProgram(joiningNode).service.leave()).toMatchObject({
+      expect(await scenario.getInstance(joiningNode).service.leave()).toMatchObject({
         kind: 'failed',
         code: 'DHT_ERR_CONFLICT',
       });
@@ -72,9 +72,9 @@ describe('an interrupted rebalance', () => {
     await runOnNodes(4, async (scenario, nodes) => {
       const [a, b, c, d] = nodes.map((node) => assertDefined(node, 'a node'));
       for (let i = 0; i < 8; i++) await scenario.put(assertDefined(a, 'a'), `file ${i}`, `content ${i}`);
-      await scenario.getProgram(assertDefined(c, 'c')).service.leave();
+      await scenario.getInstance(assertDefined(c, 'c')).service.leave();
       await scenario.sleep(300);
-      await scenario.getProgram(assertDefined(d, 'd')).service.leave();
+      await scenario.getInstance(assertDefined(d, 'd')).service.leave();
       await scenario.waitUntil(
         () => [c, d].every((node) => node?.isGone() === true && !node.isUp()),
         'both leaving nodes exit',

@@ -47,7 +47,7 @@ describe.each([
       for (let i = 0; i < 10; i++) await scenario.put(a, `file ${i}`, `body ${i}`);
       const joiningNode = scenario.addNode('node:4', NODE_NAMES, 1);
       await scenario.waitUntilQuiescent();
-      await scenario.getProgram(b).service.leave();
+      await scenario.getInstance(b).service.leave();
       await scenario.waitUntil(() => b.isGone(), 'the node has left');
       await scenario.waitUntilQuiescent();
       for (let i = 0; i < 10; i++) expect(await scenario.get(joiningNode, `file ${i}`)).toBe(`body ${i}`);

@@ -13,7 +13,7 @@ const MAX_READ_MS = 100;
 
 async function read(scenario: Scenario, reader: SimNode, i: number, bytes: number): Promise<void> {
   const result = await scenario
-    .getProgram(reader)
+    .getInstance(reader)
     .service.objects.get({ name: `file ${i}`, consistency: 'linearizable', wantBody: true });
   if (result.kind !== 'found') throw new Error(`file ${i} through ${reader.name}: ${result.kind}`);
   expect([result.record.body.size, result.body?.length ?? null]).toEqual([
@@ -35,7 +35,7 @@ test.each([
     for (let i = 0; i < 24; i++) {
       const chunks: (Buffer | null)[] = [Buffer.alloc(bytes, i), null];
       const outcome = await scenario
-        .getProgram(assertDefined(first, 'a node'))
+        .getInstance(assertDefined(first, 'a node'))
         .service.objects.putStream(
           buildStreamingPut(
             `file ${i}`,

@@ -12,13 +12,13 @@ const FAILURE_DETECTION_MS = 12_000;
 const OBJECT_KEYS = Array.from({ length: 24 }, (_, i) => `file ${i}`);
 
 function recover(scenario: Scenario, node: SimNode, acceptDataLoss = true): Promise<RecoverOutcome> {
-  return scenario.getProgram(node).service.recover(acceptDataLoss);
+  return scenario.getInstance(node).service.recover(acceptDataLoss);
 }
 
 function hasObject(scenario: Scenario, node: SimNode, name: string): boolean {
-  const program = scenario.getProgram(node);
-  const { keyBits } = assertDefined(program.layout(), 'a layout');
-  return program.store.getSummary(objectKey(name, keyBits))?.kind === 'object';
+  const instance = scenario.getInstance(node);
+  const { keyBits } = assertDefined(instance.layout(), 'a layout');
+  return instance.store.getSummary(objectKey(name, keyBits))?.kind === 'object';
 }
 
 describe('recovery after permanent quorum loss', () => {
@@ -26,7 +26,7 @@ describe('recovery after permanent quorum loss', () => {
     await runOnNodes(2, async (scenario, [survivor, lost]) => {
       const [nodeA, nodeB] = [assertDefined(survivor, 'a node'), assertDefined(lost, 'a node')];
       for (const name of OBJECT_KEYS) await scenario.put(nodeA, name, `body of ${name}`);
-      expect(scenario.getProgram(nodeA).service.ring().warnings.join()).toContain(
+      expect(scenario.getInstance(nodeA).service.ring().warnings.join()).toContain(
         'one node failure makes its data unavailable',
       );
       nodeB.destroyPermanently();
@@ -36,7 +36,7 @@ describe('recovery after permanent quorum loss', () => {
       expect(rejection.kind === 'failed' ? rejection.detail : '').toContain('Members to remove permanently: node:2.');
       expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'recovered' });
       await scenario.waitUntilQuiescent();
-      const clusterStatus = scenario.getProgram(nodeA).service.ring();
+      const clusterStatus = scenario.getInstance(nodeA).service.ring();
       expect(clusterStatus.warnings.join()).toContain('recovered with possible data loss');
       expect(clusterStatus.recoveries).toMatchObject([{ by: 'node:1', lost: ['node:2'] }]);
       for (const name of OBJECT_KEYS) expect(await scenario.get(nodeA, name)).toBe(`body of ${name}`);
@@ -57,7 +57,7 @@ describe('recovery after permanent quorum loss', () => {
       nodeB.destroyPermanently();
       nodeA.crash();
       nodeA.start();
-      await scenario.waitUntil(() => nodeA.program() !== null, 'the survivor starts');
+      await scenario.waitUntil(() => nodeA.instance() !== null, 'the survivor starts');
       expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'failed' });
       await scenario.sleep(FAILURE_DETECTION_MS);
       expect(await recover(scenario, nodeA)).toMatchObject({ kind: 'recovered' });
@@ -112,7 +112,7 @@ describe('recovery after permanent quorum loss', () => {
       await scenario.waitUntil(
         () =>
           survivors.every(
-            (node) => node.program()?.layout()?.phase === 'stable' && node.program()?.layout()?.members.length === 3,
+            (node) => node.instance()?.layout()?.phase === 'stable' && node.instance()?.layout()?.members.length === 3,
           ),
         'the survivors form a stable cluster',
       );
@@ -121,8 +121,8 @@ describe('recovery after permanent quorum loss', () => {
       firstLostNode.start();
       await scenario.waitUntil(
         () =>
-          firstLostNode.program()?.layout()?.members.length === 4 &&
-          firstLostNode.program()?.layout()?.phase === 'stable',
+          firstLostNode.instance()?.layout()?.members.length === 4 &&
+          firstLostNode.instance()?.layout()?.phase === 'stable',
         'the first lost node rejoins',
       );
       secondLostNode.start();

@@ -10,7 +10,7 @@ test.each([true, false])('removes a member without data loss (member up: %j)', a
     const [adminNode, removedNode] = [nodes[4], nodes[1]];
     if (adminNode === undefined || removedNode === undefined) throw new Error('no nodes');
     for (let i = 0; i < 10; i++) await scenario.put(adminNode, `file ${i}`, `${i}`);
-    const { service } = scenario.getProgram(adminNode);
+    const { service } = scenario.getInstance(adminNode);
     if (!isUp) {
       removedNode.crash();
       await scenario.waitUntil(
@@ -25,7 +25,7 @@ test.each([true, false])('removes a member without data loss (member up: %j)', a
       () => service.ring().members.length === NODE_NAMES.length - 1 && service.ring().phase === 'stable',
       () => JSON.stringify(service.ring().members),
     );
-    await scenario.waitUntil(() => removedNode.program() === null, 'the removed node has exited');
+    await scenario.waitUntil(() => removedNode.instance() === null, 'the removed node has exited');
     for (let i = 0; i < 10; i++) expect(await scenario.get(adminNode, `file ${i}`)).toBe(`${i}`);
     const capacity = await service.capacity();
     expect(capacity.members.map(({ name }) => name)).not.toContain(removedNode.name);
@@ -36,7 +36,7 @@ test.each([true, false])('removes a member without data loss (member up: %j)', a
 test('a newly joined node reports its streaming throughput, including large objects', async () => {
   await runOnNodes(2, async (scenario, [firstNode]) => {
     if (firstNode === undefined) throw new Error('no node');
-    const { service } = scenario.getProgram(firstNode);
+    const { service } = scenario.getInstance(firstNode);
     let remainingChunks = 96;
     const outcome = await service.objects.putStream(
       buildStreamingPut('large', {
@@ -62,7 +62,7 @@ test('a newly joined node reports its streaming throughput, including large obje
 test('rejects the second of two concurrent removals if removing both members would be unsafe', async () => {
   await runOnNodes(4, async (scenario, [adminNode]) => {
     if (adminNode === undefined) throw new Error('no node');
-    const { service } = scenario.getProgram(adminNode);
+    const { service } = scenario.getInstance(adminNode);
     const outcomes = await Promise.all(NODE_NAMES.slice(2, 4).map((name) => service.remove(name)));
     expect(outcomes).toMatchObject([{ kind: 'leaving' }, { kind: 'failed', code: 'DHT_ERR_CONFLICT' }]);
   });

@@ -33,7 +33,7 @@ test('counts writes by how many replicas acknowledged them, and measures the tim
     c.start();
     await scenario.waitUntilQuiescent();
     await scenario.waitUntil(
-      () => [a, b, c].every((node) => scenario.getProgram(node).service.ring().isSafe),
+      () => [a, b, c].every((node) => scenario.getInstance(node).service.ring().isSafe),
       'repair completes',
     );
     await scenario.sleep(2_000);
@@ -84,13 +84,13 @@ test('reports storage operation counts, durations and disk usage on each replica
     expect(counts('write')).toEqual([1, 1, 1]);
     expect(cluster.readMetric(a, 'dht_storage_disk_used_bytes')).toBeGreaterThanOrEqual(usedBytes + 1000);
     expect(counts('read')).toEqual([0, 0, 0]);
-    await scenario.getProgram(a).service.objects.get({ name: 'one', consistency: 'linearizable', wantBody: true });
+    await scenario.getInstance(a).service.objects.get({ name: 'one', consistency: 'linearizable', wantBody: true });
     expect(counts('read').reduce((sum, count) => sum + count)).toBe(1);
     await scenario.remove(a, 'one');
     await scenario.sleep(1_000);
     expect(counts('delete')).toEqual([1, 1, 1]);
     expect(counts('write')).toEqual([1, 1, 1]);
-    await scenario.getProgram(a).service.objects.list({ prefix: '', delimiter: null, limit: 10, cursor: null });
+    await scenario.getInstance(a).service.objects.list({ prefix: '', delimiter: null, limit: 10, cursor: null });
     expect(counts('list').reduce((sum, count) => sum + count)).toBeGreaterThanOrEqual(2);
     for (const op of ['read', 'write', 'delete', 'list', 'fsync']) {
       expect(cluster.readMetric(a, 'dht_storage_operation_duration_seconds', { op })).toBe(

@@ -10,7 +10,7 @@ const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 
 /** Counts the keys whose accepted ballots differ between two nodes. */
 function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number {
-  const [storeA, storeB] = [scenario.getProgram(a).store, scenario.getProgram(b).store];
+  const [storeA, storeB] = [scenario.getInstance(a).store, scenario.getInstance(b).store];
   const keys = new Set(
     [storeA, storeB].flatMap((store) => store.scan(FULL_RING, null, 10_000).entries.map(({ key }) => key)),
   );
@@ -22,7 +22,7 @@ function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number 
 
 function haveSameDigests(scenario: Scenario, ...nodes: readonly SimNode[]): boolean {
   const [first, ...others] = nodes.map((node) =>
-    Buffer.from(scenario.getProgram(node).store.digests([FULL_RING], null)),
+    Buffer.from(scenario.getInstance(node).store.digests([FULL_RING], null)),
   );
   return others.every((other) => first?.equals(other) === true);
 }
@@ -64,7 +64,7 @@ describe('a replica that missed individual writes', () => {
       await putDuringPartition(scenario, a, c, ['file 3', 'file 7', 'another']);
       expect(countDivergentKeys(scenario, a, c)).toBe(3);
       await waitForConvergence(scenario, a, b, c);
-      const { repair } = scenario.getProgram(a).service.ring();
+      const { repair } = scenario.getInstance(a).service.ring();
       expect(repair).toMatchObject({ underReplicatedObjects: 0, hintsQueued: 0, oldestUnrepairedSeconds: null });
     });
   });
@@ -77,7 +77,7 @@ describe('a replica that missed individual writes', () => {
       await scenario.sleep(3_000);
       await scenario.put(a, 'file 3', 'during outage');
       await scenario.sleep(3_000);
-      const status = scenario.getProgram(a).service.ring();
+      const status = scenario.getInstance(a).service.ring();
       expect(status).toMatchObject({ isSafe: false, repair: { underReplicatedObjects: 20, hintsQueued: 1 } });
       expect(status.repair.summary).toMatch(
         /20 objects are under-replicated; the oldest repair has been pending for \d+ s/,
@@ -85,8 +85,8 @@ describe('a replica that missed individual writes', () => {
       c.start();
       await scenario.waitUntilQuiescent();
       await scenario.waitUntil(
-        () => scenario.getProgram(a).service.ring().isSafe && scenario.getProgram(c).service.ring().isSafe,
-        () => scenario.getProgram(a).service.ring().safety,
+        () => scenario.getInstance(a).service.ring().isSafe && scenario.getInstance(c).service.ring().isSafe,
+        () => scenario.getInstance(a).service.ring().safety,
       );
     });
   });
@@ -120,11 +120,11 @@ describe('a replica that was unavailable', () => {
       for (const node of [a, b]) node.crash();
       for (const node of [a, b, c]) node.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.getProgram(a).service.ring().repair.hintsQueued).toBe(0);
+      expect(scenario.getInstance(a).service.ring().repair.hintsQueued).toBe(0);
       await waitForConvergence(scenario, a, b, c);
       await scenario.waitUntil(
-        () => scenario.getProgram(c).service.ring().isSafe,
-        () => scenario.getProgram(c).service.ring().safety,
+        () => scenario.getInstance(c).service.ring().isSafe,
+        () => scenario.getInstance(c).service.ring().safety,
       );
     });
   });

@@ -5,7 +5,7 @@ import type { Scenario } from '../../support/scenario.ts';
 import { runOnThreeNodes } from './run-scenario.ts';
 
 const getWarnings = (scenario: Scenario, node: SimNode): string =>
-  scenario.getProgram(node).service.ring().warnings.join(' ');
+  scenario.getInstance(node).service.ring().warnings.join(' ');
 
 describe('disk latency', () => {
   test('a slow disk (over 1 s) raises a cluster-wide warning, which clears on recovery', async () => {
@@ -13,7 +13,7 @@ describe('disk latency', () => {
       c.setDiskLatency(2_000);
       await scenario.sleep(10_000);
       expect(getWarnings(scenario, a)).toContain('Slow disks: node:3');
-      expect(scenario.getProgram(c).service.view().storage.isSlow).toBe(true);
+      expect(scenario.getInstance(c).service.view().storage.isSlow).toBe(true);
       expect(await scenario.put(a, 'file', 'content')).toBe('stored');
       expect(await scenario.get(a, 'file')).toBe('content');
       c.setDiskLatency(null);

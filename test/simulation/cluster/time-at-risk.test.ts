@@ -23,7 +23,7 @@ test('under-replicated time grows while a replica is down and stops once it has 
     expect(underReplicatedSeconds() - before).toBeLessThanOrEqual(10.5);
     assertDefined(c, 'c').start();
     await scenario.waitUntil(
-      () => scenario.getProgram(assertDefined(a, 'a')).service.ring().isSafe,
+      () => scenario.getInstance(assertDefined(a, 'a')).service.ring().isSafe,
       'the cluster is fully replicated',
     );
     await scenario.sleep(1_000);

@@ -28,7 +28,7 @@ function runScenario(steps: ThreeNodeSteps): Promise<void> {
 }
 
 const countTombstones = (scenario: Scenario, nodes: readonly SimNode[]): readonly number[] =>
-  nodes.map((node) => scenario.getProgram(node).store.totals().tombstones);
+  nodes.map((node) => scenario.getInstance(node).store.totals().tombstones);
 const arePurged = (scenario: Scenario, nodes: readonly SimNode[]) => (): boolean =>
   countTombstones(scenario, nodes).every((count) => count === 0);
 
@@ -41,7 +41,7 @@ describe('a tombstone', () => {
       expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
       await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
       for (const node of nodes) {
-        expect(scenario.getProgram(node).store.getSummary(KEY)).toBe(null);
+        expect(scenario.getInstance(node).store.getSummary(KEY)).toBe(null);
         expect(await scenario.get(node, 'file')).toBe(null);
       }
       await scenario.put(nodes[2], 'file', 'again');
@@ -87,15 +87,15 @@ describe('a tombstone', () => {
       await scenario.put(a, 'file', 'x');
       await scenario.remove(a, 'file');
       await scenario.sleep(50);
-      const ballot = assertDefined(scenario.getProgram(a).store.getSummary(KEY), 'tombstone').accepted;
+      const ballot = assertDefined(scenario.getInstance(a).store.getSummary(KEY), 'tombstone').accepted;
       // Simulate a lost purge message to the third replica.
       for (const node of [a, b])
-        expect(await scenario.getProgram(node).store.purgeTombstones([{ key: KEY, ballot }])).toBe(1);
+        expect(await scenario.getInstance(node).store.purgeTombstones([{ key: KEY, ballot }])).toBe(1);
       expect(countTombstones(scenario, nodes)).toEqual([0, 0, 1]);
       await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
       await scenario.sleep(50);
       await scenario.restartAll(nodes);
-      for (const node of nodes) expect(scenario.getProgram(node).store.watermark(KEY)).toEqual(ballot);
+      for (const node of nodes) expect(scenario.getInstance(node).store.watermark(KEY)).toEqual(ballot);
       expect(await scenario.get(c, 'file')).toBe(null);
     });
   });
@@ -103,25 +103,25 @@ describe('a tombstone', () => {
   test('left on a leaving node does not block its exit once the other replicas have purged the key', async () => {
     await runScenario(async (scenario, nodes) => {
       const d = scenario.addNode('node:4', NODE_NAMES, 1);
-      await scenario.waitUntil(() => d.program()?.layout()?.phase === 'stable', 'the node has joined');
+      await scenario.waitUntil(() => d.instance()?.layout()?.phase === 'stable', 'the node has joined');
       for (let i = 0; i < 20; i++) {
         await scenario.put(nodes[0], `file ${i}`, 'x');
         await scenario.remove(nodes[0], `file ${i}`);
       }
-      expect(scenario.getProgram(d).store.totals().tombstones).toBeGreaterThan(0);
-      await scenario.getProgram(d).service.leave();
+      expect(scenario.getInstance(d).store.totals().tombstones).toBeGreaterThan(0);
+      await scenario.getInstance(d).service.leave();
       await scenario.waitUntil(
         () =>
-          scenario.getProgram(nodes[0]).layout()?.phase === 'stable' &&
-          scenario.getProgram(nodes[0]).layout()?.members.length === 3,
+          scenario.getInstance(nodes[0]).layout()?.phase === 'stable' &&
+          scenario.getInstance(nodes[0]).layout()?.members.length === 3,
         'the node is removed from the layout',
       );
       // Partition the leaving node before it can finish its cleanup, so that only its peers purge the tombstones.
       for (const node of nodes) scenario.partition(node, d);
       await scenario.waitUntil(arePurged(scenario, nodes), 'the other nodes have purged the tombstones');
-      expect(scenario.getProgram(d).store.totals().tombstones).toBeGreaterThan(0);
+      expect(scenario.getInstance(d).store.totals().tombstones).toBeGreaterThan(0);
       scenario.network.healAll();
-      await scenario.waitUntil(() => d.program() === null, 'the leaving node has exited');
+      await scenario.waitUntil(() => d.instance() === null, 'the leaving node has exited');
     });
   });
 });

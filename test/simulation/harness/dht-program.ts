@@ -5,9 +5,9 @@ import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
-import type { StartProgram } from './sim-node.ts';
+import type { StartInstance } from './sim-node.ts';
 
-export interface DhtProgramOptions {
+export interface DhtInstanceOptions {
   readonly ring: RingOptions;
   readonly tuning: NodeTuning;
   /** Virtual milliseconds before a down member is automatically removed. */
@@ -18,7 +18,7 @@ export interface DhtProgramOptions {
   readonly rules: Rules;
 }
 
-export function createDhtProgram(options: DhtProgramOptions): StartProgram {
+export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
   return async (adapters, nodeConfig) => {
     const { exit, ...ports } = adapters;
     const node = await DhtNode.start(

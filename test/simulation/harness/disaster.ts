@@ -84,7 +84,7 @@ export class DisasterRun {
     if (disaster.isSurvivorRestarted && !recoveryNode.disk.hasCorruptFile(SEGMENT_SUFFIX))
       await this.#restart(recoveryNode);
     await sim.clock.sleep(FAILURE_WAIT_MS);
-    const epoch = recoveryNode.program()?.layout()?.epoch;
+    const epoch = recoveryNode.instance()?.layout()?.epoch;
     if (
       !(await this.#recoverUntil(
         recoveryNode,
@@ -93,14 +93,14 @@ export class DisasterRun {
       ))
     )
       return true;
-    if (recoveryNode.program()?.layout()?.epoch !== epoch) sim.fail('a recovery dry run changed the layout');
+    if (recoveryNode.instance()?.layout()?.epoch !== epoch) sim.fail('a recovery dry run changed the layout');
     const survivingValues = new Map<string, SurvivingValue>();
     for (const name of names)
       survivingValues.set(name, await this.#findSurvivingValue(name, layoutBeforeLoss, survivors));
     // A large cluster may already have removed some of the lost nodes automatically.
     const members = new Set(
       recoveryNode
-        .program()
+        .instance()
         ?.layout()
         ?.members.map(({ name }) => name),
     );
@@ -149,7 +149,7 @@ export class DisasterRun {
   async #restart(node: SimNode): Promise<void> {
     node.crash();
     node.start();
-    await this.#deps.sim.waitUntil(() => node.program() !== null, START_TIMEOUT_MS, 50);
+    await this.#deps.sim.waitUntil(() => node.instance() !== null, START_TIMEOUT_MS, 50);
   }
 
   /** Repeats `dht recover` until it returns the expected outcome. */
@@ -161,7 +161,7 @@ export class DisasterRun {
     const { sim } = this.#deps;
     const endMs = sim.clock.nowMs() + RECOVERY_TIMEOUT_MS;
     for (;;) {
-      const outcome = await node.program()?.service.recover(acceptDataLoss);
+      const outcome = await node.instance()?.service.recover(acceptDataLoss);
       const formatted = outcome?.kind === 'failed' ? outcome.detail : String(outcome?.kind);
       sim.note('operator', `dht recover${acceptDataLoss ? ' --accept-data-loss' : ''} at ${node.name}: ${formatted}`);
       if (outcome !== undefined && isExpected(outcome)) return true;
@@ -180,7 +180,7 @@ export class DisasterRun {
     const isReplica = (node: SimNode): boolean => replicas.some((nodeId) => nodeId === node.currentId());
     const sourceNodes = survivors.some(isReplica) ? survivors.filter(isReplica) : survivors;
     const candidates = sourceNodes.flatMap((node) => {
-      const store = node.program()?.store;
+      const store = node.instance()?.store;
       const summary = store?.getSummary(key) ?? null;
       return store === undefined || summary === null || summary.kind === 'none' ? [] : [{ node, store, summary }];
     });
@@ -227,7 +227,7 @@ export class DisasterRun {
       .sort()
       .join(', ');
     for (const node of survivors) {
-      const reported = [...(node.program()?.service.ring().recoveries.at(-1)?.lost ?? [])].sort().join(', ');
+      const reported = [...(node.instance()?.service.ring().recoveries.at(-1)?.lost ?? [])].sort().join(', ');
       if (reported !== expected)
         this.#deps.sim.fail(`${node.name} reports lost nodes ${reported || 'none'}, expected ${expected}`);
     }

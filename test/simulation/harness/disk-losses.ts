@@ -129,13 +129,13 @@ export class DiskLossInjector {
     )
       return false;
     const node = pickRunningNode(victim);
-    const nodeProcess = node?.program() ?? null;
+    const nodeProcess = node?.instance() ?? null;
     if (node === null || nodeProcess === null) return false;
     const snapshot: DiskSnapshot = node.disk.takeSnapshot();
     const { nodeId } = nodeProcess.status();
     const snapshotPosition = nodeProcess.logPosition();
     await sleep(ageMs);
-    const laterPosition = node.program()?.logPosition() ?? 0;
+    const laterPosition = node.instance()?.logPosition() ?? 0;
     if (!(await this.#waitForPositionGossip(node, nodeId)) || isFinished() || laterPosition <= snapshotPosition)
       return false;
     return await this.#injectLoss(
@@ -159,7 +159,7 @@ export class DiskLossInjector {
   async #waitForPositionGossip(node: SimNode, nodeId: string): Promise<boolean> {
     for (let waitedMs = 0; waitedMs < POSITION_GOSSIP_MS; waitedMs += POLL_MS) {
       await this.#deps.sleep(POLL_MS);
-      if (!this.#isIntact() || node.program()?.status().nodeId !== nodeId) return false;
+      if (!this.#isIntact() || node.instance()?.status().nodeId !== nodeId) return false;
     }
     return true;
   }
@@ -230,7 +230,7 @@ export class DiskLossInjector {
     const { cluster } = this.#deps;
     if (this.#hasUnrepairedLoss) return false;
     const nodes = cluster.nodes();
-    const layouts = cluster.programs().flatMap((program) => program.layout() ?? []);
+    const layouts = cluster.programs().flatMap((instance) => instance.layout() ?? []);
     const firstLayout = layouts[0];
     if (firstLayout === undefined || layouts.length !== nodes.length || firstLayout.phase !== 'moving') return false;
     const areAllServing =

@@ -227,7 +227,7 @@ export class FaultRunner {
     // Skip the leave while a lost disk is being replaced, because too few nodes might remain to restore its replicas.
     if (node === null || remainingCount <= this.#membersMin || this.#diskLosses.hasUnrepairedLoss()) return false;
     this.#logFault(fault, node);
-    const outcome = await Promise.race([node.program()?.service.leave(), this.#deps.sim.clock.sleep(5000)]);
+    const outcome = await Promise.race([node.instance()?.service.leave(), this.#deps.sim.clock.sleep(5000)]);
     return outcome?.kind === 'leaving';
   }
 
@@ -280,7 +280,7 @@ export class FaultRunner {
   }
 
   #pickRunningNode(index: number): SimNode | null {
-    const nodes = this.#deps.cluster.nodes().filter((node) => node.program() !== null && !node.isPaused());
+    const nodes = this.#deps.cluster.nodes().filter((node) => node.instance() !== null && !node.isPaused());
     return nodes[index % nodes.length] ?? null;
   }
 

@@ -7,7 +7,7 @@ import { FRAME_HEADER_BYTES } from '../../../src/rpc/protocol/frame.ts';
 /**
  * A frame is a fixed-size header, a head (message fields) and a body. The header stores both lengths at these offsets.
  */
-const HEAD_LENGTH_OFFSET = 28;
+const METADATA_LENGTH_OFFSET = 28;
 const BODY_LENGTH_OFFSET = 32;
 const MAX_RECORDED_FRAMES = 32;
 const MAX_RECORDED_BYTES = 64 * 1024;
@@ -24,7 +24,7 @@ export class FrameSplitter {
       if (this.#buffer.length < FRAME_HEADER_BYTES) return frames;
       const length =
         FRAME_HEADER_BYTES +
-        this.#buffer.readUInt32BE(HEAD_LENGTH_OFFSET) +
+        this.#buffer.readUInt32BE(METADATA_LENGTH_OFFSET) +
         this.#buffer.readUInt32BE(BODY_LENGTH_OFFSET);
       if (this.#buffer.length < length) return frames;
       frames.push(Buffer.from(this.#buffer.subarray(0, length)));

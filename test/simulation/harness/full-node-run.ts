@@ -39,7 +39,7 @@ import type { OperationId, RunCase } from './run-case.ts';
 import { SimCluster } from './sim-cluster.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
-import type { NodeProgram, SimNode, StartProgram } from './sim-node.ts';
+import type { NodeInstance, SimNode, StartInstance } from './sim-node.ts';
 import { chance, pick } from './sim-random.ts';
 import type { SimulationOptions, SimulationResult } from './simulation.ts';
 import { Simulation } from './simulation.ts';
@@ -103,7 +103,7 @@ export class FullNodeRun {
   #livenessRuns = 0;
   #disasters = 0;
 
-  constructor(startProgram: StartProgram, options: FullNodeRunOptions) {
+  constructor(startInstance: StartInstance, options: FullNodeRunOptions) {
     this.#options = options;
     const sim = new Simulation(options.simulation);
     this.#sim = sim;
@@ -117,7 +117,7 @@ export class FullNodeRun {
     };
     const replayedOperations = runCase?.operations ?? null;
     const operations = replayedOperations === null ? null : new Set(replayedOperations);
-    this.#cluster = new SimCluster({ sim, network: this.#network, startProgram }, { disk: options.disk });
+    this.#cluster = new SimCluster({ sim, network: this.#network, startInstance }, { disk: options.disk });
     this.#faults = new FaultRunner({
       sim,
       cluster: this.#cluster,
@@ -238,7 +238,7 @@ export class FullNodeRun {
 
   async #runLivenessMode(livenessPlan: LivenessPlan): Promise<void> {
     const { bootMsMax, quiesceMsMax } = this.#options;
-    const isUp = (): boolean => this.#cluster.nodes().every((node) => node.program() !== null);
+    const isUp = (): boolean => this.#cluster.nodes().every((node) => node.instance() !== null);
     if (!(await this.#sim.waitUntil(isUp, bootMsMax, 50))) return;
     const core = LivenessCore.choose({ sim: this.#sim, cluster: this.#cluster, network: this.#network }, livenessPlan);
     if (core === null) return;
@@ -326,17 +326,17 @@ export class FullNodeRun {
     if (tombstoneGcTimeoutMs === null || this.#hadClockFault()) return;
     const findTombstones = (): readonly string[] =>
       this.#cluster.nodes().flatMap((node) => {
-        const tombstones = node.program()?.store.totals().tombstones ?? 0;
+        const tombstones = node.instance()?.store.totals().tombstones ?? 0;
         return tombstones === 0 ? [] : [`${node.name} has ${tombstones}`];
       });
     if (!(await this.#sim.waitUntil(() => findTombstones().length === 0, tombstoneGcTimeoutMs, 50)))
       this.#sim.fail(`tombstones are never purged: ${findTombstones().join(', ')}`);
   }
 
-  async #findBodyViolations(node: SimNode, program: NodeProgram): Promise<readonly string[]> {
+  async #findBodyViolations(node: SimNode, instance: NodeInstance): Promise<readonly string[]> {
     for (let attempt = 1; ; attempt++) {
       try {
-        return await checkBodies(node.name, program.store, (bodyId) => node.mayHaveLostBody(bodyId));
+        return await checkBodies(node.name, instance.store, (bodyId) => node.mayHaveLostBody(bodyId));
       } catch (error) {
         if (
           !(error instanceof DhtError) ||
@@ -354,9 +354,9 @@ export class FullNodeRun {
     if (!(await this.#sim.waitUntil(areNeighborsCorrect, 5000, 50)))
       checkNeighbors(this.#cluster.views()).forEach((violation) => this.#sim.fail(violation));
     for (const node of this.#cluster.nodes()) {
-      const program = node.program();
-      if (program === null) continue;
-      for (const violation of await this.#findBodyViolations(node, program)) this.#sim.fail(violation);
+      const instance = node.instance();
+      if (instance === null) continue;
+      for (const violation of await this.#findBodyViolations(node, instance)) this.#sim.fail(violation);
     }
     await this.#checkTombstoneGc();
     const presentKeys: string[] = [];
@@ -376,9 +376,9 @@ export class FullNodeRun {
     const layout = this.#cluster.newestLayout();
     const nodes = this.#cluster.nodes().flatMap((node) => {
       const nodeId = node.currentId();
-      const program = node.program();
-      if (nodeId === null || program === null) return [];
-      const { store } = program;
+      const instance = node.instance();
+      if (nodeId === null || instance === null) return [];
+      const { store } = instance;
       return [
         {
           nodeId,
@@ -400,13 +400,13 @@ export class FullNodeRun {
     if (stagingTtlMs > MAX_SHORT_TTL_MS) return;
     const findOrphans = (): readonly string[] =>
       this.#cluster.nodes().flatMap((node) => {
-        const program = node.program();
-        return program === null
+        const instance = node.instance();
+        return instance === null
           ? []
           : checkOrphanedFiles(
               node.name,
               node.disk.files().map(([path]) => path),
-              program.store,
+              instance.store,
             );
       });
     await this.#sim.waitUntil(() => findOrphans().length === 0, 4 * stagingTtlMs + 2 * lingerMs + ORPHAN_GRACE_MS, 100);

@@ -115,20 +115,20 @@ export class LivenessCore {
 
   /** Returns why the core has not reached a stable layout that includes the new node, or null if it has. */
   describeInstability(joiningNode: SimNode): string | null {
-    const programs = [...this.#coreNodes].map((node) => [node, node.program()] as const);
+    const programs = [...this.#coreNodes].map((node) => [node, node.instance()] as const);
     const layout = this.#deps.cluster.newestLayout();
     if (layout === null) return 'no layout';
     if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
-    for (const [node, program] of programs) {
+    for (const [node, instance] of programs) {
       if (node.isGone()) continue;
-      if (program === null) return `${node.name} is not up`;
-      const { state } = program.status();
+      if (instance === null) return `${node.name} is not up`;
+      const { state } = instance.status();
       // A removed node stays in `leaving` until all new replicas acknowledge its data, and faulty replicas never do.
       if (state === 'leaving' && !layout.members.some(({ nodeId }) => nodeId === node.currentId())) continue;
       if (state !== 'serving' && state !== 'left')
-        return `${node.name} is ${state}: ${program.service.view().stateDetail}`;
-      if (state === 'serving' && program.layout()?.epoch !== layout.epoch)
-        return `${node.name} is in epoch ${program.layout()?.epoch ?? 0}, another in ${layout.epoch}`;
+        return `${node.name} is ${state}: ${instance.service.view().stateDetail}`;
+      if (state === 'serving' && instance.layout()?.epoch !== layout.epoch)
+        return `${node.name} is in epoch ${instance.layout()?.epoch ?? 0}, another in ${layout.epoch}`;
     }
     return layout.members.some(({ name }) => name === joiningNode.name) ? null : `${joiningNode.name} is not a member`;
   }

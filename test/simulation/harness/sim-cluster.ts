@@ -15,7 +15,7 @@ import { checkReplicaSets } from './checkers/replica-sets.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
 import { SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
-import type { SimNodeConfig, NodeProgram, StartProgram } from './sim-node.ts';
+import type { SimNodeConfig, NodeInstance, StartInstance } from './sim-node.ts';
 import { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 import type { Gateway } from './workload.ts';
@@ -27,7 +27,7 @@ const CONNECTIONS_PER_NODE = 30;
 export interface SimClusterDeps {
   readonly sim: Simulation;
   readonly network: SimNetwork;
-  readonly startProgram: StartProgram;
+  readonly startInstance: StartInstance;
 }
 
 export interface SimClusterOptions {
@@ -44,7 +44,7 @@ export class SimCluster {
   /** Each node's last sample, used to skip checks when nothing has changed. */
   readonly #lastSamples = new Map<
     SimNode,
-    { readonly program: NodeProgram; readonly layout: Layout; readonly changes: number }
+    { readonly instance: NodeInstance; readonly layout: Layout; readonly changes: number }
   >();
 
   constructor(deps: SimClusterDeps, options: SimClusterOptions) {
@@ -57,7 +57,7 @@ export class SimCluster {
 
   /** Adds a machine and starts its node. */
   add(nodeConfig: SimNodeConfig): SimNode {
-    const { sim, network, startProgram } = this.#deps;
+    const { sim, network, startInstance } = this.#deps;
     const name = `${nodeConfig.host}:${nodeConfig.port}`;
     const latencies = {
       syncLatency: { ...this.#options.disk.syncLatency },
@@ -74,7 +74,7 @@ export class SimCluster {
         disk,
         latencies,
         attachment,
-        startProgram,
+        startInstance,
         listNodeNames: () => this.nodes().map((other) => other.name),
       },
       nodeConfig,
@@ -89,8 +89,8 @@ export class SimCluster {
     return this.#nodes.filter((node) => !node.isGone());
   }
 
-  programs(): readonly NodeProgram[] {
-    return this.#nodes.flatMap((node) => node.program() ?? []);
+  programs(): readonly NodeInstance[] {
+    return this.#nodes.flatMap((node) => node.instance() ?? []);
   }
 
   views(): readonly NodeView[] {
@@ -109,20 +109,20 @@ export class SimCluster {
   /** Returns why the cluster is not quiescent, or null if it is. */
   describeInstability(): string | null {
     const nodes = this.nodes();
-    const downNode = nodes.find((node) => node.program() === null || node.isPaused());
+    const downNode = nodes.find((node) => node.instance() === null || node.isPaused());
     if (downNode !== undefined) return `${downNode.name} is not up`;
     const programs = this.programs();
     const firstLayout = programs[0]?.layout() ?? null;
     if (firstLayout === null) return 'no layout';
-    for (const program of programs) {
-      const { nodeId, state } = program.status();
-      const layout = program.layout();
-      if (state !== 'serving') return `${formatAddress(program)} is ${state}: ${program.service.view().stateDetail}`;
+    for (const instance of programs) {
+      const { nodeId, state } = instance.status();
+      const layout = instance.layout();
+      if (state !== 'serving') return `${formatAddress(instance)} is ${state}: ${instance.service.view().stateDetail}`;
       if (layout?.epoch !== firstLayout.epoch)
-        return `${formatAddress(program)} is in epoch ${layout?.epoch ?? 0}, another in ${firstLayout.epoch}`;
+        return `${formatAddress(instance)} is in epoch ${layout?.epoch ?? 0}, another in ${firstLayout.epoch}`;
       if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
       if (!layout.members.some((member) => member.nodeId === nodeId))
-        return `${formatAddress(program)} is not a member`;
+        return `${formatAddress(instance)} is not a member`;
     }
     if (firstLayout.members.length !== nodes.length)
       return `the layout has ${firstLayout.members.length} members, ${nodes.length} nodes are up`;
@@ -132,7 +132,7 @@ export class SimCluster {
   /** Returns the newest layout on any node. */
   newestLayout(): Layout | null {
     return this.programs()
-      .flatMap((program) => program.layout() ?? [])
+      .flatMap((instance) => instance.layout() ?? [])
       .reduce<Layout | null>((a, b) => (a === null || b.epoch > a.epoch ? b : a), null);
   }
 
@@ -149,23 +149,23 @@ export class SimCluster {
   }
 
   #checkNode(node: SimNode): void {
-    const program = node.program();
-    if (program === null) return;
-    const layout = program.layout();
-    const { nodeId, state } = program.status();
-    const changeCount = program.getChangeCount();
+    const instance = node.instance();
+    if (instance === null) return;
+    const layout = instance.layout();
+    const { nodeId, state } = instance.status();
+    const changeCount = instance.getChangeCount();
     const lastSample = this.#lastSamples.get(node);
     const isChanged =
       lastSample === undefined ||
-      lastSample.program !== program ||
+      lastSample.instance !== instance ||
       lastSample.layout !== layout ||
       lastSample.changes !== changeCount;
     // A node restored from a snapshot has stale state until it detects the rollback, so skip the checks.
     if (isChanged && layout !== null && !node.isRolledBack()) {
-      this.#lastSamples.set(node, { program, layout, changes: changeCount });
+      this.#lastSamples.set(node, { instance, layout, changes: changeCount });
       const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => computeFingerprint(layout));
       if (isNew) for (const violation of checkReplicaSets(layout)) this.#deps.sim.fail(violation);
-      this.#registerChecker.observe(node.name, nodeId as NodeId, layout, program.store);
+      this.#registerChecker.observe(node.name, nodeId as NodeId, layout, instance.store);
     }
     const connections = this.#deps.network.connectionCount(node.name);
     const maxConnections = CONNECTIONS_PER_NODE * (this.#nodes.length + 1);
@@ -176,7 +176,7 @@ export class SimCluster {
   }
 }
 
-function formatAddress({ service }: NodeProgram): string {
+function formatAddress({ service }: NodeInstance): string {
   const { host, port } = service.view();
   return `${host}:${port}`;
 }

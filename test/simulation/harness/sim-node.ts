@@ -52,7 +52,7 @@ export interface SimNodeConfig {
 }
 
 /** A running node, as seen by the checkers. */
-export interface NodeProgram {
+export interface NodeInstance {
   readonly service: NodeService;
   readonly store: RegisterStore;
   /** The frequently polled subset of the node's view, which is cheaper to compute. */
@@ -66,7 +66,7 @@ export interface NodeProgram {
   stop(): Promise<void>;
 }
 
-export type StartProgram = (adapters: NodeAdapters, nodeConfig: SimNodeConfig) => Promise<NodeProgram>;
+export type StartInstance = (adapters: NodeAdapters, nodeConfig: SimNodeConfig) => Promise<NodeInstance>;
 
 export interface NetworkAttachment {
   readonly endpoint: ByteNetwork;
@@ -85,7 +85,7 @@ export interface SimNodeDeps {
   /** Mutable; the disk reads these on every operation. */
   readonly latencies: DiskLatencies;
   readonly attachment: NetworkAttachment;
-  readonly startProgram: StartProgram;
+  readonly startInstance: StartInstance;
   /** Returns the names of all current nodes, as DNS would. */
   readonly listNodeNames: () => readonly string[];
 }
@@ -110,7 +110,7 @@ interface NodeProcess {
   readonly gate: ProcessGate;
   readonly exited: Promise<void>;
   readonly onExit: () => void;
-  program: NodeProgram | null;
+  instance: NodeInstance | null;
   acceptsRequests: boolean;
 }
 
@@ -162,33 +162,33 @@ export class SimNode {
 
   /** Returns the node's current ID, or null if it is not running or its disk was rolled back. */
   currentId(): NodeId | null {
-    const status = this.program()?.status();
+    const status = this.instance()?.status();
     return status === undefined || this.isRolledBack() ? null : (status.nodeId as NodeId);
   }
 
   /** Whether the disk was rolled back and the node has not detected it yet. */
   isRolledBack(): boolean {
     return (
-      this.#rolledBackId !== null && (this.program()?.status().nodeId ?? this.#rolledBackId) === this.#rolledBackId
+      this.#rolledBackId !== null && (this.instance()?.status().nodeId ?? this.#rolledBackId) === this.#rolledBackId
     );
   }
 
   /** Returns null while the node is down or starting. */
-  program(): NodeProgram | null {
-    return this.#process?.program ?? null;
+  instance(): NodeInstance | null {
+    return this.#process?.instance ?? null;
   }
 
   /** Returns the highest supported protocol version, or null while the node is down or starting. */
   protocolMax(): number | null {
-    return this.program()?.service.view().protocolMax ?? null;
+    return this.instance()?.service.view().protocolMax ?? null;
   }
 
   gateway(): Gateway | null {
     const process = this.#process;
-    if (process === null || process.program === null || !process.acceptsRequests || this.#isPaused) return null;
+    if (process === null || process.instance === null || !process.acceptsRequests || this.#isPaused) return null;
     return {
       name: this.name,
-      objects: process.program.service.objects,
+      objects: process.instance.service.objects,
       exited: process.exited,
       date: () => (this.#deps.sim.clock.wallNow() + this.skew.skewMs) as WallMs,
       deliver: (run) => {
@@ -208,7 +208,7 @@ export class SimNode {
       gate,
       exited,
       onExit,
-      program: null,
+      instance: null,
       acceptsRequests: true,
     };
     this.#process = process;
@@ -224,16 +224,16 @@ export class SimNode {
       },
     };
     sim.note(this.name, 'process starts');
-    this.#deps.startProgram(adapters, this.#resolveConfig()).then(
-      (program) => {
+    this.#deps.startInstance(adapters, this.#resolveConfig()).then(
+      (instance) => {
         if (this.#process !== process) return;
-        process.program = program;
+        process.instance = instance;
         // Recovery truncates a corrupt final log batch as if it were a torn write, so only peers can detect the loss.
-        const { nodeId } = program.status();
-        const isLogTruncated = nodeId === this.#lastNodeId && program.logPosition() < this.#previousLogPosition;
+        const { nodeId } = instance.status();
+        const isLogTruncated = nodeId === this.#lastNodeId && instance.logPosition() < this.#previousLogPosition;
         if (isLogTruncated && this.disk.hasCorruptFile(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
         this.#lastNodeId = nodeId;
-        void this.#checkBodies(process, program);
+        void this.#checkBodies(process, instance);
       },
       (error: unknown) => {
         if (this.#process !== process) return;
@@ -299,7 +299,7 @@ export class SimNode {
 
   /** Crashes the node and restores its disk from the snapshot. */
   restore(snapshot: DiskSnapshot, seeds: readonly string[]): void {
-    this.#rolledBackId = this.program()?.status().nodeId ?? null;
+    this.#rolledBackId = this.instance()?.status().nodeId ?? null;
     this.crash();
     this.#config = { ...this.#config, seeds, bootstrapExpect: 1 };
     this.#deps.sim.note(this.name, 'disk is restored from an old snapshot');
@@ -367,9 +367,9 @@ export class SimNode {
   async stop(): Promise<void> {
     const process = this.#process;
     if (process === null) return;
-    assert(process.program !== null && !this.#isPaused, 'only a running node can be stopped');
+    assert(process.instance !== null && !this.#isPaused, 'only a running node can be stopped');
     process.acceptsRequests = false;
-    await Promise.race([process.program.stop(), process.exited]);
+    await Promise.race([process.instance.stop(), process.exited]);
     // Let events due at this instant run.
     await this.#deps.sim.clock.sleep(1);
     if (this.#process !== process) return;
@@ -381,7 +381,7 @@ export class SimNode {
 
   /** Stops the process once it has left the cluster, as `main` does. */
   async stopIfLeft(): Promise<void> {
-    if (this.#isGone || this.#isPaused || this.program()?.status().state !== 'left') return;
+    if (this.#isGone || this.#isPaused || this.instance()?.status().state !== 'left') return;
     this.#isGone = true;
     this.#deps.sim.note(this.name, 'has left');
     await this.stop();
@@ -392,7 +392,7 @@ export class SimNode {
     return this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
   }
 
-  async #checkBodies(process: NodeProcess, { store }: NodeProgram): Promise<void> {
+  async #checkBodies(process: NodeProcess, { store }: NodeInstance): Promise<void> {
     const violations = await checkBodies(this.name, store, (bodyId) => this.mayHaveLostBody(bodyId));
     if (this.#process === process) violations.forEach((violation) => this.#deps.sim.fail(violation));
   }
@@ -414,7 +414,7 @@ export class SimNode {
   #terminate(): void {
     const process = this.#process;
     if (process === null) return;
-    this.#previousLogPosition = process.program?.logPosition() ?? this.#previousLogPosition;
+    this.#previousLogPosition = process.instance?.logPosition() ?? this.#previousLogPosition;
     this.#process = null;
     this.#isPaused = false;
     process.gate.kill();

@@ -10,7 +10,7 @@ import type { RunCase } from './run-case.ts';
 import { getCaseRules } from './run-case.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
-import { createDhtProgram } from './dht-program.ts';
+import { createDhtInstance } from './dht-program.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
 import { FullNodeRun } from './full-node-run.ts';
@@ -81,7 +81,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
   const keyBits = pick(random, [16, 48]);
   const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
   const versions = new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions'));
-  const program = createDhtProgram({
+  const instance = createDhtInstance({
     ring: { keyBits, replicas: 3, tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
     tuning: {
       ...NODE_TUNING,
@@ -107,7 +107,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
     getVersions: (_name, processRandom) => versions.drawVersions(processRandom),
     rules,
   });
-  return new FullNodeRun(program, {
+  return new FullNodeRun(instance, {
     simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: 3_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {

@@ -21,7 +21,7 @@ async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
     await scenario.put(first, 'file', 'before');
     await scenario.sleep(100);
     const key = objectKey('file', KEY_BITS);
-    const { store } = scenario.getProgram(third);
+    const { store } = scenario.getInstance(third);
     const initialSummary = assertDefined(store.getSummary(key), 'the record');
     await store.promise(
       key,
@@ -32,7 +32,7 @@ async function runWithFuturePromise(rules: Rules): Promise<readonly string[]> {
     expect(await scenario.put(first, 'file', 'after')).toBe('stored');
     await scenario.sleep(20_000);
     const ballots = [first, third].map(
-      (node) => assertDefined(scenario.getProgram(node).store.getSummary(key), 'the record').accepted,
+      (node) => assertDefined(scenario.getInstance(node).store.getSummary(key), 'the record').accepted,
     );
     if (!equalBallots(assertDefined(ballots[0], 'a ballot'), assertDefined(ballots[1], 'a ballot')))
       scenario.sim.fail('a replica still lacks the record');

@@ -43,7 +43,7 @@ async function putSkippingReplica(
   a.crash();
   scenario.network.heal(a.name, c.name);
   a.start();
-  await scenario.waitUntil(() => a.program()?.service.view().state === 'serving', 'the coordinator has restarted');
+  await scenario.waitUntil(() => a.instance()?.service.view().state === 'serving', 'the coordinator has restarted');
 }
 
 /** Acknowledged writes must survive a power failure on all nodes. */
@@ -70,7 +70,7 @@ const readFromTwoQuorums: Script = async (scenario) => {
   a.crash();
   a.start();
   scenario.heal(a, b);
-  await scenario.waitUntil(() => a.program()?.service.view().state === 'serving', 'node a is serving');
+  await scenario.waitUntil(() => a.instance()?.service.view().state === 'serving', 'node a is serving');
   scenario.partition(b, c);
   expect(await scenario.get(b, 'file')).toBe('second');
   scenario.partition(a, b);
@@ -106,7 +106,7 @@ const lateRetry: Script = async (scenario) => {
     firstSentMs: scenario.sim.clock.wallNow(),
   };
   const send = (coordinator: SimNode): Promise<PutOutcome> =>
-    scenario.getProgram(coordinator).service.objects.put({ ...write, body: Buffer.from('early') });
+    scenario.getInstance(coordinator).service.objects.put({ ...write, body: Buffer.from('early') });
   await scenario.put(a, 'file', 'first');
   await send(a);
   for (let i = 0; i < 10; i++) await scenario.put(b, 'file', `late ${i}`);
@@ -126,19 +126,19 @@ const joiningNodeCrashes: Script = async (scenario) => {
   const staleReplica = assertDefined(second, 'the second replica');
   await putSkippingReplica(scenario, name, 'acknowledged', upToDateReplica, staleReplica);
   const d = scenario.addNode(joiningNode, NODE_NAMES, 1);
-  await scenario.waitUntil(() => d.program()?.layout()?.phase === 'moving', 'the rebalance starts');
+  await scenario.waitUntil(() => d.instance()?.layout()?.phase === 'moving', 'the rebalance starts');
   // The joining node can still acknowledge the layout, but receives no data.
   for (const node of [a, b, c]) scenario.network.block(node.name, d.name);
   await scenario.sleep(10 * NETWORK_LATENCY_MS);
   d.crash();
   scenario.network.healAll();
   await scenario.waitUntil(
-    () => scenario.getProgram(upToDateReplica).layout()?.phase === 'stable',
+    () => scenario.getInstance(upToDateReplica).layout()?.phase === 'stable',
     'the rebalance completes',
   );
   scenario.partition(d, upToDateReplica);
   d.start();
-  await scenario.waitUntil(() => d.program()?.service.view().state === 'serving', 'the joining node is serving');
+  await scenario.waitUntil(() => d.instance()?.service.view().state === 'serving', 'the joining node is serving');
   expect(scenario.findReplicas(name, d)).toEqual([joiningNode, upToDateReplica.name, staleReplica.name]);
   scenario.partition(staleReplica, upToDateReplica);
   await scenario.get(staleReplica, name);
@@ -156,24 +156,24 @@ const rangeLostAndRegained: Script = async (scenario) => {
   offlineNode.crash();
   const d = scenario.addNode(joiningNode, NODE_NAMES, 1);
   const isStable = (members: number) => (): boolean => {
-    const layout = firstReplica.program()?.layout();
+    const layout = firstReplica.instance()?.layout();
     return layout?.phase === 'stable' && layout.members.length === members;
   };
-  await scenario.waitUntil(() => isStable(4)() && d.program()?.layout()?.phase === 'stable', 'the node has joined');
-  await scenario.getProgram(d).service.leave();
+  await scenario.waitUntil(() => isStable(4)() && d.instance()?.layout()?.phase === 'stable', 'the node has joined');
+  await scenario.getInstance(d).service.leave();
   await scenario.waitUntil(isStable(3), 'the node has left');
   expect(scenario.findReplicas(name, firstReplica)).toEqual([
     firstReplica.name,
     assertDefined(second, 'the second replica').name,
     offlineNode.name,
   ]);
-  const { epoch } = assertDefined(scenario.getProgram(firstReplica).layout(), 'a layout');
+  const { epoch } = assertDefined(scenario.getInstance(firstReplica).layout(), 'a layout');
   offlineNode.start();
   await scenario.waitUntil(
-    () => offlineNode.program()?.layout()?.epoch === epoch,
+    () => offlineNode.instance()?.layout()?.epoch === epoch,
     'the restarted node has the latest layout',
   );
-  const summary = scenario.getProgram(offlineNode).store.getSummary(objectKey(name, KEY_BITS));
+  const summary = scenario.getInstance(offlineNode).store.getSummary(objectKey(name, KEY_BITS));
   if (summary !== null && summary.kind !== 'none')
     scenario.sim.fail(`${offlineNode.name} kept a record of epoch ${summary.accepted.epoch}`);
 };
@@ -201,11 +201,11 @@ const prematureCleanup: Script = async (scenario) => {
   );
   const other = scenario.getNode(replicas[0]);
   const isObjectMissing = (): boolean =>
-    scenario.getProgram(newReplica).store.getSummary(objectKey(name, KEY_BITS))?.kind !== 'object';
+    scenario.getInstance(newReplica).store.getSummary(objectKey(name, KEY_BITS))?.kind !== 'object';
   for (const node of nodes) if (node !== newReplica) scenario.partition(newReplica, node);
-  await scenario.getProgram(leavingNode).service.leave();
+  await scenario.getInstance(leavingNode).service.leave();
   await scenario.waitUntil(
-    () => other.program()?.layout()?.phase === 'stable' && other.program()?.layout()?.members.length === 3,
+    () => other.instance()?.layout()?.phase === 'stable' && other.instance()?.layout()?.members.length === 3,
     'the rebalance completes',
   );
   await scenario.sleep(3000);
@@ -222,14 +222,14 @@ const prematureCleanup: Script = async (scenario) => {
 const oldSnapshotVotes: Script = async (scenario) => {
   const [a, b, c] = await startThreeNodes(scenario);
   const snapshot = b.disk.takeSnapshot();
-  const { nodeId } = scenario.getProgram(b).service.view();
+  const { nodeId } = scenario.getInstance(b).service.view();
   for (const name of ['one', 'two', 'three']) await scenario.put(b, name, 'since the snapshot');
   // Let pings propagate the node's log position to its peers.
   await scenario.sleep(3000);
   b.restore(snapshot, [a.name, c.name]);
   b.start();
-  await scenario.waitUntil(() => b.program()?.service.view().state === 'serving', 'node b is serving');
-  if (scenario.getProgram(b).service.view().nodeId === nodeId)
+  await scenario.waitUntil(() => b.instance()?.service.view().state === 'serving', 'node b is serving');
+  if (scenario.getInstance(b).service.view().nodeId === nodeId)
     scenario.sim.fail(`${b.name} kept its node ID after losing promises`);
 };
 
@@ -245,7 +245,7 @@ const oneReplicaSurvives: Script = async (scenario) => {
   await scenario.put(reader, 'file', 'content');
   for (const node of lostNodes) node.destroyPermanently();
   await scenario.sleep(FAILURE_DETECTION_MS);
-  expect(await scenario.getProgram(reader).service.recover(true)).toMatchObject({ kind: 'recovered' });
+  expect(await scenario.getInstance(reader).service.recover(true)).toMatchObject({ kind: 'recovered' });
   scenario.partition(assertDefined(upToDateReplica, 'the holder'), reader);
   await scenario.get(reader, 'file').catch((error: unknown) => {
     scenario.sim.note('reader', String(error));

@@ -22,7 +22,7 @@ import type { LiveRecord, OpResult } from '../../../src/common/domain/stored-obj
 import type { NodeService, NodeState, NodeView, RepairView, RingView } from '../../../src/node/status/node-service.ts';
 import { isConditionMet } from '../../../src/kv/register/proposal.ts';
 import { computeNodeKey } from '../../../src/common/domain/hasher.ts';
-import type { NodeAdapters, SimNodeConfig, NodeProgram, StartProgram } from '../harness/sim-node.ts';
+import type { NodeAdapters, SimNodeConfig, NodeInstance, StartInstance } from '../harness/sim-node.ts';
 import type { RegisterStore } from '../../../src/storage/register-store.ts';
 import { buildLayout, buildMember, buildNodeView } from '../../support/builders.ts';
 import { buildReceipt } from '../../support/memory-objects.ts';
@@ -69,7 +69,7 @@ export class FakeCluster {
     this.#bug = bug;
   }
 
-  readonly startProgram: StartProgram = async (adapters, nodeConfig) => {
+  readonly startInstance: StartInstance = async (adapters, nodeConfig) => {
     await adapters.disk.makeDirectory('/data');
     await sleep(adapters, 20);
     if (!(await adapters.disk.list('/data')).includes('identity')) {
@@ -104,7 +104,7 @@ export class FakeCluster {
     });
   }
 
-  #createProgram(adapters: NodeAdapters, nodeConfig: SimNodeConfig): NodeProgram {
+  #createProgram(adapters: NodeAdapters, nodeConfig: SimNodeConfig): NodeInstance {
     const name = `${nodeConfig.host}:${nodeConfig.port}`;
     let hasLeft = false;
     const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: deriveId('watermark') };

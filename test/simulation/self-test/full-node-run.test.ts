@@ -8,7 +8,7 @@ import { MAX_INLINE_BYTES, FakeCluster } from './fake-node.ts';
 
 function run(seed: number, bug: InjectedBug): Promise<FullNodeRunResult> {
   const cluster = new FakeCluster(bug);
-  return new FullNodeRun(cluster.startProgram, {
+  return new FullNodeRun(cluster.startInstance, {
     simulation: { seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 1_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {

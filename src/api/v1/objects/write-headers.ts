@@ -67,20 +67,8 @@ export function parseWriteHeaders(
   if (key === undefined) return { condition, identity: { opId: null } };
   if (typeof key !== 'string' || key.length === 0 || key.length > MAX_IDEMPOTENCY_KEY_LENGTH)
     return `Idempotency-Key must be 1 to ${MAX_IDEMPOTENCY_KEY_LENGTH} characters.`;
-  return {
-    condition,
-    identity: {
-      opId: deriveOpId(`${user ?? ''}\n${key}`),
-      // Release 0.1 (protocol version 1) derived the ID differently. Matching both IDs detects retries across an
-      // upgrade.
-      legacyOpId: deriveOpId(`${method} ${key}`),
-      firstSentMs: parseKeyTimestamp(key),
-    },
-  };
-}
-
-function deriveOpId(text: string): OpId {
-  return hash('sha256', text, 'hex').slice(0, ID_HEX_LENGTH) as OpId;
+  const opId = hash('sha256', `${user ?? ''}\n${key}`, 'hex').slice(0, ID_HEX_LENGTH) as OpId;
+  return { condition, identity: { opId, firstSentMs: parseKeyTimestamp(key) } };
 }
 
 function parseWriteCondition(headers: IncomingHttpHeaders, method: 'PUT' | 'DELETE'): WriteCondition | string {

@@ -9,7 +9,7 @@
 import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import type { NodeProgram } from '../sim-node.ts';
+import type { NodeInstance } from '../sim-node.ts';
 
 interface ReplicaState {
   readonly address: string;
@@ -26,7 +26,7 @@ interface ReplicaState {
  */
 export function checkConvergence(
   names: readonly string[],
-  nodes: readonly NodeProgram[],
+  nodes: readonly NodeInstance[],
   hadClockFault: boolean,
 ): string | null {
   const layout = nodes[0]?.layout() ?? null;

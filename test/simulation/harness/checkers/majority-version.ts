@@ -7,13 +7,13 @@
 import { formatBallot, compareBallots, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { hasher, objectKey } from '../../../../src/common/domain/hasher.ts';
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import type { NodeProgram } from '../sim-node.ts';
+import type { NodeInstance } from '../sim-node.ts';
 
 /**
  * @param nodes - All nodes of a quiescent cluster.
  * @returns The violation, or null.
  */
-export async function checkMajorityVersion(name: string, nodes: readonly NodeProgram[]): Promise<string | null> {
+export async function checkMajorityVersion(name: string, nodes: readonly NodeInstance[]): Promise<string | null> {
   const layout = nodes[0]?.layout() ?? null;
   if (layout === null) return 'no layout';
   const key = objectKey(name, layout.keyBits);

@@ -4,7 +4,7 @@ import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versio
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { ObjectModel } from '../../../../src/model/objects/object-model.ts';
-import { createDhtProgram } from '../dht-program.ts';
+import { createDhtInstance } from '../dht-program.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { SimCluster } from '../sim-cluster.ts';
 import { SimLog } from '../sim-log.ts';
@@ -27,7 +27,7 @@ export async function runS3Cluster(seed: number, rules: Rules): Promise<SeedRepo
   const random = sim.random.fork('run');
   const network = new SimNetwork({ clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
   const { space } = NODE_TUNING.store;
-  const startProgram = createDhtProgram({
+  const startInstance = createDhtInstance({
     ring: { keyBits: 48, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 },
     tuning: {
       ...NODE_TUNING,
@@ -44,7 +44,7 @@ export async function runS3Cluster(seed: number, rules: Rules): Promise<SeedRepo
   });
   const diskLatencies = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
   const cluster = new SimCluster(
-    { sim, network, startProgram },
+    { sim, network, startInstance },
     { disk: { capacityBytes: 2 ** 30, ...diskLatencies } },
   );
   const stores = new Map<Promise<void>, ObjectModel>();

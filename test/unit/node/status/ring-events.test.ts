@@ -28,7 +28,7 @@ async function collectEvents(): Promise<readonly RingEvent[]> {
     b.start();
     await scenario.waitUntilQuiescent();
     await scenario.sleep(5_000);
-    events = scenario.getProgram(a).service.events.listEventsAfter(null);
+    events = scenario.getInstance(a).service.events.listEventsAfter(null);
   });
   expect(violations).toEqual([]);
   return events;

@@ -51,8 +51,8 @@ describe('message codec', () => {
   test('ignores header fields appended by a newer version', () => {
     fc.assert(
       fc.property(anyMessage, fc.uint8Array({ minLength: 1, maxLength: 20 }), (message, extra) => {
-        const { head, body, type } = parseFrame(encode(message));
-        const longer = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), head, extra]);
+        const { metadata, body, type } = parseFrame(encode(message));
+        const longer = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), metadata, extra]);
         writeFrameHeader(longer, body, type, ENVELOPE);
         expect(decodeMessage(parseFrame(Buffer.concat([longer, body])))).toEqual({ kind: 'message', message });
       }),
@@ -61,10 +61,12 @@ describe('message codec', () => {
   });
 
   test('reports truncated header fields as malformed', () => {
-    const { head, body, type } = parseFrame(encode({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
-    expect(decodeMessage({ kind: 'frame', ...ENVELOPE, type, head: head.subarray(0, -1), body })).toMatchObject({
-      kind: 'malformed',
-    });
+    const { metadata, body, type } = parseFrame(encode({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
+    expect(decodeMessage({ kind: 'frame', ...ENVELOPE, type, metadata: metadata.subarray(0, -1), body })).toMatchObject(
+      {
+        kind: 'malformed',
+      },
+    );
   });
 
   test('never throws on random input', () => {
@@ -74,12 +76,12 @@ describe('message codec', () => {
         fc.constantFrom(...types),
         fc.uint8Array({ maxLength: 300 }),
         fc.uint8Array({ maxLength: 300 }),
-        (type, head, body) => {
+        (type, metadata, body) => {
           const outcome = decodeMessage({
             kind: 'frame',
             ...ENVELOPE,
             type,
-            head: Buffer.from(head),
+            metadata: Buffer.from(metadata),
             body: Buffer.from(body),
           });
           expect(['message', 'malformed']).toContain(outcome.kind);
@@ -92,15 +94,15 @@ describe('message codec', () => {
   test('never throws on a message with one corrupt byte', () => {
     fc.assert(
       fc.property(anyMessage, fc.nat(), fc.nat({ max: 255 }), (message, offset, value) => {
-        const { head, body, type } = parseFrame(encode(message));
-        const changed = Buffer.concat([head, body]);
+        const { metadata, body, type } = parseFrame(encode(message));
+        const changed = Buffer.concat([metadata, body]);
         if (changed.length > 0) changed[offset % changed.length] = value;
         const outcome = decodeMessage({
           kind: 'frame',
           ...ENVELOPE,
           type,
-          head: changed.subarray(0, head.length),
-          body: changed.subarray(head.length),
+          metadata: changed.subarray(0, metadata.length),
+          body: changed.subarray(metadata.length),
         });
         expect(['message', 'malformed']).toContain(outcome.kind);
       }),

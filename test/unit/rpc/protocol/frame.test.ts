@@ -132,7 +132,7 @@ describe('FrameDecoder', () => {
       }),
     ],
     [
-      'head-length',
+      'metadata-length',
       buildHeader((header) => {
         header.writeUInt32BE(64 * 1024 + 1, 28);
       }),

@@ -1,5 +1,5 @@
 /** Generates docs/reference/errors.md from the error catalog. */
-import { ERRORS, type ErrorCatalogEntry } from '../common/domain/error-catalog.ts';
+import { ERRORS, type ErrorCatalogEntry } from '../../src/common/domain/error-catalog.ts';
 
 export function renderErrorsDocument(): string {
   const entries: [string, ErrorCatalogEntry][] = Object.entries(ERRORS);
