@@ -9,6 +9,7 @@ const gossipEntry = field.struct({
   name: field.address,
   advertise: field.address,
   incarnation: field.u64,
+  /** The higher incarnation wins. At equal incarnations, a state later in this list overrides an earlier one. */
   state: field.oneOf(['alive', 'restarting', 'suspect', 'down', 'left']),
   /**
    * The nodes that reported this node as suspect or down. Two reports are needed to mark it down, except in very small
@@ -22,11 +23,6 @@ const gossipEntry = field.struct({
   downForMs: field.u64,
 });
 export type GossipEntry = field.ValueOf<typeof gossipEntry>;
-
-/**
- * A node's gossiped state. The higher incarnation wins. At equal incarnations, the precedence is left > down > suspect
- * > restarting > alive.
- */
 
 const health = field.struct({
   /** The local health score from the Lifeguard extension of SWIM, from 0 (healthy) to 8. */

@@ -8,6 +8,7 @@ import { type BinaryReader, DecodeError } from '../../common/encoding/binary-rea
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
+/** Summary of one key's Paxos state, sufficient to determine which replica has the newest record. */
 const pageEntry = field.struct({
   key: field.key,
   promised: field.ballot,
@@ -16,7 +17,6 @@ const pageEntry = field.struct({
   /** Body size in bytes; 0 for tombstones. */
   size: field.u64,
 });
-/** Summary of one key's Paxos state, sufficient to determine which replica has the newest record. */
 
 const transferredRecord = field.struct({
   key: field.key,
