@@ -6,7 +6,6 @@
  * The cluster tolerates the loss of a disk only while all data is fully replicated, so such a fault first suspends the
  * other loops.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { between, type SimRandom } from '../simulation/harness/sim-random.ts';
 
 const POLL_INTERVAL_MS = 50;
@@ -92,6 +91,8 @@ export abstract class FaultLoops {
   /** Sleeps for `ms`, or until the injector is stopped. */
   protected async sleep(ms: number): Promise<void> {
     const deadline = performance.now() + ms;
-    while (performance.now() < deadline && !this.#isStopped) await sleep(Math.min(POLL_INTERVAL_MS, ms));
+    // Unlike node:timers/promises, the global setTimeout follows Jest's fake timers.
+    while (performance.now() < deadline && !this.#isStopped)
+      await new Promise((resolve) => setTimeout(resolve, Math.min(POLL_INTERVAL_MS, ms)));
   }
 }

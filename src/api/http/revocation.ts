@@ -45,8 +45,8 @@ export function closeOnRevocation(
 }
 
 /**
- * Keeps the request's access checks available to `recheckRequestAccess` while `handle` runs. They are dropped afterward, because
- * they reference bucket settings that a slow reader would otherwise pin in memory.
+ * Keeps the request's access checks available to `recheckRequestAccess` while `handle` runs. They are dropped
+ * afterward, because they reference bucket settings that a slow reader would otherwise pin in memory.
  *
  * @param handle - Must include authentication.
  */
@@ -72,7 +72,10 @@ export async function recheckRequestAccess(req: IncomingMessage): Promise<boolea
   return false;
 }
 
-/** Registers a named access check. Has no effect unless `closeOnRevocation` or `runWithRevocationChecks` was called first. */
+/**
+ * Registers a named access check. Has no effect unless `closeOnRevocation` or `runWithRevocationChecks` was called
+ * first.
+ */
 export function registerAccessCheck(req: IncomingMessage, name: string, check: AccessCheck): void {
   checksByRequest.get(req)?.set(name, check);
 }

@@ -1,7 +1,7 @@
 /**
  * Computes the token ranges of the next layout (the versioned assignment of ranges to nodes). Each range has three
- * fields: `old` and `new` are its replica sets before and after the membership change, and `replicaStartEpochs` maps a node
- * to the epoch in which the node became a replica. An entry is dropped once the node has persisted that epoch
+ * fields: `old` and `new` are its replica sets before and after the membership change, and `replicaStartEpochs` maps a
+ * node to the epoch in which the node became a replica. An entry is dropped once the node has persisted that epoch
  * (protocol rule L10).
  *
  * The ring is first split at every token and every current range boundary, so that each subrange lies within one

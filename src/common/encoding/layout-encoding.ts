@@ -2,8 +2,8 @@
  * Binary encoding of a layout (the assignment of token ranges to nodes), used on the wire and in the log. Ranges refer
  * to members by index, so 30 nodes with 16 tokens each take about 20 KB.
  *
- * In a range, `old` and `new` are the replica sets before and after a rebalance, and `replicaStartEpochs` maps a replica to the
- * epoch in which it gained the range.
+ * In a range, `old` and `new` are the replica sets before and after a rebalance, and `replicaStartEpochs` maps a
+ * replica to the epoch in which it gained the range.
  */
 import type { ClusterId, NodeId } from '../domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';

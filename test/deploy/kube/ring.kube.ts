@@ -124,8 +124,8 @@ describe('Helm chart on Kubernetes', () => {
     const report = await load.stop();
     console.log(
       `${label}: ${report.operations} operations, ${report.retries} retries, longest ` +
-        `${report.longestMs.toFixed(0)} ms, ${result.unavailableRangeCounts.length} scrapes, ${result.stableLayouts.length} ` +
-        `layouts, ${result.streamedBytes} bytes moved`,
+        `${report.longestMs.toFixed(0)} ms, ${result.unavailableRangeCounts.length} scrapes, ` +
+        `${result.stableLayouts.length} layouts, ${result.streamedBytes} bytes moved`,
     );
     expect(report.failures).toEqual([]);
     expect(await findLostKeys(url, load.acknowledged)).toEqual([]);

@@ -1,6 +1,6 @@
 /**
- * The interface between chaos scenarios and a cluster driver, either local processes (local-cluster.ts) or Kubernetes pods
- * (kubernetes-cluster.ts). Nodes are identified by their StatefulSet ordinals.
+ * The interface between chaos scenarios and a cluster driver, either local processes (local-cluster.ts) or Kubernetes
+ * pods (kubernetes-cluster.ts). Nodes are identified by their StatefulSet ordinals.
  *
  * Every action has a driver-specific timeout. Optional actions are declared as capabilities, and a scenario fails if
  * the driver lacks a capability that it needs.

@@ -234,7 +234,10 @@ async function findDifference(store: LocalStore, model: Model): Promise<string |
     const body = register.accepted >= 1000 && !register.isTombstone ? register.accepted % 1000 : null;
     const accepted = body === null ? register.accepted : Math.floor(register.accepted / 1000);
     if (entry?.promised.hlc !== register.promised || entry.accepted.hlc !== accepted) {
-      return `key ${keyNumber}: ${entry?.promised.hlc}, ${entry?.accepted.hlc}, expected ${register.promised}, ${accepted}`;
+      return (
+        `key ${keyNumber}: ${entry?.promised.hlc}, ${entry?.accepted.hlc}, ` +
+        `expected ${register.promised}, ${accepted}`
+      );
     }
     if (accepted === 0) continue;
     const loaded = await store.load(makeKey(keyNumber), entry);

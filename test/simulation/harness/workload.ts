@@ -256,7 +256,8 @@ export class Workload {
     if (!Buffer.concat(chunks).equals(expected)) {
       this.#deps.fail(
         `reading ${range.length} bytes at ${range.offset} of "${name}" returned different bytes than ` +
-          `${writeId.slice(0, 8)} wrote (body ${formatBodyId(record.body.bodyId)})`,
+          `${writeId.slice(0, 8)} wrote ` +
+          `(body ${formatBodyId(record.body.bodyId)})`,
       );
     }
     this.#recordOutcome(clientName, name, counterName, `${range.length} bytes of ${writeId.slice(0, 8)}`, 'complete');
@@ -560,7 +561,8 @@ export class Workload {
         : hash('sha256', body) === record.body.sha256;
     if (!isBodyValid || record.body.sha256 !== expected) {
       this.#deps.fail(
-        `"${name}" returned different bytes than ${writeId.slice(0, 8)} wrote (body ${formatBodyId(record.body.bodyId)})`,
+        `"${name}" returned different bytes than ${writeId.slice(0, 8)} wrote ` +
+          `(body ${formatBodyId(record.body.bodyId)})`,
       );
     }
     return writeId;

@@ -193,7 +193,7 @@ describe('the layout Paxos model checker finds a violation with a rule disabled:
         MAX_STATES,
       );
       console.log(
-        `${JSON.stringify(overrides)}: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`,
+        `${JSON.stringify(overrides)}: caught after ${faultyRun.states} states: ` + `${faultyRun.violation?.message}`,
       );
       expect(faultyRun.violation?.message).toMatch(violation);
     },
@@ -211,7 +211,8 @@ describe('the model checker finds a violation if the epoch at which a node gaine
     (overrides) => {
       const faultyRun = search(new LayoutSkipSpace({ ...LAYOUT_SKIP_SCOPE, ...overrides }), MAX_STATES);
       console.log(
-        `start epoch ${overrides.startEpochVariant}: caught after ${faultyRun.states} states: ${faultyRun.violation?.message}`,
+        `start epoch ${overrides.startEpochVariant}: caught after ${faultyRun.states} states: ` +
+          `${faultyRun.violation?.message}`,
       );
       expect(faultyRun.violation?.message).toMatch(/discards valid data|keeps stale data/);
     },

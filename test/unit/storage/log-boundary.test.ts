@@ -1,4 +1,6 @@
-/** A caller that waits for the end of a log batch (`runAtBatchBoundary`) must not depend on another caller to commit it. */
+/**
+ * A caller that waits for the end of a log batch (`runAtBatchBoundary`) must not depend on another caller to commit it.
+ */
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
 import { WriteAheadLog } from '../../../src/storage/log/write-ahead-log.ts';

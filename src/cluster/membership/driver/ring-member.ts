@@ -152,8 +152,9 @@ export class RingMember {
         },
         onStateLost: (lastSeen, reportedBy) => {
           events.onIdentityLost(
-            `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.bootCount}, log position ` +
-              `${lastSeen.position}, but the disk has boot ${recovered.bootCount}, position ${recovered.position}`,
+            `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.bootCount}, ` +
+              `log position ${lastSeen.position}, but the disk has boot ${recovered.bootCount}, ` +
+              `position ${recovered.position}`,
           );
         },
       },

@@ -72,7 +72,8 @@ export class LayoutSkipSpace implements StateSpace {
       visit(
         pack({ history: [...history, next], adopted: adoptedIndexes }),
         () =>
-          `${formatLayoutLabel(this.#layouts.lookup(next))} is decided: ${formatStartEpochs(this.#layouts.lookup(next))}`,
+          `${formatLayoutLabel(this.#layouts.lookup(next))} is decided: ` +
+          `${formatStartEpochs(this.#layouts.lookup(next))}`,
       );
   }
 
@@ -188,7 +189,9 @@ function formatStartEpochs(layout: Layout): string {
   return layout.ranges
     .map(
       (range) =>
-        `(${range.end}: ${[...range.replicaStartEpochs].map(([id, epoch]) => `${id.charAt(0).toUpperCase()}${epoch}`).join(' ')})`,
+        `(${range.end}: ` +
+        [...range.replicaStartEpochs].map(([id, epoch]) => `${id.charAt(0).toUpperCase()}${epoch}`).join(' ') +
+        ')',
     )
     .join(' ');
 }

@@ -476,8 +476,8 @@ export class RegisterSpace implements StateSpace {
         }
         if (!isInLayout || this.#monitor.mayRead(monitor, getVisibleWriteId(highest))) continue;
         return (
-          `a read from ${quorum.map(toLetter).join(' and ')} would return ${getVisibleWriteId(highest) ?? 'nothing'}, ` +
-          'which is not linearizable'
+          `a read from ${quorum.map(toLetter).join(' and ')} would return ` +
+          `${getVisibleWriteId(highest) ?? 'nothing'}, which is not linearizable`
         );
       }
     }
