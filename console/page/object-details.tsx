@@ -44,7 +44,7 @@ export function ObjectDetails({
   const { key } = entry;
   const mayWrite = allowedActions.includes('s3:PutObject');
   const path = toObjectUrl(bucket, key);
-  const head = useRequest(async () => (await apiFetch(path, { method: 'HEAD' })).headers, [path]);
+  const headResponse = useRequest(async () => (await apiFetch(path, { method: 'HEAD' })).headers, [path]);
   const rename = async (fields: FormData): Promise<void> => {
     const name = getFormValue(fields, 'name');
     const newKey = key.slice(0, key.length - getBaseName(key).length) + name;
@@ -56,16 +56,18 @@ export function ObjectDetails({
     onChange();
   };
   return (
-    <Dialog title={getBaseName(key)} onClose={onClose} side>
-      <ErrorMessage text={head.error} />
-      {head.value !== null && <Preview path={path} entry={entry} type={head.value.get('content-type') ?? ''} />}
+    <Dialog title={getBaseName(key)} onClose={onClose} isSidePanel>
+      <ErrorMessage text={headResponse.error} />
+      {headResponse.value !== null && (
+        <Preview path={path} entry={entry} type={headResponse.value.get('content-type') ?? ''} />
+      )}
       <div class="actions">
         <a class="button primary" href={path} download={getBaseName(key)}>
           Download
         </a>
       </div>
       <Share bucket={bucket} objectKey={key} />
-      {head.value !== null && <Properties entry={entry} headers={head.value} />}
+      {headResponse.value !== null && <Properties entry={entry} headers={headResponse.value} />}
       <Tags bucket={bucket} objectKey={key} mayEdit={allowedActions.includes('s3:PutObjectTagging')} />
       {hasVersions && <Versions bucket={bucket} objectKey={key} mayWrite={mayWrite} onChange={onChange} />}
       {mayWrite && allowedActions.includes('s3:DeleteObject') && (
@@ -212,7 +214,7 @@ function Tags({
   const { value, error, reload } = useRequest(() => getTags(bucket, objectKey), [bucket, objectKey]);
   const tags = value ?? [];
   const save = async (next: readonly Tag[]): Promise<void> => {
-    // PutObjectTagging replaces all tags, including any that this page has not loaded.
+    // PutObjectTagging replaces all tags, so check that no other client has changed them since they were loaded.
     if (JSON.stringify(await getTags(bucket, objectKey)) !== JSON.stringify(value)) {
       reload();
       throw new Error('Nothing was saved: the tags have changed since they were loaded. Try again.');

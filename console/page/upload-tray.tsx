@@ -5,7 +5,7 @@ import { formatBytes, formatCount, getBaseName } from './formats.ts';
 import type { Upload, UploadQueue } from './uploads.ts';
 import { Icon } from './widgets.tsx';
 
-/** Further uploads are summarized as a count. */
+/** Maximum number of uploads listed. The rest are shown as a count. */
 const MAX_ROWS = 50;
 const SORT_ORDER = { sending: 0, conflict: 1, failed: 1, paused: 2, waiting: 3, done: 4 } as const;
 
@@ -43,7 +43,7 @@ export function UploadTray({ uploads }: { readonly uploads: UploadQueue }): JSX.
           </button>
         )}
         {doneCount > 0 && (
-          <button type="button" class="plain" onClick={() => uploads.clear()}>
+          <button type="button" class="plain" onClick={() => uploads.clearCompleted()}>
             {isComplete ? 'Close' : 'Clear'}
           </button>
         )}
@@ -63,7 +63,7 @@ export function UploadTray({ uploads }: { readonly uploads: UploadQueue }): JSX.
 }
 
 function Row({ upload, uploads }: { readonly upload: Upload; readonly uploads: UploadQueue }): JSX.Element {
-  const { state, file, sentBytes, detail, key } = upload;
+  const { state, file, sentBytes, statusMessage, key } = upload;
   const name = getBaseName(key);
   const progress =
     state === 'done'
@@ -95,7 +95,7 @@ function Row({ upload, uploads }: { readonly upload: Upload; readonly uploads: U
         </button>
       )}
       {state !== 'done' && <progress aria-label={name} value={sentBytes} max={Math.max(1, file.size)} />}
-      <small class={state === 'failed' ? 'bad' : 'muted'}>{detail === '' ? progress : detail}</small>
+      <small class={state === 'failed' ? 'bad' : 'muted'}>{statusMessage === '' ? progress : statusMessage}</small>
     </li>
   );
 }

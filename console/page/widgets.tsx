@@ -27,13 +27,13 @@ export function Dialog({
   title,
   onClose,
   children,
-  side = false,
+  isSidePanel = false,
 }: {
   readonly title: string;
   readonly onClose: () => void;
   readonly children: ComponentChildren;
   /** Renders as a full-height side panel. */
-  readonly side?: boolean;
+  readonly isSidePanel?: boolean;
 }): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => {
@@ -53,7 +53,7 @@ export function Dialog({
     <dialog
       ref={dialog}
       tabIndex={-1}
-      class={side ? 'side' : ''}
+      class={isSidePanel ? 'side' : ''}
       aria-label={title}
       onClose={onClose}
       onClick={(event) => {
@@ -128,7 +128,7 @@ export function ActionForm({
   );
 }
 
-/** Labeled input. The hint is also the title, which browsers include in the message for a pattern mismatch. */
+/** Labeled input. `hint` also sets the title attribute, which browsers show when the value does not match `pattern`. */
 export function Field({
   label,
   hint = '',

@@ -1,14 +1,14 @@
 /**
- * Reads and overwrites preloaded objects, which are never deleted, so a 404 means a lost object. Each virtual user
- * tracks the newest version it has seen of each key to detect stale reads. Reads are biased toward recently used keys,
- * because a uniform choice would rarely revisit one.
+ * Reads and overwrites preloaded objects, which are never deleted, so a 404 means a lost object. Each write has a
+ * sequence number, its `generation`. Each k6 virtual user tracks the newest version it has seen of each key to detect
+ * stale reads. Reads are biased toward recently used keys, because a uniform choice would rarely repeat a key.
  */
 import { sleep } from 'k6';
 import exec from 'k6/execution';
 import { SeededRandom, type KeySpace } from '../lib/keys.ts';
 import { KeyChecker, type CheckResult } from '../lib/key-checker.ts';
 import { createIdempotencyKey } from '../lib/idempotency-key.ts';
-import { payload } from '../lib/payload.ts';
+import { generatePayload } from '../lib/payload.ts';
 import { api, profile, seed } from './config.ts';
 import { recorder, outageMs } from './metrics.ts';
 import { expectedDigest, GatewayStore } from './store.ts';
@@ -19,23 +19,23 @@ const RETRY_TIMEOUT_MS = 60_000;
 
 /** Keys tracked per virtual user. Bounded because there may be thousands of users. */
 const MAX_TRACKED_KEYS = 500;
-/** Share of reads that target a recently used key. */
-const RECENT_READ_SHARE = 0.5;
+/** Fraction of reads that target a recently used key. */
+const RECENT_READ_FRACTION = 0.5;
 const RECENT_KEY_COUNT = 8;
-/** Share of acknowledged writes that are followed by a read by version ID, or by pruning. */
-const FOLLOW_UP_SHARE = 0.25;
+/** Fraction of acknowledged writes that are followed by verifying or deleting noncurrent versions. */
+const FOLLOW_UP_FRACTION = 0.25;
 
 export class MixedLoad {
   readonly store = new GatewayStore();
   readonly #keys: KeySpace;
-  readonly #noncurrent: 'verify' | 'prune';
+  readonly #noncurrentPolicy: 'verify' | 'prune';
   readonly #checkers = new Map<number, KeyChecker>();
   readonly #recentKeys: number[] = [];
   #random: SeededRandom | null = null;
 
-  /** @param noncurrent - Whether noncurrent S3 versions accumulate and are verified, or are deleted. */
-  constructor(keys: KeySpace, noncurrent: 'verify' | 'prune' = 'verify') {
-    this.#noncurrent = noncurrent;
+  /** @param noncurrentPolicy - Whether noncurrent S3 versions accumulate and are verified, or are deleted. */
+  constructor(keys: KeySpace, noncurrentPolicy: 'verify' | 'prune' = 'verify') {
+    this.#noncurrentPolicy = noncurrentPolicy;
     this.#keys = keys;
   }
 
@@ -72,9 +72,9 @@ export class MixedLoad {
   }
 
   #chooseKey(isRead: boolean): number {
-    const recentKey = this.#recentKeys[this.random.below(Math.max(1, this.#recentKeys.length))];
-    if (isRead && recentKey !== undefined && this.random.next() < RECENT_READ_SHARE) return recentKey;
-    const index = this.random.below(profile.keys);
+    const recentKey = this.#recentKeys[this.random.nextInt(Math.max(1, this.#recentKeys.length))];
+    if (isRead && recentKey !== undefined && this.random.next() < RECENT_READ_FRACTION) return recentKey;
+    const index = this.random.nextInt(profile.keys);
     this.#recentKeys.unshift(index);
     if (this.#recentKeys.length > RECENT_KEY_COUNT) this.#recentKeys.pop();
     return index;
@@ -89,12 +89,12 @@ export class MixedLoad {
 
   async #write(index: number, generation: number, headers: Readonly<Record<string, string>> = {}): Promise<boolean> {
     const checker = this.#getChecker(index);
-    const body = payload(checker.key, generation, profile.bodyBytes);
+    const body = generatePayload(checker.key, generation, profile.bodyBytes);
     const response = await this.store.put(checker.key, generation, body, headers);
     checker.recordWrite(generation, response);
     if (response.kind !== 'acknowledged') return false;
-    if (this.random.next() < FOLLOW_UP_SHARE) {
-      if (this.#noncurrent === 'prune') this.store.pruneNoncurrent(checker.key);
+    if (this.random.next() < FOLLOW_UP_FRACTION) {
+      if (this.#noncurrentPolicy === 'prune') this.store.pruneNoncurrent(checker.key);
       else this.store.verifyOldestVersion();
     }
     return true;
@@ -105,7 +105,10 @@ export class MixedLoad {
     if (existing !== undefined) return existing;
     const [oldest] = this.#checkers.keys();
     if (oldest !== undefined && this.#checkers.size >= MAX_TRACKED_KEYS) this.#checkers.delete(oldest);
-    const checker = new KeyChecker(this.#keys.shared(index), expectedDigest, { isExclusive: false, initial: 0 });
+    const checker = new KeyChecker(this.#keys.getPreloadedKey(index), expectedDigest, {
+      isExclusive: false,
+      initial: 0,
+    });
     this.#checkers.set(index, checker);
     return checker;
   }

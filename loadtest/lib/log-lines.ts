@@ -1,12 +1,13 @@
 /**
- * Log lines that k6 scripts emit for the runner, chiefly the acknowledged writes that `verify` reads back. Fields are
- * space-separated, so keys must not contain spaces. Only the newest version of each key is kept, and a key is dropped
- * once a delete may have been applied.
+ * Log lines that k6 scripts emit for the load test runner. Most record acknowledged writes, which the `verify` scenario
+ * reads back. Fields are space-separated, so keys must not contain spaces.
  */
 import { compareVersions } from './responses.ts';
 
+/** Logged once the scenario has finished preloading objects. */
 export const PREPARED_LINE = 'prepared';
 
+/** `generation` is the sequence number of the write to this key, and determines its payload. */
 export type AcknowledgedWrite = readonly [key: string, generation: number, version: string];
 
 export function formatAckedLine(key: string, generation: number, version: string): string {
@@ -27,7 +28,7 @@ export class RejectionCounter {
   readonly #counts = new Map<string, number>();
 
   /** Counts a rejection line. Returns false for any other line. */
-  read(line: string): boolean {
+  consumeLine(line: string): boolean {
     const match = /^rejected (\S+) (.*)$/.exec(line);
     if (match === null) return false;
     const [, operation = '', reason = ''] = match;
@@ -39,19 +40,20 @@ export class RejectionCounter {
   }
 
   /** Returns one summary line per kind, most frequent first. */
-  lines(): readonly string[] {
+  formatSummary(): readonly string[] {
     return [...this.#counts]
       .sort(([, a], [, b]) => b - a)
       .map(([kind, count]) => `${String(count).padStart(6)} rejected  ${kind}`);
   }
 }
 
+/** Collects the newest acknowledged write of each key. Omits keys that may have been deleted. */
 export class AcknowledgedWrites {
   readonly #newest = new Map<string, AcknowledgedWrite>();
   readonly #removed = new Set<string>();
 
   /** Consumes a write, delete or setup line. Returns false for any other line. */
-  read(line: string): boolean {
+  consumeLine(line: string): boolean {
     if (line === PREPARED_LINE || line === '') return true;
     const [kind, key = '', generation = '', version = ''] = line.split(' ');
     if (kind === 'removed') {
@@ -65,7 +67,7 @@ export class AcknowledgedWrites {
     return true;
   }
 
-  all(): readonly AcknowledgedWrite[] {
+  listNewest(): readonly AcknowledgedWrite[] {
     return [...this.#newest.values()].filter(([key]) => !this.#removed.has(key));
   }
 }

@@ -1,8 +1,9 @@
 /**
- * A profile sets the load and the performance thresholds of each scenario, so that they can be relaxed on shared
- * machines. Correctness thresholds are fixed (see thresholds.ts).
+ * A profile sets the load and the performance thresholds of each scenario, so that the thresholds can be relaxed on
+ * shared machines. Correctness thresholds are fixed (see thresholds.ts).
  *
- * Times are in milliseconds unless the field name has a unit. Shares range from 0 to 1.
+ * Field names match the JSON profiles. Times are in milliseconds unless the name has a unit. A `Share` is a fraction
+ * from 0 to 1, a `Max` is a threshold, and `users` are k6 virtual users.
  */
 export const SCENARIOS = [
   'smoke',
@@ -22,7 +23,7 @@ export const SCENARIOS = [
 export type ScenarioName = (typeof SCENARIOS)[number];
 
 /** An open-model load: `rate` requests per second, regardless of response times. */
-export interface Arrivals {
+export interface ArrivalRate {
   readonly rate: number;
   readonly seconds: number;
 }
@@ -37,7 +38,7 @@ export interface OperationLimits {
 
 export interface ScenarioProfiles {
   readonly smoke: { readonly iterations: number; readonly p95Max: number };
-  readonly steady: Arrivals & OperationLimits & { readonly droppedMax: number };
+  readonly steady: ArrivalRate & OperationLimits & { readonly droppedMax: number };
   readonly ramp: {
     readonly rates: readonly number[];
     readonly stepSeconds: number;
@@ -52,7 +53,7 @@ export interface ScenarioProfiles {
     readonly recoverySeconds: number;
     readonly p95AfterMax: number;
   };
-  readonly soak: Arrivals & {
+  readonly soak: ArrivalRate & {
     readonly failedShareMax: number;
     readonly residentMibMax: number;
     readonly residentMibPerHourMax: number;
@@ -62,6 +63,7 @@ export interface ScenarioProfiles {
     readonly users: number;
     readonly mib: number;
     readonly seconds: number;
+    /** Time to first byte, which k6 calls "waiting". */
     readonly waitingP95Max: number;
     readonly residentMibMax: number;
   };
@@ -71,16 +73,17 @@ export interface ScenarioProfiles {
     readonly failedShareMax: number;
     readonly p95Max: Readonly<Record<string, number>>;
   };
-  readonly 'hot-keys': Arrivals & {
+  readonly 'hot-keys': ArrivalRate & {
     readonly keys: number;
     readonly exponent: number;
     readonly p99RatioMax: number;
+    /** A p99 up to this value passes even if it exceeds `p99RatioMax` times the baseline. */
     readonly p99Floor: number;
   };
   readonly 'read-your-writes': { readonly users: number; readonly iterations: number; readonly p95Max: number };
   readonly 'list-head-conditional': { readonly users: number; readonly seconds: number };
-  readonly 'during-chaos': Arrivals & { readonly unavailableShareMax: number; readonly outageMax: number };
-  readonly 'scale-out': Arrivals & {
+  readonly 'during-chaos': ArrivalRate & { readonly unavailableShareMax: number; readonly outageMax: number };
+  readonly 'scale-out': ArrivalRate & {
     readonly baselineSeconds: number;
     readonly failedShareMax: number;
     readonly p99RatioMax: number;
@@ -97,7 +100,7 @@ export interface Profile {
   readonly getShare: number;
   readonly warmupSeconds: number;
   readonly timeout: number;
-  /** Preallocated and maximum virtual users for open-model loads. Each has one request in flight at a time. */
+  /** Preallocated and maximum virtual users for open-model loads. Each user has one request in flight at a time. */
   readonly users: number;
   readonly usersMax: number;
   readonly scenarios: ScenarioProfiles;

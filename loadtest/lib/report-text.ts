@@ -1,5 +1,10 @@
-/** Formats a report for the terminal: overall result, thresholds, measurements, then the environment. */
-import { findKnee, type Report, type Step } from './report.ts';
+/**
+ * Formats a report for the terminal: overall result, thresholds, measurements, then the environment.
+ *
+ * Field names come from the JSON report: `limits` are thresholds, with a description (`what`) and a pass flag
+ * (`isKept`), and `reached` is the achieved request rate.
+ */
+import { findHighestPassingStep, type Report, type Step } from './report.ts';
 
 /** Metrics to print, in order. The JSON report has all of them. */
 const PRINTED_METRICS: readonly (readonly [prefix: string, unit: 'ms' | 'count' | 'share' | 'plain'])[] = [
@@ -37,7 +42,7 @@ export function formatReport(report: Report): string {
       lines.push(`  ${metric.padEnd(52)} ${formatValues(values, unit)}`);
     }
   }
-  if (report.steps.length > 0) lines.push('', ...report.steps.map(formatStep), '', formatKnee(report.steps));
+  if (report.steps.length > 0) lines.push('', ...report.steps.map(formatStep), '', formatSaturationPoint(report.steps));
   for (const note of report.notes) lines.push(`  ${note}`);
   lines.push('', `  ${formatEnvironment(report)}`, '');
   return lines.join('\n');
@@ -67,8 +72,8 @@ function formatStep({ rate, reached, p99, failedShare, isPassed }: Step): string
   );
 }
 
-function formatKnee(steps: readonly Step[]): string {
-  const highest = findKnee(steps);
+function formatSaturationPoint(steps: readonly Step[]): string {
+  const highest = findHighestPassingStep(steps);
   if (highest === null) return '  No step passed.';
   const suffix = steps.every(({ isPassed }) => isPassed) ? ' (no step failed: the saturation point is higher)' : '';
   return `  Highest passing step: ${highest.rate} requests/s, p99 ${highest.p99.toFixed(1)} ms${suffix}.`;

@@ -1,17 +1,30 @@
 /**
- * Constant load while the runner or the chaos suite injects faults. Clients retry until they succeed. `refused_ms`
- * measures the outage that a retrying client sees, and `unavailable` the error rate without retries.
+ * Applies constant load while the load test runner or the chaos suite injects faults. Clients retry until they succeed.
+ *
+ * The k6 metric `refused_ms` is the duration of the outage that a retrying client sees. The metric `unavailable` is the
+ * error rate without retries.
  */
 import { reportRequests, reportOperations, reportTrends } from '../lib/thresholds.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
+import {
+  afterWarmup,
+  buildConstantRateScenario,
+  setUpRun,
+  buildOptions,
+  summarize,
+  buildWarmupPhase,
+  type SetupData,
+} from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('during-chaos');
 const load = new MixedLoad(keys);
 
 export const options = buildOptions(
-  { ...warmup(settings.rate), main: { ...constantRate(settings.rate, settings.seconds), ...afterWarmup() } },
+  {
+    ...buildWarmupPhase(settings.rate),
+    main: { ...buildConstantRateScenario(settings.rate, settings.seconds), ...afterWarmup() },
+  },
   reportRequests('scenario:main'),
   reportOperations('main', 'get', 'put'),
   reportTrends('http_req_waiting{scenario:main}'),
@@ -21,7 +34,7 @@ export const options = buildOptions(
   },
 );
 
-export const setup = (): SetupData => prepare(keys, profile.keys);
+export const setup = (): SetupData => setUpRun(keys, profile.keys);
 
 export async function request(): Promise<void> {
   await load.requestWithRetries();

@@ -4,20 +4,28 @@ import { reportRequests, reportOperations } from '../lib/thresholds.ts';
 import { compareP99, type K6Summary } from '../lib/report.ts';
 import { profile, loadScenario } from '../k6/config.ts';
 import { MixedLoad } from '../k6/mixed-load.ts';
-import { afterWarmup, constantRate, prepare, buildOptions, summarize, warmup, type SetupData } from '../k6/run.ts';
+import {
+  afterWarmup,
+  buildConstantRateScenario,
+  setUpRun,
+  buildOptions,
+  summarize,
+  buildWarmupPhase,
+  type SetupData,
+} from '../k6/run.ts';
 
 const { settings, keys } = loadScenario('hot-keys');
-const load = new MixedLoad(keys);
-let ranks: ZipfRanks | null = null;
+const workload = new MixedLoad(keys);
+let zipfSampler: ZipfRanks | null = null;
 /** Lets queues drain between the two phases. */
 const DRAIN_SECONDS = 5;
 
 export const options = buildOptions(
   {
-    ...warmup(settings.rate, 'uniformRequest'),
-    uniform: { ...constantRate(settings.rate, settings.seconds, 'uniformRequest'), ...afterWarmup() },
+    ...buildWarmupPhase(settings.rate, 'uniformRequest'),
+    uniform: { ...buildConstantRateScenario(settings.rate, settings.seconds, 'uniformRequest'), ...afterWarmup() },
     zipf: {
-      ...constantRate(settings.rate, settings.seconds, 'zipfRequest'),
+      ...buildConstantRateScenario(settings.rate, settings.seconds, 'zipfRequest'),
       startTime: `${profile.warmupSeconds + settings.seconds + DRAIN_SECONDS}s`,
     },
   },
@@ -27,15 +35,15 @@ export const options = buildOptions(
   reportOperations('zipf', 'get', 'put'),
 );
 
-export const setup = (): SetupData => prepare(keys, settings.keys);
+export const setup = (): SetupData => setUpRun(keys, settings.keys);
 
 export async function uniformRequest(): Promise<void> {
-  await load.request(load.random.below(settings.keys));
+  await workload.request(workload.random.nextInt(settings.keys));
 }
 
 export async function zipfRequest(): Promise<void> {
-  ranks ??= new ZipfRanks(settings.keys, settings.exponent);
-  await load.request(ranks.draw(load.random));
+  zipfSampler ??= new ZipfRanks(settings.keys, settings.exponent);
+  await workload.request(zipfSampler.draw(workload.random));
 }
 
 export { observe } from '../k6/observer.ts';

@@ -1,12 +1,15 @@
-/** Object Lock, and the checks that keep versions from being overwritten. */
-import { mutantsOf, type Mutant } from './mutant.ts';
+/**
+ * Mutants for Object Lock and for the checks that prevent versions from being overwritten. Each entry is [injected bug,
+ * original code, replacement]. `ending` is the stored name of the attribute that flags a version as being deleted.
+ */
+import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/object-lock.ts',
     ['test/unit/model/objects/object-lock.test.ts'],
     [
-      ['a legal hold does not protect', 'if (hasLegalHold(record)) return true;', ''],
+      ['a legal hold does not prevent deletion', 'if (hasLegalHold(record)) return true;', ''],
       ['a bypass overrides a legal hold', 'if (hasLegalHold(record))', 'if (hasLegalHold(record) && !isBypassed)'],
       ['retention ends early', 'retention.untilMs > nowMs', 'retention.untilMs > nowMs + 1'],
       ['a bypass overrides COMPLIANCE', "isBypassed && retention.mode === 'GOVERNANCE'", 'isBypassed'],
@@ -14,7 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['Years count as days', 'rule.count * YEAR_DAYS', 'rule.count'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/objects.ts',
     ['test/unit/model/objects/version-protection.test.ts', 'test/unit/model/objects/races.test.ts'],
     [
@@ -27,7 +30,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       ['the current version is not flagged before its deletion', 'isVersioned && !isDeleting(record)', 'false'],
       [
-        'an unflagged version loses its noncurrent copy',
+        'the noncurrent copy of a version is deleted although the version is not flagged for deletion',
         'if (isDeleting(current)) await this.#tombstoneNoncurrent',
         'await this.#tombstoneNoncurrent',
       ],
@@ -66,8 +69,8 @@ export const MUTANTS: readonly Mutant[] = [
         'condition: ifNoncurrentIsStale(record)',
         "condition: { kind: 'none' }",
       ],
-      ['an inherited deletion flag counts', "&& getAttribute(record, 'modified') !== null", ''],
-      ['an update makes an inherited deletion flag count', ", ending: isDeleting(record) ? 'yes' : null", ''],
+      ['a deletion flag inherited from another version is honored', "&& getAttribute(record, 'modified') !== null", ''],
+      ['a metadata update activates an inherited deletion flag', ", ending: isDeleting(record) ? 'yes' : null", ''],
       [
         'an unversioned write destroys a locked null version',
         '!isNull(record) || this.#isLocked(record)',
@@ -88,10 +91,10 @@ export const MUTANTS: readonly Mutant[] = [
         "if (bucket !== null && bucket.versioning !== 'off') return VERSIONING_CHANGED;",
         '',
       ],
-      ['a locked leftover version loses its ID', 'if (this.#isLocked(version)) return LOCKED;', ''],
+      ['a locked version in an unversioned bucket loses its ID', 'if (this.#isLocked(version)) return LOCKED;', ''],
       ['an unknown outcome is reported as not applied', "if (kind !== 'precondition-failed') return null;", ''],
-      ['a slow upload ignores new versioning', '? null : VERSIONING_CHANGED', '? null : null'],
-      ['a slow upload ignores a new bucket', '? null : BUCKET_CREATED', '? null : null'],
+      ['a slow upload ignores that versioning was enabled meanwhile', '? null : VERSIONING_CHANGED', '? null : null'],
+      ['a slow upload ignores that the bucket was created meanwhile', '? null : BUCKET_CREATED', '? null : null'],
       [
         'a slow upload ignores an unavailable bucket',
         'this.#recheckBucket(authz, request).catch(unavailable)',
@@ -133,7 +136,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/model/objects/objects.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
@@ -142,34 +145,38 @@ export const MUTANTS: readonly Mutant[] = [
       ['delete markers get the default retention', 'isDeleteMarker(request) ||', ''],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/delete-object.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
-      ['DeleteObject ignores locks', '!isLocked(record, now, isBypassed)', 'true'],
-      ['DeleteObject always bypasses GOVERNANCE', 'isLocked(record, now, isBypassed)', 'isLocked(record, now, true)'],
-      ['DeleteObject bypasses without the permission', 'if (isBypassed) await', 'if (false) await'],
+      ['DeleteObject ignores locks', '!isLocked(record, now, bypassesGovernance)', 'true'],
+      [
+        'DeleteObject always bypasses GOVERNANCE',
+        'isLocked(record, now, bypassesGovernance)',
+        'isLocked(record, now, true)',
+      ],
+      ['DeleteObject bypasses without the permission', 'if (bypassesGovernance)', 'if (false)'],
       ['DeleteObject reports a locked version as deleted', "outcome.kind === 'locked'", 'false'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/object-retention.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
       ['retention can be shortened', '>= existing.untilMs', '>= 0'],
       ['COMPLIANCE can become GOVERNANCE', 'mode === existing.mode &&', ''],
       ['an active retention counts as expired', 'existing.untilMs <= now', 'true'],
-      ['a bypass changes COMPLIANCE', "isBypassed && existing.mode === 'GOVERNANCE'", 'isBypassed'],
-      ['GOVERNANCE changes without a bypass', 'isBypassed && existing.mode', 'existing.mode'],
-      ['PutObjectRetention bypasses without the permission', 'if (isBypassed) await', 'if (false) await'],
+      ['a bypass changes COMPLIANCE', "bypassesGovernance && existing.mode === 'GOVERNANCE'", 'bypassesGovernance'],
+      ['GOVERNANCE changes without a bypass', 'bypassesGovernance && existing.mode', 'existing.mode'],
+      ['PutObjectRetention bypasses without the permission', 'if (bypassesGovernance)', 'if (false)'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/object-legal-hold.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['PutObjectLegalHold stores nothing', "{ 'legal-hold': status }", '{}']],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/object-version.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
@@ -181,7 +188,7 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/object-headers.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
@@ -189,27 +196,27 @@ export const MUTANTS: readonly Mutant[] = [
       ['a bucket without Object Lock accepts lock headers', 'bucket.objectLock === null', 'false'],
     ],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/bucket-versioning.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['versioning can be suspended under Object Lock', "objectLock !== null && status === 'Suspended'", 'false']],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/object-lock-configuration.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['Object Lock is enabled without versioning', "versioning !== 'enabled'", 'false']],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/create-bucket.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [['CreateBucket enables Object Lock without versioning', "versioning: 'enabled',", '']],
   ),
-  ...mutantsOf(
+  ...createMutants(
     'src/api/s3/operations/copy-object.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
       ['a copy inherits the deletion flag', "'cache-control',", "'cache-control', 'ending',"],
-      ['a copy inherits every attribute', '...userMeta(record),', '...record.meta,'],
+      ['a copy inherits every attribute', '...getUserMetadata(record),', '...record.meta,'],
     ],
   ),
 ];

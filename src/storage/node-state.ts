@@ -1,7 +1,6 @@
 /**
- * Durable per-node state, changed only by log records. It consists of the layout (cluster membership and token
- * assignment), this node's Paxos acceptor state for the next layout (`slot`), the token ranges that it has finished
- * streaming, the node that it has agreed may bootstrap the cluster, and each peer's last known log position.
+ * Durable per-node state, changed only by write-ahead log records. `layout` is the cluster membership and token
+ * assignment. `slot` is this node's Paxos acceptor state for the next layout.
  *
  * Source: protocol#layouts, protocol#bootstrap, R16.
  */
@@ -12,8 +11,9 @@ import type { Position } from '../common/domain/ring-position.ts';
 import type { LogRecord } from './log/log-record.ts';
 import type { LayoutSlot } from './register-store.ts';
 
+/** A peer's last known boot count and write-ahead log position. */
 export interface PeerPosition {
-  readonly boot: number;
+  readonly bootCount: number;
   readonly position: number;
 }
 
@@ -26,10 +26,12 @@ export class NodeState {
   slot: LayoutSlot = EMPTY_SLOT;
   caughtUpRanges: ReadonlySet<Position> = new Set();
   promisedBootstrapNode: NodeId | null = null;
-  /** Promise ceiling: promises up to this ballot may have been acknowledged before being logged. */
-  ceiling: Ballot = ZERO_BALLOT;
-  /** The ceiling found at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
-  floor: Ballot = ZERO_BALLOT;
+  /**
+   * Logged upper bound on promised ballots. A Paxos promise up to this ballot can be acknowledged without a log write.
+   */
+  promiseCeiling: Ballot = ZERO_BALLOT;
+  /** The promise ceiling at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
+  recoveredPromiseCeiling: Ballot = ZERO_BALLOT;
   /** Ordered from least to most recently updated. */
   readonly #peers = new Map<NodeId, PeerPosition>();
 
@@ -50,22 +52,23 @@ export class NodeState {
     this.slot = EMPTY_SLOT;
     this.caughtUpRanges = new Set();
     this.promisedBootstrapNode = null;
-    this.ceiling = ZERO_BALLOT;
-    this.floor = ZERO_BALLOT;
+    this.promiseCeiling = ZERO_BALLOT;
+    this.recoveredPromiseCeiling = ZERO_BALLOT;
   }
 
   /** Returns the log records that rebuild this state from an empty one. */
-  records(): readonly LogRecord[] {
+  toLogRecords(): readonly LogRecord[] {
     const { layout, slot, caughtUpRanges, promisedBootstrapNode } = this;
     const records: LogRecord[] = [];
     if (layout !== null) records.push({ kind: 'adopt-layout', layout, discards: [] });
-    records.push({ kind: 'slot', slot });
+    records.push({ kind: 'layout-paxos-state', slot });
     if (layout !== null && caughtUpRanges.size > 0)
       records.push({ kind: 'caught-up', epoch: layout.epoch, rangeEnds: [...caughtUpRanges] });
     if (promisedBootstrapNode !== null)
       records.push({ kind: 'promised-bootstrap', bootstrapNode: promisedBootstrapNode });
-    if (!isZeroBallot(this.ceiling)) records.push({ kind: 'ceiling', ballot: this.ceiling });
-    for (const [peer, { boot, position }] of this.#peers) records.push({ kind: 'peer-position', peer, boot, position });
+    if (!isZeroBallot(this.promiseCeiling)) records.push({ kind: 'ceiling', ballot: this.promiseCeiling });
+    for (const [peer, { bootCount, position }] of this.#peers)
+      records.push({ kind: 'peer-position', peer, bootCount, position });
     return records;
   }
 
@@ -73,16 +76,16 @@ export class NodeState {
     return this.#peers.get(peer) ?? null;
   }
 
-  /**
-   * Records a peer's restart count (`boot`) and log position. Returns false if they are not newer than the stored ones.
-   */
-  recordPeerPosition(peer: NodeId, boot: number, position: number): boolean {
+  /** Records a peer's position. Returns false if it is not newer than the stored position. */
+  recordPeerPosition(peer: NodeId, bootCount: number, position: number): boolean {
     const existing = this.#peers.get(peer);
     const isHigher =
-      existing === undefined || boot > existing.boot || (boot === existing.boot && position > existing.position);
+      existing === undefined ||
+      bootCount > existing.bootCount ||
+      (bootCount === existing.bootCount && position > existing.position);
     if (!isHigher) return false;
     this.#peers.delete(peer);
-    this.#peers.set(peer, { boot, position: Math.max(position, existing?.position ?? 0) });
+    this.#peers.set(peer, { bootCount, position: Math.max(position, existing?.position ?? 0) });
     const [oldest] = this.#peers.keys();
     if (this.#peers.size > MAX_TRACKED_PEERS && oldest !== undefined) this.#peers.delete(oldest);
     return true;

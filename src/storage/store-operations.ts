@@ -5,7 +5,7 @@
  */
 import { elapsedMs, type MonotonicMs } from '../common/domain/instant.ts';
 import type { Clock } from '../common/ports/clock.ts';
-import type { Counter, Histogram, Labels, Meter } from '../common/ports/meter.ts';
+import { declareLabels, type Counter, type Histogram, type Labels, type Meter } from '../common/ports/meter.ts';
 
 const OPERATIONS = ['read', 'write', 'delete', 'list', 'fsync'] as const;
 export type StoreOperation = (typeof OPERATIONS)[number];
@@ -19,7 +19,7 @@ const createLabels = (op: StoreOperation): Readonly<Record<'op' | 'ok' | 'error'
 const LABELS = new Map(OPERATIONS.map((op) => [op, createLabels(op)]));
 const BUCKETS_SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5];
 
-export class StoreOperations {
+export class StoreOperationMetrics {
   readonly #clock: Clock;
   readonly #operations: Counter;
   readonly #seconds: Histogram;
@@ -29,14 +29,12 @@ export class StoreOperations {
     this.#operations = meter.counter({
       name: 'dht_storage_operations_total',
       help: 'Local store operations by type and result. Errors are disk failures, a full disk, or corrupt data.',
-      labelNames: ['op', 'result'],
-      initial: OPERATIONS.flatMap((op) => RESULTS.map((result) => ({ op, result }))),
+      ...declareLabels({ op: OPERATIONS, result: RESULTS }),
     });
     this.#seconds = meter.histogram({
       name: 'dht_storage_operation_duration_seconds',
       help: 'Latency of local store operations.',
-      labelNames: ['op'],
-      initial: OPERATIONS.map((op) => ({ op })),
+      ...declareLabels({ op: OPERATIONS }),
       buckets: BUCKETS_SECONDS,
     });
   }

@@ -3,25 +3,17 @@
  * groups of 1,000 keys) and pagination. Keys are written directly into the stopped nodes' stores, because a million
  * PUTs would take minutes.
  */
-import { hash } from 'node:crypto';
 import path from 'node:path';
 import { performance } from 'node:perf_hooks';
 import type { Ballot } from '../../src/common/domain/ballot.ts';
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
-import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
+import type { NodeId } from '../../src/common/domain/ids.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../src/common/domain/limits.ts';
-import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
 import { getNodeDirectory } from '../../src/node/lifecycle/node-storage.ts';
-import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
-import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
-import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
-import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
-import { LocalStore } from '../../src/storage/local-store.ts';
-import { residentMiB } from '../support/process-memory.ts';
-import { RealRing, until, type RealNode } from '../support/real-ring.ts';
-import { silentLog } from '../support/silent-log.ts';
+import { readRssMiB } from '../support/process-memory.ts';
+import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.ts';
 import type { Report } from './report.ts';
+import { makeRecord, openStore } from './disk-store.ts';
 
 const KEY_COUNT = Number(process.env['BENCH_NAMES'] ?? 1_000_000);
 const GROUPS = 1000;
@@ -29,7 +21,7 @@ const KEY_BITS = 48;
 const PAGES = 50;
 const PAGINATION_PAGES = 100;
 /** The preload waits for an fsync after this many writes. */
-const BATCH = 20_000;
+const PRELOAD_BATCH_SIZE = 20_000;
 
 interface Page {
   readonly objects: readonly { readonly name: string }[];
@@ -38,11 +30,10 @@ interface Page {
 }
 
 export async function runListBench(report: Report): Promise<void> {
-  const cluster = await RealRing.create({ flags: ['--key-bits', String(KEY_BITS)] });
+  const cluster = await RealCluster.create({ flags: ['--key-bits', String(KEY_BITS)] });
   try {
-    const bootstrapNode = await cluster.startNew([]);
-    for (let i = 1; i < 3; i++) await cluster.startNew([bootstrapNode]);
-    await untilStable(cluster);
+    await cluster.startStable(3);
+    const bootstrapNode = cluster.nodes[0] as RealNode;
     const { epoch } = await bootstrapNode.ring();
     for (const node of cluster.nodes) await stopNode(node);
     for (const node of cluster.nodes) await preloadStore(path.join(cluster.directory, 'data'), node, epoch);
@@ -51,14 +42,14 @@ export async function runListBench(report: Report): Promise<void> {
     for (const node of cluster.nodes) await cluster.waitUntilReady(node, 120_000);
     report({
       label: `startup of 3 nodes with ${KEY_COUNT} objects each, seconds`,
-      perSecond: (performance.now() - startMs) / 1000,
+      value: (performance.now() - startMs) / 1000,
     });
     // Wait for the anti-entropy pass that follows startup.
-    await until(
+    await waitUntil(
       async () =>
         // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
         (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
-          (r) => r.phase === 'stable' && r.moves.arcs === 0,
+          (status) => status.phase === 'stable' && status.moves.arcs === 0,
         ),
       120_000,
       'all nodes are caught up',
@@ -75,8 +66,8 @@ export async function runListBench(report: Report): Promise<void> {
     await fetch(`${bootstrapNode.url}/bench`, { method: 'PUT' });
     await benchPages(report, cluster, 'page of 1,000 objects over S3', () => '', fetchS3Page);
     await benchPagination(report, bootstrapNode);
-    const resident = await Promise.all(cluster.nodes.map((node) => residentMiB(node.process?.pid ?? 0)));
-    report({ label: 'largest node RSS, MiB', perSecond: Math.max(...resident) });
+    const rssMiB = await Promise.all(cluster.nodes.map((node) => readRssMiB(node.process?.pid ?? 0)));
+    report({ label: 'largest node RSS, MiB', value: Math.max(...rssMiB) });
   } finally {
     await cluster.stop();
   }
@@ -86,66 +77,23 @@ function formatGroup(i: number): string {
   return String(i % GROUPS).padStart(4, '0');
 }
 
-async function untilStable(cluster: RealRing): Promise<void> {
-  await until(
-    async () =>
-      (await Promise.all(cluster.nodes.map((node) => node.ring()))).every(
-        (r) => r.phase === 'stable' && r.members.length === 3,
-      ),
-    30_000,
-    'the cluster is stable',
-  );
-}
-
 async function stopNode(node: RealNode): Promise<void> {
   node.kill('SIGTERM');
   await node.exited;
 }
 
-/** Writes every key to the node's store, since each of three nodes replicates the full ring. */
+/** Writes every key to the node's store. In a three-node cluster, every node stores every key. */
 async function preloadStore(dataDirectory: string, node: RealNode, epoch: number): Promise<void> {
-  const outcome = await LocalStore.open(
-    {
-      disk: new NodeDisk(),
-      clock: new NodeClock(),
-      log: silentLog,
-      random: new NodeRandom(),
-      onFailure: (error) => {
-        throw error;
-      },
-      onCorruption: () => undefined,
-    },
-    {
-      directory: getNodeDirectory(dataDirectory, { host: 'localhost', port: node.port }),
-      name: node.name,
-      keyBits: KEY_BITS,
-      ...NODE_TUNING.store,
-      bodies: BODY_LIMITS,
-      resolveBeforeSync: false,
-      unlinkBeforeSync: false,
-      reuseIdAfterWipe: false,
-    },
-  );
-  if (outcome.kind !== 'opened') throw new Error(outcome.kind);
-  const { store } = outcome;
-  const sha256 = hash('sha256', '', 'hex');
+  const directory = getNodeDirectory(dataDirectory, { host: 'localhost', port: node.port });
+  const store = await openStore(directory, { name: node.name, keyBits: KEY_BITS });
   for (let i = 0; i < KEY_COUNT; i++) {
     const name = `bench/${formatGroup(i)}/${String(Math.floor(i / GROUPS)).padStart(6, '0')}.jpg`;
     const version: Ballot = { epoch, hlc: 1_700_000_000_000 * 1024 + i, nodeId: 'a'.repeat(32) as NodeId };
-    const record: LiveRecord = {
-      kind: 'object',
-      version,
-      historyWatermark: version,
-      ops: [],
-      contentType: 'image/jpeg',
-      meta: [],
-      createdMs: 1_700_000_000_000,
-      body: { bodyId: i.toString(16).padStart(32, '0') as BodyId, size: 0, sha256, where: 'inline', chunkCrcs: [] },
-    };
-    const durable = store.accept(objectKey(name, KEY_BITS), name, version, record);
-    if (i % BATCH === 0) await durable;
+    const record = { ...makeRecord(i, 0), version, historyWatermark: version };
+    const durableWrite = store.accept(objectKey(name, KEY_BITS), name, version, record);
+    if (i % PRELOAD_BATCH_SIZE === 0) await durableWrite;
   }
-  await store.flushed();
+  await store.waitForFlush();
   await store.close();
 }
 
@@ -157,27 +105,27 @@ async function fetchS3Page(node: RealNode): Promise<Page> {
 
 async function benchPages(
   report: Report,
-  cluster: RealRing,
+  cluster: RealCluster,
   label: string,
   query: (i: number) => string,
   read: (node: RealNode, query: string) => Promise<Page> = fetchPage,
 ): Promise<void> {
-  const times: number[] = [];
+  const latenciesMs: number[] = [];
   for (let i = 0; i < PAGES; i++) {
     const node = cluster.nodes[i % cluster.nodes.length] as RealNode;
     const startMs = performance.now();
     const { objects, commonPrefixes } = await read(node, query(i));
-    times.push(performance.now() - startMs);
+    latenciesMs.push(performance.now() - startMs);
     if (objects.length + commonPrefixes.length !== MAX_LIST_PAGE_SIZE)
       throw new Error(`${label}: unexpected page of ${objects.length} keys and ${commonPrefixes.length} prefixes`);
   }
-  times.sort((a, b) => a - b);
-  const p50Ms = times[PAGES >> 1] ?? NaN;
+  latenciesMs.sort((a, b) => a - b);
+  const p50Ms = latenciesMs[PAGES >> 1] ?? NaN;
   report({
     label: `listing: ${label}, pages/s`,
-    perSecond: (1000 * PAGES) / times.reduce((sum, ms) => sum + ms, 0),
+    value: (1000 * PAGES) / latenciesMs.reduce((sum, ms) => sum + ms, 0),
     p50Ms,
-    p99Ms: times.at(-1) ?? NaN,
+    p99Ms: latenciesMs.at(-1) ?? NaN,
   });
 }
 
@@ -191,7 +139,7 @@ async function benchPagination(report: Report, node: RealNode): Promise<void> {
     if (next.cursor === undefined) break;
     cursor = next.cursor;
   }
-  report({ label: 'listing: pagination, keys/s', perSecond: keyCount / ((performance.now() - startMs) / 1000) });
+  report({ label: 'listing: pagination, keys/s', value: keyCount / ((performance.now() - startMs) / 1000) });
 }
 
 async function fetchPage(node: RealNode, query: string): Promise<Page> {

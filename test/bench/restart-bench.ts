@@ -3,40 +3,31 @@
  * object, and event loop delay during a checkpoint. Then measures the log's space amplification under random
  * overwrites.
  */
-import { createHash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
-import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
-import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
-import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
-import type { ObjectKey } from '../../src/common/domain/ring-position.ts';
-import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
-import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
-import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
 import type { LogMaintenanceTuning } from '../../src/storage/log/log-maintenance.ts';
-import { LocalStore } from '../../src/storage/local-store.ts';
-import { silentLog } from '../support/silent-log.ts';
+import type { LocalStore } from '../../src/storage/local-store.ts';
 import type { Report } from './report.ts';
+import { makeBallot, makeBodyId, makeKey, makeRecord, openStore } from './disk-store.ts';
 
-const OBJECTS = Number(process.env['BENCH_OBJECTS'] ?? 1_000_000);
-const SIZE = 256;
-const BODY = randomBytes(SIZE);
+const OBJECT_COUNT = Number(process.env['BENCH_OBJECTS'] ?? 1_000_000);
+const OBJECT_BYTES = 256;
+const BODY = randomBytes(OBJECT_BYTES);
 const OVERWRITTEN_KEYS = 20_000;
 const OVERWRITTEN_SIZE = 1024;
 const WRITE_BATCH_SIZE = 500;
 /** Roughly the peak write rate of a three-node cluster, in which every node stores every write. */
 const CLUSTER_WRITES_PER_SECOND = 5_000;
-const OVERWRITES = 20;
+const OVERWRITES_PER_KEY = 20;
 /** Smaller than in production, so that this short benchmark triggers many checkpoints and compactions. */
 const SMALL_TUNING = { segmentBytes: 1024 * 1024, checkpointBytes: 4 * 1024 * 1024 };
-const NODE_ID = 'a'.repeat(32) as NodeId;
 
-const clock = new NodeClock();
 const random = new NodeRandom();
 
 export async function runRestartBench(report: Report): Promise<void> {
@@ -50,139 +41,93 @@ export async function runRestartBench(report: Report): Promise<void> {
   }
 }
 
-async function openStore(
+function openTunedStore(
   directory: string,
   maintenance: Partial<LogMaintenanceTuning>,
   segmentBytes = NODE_TUNING.store.segmentBytes,
 ): Promise<LocalStore> {
-  const outcome = await LocalStore.open(
-    {
-      disk: new NodeDisk(),
-      clock,
-      log: silentLog,
-      random,
-      onFailure: (error) => {
-        throw error;
-      },
-      onCorruption: (detail) => {
-        throw new Error(detail);
-      },
-    },
-    {
-      ...NODE_TUNING.store,
-      directory,
-      name: '127.0.0.1:7001',
-      keyBits: 48,
-      segmentBytes,
-      indexBytesMax: Infinity,
-      bodies: BODY_LIMITS,
-      resolveBeforeSync: false,
-      unlinkBeforeSync: false,
-      reuseIdAfterWipe: false,
-      maintenance: { ...NODE_TUNING.store.maintenance, ...maintenance },
-    },
-  );
-  if (outcome.kind !== 'opened') throw new Error(`Failed to open the store: ${JSON.stringify(outcome)}`);
-  return outcome.store;
+  return openStore(directory, { segmentBytes, maintenance: { ...NODE_TUNING.store.maintenance, ...maintenance } });
 }
 
-const makeKey = (n: number): ObjectKey =>
-  createHash('sha256').update(String(n)).digest('hex').slice(0, 40) as ObjectKey;
-const makeBodyId = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
-const makeBallot = (n: number): Ballot => ({ epoch: 1, hlc: 1_700_000_000_000 * 1024 + n, nodeId: NODE_ID });
-
-function makeRecord(n: number, size: number): LiveRecord {
-  return {
-    kind: 'object',
-    version: makeBallot(n),
-    historyWatermark: ZERO_BALLOT,
-    ops: [],
-    body: { bodyId: makeBodyId(n), size, sha256: '0'.repeat(64), where: 'inline', chunkCrcs: [] },
-    contentType: 'application/octet-stream',
-    meta: [],
-    createdMs: 1_700_000_000_000,
-  };
-}
-
-function put(store: LocalStore, k: number, n: number, body: Buffer): Promise<void> {
-  const name = `photos/2026/${k.toString().padStart(7, '0')}/original.x`;
-  void store.promise(makeKey(k), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
-  return store.accept(makeKey(k), name, makeBallot(n), makeRecord(n, body.length));
+function put(store: LocalStore, keyIndex: number, n: number, body: Buffer): Promise<void> {
+  const name = `photos/2026/${keyIndex.toString().padStart(7, '0')}/original.x`;
+  void store.promise(makeKey(keyIndex), name, makeBallot(n), { bodyId: makeBodyId(n), bytes: body });
+  return store.accept(makeKey(keyIndex), name, makeBallot(n), makeRecord(n, body.length));
 }
 
 async function benchRestart(directory: string, report: Report): Promise<void> {
-  const initialStore = await openStore(directory, { checkpointBytes: Infinity });
-  for (let n = 0; n < OBJECTS; n++) {
+  const initialStore = await openTunedStore(directory, { checkpointBytes: Infinity });
+  for (let n = 0; n < OBJECT_COUNT; n++) {
     const durable = put(initialStore, n, n, BODY);
     if (n % 1000 === 999) await durable;
   }
-  await initialStore.flushed();
+  await initialStore.waitForFlush();
   await initialStore.close();
 
   const logReplayMs = await measureMs(async () => {
-    await (await openStore(directory, { checkpointBytes: Infinity })).close();
+    await (await openTunedStore(directory, { checkpointBytes: Infinity })).close();
   });
-  report({ label: `restart with ${OBJECTS} objects, full log replay, seconds`, perSecond: logReplayMs / 1000 });
+  report({ label: `restart with ${OBJECT_COUNT} objects, full log replay, seconds`, value: logReplayMs / 1000 });
 
   // Closing the store writes a checkpoint.
-  const checkpointStore = await openStore(directory, {});
+  const checkpointStore = await openTunedStore(directory, {});
   const closeMs = await measureMs(() => checkpointStore.close());
   const { checkpointBytes } = checkpointStore.maintenanceStats();
-  report({ label: 'shutdown checkpoint, seconds', perSecond: closeMs / 1000 });
-  report({ label: 'checkpoint size, bytes per object', perSecond: checkpointBytes / OBJECTS });
+  report({ label: 'shutdown checkpoint, seconds', value: closeMs / 1000 });
+  report({ label: 'checkpoint size, bytes per object', value: checkpointBytes / OBJECT_COUNT });
 
   globalThis.gc?.();
   const before = process.memoryUsage();
   let store: LocalStore | null = null;
   const checkpointLoadMs = await measureMs(async () => {
-    store = await openStore(directory, {});
+    store = await openTunedStore(directory, {});
   });
   const after = process.memoryUsage();
   report({
-    label: `restart with ${OBJECTS} objects from a checkpoint, seconds`,
-    perSecond: checkpointLoadMs / 1000,
+    label: `restart with ${OBJECT_COUNT} objects from a checkpoint, seconds`,
+    value: checkpointLoadMs / 1000,
     budget: 5,
     ratioToBaseline: checkpointLoadMs / logReplayMs,
   });
-  report({ label: 'RSS growth during restart, MB', perSecond: (after.rss - before.rss) / 1e6 });
+  report({ label: 'RSS growth during restart, MB', value: (after.rss - before.rss) / 1e6 });
   globalThis.gc?.();
   const afterGc = process.memoryUsage();
   report({
     label: 'key and name index memory, bytes per object',
-    perSecond: (afterGc.external + afterGc.heapUsed - before.external - before.heapUsed) / OBJECTS,
+    value: (afterGc.external + afterGc.heapUsed - before.external - before.heapUsed) / OBJECT_COUNT,
   });
   if (store === null) return;
-  await benchWhileWriting(store, report);
+  await benchCheckpointUnderLoad(store, report);
 }
 
 /** Writes until a background checkpoint completes, and reports its duration and the event loop delay. */
-async function benchWhileWriting(store: LocalStore, report: Report): Promise<void> {
-  const loop = monitorEventLoopDelay({ resolution: 1 });
+async function benchCheckpointUnderLoad(store: LocalStore, report: Report): Promise<void> {
+  const loopDelay = monitorEventLoopDelay({ resolution: 1 });
   const initialCheckpoints = store.maintenanceStats().checkpoints;
-  loop.enable();
-  let n = OBJECTS;
+  loopDelay.enable();
+  let n = OBJECT_COUNT;
   const end = performance.now() + 60_000;
   while (store.maintenanceStats().checkpoints === initialCheckpoints && performance.now() < end) {
-    const durable = put(store, n % OBJECTS, n, BODY);
+    const durable = put(store, n % OBJECT_COUNT, n, BODY);
     n++;
     if (n % 50 === 0) await durable;
   }
-  loop.disable();
+  loopDelay.disable();
   report({
     label: 'throttled checkpoint under write load, seconds',
-    perSecond: store.maintenanceStats().checkpointMs / 1000,
+    value: store.maintenanceStats().checkpointMs / 1000,
   });
   report({
     label: 'max event loop delay during checkpoint, ms',
-    perSecond: loop.max / 1e6,
-    p99Ms: loop.percentile(99) / 1e6,
+    value: loopDelay.max / 1e6,
+    p99Ms: loopDelay.percentile(99) / 1e6,
   });
   await store.close();
 }
 
 /** Pass Infinity as `writesPerSecond` for an unthrottled run, which exceeds any real cluster's write rate. */
 async function benchOverwrites(directory: string, writesPerSecond: number, report: Report): Promise<void> {
-  const store = await openStore(
+  const store = await openTunedStore(
     directory,
     { checkpointBytes: SMALL_TUNING.checkpointBytes, bytesPerSecond: 1024 * 1024 * 1024 },
     SMALL_TUNING.segmentBytes,
@@ -190,8 +135,8 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
   const body = randomBytes(OVERWRITTEN_SIZE);
   const start = performance.now();
   let peakAmplification = 0;
-  for (let n = 0; n < OVERWRITES * OVERWRITTEN_KEYS; n++) {
-    const durable = put(store, random.below(OVERWRITTEN_KEYS), n, body);
+  for (let n = 0; n < OVERWRITES_PER_KEY * OVERWRITTEN_KEYS; n++) {
+    const durable = put(store, random.intBelow(OVERWRITTEN_KEYS), n, body);
     if (n % WRITE_BATCH_SIZE !== WRITE_BATCH_SIZE - 1) continue;
     await durable;
     await delay(Math.max(0, start + (n / writesPerSecond) * 1000 - performance.now()));
@@ -205,12 +150,12 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
   const { logBytes } = store.totals();
   const rateLabel = Number.isFinite(writesPerSecond) ? `${writesPerSecond} writes/s` : 'unthrottled';
   report({
-    label: `space amplification after ${OVERWRITES} overwrites per key, ${rateLabel}`,
-    perSecond: logBytes / liveBytes,
+    label: `space amplification after ${OVERWRITES_PER_KEY} overwrites per key, ${rateLabel}`,
+    value: logBytes / liveBytes,
     budget: 2,
   });
-  report({ label: 'peak space amplification', perSecond: peakAmplification });
-  report({ label: 'compaction bytes / bytes written', perSecond: copiedBytes / store.durablePosition() });
+  report({ label: 'peak space amplification', value: peakAmplification });
+  report({ label: 'compaction bytes / bytes written', value: copiedBytes / store.durablePosition() });
   await store.close();
 }
 

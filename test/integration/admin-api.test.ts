@@ -1,18 +1,11 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { ERRORS } from '../../src/common/domain/error-catalog.ts';
-import { renderErrorsDocument } from '../../src/api/errors-document.ts';
+import { renderErrorsDocument } from '../../scripts/generate/errors-document.ts';
 import { buildOpenApiDocument, type OpenApiDocument } from '../../src/api/openapi-document.ts';
-import { HttpFixture, readProblem } from './http-fixture.ts';
-
-let fixture: HttpFixture;
-
-beforeEach(async () => {
-  fixture = await HttpFixture.start();
-});
-
-afterEach(() => fixture.stop());
+import { readProblem } from './http-fixture.ts';
+import { fixture, restartFixture } from './per-test-fixture.ts';
 
 const post = (route: string, body?: unknown, headers: Record<string, string> = {}): Promise<Response> =>
   fixture.fetchAdmin(route, { method: 'POST', headers, ...(body !== undefined && { body: JSON.stringify(body) }) });
@@ -28,8 +21,7 @@ describe('admin API', () => {
     expect(first.files).toEqual(['a', 'b']);
     const second = (await (await fixture.fetchAdmin(`/v1/node?files=true&limit=2&cursor=${first.cursor}`)).json()) as {
       files: string[];
-      // Chord's name for the objects that a node replicates for other owners; `files` are those it owns.
-      // `backUpFiles` is the API's field name for objects that a node replicates for other owners.
+      // In the API, `files` lists the node's primary replicas and `backUpFiles` its secondary replicas.
       backUpFiles: string[];
       cursor: null;
     };
@@ -45,7 +37,7 @@ describe('admin API', () => {
     expect(await readProblem(await fixture.fetchAdmin(route))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
   });
 
-  test('returns the ring, and decodes the lookup key exactly once', async () => {
+  test('returns the hash ring, and URL-decodes the lookup key exactly once', async () => {
     expect(await (await fixture.fetchAdmin('/v1/ring')).json()).toEqual(fixture.node.ring());
     expect(await (await fixture.fetchAdmin('/v1/ring/lookup?name=a%2525+b%2Fc')).json()).toMatchObject({
       name: 'a%25 b/c',
@@ -84,7 +76,7 @@ describe('admin API', () => {
     expect(fixture.node.joins).toEqual([]);
   });
 
-  test('previews a membership change with its command, and removes a member', async () => {
+  test('previews a membership change, including the command to run, and removes a member', async () => {
     expect(await (await fixture.fetchAdmin('/v1/ring/preview?add=b.example')).json()).toMatchObject({
       name: 'b.example:7400',
       command: 'start b.example',
@@ -109,7 +101,7 @@ describe('admin API', () => {
     expect(await readProblem(await post('/v1/ring/remove', { member: 'a:1' }))).toMatchObject({
       detail: 'too few members',
     });
-    expect(fixture.node.removed).toEqual(['a:1', 'a:1']);
+    expect(fixture.node.removedMembers).toEqual(['a:1', 'a:1']);
   });
 
   test('leave returns 202', async () => {
@@ -135,8 +127,7 @@ describe('admin API', () => {
   });
 
   test('POST requires the admin token when the port is not bound to loopback', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ adminToken: 'correct' });
+    await restartFixture({ adminToken: 'correct' });
     for (const headers of [{}, { authorization: 'Bearer wrong' }, { authorization: 'Basic correct' }] as Record<
       string,
       string

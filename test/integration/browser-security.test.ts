@@ -1,18 +1,10 @@
 /** Browser security on the gateway and admin ports: stored XSS, cross-site requests and DNS rebinding. */
 import * as https from 'node:https';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
-import { CERTIFICATE_KEY, NAMED_CERTIFICATE } from '../support/gateway-certificate.ts';
-import { HttpFixture } from './http-fixture.ts';
-
-let fixture: HttpFixture;
-
-beforeEach(async () => {
-  fixture = await HttpFixture.start();
-});
-
-afterEach(() => fixture.stop());
+import { CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../support/gateway-certificate.ts';
+import { fixture, restartFixture } from './per-test-fixture.ts';
 
 const SCRIPT = '<script>fetch("/v1/objects")</script>';
 
@@ -129,8 +121,11 @@ describe('stored XSS protection', () => {
 
 describe('cross-site request protection', () => {
   type Headers = Readonly<Record<string, string>>;
-  const LENGTH = 'Content-Length: 0\r\n';
-  /** Methods and routes that are served without a token when authentication is disabled. */
+  const CONTENT_LENGTH_HEADER = 'Content-Length: 0\r\n';
+  /**
+   * Methods and routes that are served without a token when authentication is disabled. In the public routes, `rights`
+   * means permissions and `ring` means the cluster.
+   */
   const REQUESTS: readonly (readonly ['gateway' | 'admin', string, string])[] = [
     ['gateway', 'GET', '/v1/objects/here'],
     ['gateway', 'HEAD', '/v1/objects/here'],
@@ -185,7 +180,7 @@ describe('cross-site request protection', () => {
     const lines = Object.entries({ Connection: 'close', ...headers })
       .map(([name, value]) => `${name}: ${value}\r\n`)
       .join('');
-    return await fixture.sendRaw(`${method} ${target} HTTP/1.1\r\n${lines}${LENGTH}\r\n`, {
+    return await fixture.sendRaw(`${method} ${target} HTTP/1.1\r\n${lines}${CONTENT_LENGTH_HEADER}\r\n`, {
       port: port === 'gateway' ? fixture.port : fixture.adminPort,
     });
   };
@@ -218,7 +213,7 @@ describe('cross-site request protection', () => {
       if (method !== 'HEAD') expect(response).toMatch(/(?:DHT_ERR_CROSS_SITE|<Code>AccessDenied<)[^]*--allowed-hosts/);
       expect(response).not.toMatch(/secret|access-control/i);
     }
-    expect(fixture.node.stored.get('here')?.body.toString()).toBe('secret');
+    expect(fixture.node.storedObjects.get('here')?.body.toString()).toBe('secret');
     expect([fixture.node.leaveCount, fixture.node.joins]).toEqual([0, []]);
   });
 
@@ -253,15 +248,13 @@ describe('cross-site request protection', () => {
       { Host: 'localhost:8080', Referer: 'https://files.example/wiki', 'Sec-Fetch-Site': 'cross-site' },
     ],
   ])('allows %s', async (_label, headers) => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ allowedHosts: ['files.example', '*.storage.svc'] });
+    await restartFixture({ allowedHosts: ['files.example', '*.storage.svc'] });
     for (const [port, method, target] of REQUESTS.filter(([, , path]) => path !== '/v1/events'))
       expect(await send(port, method, target, headers)).not.toMatch(/^HTTP\/1.1 40[13]/);
   });
 
   test('the allowed host "*" accepts any Host header but still rejects cross-site requests', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ allowedHosts: ['*'] });
+    await restartFixture({ allowedHosts: ['*'] });
     expect(await send('gateway', 'GET', '/v1/objects', { Host: 'any.example' })).toMatch(/^HTTP\/1.1 200/);
     expect(await send('gateway', 'GET', '/v1/objects', { Host: 'any.example', Origin: 'http://site.example' })).toMatch(
       /^HTTP\/1.1 403/,
@@ -277,9 +270,8 @@ describe('cross-site request protection', () => {
     );
   });
 
-  test('does not apply to requests with a valid token', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({ tokens: parseBearerTokens('anna:anna-token-0123456789') });
+  test('does not block requests with a valid token', async () => {
+    await restartFixture({ tokens: parseBearerTokens('anna:anna-token-0123456789') });
     const crossSiteHeaders = { Host: 'site.example', Origin: 'https://site.example' };
     expect(
       await send('gateway', 'GET', '/v1/objects', {
@@ -291,9 +283,8 @@ describe('cross-site request protection', () => {
   });
 
   test('allows the hostnames in the TLS certificate, which browsers verify', async () => {
-    await fixture.stop();
-    fixture = await HttpFixture.start({
-      tls: { cert: Buffer.from(NAMED_CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) },
+    await restartFixture({
+      tls: { cert: Buffer.from(DOMAIN_CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) },
     });
     const getStatus = (host: string): Promise<number | undefined> =>
       new Promise((resolve, reject) => {
@@ -317,7 +308,7 @@ describe('cross-site request protection', () => {
     expect([await getStatus('site.example'), await getStatus('pods.example')]).toEqual([403, 403]);
   });
 
-  test('does not apply to health probes', async () => {
+  test('does not block health probes', async () => {
     for (const path of ['/livez', '/readyz', '/startupz', '/healthz/cluster'])
       expect(await send('admin', 'GET', path, { Host: 'balancer.example' })).toMatch(/^HTTP\/1.1 200/);
   });

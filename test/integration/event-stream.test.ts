@@ -1,15 +1,8 @@
 /** Server-sent events at GET /v1/events: resumption, HEAD, the client limit and slow consumers. */
 import * as net from 'node:net';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { HttpFixture, readProblem } from './http-fixture.ts';
-
-let fixture: HttpFixture;
-
-beforeEach(async () => {
-  fixture = await HttpFixture.start();
-});
-
-afterEach(() => fixture.stop());
+import { describe, expect, test } from '@jest/globals';
+import { readProblem } from './http-fixture.ts';
+import { fixture } from './per-test-fixture.ts';
 
 const addEvent = (message: string): void => {
   fixture.node.events.add({ kind: 'down', member: 'a:1', epoch: 3, count: null, message }, 0);
@@ -88,10 +81,10 @@ describe('event stream', () => {
   });
 });
 
-test('a client that half-closes before its request is served does not leak a stream slot', async () => {
+test('a client that half-closes its connection early does not count against the client limit', async () => {
   const socket = net.connect(fixture.adminPort, '127.0.0.1');
-  const head = 'HTTP/1.1\r\nHost: localhost\r\n\r\n';
-  socket.end(`GET /livez ${head}GET /v1/events ${head}`);
+  const requestSuffix = 'HTTP/1.1\r\nHost: localhost\r\n\r\n';
+  socket.end(`GET /livez ${requestSuffix}GET /v1/events ${requestSuffix}`);
   await new Promise((resolve) => socket.resume().on('close', resolve));
   const streams = await Promise.all(Array.from({ length: 32 }, () => fixture.fetchAdmin('/v1/events')));
   expect(streams.filter(({ ok }) => ok)).toHaveLength(32);

@@ -1,6 +1,6 @@
 /** In-memory NodeService for HTTP-layer tests. Records the requests it receives and supports stubbed outcomes. */
 import { createHash } from 'node:crypto';
-import { formatBallot, type Ballot } from '../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../src/common/domain/ballot.ts';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../src/common/domain/ids.ts';
 import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
@@ -34,19 +34,22 @@ import type {
   RingView,
   ChangeRequest,
 } from '../../src/node/status/node-service.ts';
+import { buildNodeView } from '../support/builders.ts';
+import { buildReceipt } from '../support/memory-objects.ts';
+import { assertDefined } from '../../src/common/domain/assert.ts';
 
-const ID = 'ab'.repeat(16) as NodeId;
+const NODE_ID = 'ab'.repeat(16) as NodeId;
 
 export class FakeNode implements NodeService {
   readonly events = new EventLog(1);
-  readonly stored = new Map<string, { readonly record: LiveRecord; readonly body: Buffer }>();
+  readonly storedObjects = new Map<string, { readonly record: LiveRecord; readonly body: Buffer }>();
   readonly puts: PutRequest[] = [];
   readonly streams: PutStreamRequest[] = [];
   readonly deletes: DeleteRequest[] = [];
   readonly lists: ListRequest[] = [];
   readonly joins: (readonly string[])[] = [];
   leaveCount = 0;
-  readonly removed: string[] = [];
+  readonly removedMembers: string[] = [];
   removeOutcome: LeaveOutcome = { kind: 'leaving' };
   health: HealthView = { isOk: true, reason: 'serving' };
   joinOutcome: JoinOutcome = { kind: 'joined' };
@@ -65,7 +68,7 @@ export class FakeNode implements NodeService {
   /** Awaited before each read of a large object, to inject a delay or failure at an offset. */
   onRead: (offset: number) => Promise<void> | null = () => null;
   canceledReaderCount = 0;
-  #clock = 1_700_000_000_000 * 1024;
+  #lastTimestamp = 1_700_000_000_000 * 1024;
 
   readonly objects = {
     put: (request: PutRequest): Promise<PutOutcome> => this.#put(request),
@@ -79,13 +82,13 @@ export class FakeNode implements NodeService {
   async #put(request: PutRequest): Promise<PutOutcome> {
     this.puts.push(request);
     if (this.nextPut !== null) return typeof this.nextPut === 'function' ? await this.nextPut() : this.nextPut;
-    const current = this.stored.get(request.name)?.record.version ?? null;
-    if (!isConditionMet(request.condition, this.stored.get(request.name)?.record ?? null))
+    const current = this.storedObjects.get(request.name)?.record.version ?? null;
+    if (!isConditionMet(request.condition, this.storedObjects.get(request.name)?.record ?? null))
       return { kind: 'precondition-failed', current };
-    const version: Ballot = { epoch: 1, hlc: ++this.#clock, nodeId: ID };
+    const version: Ballot = { epoch: 1, hlc: ++this.#lastTimestamp, nodeId: NODE_ID };
     const sha256 = createHash('sha256').update(request.body).digest('hex');
     const size = request.body.length;
-    this.stored.set(request.name, {
+    this.storedObjects.set(request.name, {
       body: Buffer.from(request.body),
       record: {
         kind: 'object',
@@ -96,7 +99,7 @@ export class FakeNode implements NodeService {
         contentType: request.contentType,
         meta: request.meta,
         body: {
-          bodyId: ID as unknown as BodyId,
+          bodyId: NODE_ID as unknown as BodyId,
           size,
           sha256,
           where: size > MAX_INLINE_BODY_BYTES ? 'file' : 'inline',
@@ -104,18 +107,7 @@ export class FakeNode implements NodeService {
         },
       },
     });
-    const receipt = {
-      name: request.name,
-      key: 1,
-      size,
-      sha256,
-      etag: `"${formatBallot(version)}"`,
-      version: formatBallot(version),
-      owner: 'localhost:7400',
-      replicas: [{ node: 'localhost:7400', durable: true }],
-      replicationFactor: 1,
-      durableCopies: 1,
-    };
+    const receipt = buildReceipt(request.name, { size, sha256 }, version);
     return { kind: 'stored', isCreated: current === null, receipt };
   }
 
@@ -148,12 +140,12 @@ export class FakeNode implements NodeService {
   #list(request: ListRequest): Promise<ListOutcome> {
     this.lists.push(request);
     if (this.nextList !== null) return Promise.resolve(this.nextList);
-    const names = [...this.stored.keys()]
+    const names = [...this.storedObjects.keys()]
       .filter((name) => name.startsWith(request.prefix))
       .sort()
       .filter((name) => request.cursor === null || name > request.cursor);
     const objects = names.slice(0, request.limit).flatMap((name) => {
-      const record = this.stored.get(name)?.record;
+      const record = this.storedObjects.get(name)?.record;
       if (record === undefined) return [];
       const { size } = record.body;
       const entry = { name, size, etag: '"e"', modified: '2023-11-14T22:13:20.000Z' };
@@ -183,7 +175,7 @@ export class FakeNode implements NodeService {
 
   #get(request: GetRequest): Promise<GetOutcome> {
     if (this.nextGet !== null) return Promise.resolve(this.nextGet);
-    const entry = this.stored.get(request.name);
+    const entry = this.storedObjects.get(request.name);
     if (entry === undefined) return Promise.resolve({ kind: 'absent' });
     return Promise.resolve({
       kind: 'found',
@@ -197,58 +189,25 @@ export class FakeNode implements NodeService {
   #delete(request: DeleteRequest): Promise<DeleteOutcome> {
     this.deletes.push(request);
     if (this.nextDelete !== null) return Promise.resolve(this.nextDelete);
-    const current = this.stored.get(request.name)?.record.version ?? null;
-    if (!isConditionMet(request.condition, this.stored.get(request.name)?.record ?? null))
+    const current = this.storedObjects.get(request.name)?.record.version ?? null;
+    if (!isConditionMet(request.condition, this.storedObjects.get(request.name)?.record ?? null))
       return Promise.resolve({ kind: 'precondition-failed', current });
-    return Promise.resolve({ kind: 'deleted', wasPresent: this.stored.delete(request.name) });
+    return Promise.resolve({ kind: 'deleted', wasPresent: this.storedObjects.delete(request.name) });
+  }
+
+  /** Makes every get return the record of `name`, but with the given size and body reader. */
+  stubDownload(name: string, size: number, open: (range: ByteRange) => BodyReader): void {
+    const { record } = assertDefined(this.storedObjects.get(name), `object ${name}`);
+    const resized = { ...record, body: { ...record.body, size } };
+    this.nextGet = { kind: 'found', record: resized, body: null, open, isStalePossible: false };
   }
 
   view(): NodeView {
-    const self = { host: 'localhost', port: 7400, key: 9 };
-    return {
-      host: 'localhost',
-      port: 7400,
-      httpPort: 8080,
-      adminPort: 9464,
-      // The admin API uses Chord's names: `M` is the number of key bits and `N` is 2^M.
-      M: 16,
-      N: 65536,
-      key: 9,
-      nodeId: ID,
-      protocolMin: 3,
-      protocolMax: 6,
-      clusterId: ID,
-      incarnation: 1,
-      state: 'serving',
-      stateDetail: 'serving',
-      epoch: 1,
-      successor: self,
-      predecessor: self,
-      successors: [self],
-      replicationFactor: 1,
-      storage: {
-        totalBytes: 2 ** 40,
-        freeBytes: 2 ** 39,
-        totalInodes: 0,
-        freeInodes: 0,
-        ballastBytes: 0,
-        indexBytes: 0,
-        indexBytesMax: 2 ** 29,
-        level: 'ample',
-        isReadOnly: false,
-        isSlow: false,
-        // `unhealed` is the API's field name for corrupt objects not yet repaired.
-        scrub: { progress: 0, lastPassAtMs: null, corrupt: 0, unhealed: 0 },
-        detail: 'ok',
-      },
-      transport: 'plaintext',
-      progress: null,
-      log: 'log 0.1 MB',
-    };
+    return buildNodeView(NODE_ID);
   }
 
   files(cursor: string | null, limit: number): Promise<FilesPage> {
-    const names = [...this.stored.keys()].sort();
+    const names = [...this.storedObjects.keys()].sort();
     const start = cursor === null ? 0 : Number(cursor);
     return Promise.resolve({
       files: names.slice(start, start + limit),
@@ -260,7 +219,7 @@ export class FakeNode implements NodeService {
 
   ring(): RingView {
     const member = {
-      nodeId: ID,
+      nodeId: NODE_ID,
       name: 'localhost:7400',
       advertise: 'localhost:7400',
       key: 9,
@@ -279,14 +238,14 @@ export class FakeNode implements NodeService {
       heldShare: 1,
     };
     return {
-      clusterId: ID,
+      clusterId: NODE_ID,
       epoch: 1,
       phase: 'stable',
       M: 16,
       replicas: 3,
       replicationFactor: 1,
       members: [member],
-      voters: [ID],
+      voters: [NODE_ID],
       // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
       arcs: { total: 1, healthy: 1, degraded: 0, unavailable: 0 },
       moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
@@ -310,11 +269,11 @@ export class FakeNode implements NodeService {
     };
   }
 
-  owns(): boolean {
+  ownsKey(): boolean {
     return true;
   }
 
-  explain(name: string): Promise<ExplainView> {
+  explainPlacement(name: string): Promise<ExplainView> {
     return Promise.resolve({
       name,
       hash: 'f'.repeat(64),
@@ -326,7 +285,7 @@ export class FakeNode implements NodeService {
       preferenceList: [
         {
           node: 'localhost:7400',
-          nodeId: ID,
+          nodeId: NODE_ID,
           reason: 'first token clockwise',
           liveness: 'alive',
           // `holds` is the admin API's field name for the record that a replica stores.
@@ -352,7 +311,7 @@ export class FakeNode implements NodeService {
     return Promise.resolve({ history: [], firstFull: null, members: [{ name: 'localhost:7400', capacity: null }] });
   }
 
-  preview({ name }: ChangeRequest): Promise<ChangePreview> {
+  previewChange({ name }: ChangeRequest): Promise<ChangePreview> {
     if (name === 'unknown:1')
       return Promise.reject(new DhtError('DHT_ERR_REQUEST_INVALID', 'Unknown member "unknown:1".'));
     return Promise.resolve({
@@ -371,7 +330,7 @@ export class FakeNode implements NodeService {
   }
 
   remove(name: string): Promise<LeaveOutcome> {
-    this.removed.push(name);
+    this.removedMembers.push(name);
     return Promise.resolve(this.removeOutcome);
   }
 

@@ -4,7 +4,7 @@ import * as net from 'node:net';
 import { MAX_OBJECT_BYTES } from '../../src/common/domain/limits.ts';
 import { AuditLog } from '../../src/api/http/audit-log.ts';
 import { Authenticator } from '../../src/api/http/authenticator.ts';
-import type { Hosting } from '../../src/api/admin/membership-changes.ts';
+import type { DeploymentPlatform } from '../../src/api/admin/membership-changes.ts';
 import { createAdminApp } from '../../src/api/admin/admin-app.ts';
 import { findTokenKey, type BearerToken } from '../../src/api/http/bearer-tokens.ts';
 import { createConsoleApp } from '../../src/api/console/console-app.ts';
@@ -57,7 +57,7 @@ interface Layer {
   readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
 }
 
-const HOSTING: Hosting = {
+const PLATFORM: DeploymentPlatform = {
   describeNextNode: (host) => ({ name: `${host || 'new'}:7400`, command: `start ${host}`, isElsewhere: true }),
   describeRemoval: (member) => (member === 'pod:7400' ? { command: 'scale' } : null),
 };
@@ -141,13 +141,13 @@ export class HttpFixture {
       store,
       region: 'us-east-1',
       findUser: (name: string) => identities.findUser(name),
-      accessKey: (id: string) => identities.findKey(id),
+      findAccessKey: (id: string) => identities.findKey(id),
     };
-    const access = new Authenticator(log, {
-      hosts: { own: ['Node-0.Peers.example.'], allowed: allowedHosts },
-      isOpen: () => tokens === null,
+    const authenticator = new Authenticator(log, {
+      hosts: { configured: ['Node-0.Peers.example.'], allowed: allowedHosts },
+      isAuthDisabled: () => tokens === null,
       gatewayTokens: () => fixture.tokens,
-      key: async (id) => findTokenKey(id, fixture.tokens) ?? (await identities.findKey(id)),
+      findKey: async (id) => findTokenKey(id, fixture.tokens) ?? (await identities.findKey(id)),
       wallNow: () => clock.wallNow(),
       operatorToken: () => adminToken,
       isAdminExposed: adminToken !== null,
@@ -159,7 +159,7 @@ export class HttpFixture {
         for (const server of servers) server.assignToUser(socket, user);
       },
     });
-    const deps = { node, clock, log, requestIds, access };
+    const deps = { node, clock, log, requestIds, access: authenticator };
     const gateway = createGatewayApp(
       {
         ...deps,
@@ -177,7 +177,7 @@ export class HttpFixture {
       {
         ...deps,
         metrics: meter,
-        hosting: HOSTING,
+        platform: PLATFORM,
         signInLinks,
         adminKeyId: () => rootKey?.id ?? null,
         waitReason: () => null,
@@ -188,7 +188,17 @@ export class HttpFixture {
     );
     servers.push(await HttpServer.start(fixture.#withOpenApiCheck('admin', admin), { ...serverOptions, tls: null }));
     const consoleApp = createConsoleApp(
-      { clock, log, requestIds, access, gateway, admin, signInLinks, documents, random: new NodeRandom() },
+      {
+        clock,
+        log,
+        requestIds,
+        access: authenticator,
+        gateway,
+        admin,
+        signInLinks,
+        documents,
+        random: new NodeRandom(),
+      },
       {
         page: '<style>a {}</style><script>1</script>',
         publicUrl: null,
@@ -264,13 +274,17 @@ export class HttpFixture {
     return fetch(`http://127.0.0.1:${this.port}/v1/objects/${target}`, init);
   }
 
+  /** Returns the value of one series, or NaN if it is not exported. */
+  async readMetric(series: string): Promise<number> {
+    const lines = (await (await this.fetchAdmin('/metrics')).text()).split('\n');
+    return Number(lines.find((line) => line.startsWith(`${series} `))?.slice(series.length + 1));
+  }
+
   fetchAdmin(path: string, init?: RequestInit): Promise<Response> {
     return fetch(`http://127.0.0.1:${this.adminPort}${path}`, init);
   }
 
-  /**
-   * Sends raw bytes and returns everything received until the server closes. Half-closes the socket if `end` is set.
-   */
+  /** Sends raw bytes and returns everything received until the server disconnects. `end` half-closes the socket. */
   sendRaw(
     bytes: string | Buffer,
     { end = false, port = this.port }: { end?: boolean; port?: number } = {},

@@ -1,20 +1,19 @@
-/** Node entry point that counts garbage collections and disk syncs, and writes the counts to COUNTS_FILE. */
+/** Starts a storage node that counts its garbage collections and disk syncs, and writes the counts to COUNTS_FILE. */
 import { writeFileSync } from 'node:fs';
 import { constants, PerformanceObserver, type PerformanceNodeEntry } from 'node:perf_hooks';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 
-export interface Counts {
-  /** Major (full-heap) garbage collections. */
-  readonly collections: number;
-  /** Young-generation collections: about one per 8 MiB allocated, and more shortly after startup. */
-  readonly scavenges: number;
+export interface GcAndSyncCounts {
+  readonly majorGcs: number;
+  /** About one per 8 MiB allocated, and more shortly after startup. */
+  readonly minorGcs: number;
   /** File syncs, directory syncs and durable writes. */
   readonly syncs: number;
 }
 
-const counts = { collections: 0, scavenges: 0, syncs: 0 } satisfies Counts;
+const counts = { majorGcs: 0, minorGcs: 0, syncs: 0 } satisfies GcAndSyncCounts;
 
-function increment(counter: keyof Counts): void {
+function increment(counter: keyof GcAndSyncCounts): void {
   counts[counter] += 1;
   writeFileSync(process.env['COUNTS_FILE'] ?? '', JSON.stringify(counts));
 }
@@ -22,8 +21,8 @@ function increment(counter: keyof Counts): void {
 new PerformanceObserver((list) => {
   for (const { detail } of list.getEntries() as PerformanceNodeEntry[]) {
     const { kind } = detail as { readonly kind: number };
-    if (kind === constants.NODE_PERFORMANCE_GC_MAJOR) increment('collections');
-    if (kind === constants.NODE_PERFORMANCE_GC_MINOR) increment('scavenges');
+    if (kind === constants.NODE_PERFORMANCE_GC_MAJOR) increment('majorGcs');
+    if (kind === constants.NODE_PERFORMANCE_GC_MINOR) increment('minorGcs');
   }
 }).observe({ entryTypes: ['gc'] });
 

@@ -20,6 +20,7 @@ import { SettingFiles } from '../../src/platform/runtime/setting-files.ts';
 import { formatIdentity } from '../../src/storage/volume/identity-file.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 import { silentLog } from '../support/silent-log.ts';
+import { HTTP_SERVER_OPTIONS } from '../support/builders.ts';
 
 describe('NodeLocalFiles', () => {
   const original = process.cwd();
@@ -38,23 +39,23 @@ describe('NodeLocalFiles', () => {
     fs.rmSync(directory, { recursive: true });
   });
 
-  /** Resolves an -o argument to a file target. */
+  /** Resolves the argument of `dht get -o` to a file target. */
   async function resolveTarget(file: string): Promise<FileTarget> {
-    const destination = await files.destination(file);
+    const destination = await files.resolveDestination(file);
     if (destination.kind !== 'file') throw new Error(`${file} is a ${destination.kind}`);
     return destination.target;
   }
 
   const save = (target: FileTarget, text: string): Promise<string> => saveAs(target, '1-a', text);
 
-  async function saveAs(target: FileTarget, tag: string, text: string): Promise<string> {
-    const part = await target.begin(tag);
+  async function saveAs(target: FileTarget, etag: string, text: string): Promise<string> {
+    const part = await target.openPartial(etag);
     await part.append(Buffer.from(text));
     await part.finish();
     return target.path;
   }
 
-  test('saves under the current directory, creates subdirectories and leaves no part file', async () => {
+  test('saves under the current directory, creates subdirectories and leaves no partial download file', async () => {
     expect(await save(await files.resolveTarget(['a', 'b', 'c.txt']), 'x')).toBe('a/b/c.txt');
     files = new NodeLocalFiles();
     expect(await save(await files.resolveTarget(['a', 'b', 'c.txt']), 'y')).toBe('a/b/c.txt');
@@ -63,7 +64,7 @@ describe('NodeLocalFiles', () => {
   });
 
   test('checking for a partial download creates nothing', async () => {
-    expect(await (await files.resolveTarget(['a', 'b', 'c.txt'])).findPartialTag()).toBeNull();
+    expect(await (await files.resolveTarget(['a', 'b', 'c.txt'])).findPartialEtag()).toBeNull();
     expect(fs.readdirSync('.')).toEqual([]);
   });
 
@@ -83,17 +84,17 @@ describe('NodeLocalFiles', () => {
       ['up', 'new', 'x'],
     ]) {
       const target = await files.resolveTarget(segments);
-      await expect(target.findPartialTag()).rejects.toThrow('is a symlink to outside');
-      await expect(target.begin('1')).rejects.toThrow('is a symlink to outside');
+      await expect(target.findPartialEtag()).rejects.toThrow('is a symlink to outside');
+      await expect(target.openPartial('1')).rejects.toThrow('is a symlink to outside');
     }
     fs.writeFileSync('../outside', 'kept');
     fs.symlinkSync('../outside', 'link');
-    await expect((await files.resolveTarget(['link'])).begin('1')).rejects.toThrow(
+    await expect((await files.resolveTarget(['link'])).openPartial('1')).rejects.toThrow(
       'link is a symlink to outside the current directory; use -o FILE',
     );
     expect(fs.readlinkSync('link')).toBe('../outside');
     fs.symlinkSync('../../outside', '.deep.1-a.dht-part');
-    await expect((await files.resolveTarget(['deep'])).begin('1-a')).rejects.toThrow(
+    await expect((await files.resolveTarget(['deep'])).openPartial('1-a')).rejects.toThrow(
       'exists and is not a regular file',
     );
     expect(fs.readFileSync('../outside', 'utf8')).toBe('kept');
@@ -102,11 +103,13 @@ describe('NodeLocalFiles', () => {
 
   test('never replaces a directory or special file', async () => {
     fs.mkdirSync('d');
-    await expect((await files.resolveTarget(['d'])).begin('1')).rejects.toThrow('d is a directory');
+    await expect((await files.resolveTarget(['d'])).openPartial('1')).rejects.toThrow('d is a directory');
     for (const directory of ['d', './d/', 'none/'])
-      await expect(files.destination(directory)).rejects.toThrow(`${directory} is a directory; specify a file name`);
+      await expect(files.resolveDestination(directory)).rejects.toThrow(
+        `${directory} is a directory; specify a file name`,
+      );
     spawnSync('mkfifo', ['pipe']);
-    await expect((await files.resolveTarget(['pipe'])).begin('1')).rejects.toThrow(
+    await expect((await files.resolveTarget(['pipe'])).openPartial('1')).rejects.toThrow(
       'pipe is not a regular file; use -o FILE',
     );
     expect(fs.readdirSync('.')).toEqual(['d', 'pipe']);
@@ -130,7 +133,7 @@ describe('NodeLocalFiles', () => {
       'd/new',
     ]);
     fs.symlinkSync('circle', 'circle');
-    await expect(files.destination('circle')).rejects.toThrow('circle: too many levels of symbolic links');
+    await expect(files.resolveDestination('circle')).rejects.toThrow('circle: too many levels of symbolic links');
   });
 
   test('preserves permissions, owner and hard links', async () => {
@@ -140,7 +143,7 @@ describe('NodeLocalFiles', () => {
     const isRoot = process.getuid?.() === 0;
     if (isRoot) fs.chownSync('private', 1234, 5678);
     const { uid, gid } = fs.statSync('private');
-    const part = await (await resolveTarget('private')).begin('1-a');
+    const part = await (await resolveTarget('private')).openPartial('1-a');
     expect(fs.statSync('.private.1-a.dht-part').mode & 0o777).toBe(0o600);
     await part.append(Buffer.from('new'));
     await part.finish();
@@ -184,19 +187,19 @@ describe('NodeLocalFiles', () => {
     expect(fs.readdirSync('.', { recursive: true }).filter((name) => String(name).endsWith('part'))).toEqual([]);
   });
 
-  test('concurrent downloads never share a part file', async () => {
+  test('concurrent downloads never share a partial download file', async () => {
     fs.mkdirSync('d');
     fs.symlinkSync('d/y', 'x');
-    for (const tags of [
+    for (const etags of [
       ['1-a', '2-b'],
       ['1-a', '1-a'],
     ] as const) {
       files = new NodeLocalFiles();
-      const one = await (await files.resolveTarget(['x'])).begin(tags[0]);
+      const one = await (await files.resolveTarget(['x'])).openPartial(etags[0]);
       await one.append(Buffer.from('one'));
       const target = await files.resolveTarget(['d', 'x']);
-      expect(await target.findPartialTag()).toBeNull();
-      const two = await target.begin(tags[1]);
+      expect(await target.findPartialEtag()).toBeNull();
+      const two = await target.openPartial(etags[1]);
       await two.append(Buffer.from('2'));
       await one.finish();
       await two.finish();
@@ -213,7 +216,7 @@ describe('NodeLocalFiles', () => {
       reader.stdout.on('data', (bytes: Buffer) => (text += bytes.toString())).on('end', () => resolve(text));
     });
     for (const file of ['pipe', '/dev/null']) {
-      const destination = await files.destination(file);
+      const destination = await files.resolveDestination(file);
       if (destination.kind !== 'stream') throw new Error(`${file} is a ${destination.kind}`);
       const stream = await destination.open();
       for (const chunk of ['one ', 'two']) await stream.append(Buffer.from(chunk));
@@ -226,24 +229,24 @@ describe('NodeLocalFiles', () => {
   test('writes to inherited descriptors through any of their paths', async () => {
     fs.symlinkSync('/dev/stdout', 'log');
     for (const name of ['/dev/stdout', '/dev/fd/1', 'log'])
-      expect((await files.destination(name)).kind).toBe('standard-output');
+      expect((await files.resolveDestination(name)).kind).toBe('standard-output');
     const handle = fs.openSync('inherited', 'w');
     fs.writeSync(handle, 'before ');
-    const destination = await files.destination(`/dev/fd/${handle}`);
+    const destination = await files.resolveDestination(`/dev/fd/${handle}`);
     if (destination.kind !== 'stream') throw new Error(destination.kind);
     await (await destination.open()).append(Buffer.from('after'));
     fs.closeSync(handle);
     expect(fs.readFileSync('inherited', 'utf8')).toBe('before after');
   });
 
-  test('resumes a partial download only for the same version tag', async () => {
+  test('resumes a partial download only if the ETag is unchanged', async () => {
     const target = await resolveTarget('f');
-    const part = await target.begin('1-a');
+    const part = await target.openPartial('1-a');
     await part.append(Buffer.from('half'));
     await part.abandon('keep');
-    expect(await target.findPartialTag()).toBe('1-a');
-    expect(await (await resolveTarget('f.b')).findPartialTag()).toBeNull();
-    const second = await target.begin('1-a');
+    expect(await target.findPartialEtag()).toBe('1-a');
+    expect(await (await resolveTarget('f.b')).findPartialEtag()).toBeNull();
+    const second = await target.openPartial('1-a');
     const existingData = await second.openExisting();
     expect([second.size, (await existingData.next())?.toString(), await existingData.next()]).toEqual([
       4,
@@ -254,17 +257,17 @@ describe('NodeLocalFiles', () => {
     await second.append(Buffer.from('+rest'));
     await second.finish();
     expect(fs.readFileSync('f', 'utf8')).toBe('half+rest');
-    await (await target.begin('1-a')).abandon('keep');
-    await (await target.begin('2-b')).abandon('keep');
+    await (await target.openPartial('1-a')).abandon('keep');
+    await (await target.openPartial('2-b')).abandon('keep');
     expect(fs.readdirSync('.')).toEqual(['.f.2-b.dht-part', 'f']);
-    await (await target.begin('2-b')).abandon('drop');
+    await (await target.openPartial('2-b')).abandon('drop');
     expect(fs.readdirSync('.')).toEqual(['f']);
   });
 
-  test('ignores similarly named files and rejects targets named like part files', async () => {
+  test('ignores files that resemble partial downloads, and rejects reserved target names', async () => {
     const others = ['.f.0123abc.part', '.f.1-a.part', '.f.part'];
     for (const name of others) fs.writeFileSync(name, 'precious');
-    expect(await (await resolveTarget('f')).findPartialTag()).toBeNull();
+    expect(await (await resolveTarget('f')).findPartialEtag()).toBeNull();
     await save(await resolveTarget('f'), 'x');
     expect(fs.readdirSync('.')).toEqual([...others, 'f']);
     const message = '.f.1-a.dht-part is reserved for partial downloads; use -o with another name';
@@ -274,11 +277,11 @@ describe('NodeLocalFiles', () => {
       await resolveTarget('.f.1-a.dht-part'),
       await resolveTarget('link'),
     ]) {
-      await expect(target.findPartialTag()).rejects.toThrow(message);
-      await expect(target.begin('2-b')).rejects.toThrow(message);
+      await expect(target.findPartialEtag()).rejects.toThrow(message);
+      await expect(target.openPartial('2-b')).rejects.toThrow(message);
     }
     fs.rmSync('link');
-    await (await (await resolveTarget('f')).begin('1-a')).abandon('keep');
+    await (await (await resolveTarget('f')).openPartial('1-a')).abandon('keep');
     expect(await listEntries('.')).toEqual([
       '.f.0123abc.part 8',
       'skipped: .f.1-a.dht-part: it is a partial download from dht get',
@@ -288,22 +291,22 @@ describe('NodeLocalFiles', () => {
     ]);
   });
 
-  test('long names and untagged versions get distinct part files', async () => {
-    const long = (end: string): string => `${'ä'.repeat(60)}${end}`;
-    const one = await (await files.resolveTarget([long('1')])).begin('1-a');
-    const two = await (await files.resolveTarget([long('2')])).begin('2-b');
-    const [weakTagged, other] = [
-      await (await files.resolveTarget(['x'])).begin('W/"weak"'),
-      await (await files.resolveTarget(['x'])).begin(''),
+  test('long file names and missing or weak ETags still get distinct partial download files', async () => {
+    const buildLongName = (end: string): string => `${'ä'.repeat(60)}${end}`;
+    const one = await (await files.resolveTarget([buildLongName('1')])).openPartial('1-a');
+    const two = await (await files.resolveTarget([buildLongName('2')])).openPartial('2-b');
+    const [withWeakEtag, other] = [
+      await (await files.resolveTarget(['x'])).openPartial('W/"weak"'),
+      await (await files.resolveTarget(['x'])).openPartial(''),
     ];
     expect(fs.readdirSync('.')).toHaveLength(4);
-    for (const part of [one, two, weakTagged, other]) await part.abandon('drop');
+    for (const part of [one, two, withWeakEtag, other]) await part.abandon('drop');
     expect(fs.readdirSync('.')).toEqual([]);
   });
 
   const MIB = 1024 * 1024;
   /** Large enough that the reader detects changes by timestamp. Smaller files are always read twice and compared. */
-  const LARGE = 65 * MIB;
+  const LARGE_FILE_BYTES = 65 * MIB;
 
   /** Reads a whole file, calling `change` after the first chunk. */
   async function read(
@@ -339,15 +342,15 @@ describe('NodeLocalFiles', () => {
   });
 
   test.each<readonly [string, () => void]>([
-    ['is overwritten', () => fs.writeFileSync('f', Buffer.alloc(LARGE, 'b'), { flag: 'r+' })],
+    ['is overwritten', () => fs.writeFileSync('f', Buffer.alloc(LARGE_FILE_BYTES, 'b'), { flag: 'r+' })],
     ['has its first byte changed', () => fs.writeFileSync('f', 'b', { flag: 'r+' })],
     ['shrinks', () => fs.truncateSync('f', 300_000)],
-    ['is truncated and rewritten', () => fs.writeFileSync('f', Buffer.alloc(2 * LARGE, 'c'))],
-  ])('withholds the last chunk of a file that %s during the read', async (_name, change) => {
+    ['is truncated and rewritten', () => fs.writeFileSync('f', Buffer.alloc(2 * LARGE_FILE_BYTES, 'c'))],
+  ])('fails before returning the last chunk of a file that %s during the read', async (_name, change) => {
     for (const [size, ageMs] of [
       [MIB, 0],
-      [LARGE, 0],
-      [LARGE, 3_600_000],
+      [LARGE_FILE_BYTES, 0],
+      [LARGE_FILE_BYTES, 3_600_000],
     ] as const) {
       fs.writeFileSync('f', Buffer.alloc(size, 'a'));
       fs.utimesSync('f', (Date.now() - ageMs) / 1000, (Date.now() - ageMs) / 1000);
@@ -367,7 +370,7 @@ describe('NodeLocalFiles', () => {
 
   const HAS_PYTHON = spawnSync('python3', ['--version']).status === 0;
   const TMPFS = 0x01021994;
-  (HAS_PYTHON ? test : test.skip)('withholds the last chunk of a file that is modified through mmap', async () => {
+  (HAS_PYTHON ? test : test.skip)('fails before returning the last chunk of a file modified through mmap', async () => {
     const program = [
       'import mmap, sys',
       "file = open('f', 'r+b')",
@@ -378,7 +381,7 @@ describe('NodeLocalFiles', () => {
       '  sys.stdin.readline()',
     ].join('\n');
     // On tmpfs, mmap writes never update timestamps, so large files cannot be checked.
-    for (const size of fs.statfsSync('.').type === TMPFS ? [MIB] : [MIB, LARGE]) {
+    for (const size of fs.statfsSync('.').type === TMPFS ? [MIB] : [MIB, LARGE_FILE_BYTES]) {
       fs.writeFileSync('f', Buffer.alloc(size));
       const writer = spawn('python3', ['-c', program]);
       const waitForWrite = () => new Promise((resolve) => writer.stdout.once('data', resolve));
@@ -417,7 +420,7 @@ describe('NodeLocalFiles', () => {
   });
 
   const hasProcFiles = fs.existsSync('/proc/version') && fs.existsSync('/proc/kallsyms');
-  (hasProcFiles ? test : test.skip)('reads files that misreport their size to the end', async () => {
+  (hasProcFiles ? test : test.skip)('reads to EOF when a file misreports its size', async () => {
     const version = fs.readFileSync('/proc/version');
     expect(await read('/proc/version')).toEqual({ size: version.length, bytes: version });
     const symbols = fs.readFileSync('/proc/kallsyms');
@@ -426,14 +429,14 @@ describe('NodeLocalFiles', () => {
     expect(result.size).toBe(symbols.length < 262_144 ? symbols.length : null);
   });
 
-  /** Returns one line per walked entry: its name and size, or the reason it was skipped. */
+  /** Returns one line per entry: its name and size, or why it was omitted. */
   async function listEntries(directory: string): Promise<readonly string[]> {
     const lines = [];
     for await (const file of files.walk(directory))
       lines.push(
         'size' in file
           ? `${file.segments.join('/')} ${file.size}`
-          : `${file.isMissing ? 'missing' : 'skipped'}: ${file.path}: ${file.skipped}`,
+          : `${file.isError ? 'error' : 'skipped'}: ${file.path}: ${file.skipReason}`,
       );
     return lines;
   }
@@ -451,16 +454,16 @@ describe('NodeLocalFiles', () => {
     fs.writeFileSync(Buffer.from('d/caf\xe9', 'latin1'), 'x');
     expect(await listEntries('d')).toEqual([
       'b 2',
-      'missing: d/caf\ufffd: its name is not UTF-8; rename it',
+      'error: d/caf\ufffd: its name is not UTF-8; rename it',
       'link 2',
-      'missing: d/pipe: it is not a regular file',
+      'error: d/pipe: it is not a regular file',
       'sub/a 1',
-      expect.stringMatching(/^missing: d\/void: ENOENT/),
+      expect.stringMatching(/^error: d\/void: ENOENT/),
       'skipped: d/within: it is a symlink to a directory',
-      'missing: d/without: it is a symlink to a directory',
+      'error: d/without: it is a symlink to a directory',
     ]);
     expect([await files.isDirectory('d'), await files.isDirectory('d/b')]).toEqual([true, false]);
-    expect(await listEntries('none')).toEqual([expect.stringMatching(/^missing: none: ENOENT/)]);
+    expect(await listEntries('none')).toEqual([expect.stringMatching(/^error: none: ENOENT/)]);
   });
 
   /** Creates a directory with the layout of a node's data directory. */
@@ -473,14 +476,14 @@ describe('NodeLocalFiles', () => {
     name: 'localhost:7400',
     keyBits: 48,
     nodeId: '8df5bc053bd7b5ad67cd75c40acd8e1f' as NodeId,
-    boot: 1,
+    bootCount: 1,
     logSalt: '9545119cf6ede394',
     logName: 'log',
     hasLog: true,
-    rejoin: [],
+    rejoinSeeds: [],
   });
 
-  test('walks directories that only resemble node directories', async () => {
+  test("does not skip directories that only resemble a node's data directory", async () => {
     createNodeDirectory('hosts/web_01', '{"run_list":[]}');
     fs.mkdirSync('hosts/web_02/log', { recursive: true });
     spawnSync('mkfifo', ['hosts/web_02/node.json']);
@@ -488,10 +491,10 @@ describe('NodeLocalFiles', () => {
     fs.writeFileSync('hosts/logs/web_01.log', 'x');
     fs.writeFileSync('hosts/cluster-secret', 'x');
     const userFiles = ['cluster-secret 1', 'logs/web_01.log 1', 'web_01/node.json 15'];
-    const pipe = 'missing: hosts/web_02/node.json: it is not a regular file';
+    const pipe = 'error: hosts/web_02/node.json: it is not a regular file';
     expect(await listEntries('hosts')).toEqual([...userFiles, pipe]);
     expect(await listEntries('hosts/web_01')).toEqual(['node.json 15']);
-    // With a real node directory as a sibling, only that directory and the secret are skipped.
+    // Once a real node directory exists here, the walk skips that directory and the cluster secret, but nothing else.
     createNodeDirectory('hosts/localhost_7400', IDENTITY);
     const formatSkipped = (name: string): string => `skipped: hosts/${name}: it belongs to a node's data directory`;
     expect(await listEntries('hosts')).toEqual([
@@ -511,9 +514,9 @@ describe('NodeLocalFiles', () => {
     fs.writeFileSync('work/notes', 'x');
     const reason = "it belongs to a node's data directory";
     expect(await listEntries('work')).toEqual([`skipped: work/data: ${reason}`, 'notes 1']);
-    // A directory that was specified explicitly is reported as missing.
-    expect(await listEntries('work/data')).toEqual([`missing: work/data: ${reason}`]);
-    expect(await listEntries('work/data/localhost_7400')).toEqual([`missing: work/data/localhost_7400: ${reason}`]);
+    // If the user names the data directory explicitly, omitting it is an error.
+    expect(await listEntries('work/data')).toEqual([`error: work/data: ${reason}`]);
+    expect(await listEntries('work/data/localhost_7400')).toEqual([`error: work/data/localhost_7400: ${reason}`]);
     fs.writeFileSync('work/data/own', 'x');
     expect(await listEntries('work/data')).toEqual([
       ...['cluster-secret', 'localhost_7400', 'localhost_7401', 'logs'].map(
@@ -531,27 +534,27 @@ describe('NodeLocalFiles', () => {
     await expect(files.read('/dev/zero', 4)).rejects.toThrow('/dev/zero is larger than 4 bytes');
   });
 
-  test('reads a pipe to EOF, and caches it when used as a setting file', async () => {
+  test('reads a settings file that is a pipe to EOF and caches its content', async () => {
     expect(spawnSync('mkfifo', ['pipe']).status).toBe(0);
     const writer = fs.openSync('pipe', 'r+');
     fs.writeSync(writer, 'one');
     const settings = new SettingFiles(files, []);
-    const reading = settings.read('pipe', 9);
+    const pendingRead = settings.read('pipe', 9);
     setTimeout(() => {
       fs.writeSync(writer, 'two');
       fs.closeSync(writer);
     }, 50);
-    expect((await reading).toString()).toBe('onetwo');
+    expect((await pendingRead).toString()).toBe('onetwo');
     expect((await settings.read('pipe', 9)).toString()).toBe('onetwo');
   });
 
   test('a joining node waits for the secret that the bootstrap node generates', async () => {
     const deps = { files, random: new NodeRandom(), log: silentLog };
-    const joining = loadLocalSecret(deps, { dataDir: 'data', isJoining: true });
+    const joiningNodeSecret = loadLocalSecret(deps, { dataDir: 'data', isJoining: true });
     await new Promise((resolve) => setTimeout(resolve, 50));
     const generatedSecret = await loadLocalSecret(deps, { dataDir: 'data', isJoining: false });
     expect(generatedSecret).toMatch(/^[0-9a-f]{64}\n$/);
-    expect(await joining).toBe(generatedSecret);
+    expect(await joiningNodeSecret).toBe(generatedSecret);
   });
 
   test('createSecret sets mode 0600 and never overwrites', async () => {
@@ -673,9 +676,9 @@ describe('NodeHttpClient', () => {
       res.write('half');
       setTimeout(() => res.destroy(), 5);
     };
-    const broken = await download();
-    expect((await broken.body.next())?.toString()).toBe('half');
-    await expect(broken.body.next()).rejects.toThrow('no response from http://127.0.0.1');
+    const truncatedResponse = await download();
+    expect((await truncatedResponse.body.next())?.toString()).toBe('half');
+    await expect(truncatedResponse.body.next()).rejects.toThrow('no response from http://127.0.0.1');
     const canceled = await download();
     canceled.body.cancel();
   });
@@ -732,19 +735,19 @@ describe('NodeHttpClient', () => {
         [false, false],
         [true, true],
       ]) {
-        const secure = https.createServer(
+        const tlsServer = https.createServer(
           { ...options, requestCert: requiresClientCert, rejectUnauthorized: requiresClientCert },
           () => void requestCount++,
         );
-        await new Promise<void>((resolve) => secure.listen(0, '127.0.0.1', resolve));
+        await new Promise<void>((resolve) => tlsServer.listen(0, '127.0.0.1', resolve));
         const tlsClient = new NodeHttpClient({ bytesMax: 100, connect: { rejectUnauthorized: !isServerTrusted } });
-        const secureUrl = `https://127.0.0.1:${(secure.address() as net.AddressInfo).port}`;
+        const secureUrl = `https://127.0.0.1:${(tlsServer.address() as net.AddressInfo).port}`;
         await expect(
           tlsClient.send({ method: 'DELETE', url: secureUrl, headers: {}, body: null, idleTimeoutMs: 300 }),
         ).rejects.toMatchObject({
           mayHaveArrived: false,
         });
-        secure.close();
+        tlsServer.close();
       }
       expect(requestCount).toBe(0);
     });
@@ -755,28 +758,25 @@ describe('HttpServer', () => {
   test('close() completes in-flight requests and then closes each connection', async () => {
     const responses: http.ServerResponse[] = [];
     const server = await HttpServer.start((_req, res) => void responses.push(res), {
-      host: '127.0.0.1',
-      port: 0,
+      ...HTTP_SERVER_OPTIONS,
       connectionsMax: 10,
-      progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
-      tls: null,
       formatErrorResponse: () => Buffer.alloc(0),
     });
     const socket = net.connect(server.port, '127.0.0.1');
     let received = '';
     socket.on('data', (chunk: Buffer) => (received += chunk.toString()));
     const ended = new Promise((resolve) => socket.on('close', resolve));
-    const until = async (condition: () => boolean): Promise<void> => {
+    const waitUntil = async (condition: () => boolean): Promise<void> => {
       while (!condition()) await new Promise((resolve) => setImmediate(resolve));
     };
     const request = 'GET / HTTP/1.1\r\nHost: x\r\n\r\n';
     socket.write(request);
-    await until(() => responses.length === 1);
+    await waitUntil(() => responses.length === 1);
     const closed = server.close(60_000);
     // Send the second request before the first response ends.
     socket.write(request);
     responses[0]?.end('first');
-    await until(() => responses.length === 2);
+    await waitUntil(() => responses.length === 2);
     responses[1]?.end('second');
     await Promise.all([closed, ended]);
     expect(received).toMatch(/keep-alive[^]*first[^]*Connection: close[^]*second/);
@@ -787,7 +787,7 @@ describe('NodeRandom', () => {
   test('is roughly uniform and within bounds', () => {
     const random = new NodeRandom();
     const counts = [0, 0, 0, 0];
-    for (let i = 0; i < 8000; i++) counts[random.below(4)]!++;
+    for (let i = 0; i < 8000; i++) counts[random.intBelow(4)]!++;
     for (const count of counts) expect(Math.abs(count - 2000)).toBeLessThan(300);
     for (let i = 0; i < 1000; i++) expect(random.float()).toBeLessThan(1);
     expect(new Set(Array.from({ length: 1000 }, () => random.hex(16))).size).toBe(1000);

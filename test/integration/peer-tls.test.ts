@@ -1,11 +1,7 @@
 /** Tests authentication and encryption of the peer transport over real TCP and TLS. */
 import { afterEach, describe, expect, test } from '@jest/globals';
-import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import * as net from 'node:net';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import * as tls from 'node:tls';
 import { MIN_CLUSTER_SECRET_BYTES } from '../../src/common/domain/limits.ts';
 import type { ByteStream, Listener, RejectedConnection } from '../../src/common/ports/byte-network.ts';
@@ -16,6 +12,7 @@ import {
   deriveTransportKey,
 } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeNetwork } from '../../src/platform/runtime/node-network.ts';
+import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 
 const SECRET = 'the secret of this cluster, 32 bytes and more';
 const OTHER_SECRET = 'quite another secret, also long enough for us';
@@ -31,6 +28,10 @@ const createNetwork = (text: string | null, handshakesMax?: number): NodeNetwork
     secret: text === null ? null : parseClusterSecret(text),
     ...(handshakesMax !== undefined && { handshakesMax }),
   });
+
+const dial = (secret: string | null, port: number): Promise<ByteStream> =>
+  createNetwork(secret).dial({ host: '127.0.0.1', port }, 2000);
+const UNAUTHENTICATED = { code: 'DHT_ERR_PEER_UNAUTHENTICATED' };
 
 async function startEchoServer(
   text: string | null,
@@ -83,15 +84,15 @@ async function echo(stream: ByteStream, text: string): Promise<string> {
 
 /** Starts a proxy that records all bytes in both directions. */
 async function startRecordingProxy(port: number): Promise<{ readonly port: number; readonly bytes: () => Buffer }> {
-  const captured: Buffer[] = [];
+  const capturedChunks: Buffer[] = [];
   const server = net.createServer((downstream) => {
     const upstream = net.connect(port, '127.0.0.1');
     downstream.on('data', (bytes: Buffer) => {
-      captured.push(bytes);
+      capturedChunks.push(bytes);
       upstream.write(bytes);
     });
     upstream.on('data', (bytes: Buffer) => {
-      captured.push(bytes);
+      capturedChunks.push(bytes);
       downstream.write(bytes);
     });
     for (const [one, other] of [
@@ -106,48 +107,45 @@ async function startRecordingProxy(port: number): Promise<{ readonly port: numbe
   cleanups.push(() => {
     server.close();
   });
-  return { port: (server.address() as net.AddressInfo).port, bytes: () => Buffer.concat(captured) };
+  return { port: (server.address() as net.AddressInfo).port, bytes: () => Buffer.concat(capturedChunks) };
 }
 
 describe('TLS with the cluster secret', () => {
   test('accepts a peer with the same secret and encrypts the traffic', async () => {
     const { port } = await startEchoServer(SECRET);
     const proxy = await startRecordingProxy(port);
-    expect(
-      await echo(await createNetwork(SECRET).dial({ host: '127.0.0.1', port: proxy.port }, 2000), 'sensitive payload'),
-    ).toBe('sensitive payload');
+    expect(await echo(await dial(SECRET, proxy.port), 'sensitive payload')).toBe('sensitive payload');
     expect(proxy.bytes().length).toBeGreaterThan(100);
     expect(proxy.bytes().includes('sensitive payload')).toBe(false);
-    const plain = await startEchoServer(null);
-    const plainProxy = await startRecordingProxy(plain.port);
-    await echo(await createNetwork(null).dial({ host: '127.0.0.1', port: plainProxy.port }, 2000), 'sensitive payload');
+    const plaintextServer = await startEchoServer(null);
+    const plainProxy = await startRecordingProxy(plaintextServer.port);
+    await echo(await dial(null, plainProxy.port), 'sensitive payload');
     expect(plainProxy.bytes().includes('sensitive payload')).toBe(true);
   });
 
-  test('accepts a peer while idle connections fill the handshake slots', async () => {
+  test('accepts a peer even when idle connections have reached the concurrent handshake limit', async () => {
     const { port } = await startEchoServer(SECRET, 10);
-    const existingStream = await createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000);
+    const existingStream = await dial(SECRET, port);
     const idleSockets = Array.from({ length: 50 }, () => net.connect(port, '127.0.0.1').on('error', () => undefined));
     cleanups.push(() => {
       for (const socket of idleSockets) socket.destroy();
     });
     while (idleSockets.filter(({ closed }) => closed).length < 40)
       await new Promise((resolve) => setTimeout(resolve, 1));
-    for (let i = 0; i < 20; i++)
-      expect(await echo(await createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000), 'new')).toBe('new');
+    for (let i = 0; i < 20; i++) expect(await echo(await dial(SECRET, port), 'new')).toBe('new');
     expect(await echo(existingStream, 'still open')).toBe('still open');
   });
 
   test('closes a connection whose handshake times out', async () => {
     const { port } = await startEchoServer(SECRET);
-    const stalled = net.connect(port, '127.0.0.1').on('error', () => undefined);
-    cleanups.push(() => stalled.destroy());
-    stalled.resume().write(Buffer.from([0x16, 0x03, 0x01]));
-    await new Promise((resolve) => stalled.on('close', resolve));
-    expect(stalled.bytesRead).toBe(0);
+    const stalledSocket = net.connect(port, '127.0.0.1').on('error', () => undefined);
+    cleanups.push(() => stalledSocket.destroy());
+    stalledSocket.resume().write(Buffer.from([0x16, 0x03, 0x01]));
+    await new Promise((resolve) => stalledSocket.on('close', resolve));
+    expect(stalledSocket.bytesRead).toBe(0);
   }, 10_000);
 
-  test('closes an established connection when an invalid record is injected', async () => {
+  test('closes an established connection when an invalid TLS record is injected', async () => {
     const { port } = await startEchoServer(SECRET);
     const upstream = net.connect(port, '127.0.0.1').on('error', () => undefined);
     const proxy = net.createServer((socket) => {
@@ -168,15 +166,13 @@ describe('TLS with the cluster secret', () => {
     });
     upstream.unpipe().resume();
     upstream.write(Buffer.concat([Buffer.from([0x17, 0x03, 0x03, 0x00, 0x20]), Buffer.alloc(0x20)]));
-    await until(() => upstream.closed);
+    await waitUntil(() => upstream.closed);
   });
 
-  test('rejects a different secret on both sides', async () => {
+  test('a mismatched secret fails on both the client and the server', async () => {
     const { port, rejections, streams } = await startEchoServer(SECRET);
-    await expect(createNetwork(OTHER_SECRET).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
-      code: 'DHT_ERR_PEER_UNAUTHENTICATED',
-    });
-    await until(() => rejections.length === 1);
+    await expect(dial(OTHER_SECRET, port)).rejects.toMatchObject(UNAUTHENTICATED);
+    await waitUntil(() => rejections.length === 1);
     expect(rejections[0]?.error.code).toBe('DHT_ERR_PEER_UNAUTHENTICATED');
     expect(streams).toEqual([]);
   });
@@ -197,74 +193,37 @@ describe('TLS with the cluster secret', () => {
         .once('error', resolve);
     });
     expect(error).toMatchObject({ code: 'ERR_SSL_TLSV1_ALERT_DECRYPT_ERROR' });
-    await until(() => rejections.length === 1);
+    await waitUntil(() => rejections.length === 1);
     expect(streams).toEqual([]);
   });
 
   test('rejects plaintext', async () => {
     const { port, rejections, streams } = await startEchoServer(SECRET);
-    expect(
-      await echo(await createNetwork(null).dial({ host: '127.0.0.1', port }, 2000), 'GET / HTTP/1.1\r\n\r\n'),
-    ).not.toContain('GET');
-    await until(() => rejections.length === 1);
+    expect(await echo(await dial(null, port), 'GET / HTTP/1.1\r\n\r\n')).not.toContain('GET');
+    await waitUntil(() => rejections.length === 1);
     expect(streams).toEqual([]);
   });
 
   test('rejects a server that presents a certificate', async () => {
-    const directory = mkdtempSync(path.join(tmpdir(), 'dht-tls-'));
-    cleanups.push(() => {
-      rmSync(directory, { recursive: true });
+    const server = tls.createServer({ key: CERTIFICATE_KEY, cert: CERTIFICATE, minVersion: 'TLSv1.3' }, (socket) => {
+      socket.on('error', () => {});
     });
-    const [keyFile, certFile] = [path.join(directory, 'key'), path.join(directory, 'cert')];
-    execFileSync(
-      'openssl',
-      [
-        'req',
-        '-x509',
-        '-newkey',
-        'ec',
-        '-pkeyopt',
-        'ec_paramgen_curve:prime256v1',
-        '-nodes',
-        '-days',
-        '1',
-        '-subj',
-        '/CN=localhost',
-        '-keyout',
-        keyFile,
-        '-out',
-        certFile,
-      ],
-      { stdio: 'ignore' },
-    );
-    const server = tls.createServer(
-      { key: readFileSync(keyFile), cert: readFileSync(certFile), minVersion: 'TLSv1.3' },
-      (socket) => {
-        socket.on('error', () => {});
-      },
-    );
     server.on('tlsClientError', () => {});
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     cleanups.push(() => {
       server.close();
     });
     const { port } = server.address() as net.AddressInfo;
-    await expect(createNetwork(SECRET).dial({ host: '127.0.0.1', port }, 2000)).rejects.toMatchObject({
-      code: 'DHT_ERR_PEER_UNAUTHENTICATED',
-    });
+    await expect(dial(SECRET, port)).rejects.toMatchObject(UNAUTHENTICATED);
   });
 
   test('accepts both secrets during a rotation, and only the new one afterward', async () => {
     const { port } = await startEchoServer(`${SECRET}\n${OTHER_SECRET}\n`);
     for (const text of [SECRET, OTHER_SECRET, `${OTHER_SECRET}\n${SECRET}`]) {
-      expect(await echo(await createNetwork(text).dial({ host: '127.0.0.1', port }, 2000), 'hello')).toBe('hello');
+      expect(await echo(await dial(text, port), 'hello')).toBe('hello');
     }
     const { port: rotatedPort } = await startEchoServer(OTHER_SECRET);
-    await expect(
-      createNetwork(`${SECRET}\n${OTHER_SECRET}`).dial({ host: '127.0.0.1', port: rotatedPort }, 2000),
-    ).rejects.toMatchObject({
-      code: 'DHT_ERR_PEER_UNAUTHENTICATED',
-    });
+    await expect(dial(`${SECRET}\n${OTHER_SECRET}`, rotatedPort)).rejects.toMatchObject(UNAUTHENTICATED);
   });
 });
 
@@ -324,8 +283,8 @@ describe('cluster secret', () => {
   ])('rejects the weak secret %p, except during a rotation', (text) => {
     expect(() => parseClusterSecret(text)).toThrow('is too weak; generate one with: openssl rand -hex 32');
     expect(() => parseClusterSecret(`${text}\n${text}`)).toThrow('is too weak');
-    for (const both of [`${text}\n${SECRET}`, `${SECRET}\n${text}`])
-      expect(parseClusterSecret(both).accepted).toHaveLength(2);
+    for (const secretPair of [`${text}\n${SECRET}`, `${SECRET}\n${text}`])
+      expect(parseClusterSecret(secretPair).accepted).toHaveLength(2);
   });
 
   test.each(['hex', 'base64'] as const)('accepts random %s secrets', (encoding) => {
@@ -344,7 +303,7 @@ describe('cluster secret', () => {
   });
 });
 
-async function until(condition: () => boolean): Promise<void> {
+async function waitUntil(condition: () => boolean): Promise<void> {
   for (let i = 0; i < 400 && !condition(); i++) await new Promise((resolve) => setTimeout(resolve, 5));
   expect(condition()).toBe(true);
 }

@@ -3,7 +3,7 @@
  * permission. Unauthorized requests must not change or disclose anything.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { USER_PERMISSIONS, requiredPermission, type UserPermission } from '../../src/model/access/actions.ts';
+import { USER_PERMISSIONS, getRequiredPermission, type UserPermission } from '../../src/model/access/actions.ts';
 import type { Grant, User } from '../../src/model/access/principal.ts';
 import { KEY_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
@@ -19,12 +19,12 @@ const credentialWithOnly = (permission: UserPermission): string => credentialFor
 const credentialWithout = (permission: UserPermission): string => credentialFor(`all-but-${permission}`);
 
 let gateway: S3Gateway;
-let initialRegisters: S3Gateway['registers']['registers'] extends Map<infer K, infer V> ? [K, V][] : never;
+let initialEntries: S3Gateway['registers']['entries'] extends Map<infer K, infer V> ? [K, V][] : never;
 let uploadId = '';
 
 /** Returns the version of every stored record except access keys, whose last-used time changes on any request. */
 const snapshotState = (): readonly string[] =>
-  [...gateway.registers.registers]
+  [...gateway.registers.entries]
     .filter(([name]) => !name.startsWith(KEY_PREFIX))
     .map(([name, { record }]) => `${name} ${record.version.hlc}`);
 
@@ -35,17 +35,18 @@ async function addUser(name: string, permissions: Partial<User>): Promise<void> 
 
 beforeAll(async () => {
   gateway = await S3Gateway.start();
-  const grant = (permissions: readonly UserPermission[]): readonly Grant[] => [
-    // `rights` is the API's field name for permissions.
+  const buildGrants = (permissions: readonly UserPermission[]): readonly Grant[] => [
+    // Public API names: `rights` are permissions, `may` lists allowed actions, and `see` and `run` are the viewer and
+    // operator roles.
     { resource: 'photos/', rights: permissions },
   ];
   for (const permission of USER_PERMISSIONS) {
-    await addUser(`only-${permission}`, { grants: grant([permission]) });
+    await addUser(`only-${permission}`, { grants: buildGrants([permission]) });
     await addUser(`all-but-${permission}`, {
-      grants: grant(USER_PERMISSIONS.filter((other) => other !== permission && other !== 'backup')),
+      grants: buildGrants(USER_PERMISSIONS.filter((other) => other !== permission && other !== 'backup')),
     });
   }
-  await addUser('copier', { grants: grant(['read', 'write']) });
+  await addUser('copier', { grants: buildGrants(['read', 'write']) });
   await addUser('lister', { grants: [{ resource: 'albums/', rights: ['list'] }] });
   await addUser('creator', { mayCreateBuckets: true });
   await addUser('outsider', { grants: [{ resource: 'photos2/', rights: USER_PERMISSIONS }], roles: ['see', 'run'] });
@@ -57,14 +58,14 @@ beforeAll(async () => {
   await sendAsRoot('PUT', '/photos');
   await sendAsRoot('PUT', '/photos/a.txt', { body: CONTENT });
   uploadId = /<UploadId>(\w+)</.exec(await sendAsRoot('POST', '/photos/a.txt?uploads'))?.[1] ?? '';
-  initialRegisters = [...gateway.registers.registers];
+  initialEntries = [...gateway.registers.entries];
 });
 afterAll(() => gateway.stop());
-const restore = (): void => {
-  gateway.registers.registers.clear();
-  for (const [name, value] of initialRegisters) gateway.registers.registers.set(name, value);
+const restoreInitialState = (): void => {
+  gateway.registers.entries.clear();
+  for (const [name, value] of initialEntries) gateway.registers.entries.set(name, value);
 };
-beforeEach(restore);
+beforeEach(restoreInitialState);
 
 /** Asserts that the request returns 401 or 403, discloses no object data and changes nothing. */
 async function expectDenied(
@@ -96,7 +97,7 @@ interface Case {
   readonly init?: BearerRequestInit;
 }
 
-/** Copies need two permissions and are tested separately. */
+/** Copy operations need two permissions and are tested separately. */
 const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly [string, Case])[] => {
   if (handler.scope !== 'resource' || route.endsWith('x-amz-copy-source')) return [];
   const [method = '', path = ''] = route.replace(' with ?list-type', '?list-type=2').split(' ');
@@ -105,10 +106,10 @@ const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly
       .replace('BUCKET', 'photos')
       .replace('KEY', 'a.txt')
       .replace('uploadId', `uploadId=${uploadId}${method === 'PUT' ? '&partNumber=1' : ''}`);
-  return [[`${name} (${handler.action})`, { method, target, permission: requiredPermission(handler.action) }]];
+  return [[`${name} (${handler.action})`, { method, target, permission: getRequiredPermission(handler.action) }]];
 });
 
-const form = (): FormData => {
+const createForm = (): FormData => {
   const fields = new FormData();
   fields.set('key', 'b.txt');
   fields.set('file', new Blob(['b']), 'b.txt');
@@ -120,7 +121,7 @@ describe.each<readonly [string, Case]>([
   ...OPERATION_CASES,
   ['GET a version', { method: 'GET', target: () => '/photos/a.txt?versionId=null', permission: 'read' }],
   ['DELETE a version', { method: 'DELETE', target: () => '/photos/a.txt?versionId=null', permission: 'delete' }],
-  ['POST a form', { method: 'POST', target: () => '/photos', permission: 'write', init: { body: form() } }],
+  ['POST a form', { method: 'POST', target: () => '/photos', permission: 'write', init: { body: createForm() } }],
   ['GET /v1 object', { method: 'GET', target: objectPath, permission: 'read' }],
   ['HEAD /v1 object', { method: 'HEAD', target: objectPath, permission: 'read' }],
   ['PUT /v1 object', { method: 'PUT', target: objectPath, permission: 'write', init: { body: 'x' } }],
@@ -128,7 +129,7 @@ describe.each<readonly [string, Case]>([
   ['GET /v1 listing', { method: 'GET', target: () => '/v1/objects?prefix=photos/', permission: 'list' }],
   [
     'POST /v1 form',
-    { method: 'POST', target: () => '/v1/objects?prefix=photos/', permission: 'write', init: { body: form() } },
+    { method: 'POST', target: () => '/v1/objects?prefix=photos/', permission: 'write', init: { body: createForm() } },
   ],
   ['GET quota', { method: 'GET', target: () => '/v1/buckets/photos/quota', permission: 'administer' }],
   [
@@ -186,7 +187,7 @@ test('DeleteObjects authorizes each key', async () => {
     expect(snapshotState()).toEqual(before);
   }
   await gateway.sendWithToken('POST', '/photos?delete', { body, key: credentialWithOnly('delete') });
-  expect(gateway.registers.names()).not.toContain('photos/a.txt');
+  expect(gateway.registers.listLiveKeys()).not.toContain('photos/a.txt');
 });
 
 test('CreateBucket requires permission to create buckets', async () => {
@@ -251,7 +252,7 @@ test('the user and access key routes require the admin role', async () => {
     for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('administer')])
       await expectDenied(method, target, init, key);
     expect((await gateway.sendWithToken(method, target, { ...init, key: ROOT })).status).toBeLessThan(300);
-    restore();
+    restoreInitialState();
   }
 });
 

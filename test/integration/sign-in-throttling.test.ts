@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { encodeForm, FORM_TYPE, sendRaw, type RawRequest, type RawResponse } from '../support/raw-request.ts';
 import { NODE_KEY, signRequest, startSecuredNode } from '../support/secured-node.ts';
-import { signedQuery } from '../support/sign-request.ts';
+import { buildPresignedQuery } from '../support/sign-request.ts';
 
 const withForwardedFor = (address: string, request: RawRequest): RawRequest => ({
   ...request,
@@ -52,7 +52,7 @@ test('failed authentication is throttled by forwarded client address for every m
   expect(metrics.text).toMatch(/^dht_gateway_sign_in_failures_total\{.*mechanism="console".*\} 10$/m);
 }, 60_000);
 
-test('policies and Location honor X-Forwarded-*, and the admin port rejects virtual-hosted URLs', async () => {
+test('policies and the Location header honor X-Forwarded-*; the admin port rejects virtual-hosted URLs', async () => {
   const { ports, send } = await startSecuredNode(['--trusted-proxies', '127.0.0.1', '--s3-domain', 's3.test']);
   const Condition = { IpAddress: { 'aws:SourceIp': '192.0.2.0/24' }, Bool: { 'aws:SecureTransport': 'true' } };
   const Statement = [
@@ -66,7 +66,7 @@ test('policies and Location honor X-Forwarded-*, and the admin port rejects virt
       withForwardedFor(address, { method: 'POST', target: '/', headers, body: encodeForm([['key', 'a']]) }),
     );
   };
-  expect((await post('192.0.2.1', 'https')).head).toContain('location: https://files.s3.test/a\r\n');
+  expect((await post('192.0.2.1', 'https')).headerText).toContain('location: https://files.s3.test/a\r\n');
   expect((await post('192.0.2.1', 'http')).status).toBe(403);
   expect((await post('192.0.2.1, 198.51.100.1', 'https')).status).toBe(403);
 
@@ -74,7 +74,7 @@ test('policies and Location honor X-Forwarded-*, and the admin port rejects virt
     ['localhost', 200],
     ['files.s3.test', 401],
   ] as const) {
-    const target = `/v1/node?${signedQuery(NODE_KEY, { method: 'GET', host, path: '/v1/node' })}`;
+    const target = `/v1/node?${buildPresignedQuery(NODE_KEY, { method: 'GET', host, path: '/v1/node' })}`;
     expect((await sendRaw(ports.admin, { method: 'GET', target, headers: { host } })).status).toBe(status);
   }
 }, 60_000);

@@ -25,30 +25,30 @@ export abstract class FaultLoops {
     this.#logEvent = logEvent;
   }
 
-  /** Runs until `end` is called, then clears all faults. */
+  /** Runs until the injector is stopped, then clears all faults. */
   abstract run(): Promise<void>;
 
-  end(): void {
+  stop(): void {
     this.#isStopped = true;
   }
 
   /**
    * Runs one loop.
    *
-   * @param isAwaited - Whether `runWhenHealthy` waits for this loop's active fault. Must be false for the loop that
-   *   calls it.
+   * @param isTracked - Whether `runWhenHealthy` waits for this loop's active fault to end. Must be false for a loop
+   *   that calls `runWhenHealthy`, which would otherwise deadlock.
    */
-  protected async runFaultLoop(name: string, maxIntervalMs: number, fault: Fault, isAwaited: boolean): Promise<void> {
+  protected async runFaultLoop(name: string, maxIntervalMs: number, fault: Fault, isTracked: boolean): Promise<void> {
     const random = this.#random.fork(name);
     for (;;) {
       await this.sleep(between(random, maxIntervalMs / 5, maxIntervalMs));
       while (this.#isSuspended && !this.#isStopped) await this.sleep(POLL_INTERVAL_MS);
       if (this.#isStopped) return;
-      if (isAwaited) this.#activeFaults += 1;
+      if (isTracked) this.#activeFaults += 1;
       try {
         await fault(random);
       } finally {
-        if (isAwaited) this.#activeFaults -= 1;
+        if (isTracked) this.#activeFaults -= 1;
       }
     }
   }
@@ -69,7 +69,7 @@ export abstract class FaultLoops {
       const isHealthy = await waitUntilHealthy().then(
         () => true,
         (error: Error) => {
-          this.note(`${skipMessage}: ${error.message}`);
+          this.logEvent(`${skipMessage}: ${error.message}`);
           return false;
         },
       );
@@ -81,19 +81,18 @@ export abstract class FaultLoops {
 
   protected recordFault(kind: string, event: string): void {
     this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
-    this.note(`${kind} ${event}`);
+    this.logEvent(`${kind} ${event}`);
   }
 
-  protected note(event: string): void {
+  protected logEvent(event: string): void {
     this.#logEvent(event);
   }
 
-  /** Returns early once `end` is called. */
+  /** Sleeps for `ms`, or until the injector is stopped. */
   protected async sleep(ms: number): Promise<void> {
     const deadline = performance.now() + ms;
+    // Unlike node:timers/promises, the global setTimeout follows Jest's fake timers.
     while (performance.now() < deadline && !this.#isStopped)
-      await new Promise((resolve) => {
-        setTimeout(resolve, Math.min(POLL_INTERVAL_MS, ms));
-      });
+      await new Promise((resolve) => setTimeout(resolve, Math.min(POLL_INTERVAL_MS, ms)));
   }
 }

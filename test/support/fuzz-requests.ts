@@ -134,7 +134,7 @@ const METHODS: Readonly<Record<Port, readonly string[]>> = {
 };
 const UNUSUAL_METHODS = ['OPTIONS', 'TRACE', 'CONNECT', 'PATCH', 'PROPFIND', 'QUERY', 'PRI', 'get', 'NONE', 'G\0T', ''];
 const UNUSUAL_VERSIONS = ['HTTP/1.0', 'HTTP/1.0', 'HTTP/1.0', 'HTTP/2.0', 'HTTP/0.9', 'http/1.1', 'ICE/1.0', ''];
-const TAGS = [
+const ETAGS = [
   '*',
   '"a"',
   'W/"a"',
@@ -175,9 +175,9 @@ const HEADERS: Readonly<Record<string, readonly string[]>> = {
     `bytes=-${'9'.repeat(400)}`,
     'bytes=131072-262144',
   ],
-  'If-Match': TAGS,
-  'If-None-Match': TAGS,
-  'If-Range': [...TAGS, ...DATES],
+  'If-Match': ETAGS,
+  'If-None-Match': ETAGS,
+  'If-Range': [...ETAGS, ...DATES],
   'If-Modified-Since': DATES,
   'If-Unmodified-Since': DATES,
   'Content-Type': [
@@ -260,7 +260,7 @@ const JSON_BODIES = [
 export function generateFuzzedRequest(random: SimRandom, port: Port): Buffer {
   const method = pick(random, chance(random, 0.05) ? UNUSUAL_METHODS : METHODS[port]);
   const headers: string[] = chance(random, 0.98) ? ['Host: x'] : [];
-  for (let remaining = chance(random, 0.5) ? 0 : 1 + random.below(3); remaining > 0; remaining--) {
+  for (let remaining = chance(random, 0.5) ? 0 : 1 + random.intBelow(3); remaining > 0; remaining--) {
     const name = pick(random, Object.keys(HEADERS));
     headers.push(`${name}: ${pick(random, HEADERS[name] ?? [])}`);
   }
@@ -271,68 +271,68 @@ export function generateFuzzedRequest(random: SimRandom, port: Port): Buffer {
   const body = !hasBody
     ? ''
     : isForm
-      ? drawForm(random)
+      ? generateForm(random)
       : port === 'admin'
         ? pick(random, JSON_BODIES)
         : pick(random, ['', 'x', 'hello', 'hello', 'y'.repeat(5000), 'z'.repeat(MAX_INLINE_BODY_BYTES + 1)]);
   if (hasBody && chance(random, 0.1))
     headers.push(`Content-MD5: ${createHash('md5').update(body, 'latin1').digest('base64')}`);
-  const framed = !hasBody ? '' : frameBody(random, body, headers);
+  const framedBody = !hasBody ? '' : frameBody(random, body, headers);
   if (method === 'GET' && chance(random, 0.2)) headers.push(`Range: ${pick(random, HEADERS['Range'] ?? [])}`);
   const target = chance(random, 0.03)
     ? pick(random, ['*', 'x:80', 'http://x/v1/objects/a', 'http://', 'a', '', '/', '?', '/v1/objects#a', '/\0'])
-    : `${drawPath(random, port, isForm)}${drawQuery(random)}`;
+    : `${generatePath(random, port, isForm)}${generateQuery(random)}`;
   const lineEnd = chance(random, 0.01) ? '\n' : '\r\n';
   return Buffer.from(
     [
       `${method} ${target} ${chance(random, 0.03) ? pick(random, UNUSUAL_VERSIONS) : 'HTTP/1.1'}`,
       ...headers,
       '',
-      framed,
+      framedBody,
     ].join(lineEnd),
     'latin1',
   );
 }
 
-function drawPath(random: SimRandom, port: Port, isForm: boolean): string {
+function generatePath(random: SimRandom, port: Port, isForm: boolean): string {
   return port === 'admin' || chance(random, isForm ? 0.9 : 0.1)
     ? pick(random, PATHS[port])
     : `/v1/objects/${pick(random, chance(random, 0.2) ? UNUSUAL_NAMES : NAMES)}`;
 }
 
-function drawQuery(random: SimRandom): string {
+function generateQuery(random: SimRandom): string {
   const parts = Array.from(
-    { length: chance(random, 0.8) ? 0 : 1 + random.below(3) },
+    { length: chance(random, 0.8) ? 0 : 1 + random.intBelow(3) },
     () => `${pick(random, PARAMETERS)}${pick(random, ['=', '=', '=', '', '=='])}${pick(random, VALUES)}`,
   );
   return parts.length === 0 ? '' : `?${parts.join('&')}`;
 }
 
-function drawForm(random: SimRandom): string {
-  const parts = Array.from({ length: random.below(4) }, () => `--b\r\n${pick(random, FORM_PARTS)}\r\n`);
+function generateForm(random: SimRandom): string {
+  const parts = Array.from({ length: random.intBelow(4) }, () => `--b\r\n${pick(random, FORM_PARTS)}\r\n`);
   return `${parts.join('')}${chance(random, 0.9) ? '--b--\r\n' : ''}`;
 }
 
 /** Encodes the body for the wire and appends the matching framing header to `headers`. */
 function frameBody(random: SimRandom, body: string, headers: string[]): string {
-  const kind = random.below(40);
+  const kind = random.intBelow(40);
   if (kind >= 12) {
     headers.push(
       'Content-Length: ' +
-        `${kind === 12 ? body.length + random.below(10) : kind === 13 ? Math.max(0, body.length - 1) : body.length}`,
+        `${kind === 12 ? body.length + random.intBelow(10) : kind === 13 ? Math.max(0, body.length - 1) : body.length}`,
     );
     return body;
   }
   headers.push('Transfer-Encoding: chunked');
   const chunks: string[] = [];
   for (let offset = 0; offset < body.length;) {
-    const chunk = body.slice(offset, offset + 1 + random.below(kind === 0 ? 20_000 : body.length));
+    const chunk = body.slice(offset, offset + 1 + random.intBelow(kind === 0 ? 20_000 : body.length));
     chunks.push(`${chunk.length.toString(16)}${chance(random, 0.1) ? ';a="b"' : ''}\r\n${chunk}\r\n`);
     offset += chunk.length;
   }
   if (kind === 1)
     chunks.splice(
-      random.below(chunks.length + 1),
+      random.intBelow(chunks.length + 1),
       0,
       pick(random, ['x\r\n', '-1\r\n', 'ffffffffffffffffff\r\n', '5\r\nab\r\n', '\r\n', '0x1\r\na\r\n']),
     );

@@ -20,7 +20,7 @@ MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgjbXIuXmj5GCp7xRC
 `;
 
 /** A private key that matches no certificate. */
-export const OTHER_KEY = `-----BEGIN PRIVATE KEY-----
+export const MISMATCHED_KEY = `-----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgSePZL1qsEUMHKyUR
 r3ic8Gx1D3Pl7SvKvgNyy1BENMqhRANCAAS3LFkdr/DCn7ZE4BRQ2wtnj8MthcCU
 VNHkPg5VALKvg2HwKh9XwjvcNsoGBBOFZjQ6quS6oiwON6ROjeFR3HKY
@@ -48,8 +48,8 @@ ccTgKvqYqhGLh3eyVuTRpVlZOvSzyGzbCJAapOjXqH7V+G8xBeZd7Opc
 -----END PRIVATE KEY-----
 `;
 
-/** For files.example and *.pods.example. Uses CERTIFICATE_KEY. */
-export const NAMED_CERTIFICATE = `-----BEGIN CERTIFICATE-----
+/** A certificate for files.example and *.pods.example. Its private key is CERTIFICATE_KEY. */
+export const DOMAIN_CERTIFICATE = `-----BEGIN CERTIFICATE-----
 MIIBsDCCAVegAwIBAgIUHdY0XwKCXgjd+rHF7tC4nmnWZSAwCgYIKoZIzj0EAwIw
 GDEWMBQGA1UEAwwNZmlsZXMuZXhhbXBsZTAgFw0yNjEyMTgxODM4MDZaGA8yMTI2
 MTEyNDE4MzgwNlowGDEWMBQGA1UEAwwNZmlsZXMuZXhhbXBsZTBZMBMGByqGSM49

@@ -12,7 +12,7 @@ import {
   type OpId,
 } from '../../src/common/domain/ids.ts';
 import { CHUNK_BYTES, MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
-import { getResumeBound, encodeCursor, parseCursor, type ListPoint } from '../../src/common/domain/list-cursor.ts';
+import { getResumeBound, encodeCursor, parseCursor, type ListPosition } from '../../src/common/domain/list-cursor.ts';
 import { compareNames } from '../../src/common/domain/name-order.ts';
 import type {
   UpdateMetadataRequest,
@@ -32,39 +32,39 @@ import type {
 import type { LiveRecord, ObjectRecord, RecordBody } from '../../src/common/domain/stored-object.ts';
 import { buildRecord, computeWriteFingerprint, isConditionMet } from '../../src/kv/register/proposal.ts';
 
-const NODE = 'ab'.repeat(16) as NodeId;
+const NODE_ID = 'ab'.repeat(16) as NodeId;
 const START_MS = 1_700_000_000_000;
 
-interface StoredRegister {
+interface StoredEntry {
   readonly record: ObjectRecord;
   readonly body: Buffer;
 }
 
 export class MemoryObjects implements ObjectService {
-  /** By key, including tombstones. */
-  readonly registers = new Map<string, StoredRegister>();
+  /** The record and body of each key, including tombstones. */
+  readonly entries = new Map<string, StoredEntry>();
   /** Unix time in milliseconds, used for versions. */
   nowMs = START_MS;
-  /** Awaited before each operation. If it rejects, so does the operation. */
-  before: (operation: string, name: string) => Promise<void> = () => Promise.resolve();
-  #hlc = START_MS * 1024;
-  #bodies = 0;
+  /** Hook that is awaited before each operation. Tests use it to inject delays and failures. */
+  beforeOperation: (operation: string, name: string) => Promise<void> = () => Promise.resolve();
+  #hybridTimestamp = START_MS * 1024;
+  #bodyCount = 0;
 
   /** Returns the sorted keys of the live objects. */
-  names(): readonly string[] {
-    return [...this.registers]
+  listLiveKeys(): readonly string[] {
+    return [...this.entries]
       .filter(([, { record }]) => record.kind === 'object')
       .map(([name]) => name)
       .sort(compareNames);
   }
 
   async put(request: PutRequest): Promise<PutOutcome> {
-    await this.before('put', request.name);
+    await this.beforeOperation('put', request.name);
     const { body } = request;
     return this.#write(
       request,
       {
-        bodyId: (++this.#bodies).toString(16).padStart(32, '0') as BodyId,
+        bodyId: (++this.#bodyCount).toString(16).padStart(32, '0') as BodyId,
         size: body.length,
         sha256: createHash('sha256').update(body).digest('hex'),
         where: body.length > MAX_INLINE_BODY_BYTES ? 'file' : 'inline',
@@ -91,31 +91,31 @@ export class MemoryObjects implements ObjectService {
   }
 
   async updateMetadata(request: UpdateMetadataRequest): Promise<PutOutcome> {
-    await this.before('updateMetadata', request.name);
+    await this.beforeOperation('updateMetadata', request.name);
     const { current } = request;
     const condition = { kind: 'version', versions: [current.version] } as const;
-    const body = this.registers.get(request.name)?.body ?? Buffer.alloc(0);
+    const body = this.entries.get(request.name)?.body ?? Buffer.alloc(0);
     return this.#write({ ...request, condition }, current.body, body);
   }
 
   async delete(request: DeleteRequest): Promise<DeleteOutcome> {
-    await this.before('delete', request.name);
-    const current = this.registers.get(request.name)?.record ?? null;
+    await this.beforeOperation('delete', request.name);
+    const current = this.entries.get(request.name)?.record ?? null;
     if (!isConditionMet(request.condition, current))
       return { kind: 'precondition-failed', current: getVersion(current) };
     if (current?.kind !== 'object') return { kind: 'deleted', wasPresent: false };
     if (request.onReplace?.(current) === false) return { kind: 'precondition-failed', current: current.version };
     const intent = { kind: 'delete', opId: '' as OpId, condition: request.condition } as const;
     const record = buildRecord(intent, current, this.#nextBallot(), ZERO_BALLOT);
-    this.registers.set(request.name, { record, body: Buffer.alloc(0) });
+    this.entries.set(request.name, { record, body: Buffer.alloc(0) });
     return { kind: 'deleted', wasPresent: true };
   }
 
   async get({ name, wantBody }: GetRequest): Promise<GetOutcome> {
-    await this.before('get', name);
-    const register = this.registers.get(name);
-    if (register?.record.kind !== 'object') return { kind: 'absent' };
-    const { record, body } = register;
+    await this.beforeOperation('get', name);
+    const entry = this.entries.get(name);
+    if (entry?.record.kind !== 'object') return { kind: 'absent' };
+    const { record, body } = entry;
     return {
       kind: 'found',
       record,
@@ -126,29 +126,30 @@ export class MemoryObjects implements ObjectService {
   }
 
   async list(request: ListRequest): Promise<ListOutcome> {
-    await this.before('list', request.prefix);
+    await this.beforeOperation('list', request.prefix);
     const { prefix, delimiter, limit, cursor, records = 'none' } = request;
-    const point = cursor === null ? null : parseCursor(cursor);
-    if (cursor !== null && point === null) throw new Error('Invalid cursor.');
-    const from = point === null ? (request.from ?? null) : getResumeBound(point);
+    const cursorPosition = cursor === null ? null : parseCursor(cursor);
+    if (cursor !== null && cursorPosition === null) throw new Error('Invalid cursor.');
+    const from = cursorPosition === null ? (request.from ?? null) : getResumeBound(cursorPosition);
     const isInRange = (name: string): boolean => {
-      if (!name.startsWith(prefix) || (point !== null && from === null)) return false;
+      if (!name.startsWith(prefix) || (cursorPosition !== null && from === null)) return false;
       const order = from === null ? 1 : compareNames(name, from.name);
       return order > 0 || (order === 0 && from?.isInclusive === true);
     };
     const objects = [];
     const commonPrefixes: string[] = [];
-    let last: ListPoint = { kind: 'name', text: '' };
-    for (const name of this.names().filter(isInRange)) {
-      const position = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
-      const group = position < 0 || delimiter === null ? null : name.slice(0, position + delimiter.length);
-      if (group !== null && group === commonPrefixes.at(-1)) continue;
+    let last: ListPosition = { kind: 'name', text: '' };
+    for (const name of this.listLiveKeys().filter(isInRange)) {
+      const delimiterIndex = delimiter === null ? -1 : name.indexOf(delimiter, prefix.length);
+      const commonPrefix =
+        delimiterIndex < 0 || delimiter === null ? null : name.slice(0, delimiterIndex + delimiter.length);
+      if (commonPrefix !== null && commonPrefix === commonPrefixes.at(-1)) continue;
       if (objects.length + commonPrefixes.length === limit)
         return { kind: 'page', objects, commonPrefixes, cursor: encodeCursor(last) };
-      last = group === null ? { kind: 'name', text: name } : { kind: 'prefix', text: group };
-      if (group !== null) commonPrefixes.push(group);
+      last = commonPrefix === null ? { kind: 'name', text: name } : { kind: 'prefix', text: commonPrefix };
+      if (commonPrefix !== null) commonPrefixes.push(commonPrefix);
       else {
-        const record = this.registers.get(name)?.record as LiveRecord;
+        const record = this.entries.get(name)?.record as LiveRecord;
         const { size } = record.body;
         objects.push({
           name,
@@ -164,7 +165,7 @@ export class MemoryObjects implements ObjectService {
 
   #write(request: Omit<PutRequest, 'body' | 'sha256'>, body: RecordBody, bytes: Buffer): PutOutcome {
     const { name, condition, contentType, meta, onReplace } = request;
-    const current = this.registers.get(name)?.record ?? null;
+    const current = this.entries.get(name)?.record ?? null;
     const write = { kind: 'put', condition, body, contentType, meta } as const;
     const id =
       request.opId === null
@@ -188,7 +189,7 @@ export class MemoryObjects implements ObjectService {
     if (onReplace?.(current?.kind === 'object' ? current : null) === false)
       return { kind: 'precondition-failed', current: getVersion(current) };
     const record = buildRecord({ ...write, opId: id ?? ('' as OpId) }, current, this.#nextBallot(), ZERO_BALLOT);
-    this.registers.set(name, { record, body: bytes });
+    this.entries.set(name, { record, body: bytes });
     return {
       kind: 'stored',
       isCreated: current?.kind !== 'object',
@@ -197,8 +198,8 @@ export class MemoryObjects implements ObjectService {
   }
 
   #nextBallot(): LiveRecord['version'] {
-    this.#hlc = Math.max(this.#hlc + 1, this.nowMs * 1024);
-    return { epoch: 1, hlc: this.#hlc, nodeId: NODE };
+    this.#hybridTimestamp = Math.max(this.#hybridTimestamp + 1, this.nowMs * 1024);
+    return { epoch: 1, hlc: this.#hybridTimestamp, nodeId: NODE_ID };
   }
 }
 
@@ -206,7 +207,12 @@ function getVersion(record: ObjectRecord | null): LiveRecord['version'] | null {
   return record?.kind === 'object' ? record.version : null;
 }
 
-function buildReceipt(name: string, { size, sha256 }: RecordBody, ballot: LiveRecord['version']) {
+/** Builds the PUT response. `key` is the API's field name for the ring position. */
+export function buildReceipt(
+  name: string,
+  { size, sha256 }: Pick<RecordBody, 'size' | 'sha256'>,
+  ballot: LiveRecord['version'],
+) {
   const version = formatBallot(ballot);
   return {
     name,

@@ -11,10 +11,10 @@ export class MockApi {
   readonly #server: Server;
   statefulSet: object | null = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 3 } };
   secret: StoredSecret = { metadata: { name: 'dht-cluster', resourceVersion: '1' } };
-  /** Volume claims in the namespace. If null, listing them is forbidden. */
+  /** PersistentVolumeClaims in the namespace. If null, listing them is forbidden. */
   claims: readonly object[] | null = [];
-  /** The status to return for every request, or 'silent' to never respond. */
-  fault: number | 'silent' | null = null;
+  /** The status to return for every request, or 'hang' to never respond. */
+  fault: number | 'hang' | null = null;
   /** Runs once, just before the next update of the Secret is validated. */
   beforeUpdate: (() => void) | null = null;
   readonly requests: string[] = [];
@@ -25,7 +25,7 @@ export class MockApi {
       const chunks: Buffer[] = [];
       req.on('data', (chunk: Buffer) => chunks.push(chunk));
       req.on('end', () => {
-        if (this.fault === 'silent') return;
+        if (this.fault === 'hang') return;
         const [status, body] = this.#respond(req.method ?? '', req.url ?? '', Buffer.concat(chunks).toString());
         res.writeHead(status, { 'content-type': 'application/json' });
         res.end(JSON.stringify(body));
@@ -52,7 +52,7 @@ export class MockApi {
     });
   }
 
-  write(data: Readonly<Record<string, string>>): void {
+  updateSecret(data: Readonly<Record<string, string>>): void {
     const encoded = Object.fromEntries(
       Object.entries(data).map(([key, value]) => [key, Buffer.from(value).toString('base64')]),
     );

@@ -6,7 +6,7 @@ import * as path from 'node:path';
 import { afterEach, beforeEach } from '@jest/globals';
 
 export const MAIN = path.resolve(import.meta.dirname, '../../src/app/main.ts');
-const DEADLINE_MS = 50_000;
+const WAIT_TIMEOUT_MS = 50_000;
 
 /** The working directory of the current test. */
 export let directory: string;
@@ -26,25 +26,25 @@ export const ANY_PORTS = ['--port', '0', '--http-port', '0', '--admin-port', '0'
 
 export class Program {
   readonly process: ChildProcessWithoutNullStreams;
-  output = '';
-  errors = '';
+  stdout = '';
+  stderr = '';
   readonly exit: Promise<number | string>;
   hasExited = false;
 
   /** @param maxOpenFiles - The file descriptor limit, or null to inherit it. */
   constructor(args: readonly string[], environment: Record<string, string> = {}, maxOpenFiles: number | null = null) {
-    const inherited = Object.fromEntries(
+    const inheritedEnvironment = Object.fromEntries(
       Object.entries(process.env).filter(([name]) => !name.startsWith('DHT_') && name !== 'NODE_OPTIONS'),
     );
     const command = [process.execPath, '--disable-warning=ExperimentalWarning', MAIN, ...args];
-    const limited =
+    const commandWithLimit =
       maxOpenFiles === null ? command : ['/bin/sh', '-c', `ulimit -n ${maxOpenFiles}; exec "$@"`, 'sh', ...command];
-    this.process = spawn(limited[0] as string, limited.slice(1), {
+    this.process = spawn(commandWithLimit[0] as string, commandWithLimit.slice(1), {
       cwd: directory,
-      env: { ...inherited, ...environment },
+      env: { ...inheritedEnvironment, ...environment },
     });
-    this.process.stdout.on('data', (chunk: Buffer) => (this.output += chunk.toString()));
-    this.process.stderr.on('data', (chunk: Buffer) => (this.errors += chunk.toString()));
+    this.process.stdout.on('data', (chunk: Buffer) => (this.stdout += chunk.toString()));
+    this.process.stderr.on('data', (chunk: Buffer) => (this.stderr += chunk.toString()));
     this.exit = new Promise((resolve) => {
       this.process.on('close', (code, signal) => {
         this.hasExited = true;
@@ -57,19 +57,22 @@ export class Program {
   /** Waits for a JSON log line with this message and returns its fields. */
   async waitForLog(message: string): Promise<Record<string, unknown>> {
     const find = (): string | undefined =>
-      this.errors.split('\n').find((line) => line.includes(`"message":"${message}"`) && line.endsWith('}'));
-    await until(
+      this.stderr.split('\n').find((line) => line.includes(`"message":"${message}"`) && line.endsWith('}'));
+    await waitUntil(
       () => find() !== undefined || this.hasExited,
-      () => this.errors,
+      () => this.stderr,
     );
-    return JSON.parse(find() ?? `{"missing":${JSON.stringify(this.errors)}}`) as Record<string, unknown>;
+    return JSON.parse(find() ?? `{"missing":${JSON.stringify(this.stderr)}}`) as Record<string, unknown>;
   }
 }
 
-export async function until(condition: () => boolean | Promise<boolean>, explanation: () => string): Promise<void> {
-  const deadline = performance.now() + DEADLINE_MS;
+export async function waitUntil(
+  condition: () => boolean | Promise<boolean>,
+  describeFailure: () => string,
+): Promise<void> {
+  const deadline = performance.now() + WAIT_TIMEOUT_MS;
   while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`Timed out after ${DEADLINE_MS} ms: ${explanation()}`);
+    if (performance.now() > deadline) throw new Error(`Timed out after ${WAIT_TIMEOUT_MS} ms: ${describeFailure()}`);
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
 }

@@ -1,18 +1,19 @@
 /**
- * Background load for fault tests. Writes and reads small objects through the gateway Service, retries like a real
- * client, and tracks the acknowledged writes.
+ * Background load for fault tests. Writes and reads small objects through the gateway's Kubernetes Service, retries
+ * like a real client, and tracks the acknowledged writes.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { Agent, request } from 'node:http';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 /** How long an operation is retried before it counts as failed. */
-export const RETRY_MS = 10_000;
+export const RETRY_TIMEOUT_MS = 10_000;
 const ATTEMPT_TIMEOUT_MS = 5_000;
 
 export interface LoadReport {
   readonly operations: number;
   readonly retries: number;
-  /** Operations that timed out after RETRY_MS or returned a wrong result. */
+  /** Operations that timed out after RETRY_TIMEOUT_MS or returned a wrong result. */
   readonly failures: readonly string[];
   /** The maximum operation latency, including retries. */
   readonly longestMs: number;
@@ -32,8 +33,8 @@ export function setBearerToken(value: string): void {
 
 export const sha256Hex = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
-/** Sends one request on a new connection, so that the Service balances every attempt. */
-export function http(
+/** Sends one request on a new connection, so that the Service load-balances each attempt separately. */
+export function sendRequest(
   method: string,
   url: string,
   body: Buffer | null = null,
@@ -68,25 +69,23 @@ export async function requestWithRetry(
   method: string,
   url: string,
   body: Buffer | null,
-  retryMs = RETRY_MS,
+  retryMs = RETRY_TIMEOUT_MS,
   onRetry: () => void = () => {},
 ): Promise<LoadResponse> {
   const startedAt = performance.now();
   for (;;) {
-    const response = await http(method, url, body).catch((error: unknown) => String(error));
+    const response = await sendRequest(method, url, body).catch((error: unknown) => String(error));
     if (typeof response !== 'string' && response.status < 500) return response;
     if (performance.now() - startedAt > retryMs) {
       const failure = typeof response === 'string' ? response : `${response.status} ${response.body.toString()}`;
       throw new Error(`${method} ${url}: ${failure} for ${retryMs} ms`);
     }
     onRetry();
-    await new Promise((resolve) => {
-      setTimeout(resolve, 100);
-    });
+    await sleep(100);
   }
 }
 
-export class Load {
+export class BackgroundLoad {
   readonly #url: string;
   /** Digest of the last acknowledged write, by key. */
   readonly acknowledged = new Map<string, string>();
@@ -118,22 +117,20 @@ export class Load {
       const name = `${prefix}/${i % 50}`;
       const body = randomBytes(1000 + (i % 3000));
       await this.#measure(async () => {
-        const put = await requestWithRetry('PUT', `${this.#url}/v1/objects/${name}`, body, RETRY_MS, () => {
+        const put = await requestWithRetry('PUT', `${this.#url}/v1/objects/${name}`, body, RETRY_TIMEOUT_MS, () => {
           this.#retries += 1;
         });
         if (put.status > 201) throw new Error(`PUT ${name}: ${put.status} ${put.body.toString()}`);
         this.acknowledged.set(name, sha256Hex(body));
       });
       await this.#measure(async () => {
-        const get = await requestWithRetry('GET', `${this.#url}/v1/objects/${name}`, null, RETRY_MS, () => {
+        const get = await requestWithRetry('GET', `${this.#url}/v1/objects/${name}`, null, RETRY_TIMEOUT_MS, () => {
           this.#retries += 1;
         });
         if (get.status !== 200 || sha256Hex(get.body) !== this.acknowledged.get(name))
           throw new Error(`GET ${name}: status ${get.status}, content differs from the last PUT`);
       });
-      await new Promise((resolve) => {
-        setTimeout(resolve, 20);
-      });
+      await sleep(20);
     }
   }
 

@@ -21,8 +21,9 @@ import { ObjectModel } from '../../src/model/objects/object-model.ts';
 import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { RecordingMeter } from './recording-meter.ts';
-import { signedHeaders } from './sign-request.ts';
+import { buildSignedHeaders } from './sign-request.ts';
 import { silentLog } from './silent-log.ts';
+import { HTTP_SERVER_OPTIONS } from './builders.ts';
 
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
 
@@ -51,7 +52,7 @@ export interface S3Response {
   readonly code: string | null;
 }
 
-interface Layer {
+interface ExpressLayer {
   readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
 }
 
@@ -86,25 +87,25 @@ export class S3Gateway {
       { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: DAY_MS, dayMs: DAY_MS } },
     );
     const key = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
-    const access = new Authenticator(log, {
-      hosts: { own: [], allowed: [] },
-      isOpen: () => false,
+    const authenticator = new Authenticator(log, {
+      hosts: { configured: [], allowed: [] },
+      isAuthDisabled: () => false,
       gatewayTokens: () => [],
       operatorToken: () => null,
-      key,
+      findKey: key,
       wallNow: () => clock.wallNow(),
       hostBucket,
       isAdminExposed: false,
     });
     const requestIds = new RequestIds(random);
     const findUser = (name: string): ReturnType<Identities['findUser']> => identities.findUser(name);
-    const service = { store, region: 'us-east-1', findUser, accessKey: key };
+    const service = { store, region: 'us-east-1', findUser, findAccessKey: key };
     const app = createGatewayApp(
       {
         clock,
         log,
         requestIds,
-        access,
+        access: authenticator,
         meter: new RecordingMeter(),
         hostBucket,
         service: () => service,
@@ -113,16 +114,12 @@ export class S3Gateway {
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
     );
-    const { stack } = (app as unknown as { readonly router: { readonly stack: readonly Layer[] } }).router;
+    const { stack } = (app as unknown as { readonly router: { readonly stack: readonly ExpressLayer[] } }).router;
     const routes = stack.flatMap(({ route }) =>
       Object.keys(route?.methods ?? {}).map((method) => `${method.toUpperCase()} ${route?.path ?? ''}`),
     );
     const server = await HttpServer.start(app, {
-      host: '127.0.0.1',
-      port: 0,
-      tls: null,
-      connectionsMax: 100,
-      progress: { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 },
+      ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
     return new S3Gateway({ registers, identities, routes, server, store });
@@ -168,7 +165,7 @@ export class S3Gateway {
       .toSorted()
       .join('&')
       .replaceAll('\0', '=');
-    const signed = signedHeaders(credential, { method, host: this.host, path, query, body, headers });
+    const signed = buildSignedHeaders(credential, { method, host: this.host, path, query, body, headers });
     const length = 'transfer-encoding' in headers ? {} : { 'content-length': String(Buffer.byteLength(body)) };
     const options = { method, host: '127.0.0.1', port: this.#server.port, path: target, agent: false };
     return new Promise((resolve, reject) => {

@@ -4,9 +4,9 @@
  */
 import { PROTOCOL_VERSIONS } from '../../src/common/domain/protocol-versions.ts';
 import { hash } from 'node:crypto';
-import { must } from '../../src/common/domain/assert.ts';
+import { assertDefined } from '../../src/common/domain/assert.ts';
 import { getOperationPrefix, type OpId } from '../../src/common/domain/ids.ts';
-import { getWriteTag } from '../simulation/harness/workload.ts';
+import { getWriteId } from '../simulation/harness/workload.ts';
 import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
@@ -15,18 +15,19 @@ import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../simulation/harness/checkers/bodies.ts';
 import { checkLinearizability } from '../simulation/harness/checkers/linearizability.ts';
 import { OBJECT_MODEL } from '../simulation/harness/checkers/object-model.ts';
-import { createDhtProgram } from '../simulation/harness/dht-program.ts';
+import { createDhtInstance } from '../simulation/harness/dht-program.ts';
 import { History } from '../simulation/harness/history.ts';
 import { SimCluster } from '../simulation/harness/sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
 import type { Meter } from '../../src/common/ports/meter.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
-import type { NodeProgram, SimNode } from '../simulation/harness/sim-node.ts';
+import type { NodeInstance, SimNode } from '../simulation/harness/sim-node.ts';
 import { Simulation } from '../simulation/harness/simulation.ts';
+import { buildPut } from './builders.ts';
 
 export const KEY_BITS = 48;
 /** One-way network latency. */
-export const TRANSIT_MS = 5;
+export const NETWORK_LATENCY_MS = 5;
 /** Latency of an fsync. */
 export const SYNC_MS = 1;
 const WAIT_TIMEOUT_MS = 60_000;
@@ -37,19 +38,19 @@ export class Scenario {
   readonly cluster: SimCluster;
   /** The maximum peer protocol version by node name, to emulate older releases. */
   readonly protocolMax = new Map<string, number>();
-  /** Supplies the meter each time a node starts. */
+  /** Creates the metrics registry each time a node starts. */
   createMeter: (name: string) => Meter = () => SIM_METER;
   readonly #history = new History();
-  #operations = 0;
+  #operationCount = 0;
 
   constructor(rules: Rules, tuning: Partial<NodeTuning> = {}) {
     this.sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 5_000_000, linesMax: 10_000 });
-    const transit = { latencyMinMs: TRANSIT_MS, latencyMaxMs: TRANSIT_MS };
+    const transit = { latencyMinMs: NETWORK_LATENCY_MS, latencyMaxMs: NETWORK_LATENCY_MS };
     this.network = new SimNetwork(
       { clock: this.sim.clock, random: this.sim.random.fork('network') },
       { ...HEALTHY_NETWORK, ...transit },
     );
-    const startProgram = createDhtProgram({
+    const startInstance = createDhtInstance({
       ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
       tuning: {
         ...NODE_TUNING,
@@ -70,8 +71,8 @@ export class Scenario {
       {
         sim: this.sim,
         network: this.network,
-        startProgram: (adapters, address) =>
-          startProgram({ ...adapters, meter: this.createMeter(`${address.host}:${address.port}`) }, address),
+        startInstance: (adapters, address) =>
+          startInstance({ ...adapters, meter: this.createMeter(`${address.host}:${address.port}`) }, address),
       },
       { disk: { capacityBytes: 2 ** 30, syncLatency: sync, otherLatency: { minMs: 0, maxMs: 0 } } },
     );
@@ -89,27 +90,27 @@ export class Scenario {
 
   /** Bootstraps a cluster and waits until it is quiescent. */
   async bootstrap(names: readonly string[]): Promise<readonly SimNode[]> {
-    const nodes = names.map((name) => this.add(name, names, names.length));
+    const nodes = names.map((name) => this.addNode(name, names, names.length));
     await this.waitUntilQuiescent();
     return nodes;
   }
 
-  add(name: string, seeds: readonly string[], bootstrapExpect: number): SimNode {
+  addNode(name: string, seeds: readonly string[], bootstrapExpect: number): SimNode {
     const [host = '', port = ''] = name.split(':');
     return this.cluster.add({ host, port: Number(port), seeds, bootstrapExpect });
   }
 
   async waitUntilQuiescent(): Promise<void> {
-    await this.until(
+    await this.waitUntil(
       () => this.cluster.isQuiescent(),
       () => `the cluster is quiescent: ${this.cluster.describeInstability() ?? ''}`,
     );
   }
 
   /** Polls the condition every half millisecond of virtual time. */
-  async until(condition: () => boolean, describe: () => string): Promise<void> {
+  async waitUntil(condition: () => boolean, description: string | (() => string)): Promise<void> {
     if (!(await this.sim.waitUntil(condition, WAIT_TIMEOUT_MS, 0.5)))
-      throw new Error(`Timed out waiting until ${describe()}`);
+      throw new Error(`Timed out waiting until ${typeof description === 'string' ? description : description()}`);
   }
 
   sleep(delayMs: number): Promise<void> {
@@ -126,40 +127,48 @@ export class Scenario {
     this.network.heal(b.name, a.name);
   }
 
-  program(node: SimNode): NodeProgram {
-    return must(node.program(), `the process of ${node.name}`);
+  getInstance(node: SimNode): NodeInstance {
+    return assertDefined(node.instance(), `the process of ${node.name}`);
   }
 
   /** Returns the names of the object's replicas in preference order, according to this node's layout. */
   findReplicas(name: string, node: SimNode): readonly string[] {
-    const layout = must(this.program(node).layout(), 'a layout');
+    const layout = assertDefined(this.getInstance(node).layout(), 'a layout');
     const { new: replicas } = findReplicaSets(layout, hasher(name, layout.keyBits));
     return replicas.map(
       (nodeId) =>
-        must(
+        assertDefined(
           layout.members.find((member) => member.nodeId === nodeId),
           'a member',
         ).name,
     );
   }
 
+  /** Returns the node with this name. */
+  getNode(name: string | undefined): SimNode {
+    const node = this.cluster.nodes().find((candidate) => candidate.name === name);
+    return assertDefined(node, `node ${String(name)}`);
+  }
+
+  /** Crashes and restarts all the nodes together, and waits until the cluster is quiescent. */
+  async restartAll(nodes: readonly SimNode[]): Promise<void> {
+    for (const node of nodes) node.crash();
+    for (const node of nodes) node.start();
+    await this.waitUntilQuiescent();
+  }
+
   /** Runs a put and resolves to its outcome kind. */
   put(coordinator: SimNode, name: string, body: string, condition: WriteCondition = { kind: 'none' }): Promise<string> {
-    const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
+    const opId = hash('sha256', `operation ${this.#operationCount++}`).slice(0, 32) as OpId;
     const operationIndex = this.#history.invoke(coordinator.name, name, {
       kind: 'put',
-      tag: getOperationPrefix(opId),
+      writeId: getOperationPrefix(opId),
       condition: { kind: 'none' },
     });
     const bytes = Buffer.from(body);
-    const outcome = this.program(coordinator).service.objects.put({
-      name,
-      body: bytes,
-      contentType: 'text/plain',
-      meta: [],
-      condition,
-      opId,
-    });
+    const outcome = this.getInstance(coordinator).service.objects.put(
+      buildPut(name, bytes, { contentType: 'text/plain', condition, opId }),
+    );
     return outcome.then((result) => {
       this.sim.note('client', `put ${name} "${body}" through ${coordinator.name}: ${result.kind}`);
       if (result.kind === 'stored')
@@ -171,12 +180,12 @@ export class Scenario {
 
   /** Runs a delete and resolves to its outcome kind. */
   remove(coordinator: SimNode, name: string): Promise<string> {
-    const opId = hash('sha256', `operation ${this.#operations++}`).slice(0, 32) as OpId;
+    const opId = hash('sha256', `operation ${this.#operationCount++}`).slice(0, 32) as OpId;
     const operationIndex = this.#history.invoke(coordinator.name, name, {
       kind: 'delete',
       condition: { kind: 'none' },
     });
-    return this.program(coordinator)
+    return this.getInstance(coordinator)
       .service.objects.delete({ name, condition: { kind: 'none' }, opId })
       .then((result) => {
         this.sim.note('client', `delete ${name} through ${coordinator.name}: ${result.kind}`);
@@ -190,7 +199,7 @@ export class Scenario {
   /** Returns the body as text, or null if the object is absent. Throws if it is unavailable. */
   async get(coordinator: SimNode, name: string): Promise<string | null> {
     const operationIndex = this.#history.invoke(coordinator.name, name, { kind: 'get' });
-    const result = await this.program(coordinator).service.objects.get({
+    const result = await this.getInstance(coordinator).service.objects.get({
       name,
       consistency: 'linearizable',
       wantBody: true,
@@ -201,14 +210,14 @@ export class Scenario {
     );
     if (result.kind === 'unavailable')
       throw new Error(`Cannot read "${name}" through ${coordinator.name}: ${result.detail}`);
-    const tag = result.kind === 'found' ? getWriteTag(result.record) : null;
-    this.#history.recordResult(operationIndex, { kind: 'value', tag });
+    const writeId = result.kind === 'found' ? getWriteId(result.record) : null;
+    this.#history.recordResult(operationIndex, { kind: 'value', writeId });
     return result.kind === 'found' ? String(result.body) : null;
   }
 
-  /** Fails the scenario if the node has a record without its body. */
+  /** Fails the scenario if the node has an object's metadata without its data. */
   async checkBodies(node: SimNode): Promise<void> {
-    for (const violation of await checkBodies(node.name, this.program(node).store, () => false))
+    for (const violation of await checkBodies(node.name, this.getInstance(node).store, () => false))
       this.sim.fail(violation);
   }
 }

@@ -3,8 +3,8 @@
  * of operations.
  */
 import type { Authorization } from '../../src/model/access/decision.ts';
-import { adminUser } from '../../src/model/access/principal.ts';
-import { must } from '../../src/common/domain/assert.ts';
+import { createAdminUser } from '../../src/model/access/principal.ts';
+import { assertDefined } from '../../src/common/domain/assert.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import { encodeAttributes, type Attributes } from '../../src/model/objects/attributes.ts';
@@ -26,7 +26,7 @@ export const WRITE = { ...UNCONDITIONAL, contentType: '', meta: [] } as const;
 export const LEGAL_HOLD = { 'legal-hold': 'ON' } as const;
 const NO_QUORUM = { code: 'DHT_ERR_NO_QUORUM', detail: 'injected failure' } as const;
 
-type Hook = MemoryObjects['before'];
+type Hook = MemoryObjects['beforeOperation'];
 
 export class StoreFixture {
   readonly registers = new MemoryObjects();
@@ -34,7 +34,7 @@ export class StoreFixture {
   readonly clock = new SimClock(this.#events);
   /** The node under test. */
   readonly node = createTestObjectStore(this.registers, ALL_RULES, 'node', this.clock);
-  /** A second node, through which the helper methods act. It has its own cache of bucket settings. */
+  /** A second node, which the helper methods use. It has its own cache of bucket settings. */
   readonly peer = createTestObjectStore(this.registers, ALL_RULES, 'peer', this.clock);
 
   static async create(settings: Partial<BucketSettings> = {}): Promise<StoreFixture> {
@@ -65,7 +65,7 @@ export class StoreFixture {
     }
   }
 
-  /** Changes the bucket without waiting for the cache of `node` to expire. */
+  /** Updates the bucket settings through `peer`, so `node` may still have the old settings cached. */
   configure(settings: Partial<BucketSettings>): Promise<void> {
     return this.peer.buckets.update(BUCKET, () => settings);
   }
@@ -76,10 +76,10 @@ export class StoreFixture {
     await this.run(this.peer.buckets.create(BUCKET, { owner: 'bob', ...settings }, false));
   }
 
-  /** Returns an authorization on `node` that is bound to the current bucket. */
+  /** Returns an authorization issued by `node`. It becomes invalid if the bucket is deleted and re-created. */
   async authorize(key = 'a'): Promise<Authorization> {
-    const request = { principal: adminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
-    return must(
+    const request = { principal: createAdminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
+    return assertDefined(
       await this.node.authorizer.authorize(request, await this.node.buckets.get(BUCKET), key),
       'authorization',
     );
@@ -121,8 +121,8 @@ export class StoreFixture {
       : String(await readAllBytes(outcome.open({ offset: 0, length: outcome.size })));
   }
 
-  /** Returns the body of each version, or "marker", by key and newest first. */
-  async versions(): Promise<(string | null)[]> {
+  /** Returns the body of each version ("marker" for a delete marker), sorted by key and then newest first. */
+  async listVersionBodies(): Promise<(string | null)[]> {
     const request = { bucket: BUCKET, prefix: '', delimiter: null, limit: 1000, after: null };
     const { versions } = await listVersions(this.registers, request);
     return await Promise.all(versions.map(async (v) => (v.isMarker ? 'marker' : await this.read(v.versionId, v.key))));
@@ -139,16 +139,16 @@ export class StoreFixture {
   }
 
   complete({ id, key }: Upload, store: ObjectModel = this.peer): Promise<CompletionResult> {
-    const write = { condition: { kind: 'none' }, isMatchWanted: false, checksum: null } as const;
+    const write = { condition: { kind: 'none' }, isIfMatch: false, checksum: null } as const;
     return store.uploads.complete(authorizeOwner(BUCKET, key), id, [{ number: 1, etag: null, checksum: null }], write);
   }
 
   /** Runs `action` once, just before the first matching storage operation. */
-  before(matches: (operation: string, name: string) => boolean, action: () => Promise<unknown>): void {
-    const none: Hook = () => Promise.resolve();
-    this.registers.before = async (operation, name) => {
+  runBefore(matches: (operation: string, name: string) => boolean, action: () => Promise<unknown>): void {
+    const noopHook: Hook = () => Promise.resolve();
+    this.registers.beforeOperation = async (operation, name) => {
       if (!matches(operation, name)) return;
-      this.registers.before = none;
+      this.registers.beforeOperation = noopHook;
       await action();
     };
   }
@@ -187,14 +187,14 @@ export async function forEachInterleaving(setUp: () => Promise<Race>): Promise<v
     const { fixture, work, concurrent, check } = await setUp();
     let steps = 0;
     let interleaved: Promise<unknown> | null = null;
-    fixture.before(
+    fixture.runBefore(
       () => steps++ === step,
       () => (interleaved = concurrent()),
     );
     await work();
     if (steps === 0) throw new Error('The work performed no register operation.');
     if (steps <= step) return;
-    // Background work swallows errors, including those of `concurrent`.
+    // Await `concurrent` again to surface its errors, which a background task may have swallowed.
     await Promise.resolve(interleaved);
     await check();
   }
@@ -206,7 +206,7 @@ export function createStreamedWrite(body: string) {
 }
 
 /** Returns an enabled rule that matches every object and has only the given actions. */
-export function lifecycleRule(fields: Partial<LifecycleRule>): LifecycleRule {
+export function buildLifecycleRule(fields: Partial<LifecycleRule>): LifecycleRule {
   const filter = { prefix: '', tags: [], sizeAbove: null, sizeBelow: null, form: 'filter' } as const;
   return {
     id: 'rule',

@@ -7,7 +7,7 @@ import { validateQuery, type JsonRequest } from '../http/json-requests.ts';
 import { previewQuery, type removeMemberBody } from '../request-schemas.ts';
 
 /** Describes how nodes are added and removed in the deployment environment, such as Kubernetes. */
-export interface Hosting {
+export interface DeploymentPlatform {
   /**
    * Returns the next node to add and the command that starts it. The command contains no secrets.
    *
@@ -23,36 +23,39 @@ export interface NextNode {
   /** `host:port`. */
   readonly name: string;
   readonly command: string;
-  /** Whether the node runs on another machine, so that the user must supply its host name. Public field name. */
+  /**
+   * Whether the node runs on another machine, in which case the user must supply its host name. `isElsewhere` is the
+   * admin API's field name.
+   */
   readonly isElsewhere: boolean;
 }
 
-/** The command that removes a member, or the reason why it cannot be removed. Public field names. */
+/** The command that removes a member, or the reason why it cannot be removed (`refusal` in the admin API). */
 export type Removal = { readonly command: string } | { readonly refusal: string };
 
 export async function previewChange(
-  hosting: Hosting,
+  platform: DeploymentPlatform,
   node: NodeService,
   { req }: JsonRequest<undefined>,
 ): Promise<PreviewJson> {
   const { add, remove = '' } = validateQuery(previewQuery, req);
   const members = node.ring().members.map(({ name }) => name);
   if (add !== undefined) {
-    const { name, ...instructions } = hosting.describeNextNode(add, members);
-    return { ...(await node.preview({ kind: 'add', name })), ...instructions };
+    const { name, ...instructions } = platform.describeNextNode(add, members);
+    return { ...(await node.previewChange({ kind: 'add', name })), ...instructions };
   }
-  const preview = await node.preview({ kind: 'remove', name: remove });
-  return { ...preview, command: null, ...hosting.describeRemoval(remove, members) };
+  const preview = await node.previewChange({ kind: 'remove', name: remove });
+  return { ...preview, command: null, ...platform.describeRemoval(remove, members) };
 }
 
 export async function removeMember(
-  hosting: Hosting,
+  platform: DeploymentPlatform,
   node: NodeService,
   { req, body: { member } }: JsonRequest<z.infer<typeof removeMemberBody>>,
 ): Promise<RingJson> {
   getAudit(req)?.set({ member });
   const members = node.ring().members.map(({ name }) => name);
-  const removal = hosting.describeRemoval(member, members);
+  const removal = platform.describeRemoval(member, members);
   if (removal !== null) {
     const detail = 'refusal' in removal ? removal.refusal : `To remove this member, run: ${removal.command}`;
     throw new DhtError('DHT_ERR_CONFLICT', detail);

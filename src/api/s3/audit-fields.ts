@@ -5,7 +5,7 @@ import type { RequestInputs } from './operation-inputs.ts';
 import { findOperation } from './s3-operations.ts';
 import type { Address } from './s3-request.ts';
 
-/** Returns as much as can be parsed. The dispatcher reports the errors of a malformed request. */
+/** Extracts the audit log fields of an S3 request. For a malformed request, returns the fields parsed so far. */
 export function describeS3Request(
   method: string,
   parseAddress: () => Address,
@@ -21,7 +21,11 @@ export function describeS3Request(
     fields.operation = findOperation(method, address, inputs).name;
     if (fields.operation === 'CopyObject' || fields.operation === 'UploadPartCopy') {
       const source = parseCopySource(String(inputs.headers['x-amz-copy-source']));
-      Object.assign(fields, { sourceBucket: source.name, sourceKey: source.key, sourceVersionId: source.versionId });
+      Object.assign(fields, {
+        sourceBucket: source.bucketName,
+        sourceKey: source.key,
+        sourceVersionId: source.versionId,
+      });
     }
   } catch (error) {
     if (!(error instanceof S3Error)) throw error;

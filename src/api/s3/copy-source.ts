@@ -20,32 +20,32 @@ import { parseKey, splitCopySource, type S3Request } from './s3-request.ts';
 const MAX_CHUNKED_BODY_BYTES = 1024;
 
 export interface CopySource {
-  readonly found: FoundObject;
+  readonly object: FoundObject;
   readonly bucket: Bucket;
   readonly key: string;
   readonly versionId: string | null;
 }
 
 /**
- * Parses x-amz-copy-source, `[/]BUCKET/KEY[?versionId=ID]`. `name` is the bucket name.
+ * Parses x-amz-copy-source, `[/]BUCKET/KEY[?versionId=ID]`.
  *
  * @throws S3Error if it is malformed.
  */
-export function parseCopySource(header: string): { name: string; key: string; versionId: string | null } {
+export function parseCopySource(header: string): { bucketName: string; key: string; versionId: string | null } {
   const { path, versionId } = splitCopySource(header);
   const slash = path.indexOf('/');
-  const name = path.slice(0, Math.max(slash, 0));
-  if (slash < 0 || slash === path.length - 1 || !isBucketName(name))
+  const bucketName = path.slice(0, Math.max(slash, 0));
+  if (slash < 0 || slash === path.length - 1 || !isBucketName(bucketName))
     throw new S3Error('InvalidArgument', 'Copy Source must mention the source bucket and key: sourcebucket/sourcekey');
   if (versionId !== null && !isVersionId(versionId))
     throw new S3Error('InvalidArgument', 'Invalid version id specified');
-  return { name, key: parseKey(path.slice(slash + 1)), versionId };
+  return { bucketName, key: parseKey(path.slice(slash + 1)), versionId };
 }
 
 /**
  * Rejects a copy request that has a body or a checksum value, neither of which would be used.
  *
- * @throws S3Error UnexpectedContent, InvalidRequest, or as `S3Request.body` does for a chunked body.
+ * @throws S3Error UnexpectedContent, InvalidRequest, or an error from reading a chunked body.
  */
 export async function rejectCopyPayload(request: S3Request): Promise<void> {
   // The copy operations do not declare these headers, so `request.header` omits them.
@@ -67,9 +67,9 @@ export async function rejectCopyPayload(request: S3Request): Promise<void> {
  * @throws S3Error NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied or PreconditionFailed.
  */
 export async function openCopySource(request: S3Request): Promise<CopySource> {
-  const { name, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
-  const bucket = await request.store.buckets.find(name);
-  if (bucket === null) throw noSuchBucket(name);
+  const { bucketName, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
+  const bucket = await request.store.buckets.find(bucketName);
+  if (bucket === null) throw noSuchBucket(bucketName);
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);
   const action = versionId === null ? 's3:GetObject' : 's3:GetObjectVersion';
   const authz = await request.authorize(action, bucket, key, versionId);
@@ -90,10 +90,10 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
   }
   if (evaluateReadConditions(request, found.record, 'x-amz-copy-source-') !== 'proceed')
     throw new S3Error('PreconditionFailed', 'At least one of the pre-conditions you specified did not hold');
-  return { found, bucket, key, versionId };
+  return { object: found, bucket, key, versionId };
 }
 
-export function buildSourceVersionHeader({ bucket, found }: CopySource): string[] {
+export function buildSourceVersionHeader({ bucket, object: found }: CopySource): string[] {
   return bucket.versioning === 'off' ? [] : ['x-amz-copy-source-version-id', getVersionId(found.record)];
 }
 
@@ -148,7 +148,7 @@ export async function storeCopy(
     cancel: () => reader.cancel(),
   };
   const write = { ...headers, source, expectedSize: range.length, verify: () => null, deriveMeta };
-  // A rejected write does not close the reader, which would leak its share of the node's read-ahead memory.
+  // A rejected write leaves the reader open. Cancel the reader to free its read-ahead buffers.
   const outcome = await store({ kind: 'stream', write }).finally(() => reader.cancel());
   return { outcome, etag, checksum };
 }

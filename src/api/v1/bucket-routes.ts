@@ -6,7 +6,7 @@ import type { BucketListJson, BucketSummaryJson, PermissionsJson, QuotaJson } fr
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { requiredPermission, type Action } from '../../model/access/actions.ts';
+import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
 import { ANONYMOUS, getPrincipalName } from '../../model/access/principal.ts';
 import type { Bucket, Quota } from '../../model/objects/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
@@ -18,7 +18,7 @@ import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../ht
 import type { RequestIds } from '../http/request-ids.ts';
 import { createConditionValues } from '../http/condition-values.ts';
 import { ResponseMemory } from '../http/response-memory.ts';
-import { recheckNow, withRechecks } from '../http/revocation.ts';
+import { recheckRequestAccess, runWithRevocationChecks } from '../http/revocation.ts';
 import { anyObject, permissionsQuery, putQuotaBody } from '../request-schemas.ts';
 
 export interface BucketRoutesDeps {
@@ -36,7 +36,7 @@ interface BucketRequest extends JsonRequest<unknown> {
   readonly caller: Caller;
 }
 
-/** These routes bypass admission control and buffer the body before authorization, so they need their own limit. */
+/** These routes bypass admission control and buffer the body before authorization, so they need a separate limit. */
 const MAX_BODIES_IN_FLIGHT = 64;
 /** Includes queued listings. */
 const MAX_LISTINGS_IN_FLIGHT = 256;
@@ -52,29 +52,29 @@ const BUCKET_ACTIONS: readonly Action[] = [
 ];
 
 export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
-  const json = jsonMiddleware(deps.requestIds, deps.store);
-  const bodies = new FairShares(MAX_BODIES_IN_FLIGHT);
-  const listings = new FairShares(MAX_LISTINGS_IN_FLIGHT);
+  const jsonRoute = jsonMiddleware(deps.requestIds, deps.store);
+  const bodySlots = new FairShares(MAX_BODIES_IN_FLIGHT);
+  const listingSlots = new FairShares(MAX_LISTINGS_IN_FLIGHT);
   const responseMemory = new ResponseMemory();
-  const authenticated =
+  const withAuthentication =
     (handler: (request: BucketRequest) => Promise<unknown>): RequestHandler =>
     (req: Request, res: Response) =>
-      withRechecks(req, async () => {
+      runWithRevocationChecks(req, async () => {
         const caller = await authenticate(deps, req);
-        const serve = json({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
+        const serve = jsonRoute({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
         if (!hasRequestBody(req)) return await serve(req, res);
-        await withSlot(bodies, caller, 'request bodies', () => serve(req, res));
+        await withSlot(bodySlots, caller, 'request bodies', () => serve(req, res));
       });
   router.get(
     '/v1/buckets',
-    authenticated((request) => listBuckets(request, listings, responseMemory)),
+    withAuthentication((request) => listBuckets(request, listingSlots, responseMemory)),
   );
-  router.get('/v1/buckets/:name/rights', authenticated(getPermissions));
+  router.get('/v1/buckets/:name/rights', withAuthentication(getPermissions));
   router
     .route('/v1/buckets/:name/quota')
-    .get(authenticated(getQuota))
-    .put(authenticated(putQuota))
-    .delete(authenticated(deleteQuota));
+    .get(withAuthentication(getQuota))
+    .put(withAuthentication(putQuota))
+    .delete(withAuthentication(deleteQuota));
 }
 
 /** @throws DhtError if the credentials are missing or invalid. */
@@ -97,7 +97,7 @@ async function authorize({ store, caller, name, req }: BucketRequest, action: Ac
   if (authz === null)
     throw new DhtError(
       'DHT_ERR_FORBIDDEN',
-      `Access denied: requires ${requiredPermission(action)} permission on the bucket.`,
+      `Access denied: requires ${getRequiredPermission(action)} permission on the bucket.`,
     );
   if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'The bucket does not exist.');
   return bucket;
@@ -112,7 +112,7 @@ async function withSlot<T>(slots: FairShares, caller: Caller, resource: string, 
 
 async function listBuckets(
   { store, caller, req, res }: BucketRequest,
-  listings: FairShares,
+  listingSlots: FairShares,
   responseMemory: ResponseMemory,
 ): Promise<BucketListJson | undefined> {
   const summarize = (bucket: Bucket): BucketSummaryJson => ({
@@ -122,11 +122,12 @@ async function listBuckets(
     may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
     folders: findListablePrefixes(store, caller, bucket),
   });
-  const buckets = await withSlot(listings, caller, 'bucket listings', () =>
+  const buckets = await withSlot(listingSlots, caller, 'bucket listings', () =>
     store.buckets.listFor(caller.principal, summarize, () => !res.closed),
   );
-  // The listing may have been queued for minutes.
-  if (!(await recheckNow(req))) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
+  // Recheck access, because the listing may have been queued for minutes.
+  if (!(await recheckRequestAccess(req)))
+    throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
   if (res.closed) return undefined;
   const user = getPrincipalName(caller.principal) ?? '';
   const byteCount = JSON.stringify({ buckets }, null, 2).length;
@@ -141,6 +142,7 @@ function findListablePrefixes(store: ObjectModel, caller: Caller, bucket: Bucket
   const root = `${bucket.name}/`;
   const mayListAll = store.authorizer.filterAllowed(caller, bucket, null, ['s3:ListBucket']).length > 0;
   const grants = principal.kind === 'user' && !mayListAll ? principal.grants : [];
+  // `rights` is the stored field name for a grant's permissions.
   const prefixes = grants
     .filter(({ rights }) => rights.includes('list') || rights.includes('backup'))
     .filter(({ resource }) => resource.startsWith(root) && resource.endsWith('/'))
@@ -151,7 +153,7 @@ function findListablePrefixes(store: ObjectModel, caller: Caller, bucket: Bucket
 async function getPermissions({ store, caller, name, req }: BucketRequest): Promise<PermissionsJson> {
   const { prefix } = validateQuery(permissionsQuery, req);
   const bucket = await store.buckets.find(name);
-  // No 404, which would reveal which buckets exist.
+  // A missing bucket yields an empty list, because a 404 would reveal which buckets exist.
   return { may: bucket === null ? [] : store.authorizer.filterAllowed(caller, bucket, prefix, OBJECT_ACTIONS) };
 }
 
@@ -164,7 +166,7 @@ async function putQuota(request: BucketRequest): Promise<QuotaJson> {
   const bucket = await authorize(request, 's3:PutBucketQuota');
   const limits = validate(putQuotaBody, body);
   await store.buckets.update(bucket, ({ quota }) => ({ quota: { used: null, ...quota, ...limits } }));
-  // Not awaited: counting a large bucket takes minutes.
+  // Not awaited, because computing the usage of a large bucket takes minutes.
   void store.usage.count(name);
   return toQuotaJson((await store.buckets.get(name)).quota);
 }

@@ -56,8 +56,8 @@ export function createGatewayServices(
   };
   const documents = new Documents(registers);
   const keyring = new Keyring({ documents, random: random.fork('vault'), wrappingKeys });
-  const owns = (name: string): boolean => node()?.owns(name) ?? false;
-  const isAlone = (): boolean => node()?.isAlone ?? false;
+  const owns = (name: string): boolean => node()?.ownsKey(name) ?? false;
+  const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
   const store = new ObjectModel(
     {
       registers,
@@ -65,7 +65,7 @@ export function createGatewayServices(
       random: random.fork('objects'),
       log,
       owns,
-      isAlone,
+      isSingleNode,
       keyWrapper: keyring,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
@@ -90,12 +90,13 @@ export function createGatewayServices(
     keyring,
     region: settings.s3Region,
     findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
-    accessKey: async (id) => findTokenKey(id, tokens()) ?? (await identities.findKey(id)),
+    findAccessKey: async (id) => findTokenKey(id, tokens()) ?? (await identities.findKey(id)),
   };
 }
 
 /**
- * Delegates to the node's key-value store. Until the node has started, every operation fails with DHT_ERR_NOT_READY.
+ * Returns a proxy for the node's key-value store (one register per key). Until the node has started, every operation
+ * fails with DHT_ERR_NOT_READY.
  */
 function createLazyRegisters(node: () => DhtNode | null): ObjectService {
   const notReady: { readonly code: ErrorCode; readonly detail: string } = {

@@ -127,8 +127,8 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { clock, log });
   if (installation !== null) monitorInstallation(installation, node, clock, log);
-  // Generate tokens even though they are unused, so that removing the other credentials later does not leave the
-  // gateway unauthenticated.
+  // Generate gateway tokens even though they are unused now. Otherwise, removing the other credentials later would
+  // leave the gateway unauthenticated.
   if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
 
   startBackgroundWork(settings, node, { services, initialUsers, hasSecret: secret !== null }, { clock, log });
@@ -161,7 +161,8 @@ function startBackgroundWork(
     await keyring.rewrap();
     if (rootAccessKey !== null)
       await authRequirement.enable(rootAccessKey, async (previousId) => {
-        // The root key is shared in encrypted form, which other nodes can decrypt only with a cluster secret.
+        // The root access key is shared with other nodes in encrypted form, and decrypting it requires the cluster
+        // secret.
         if (hasSecret) await identities.shareRootKey(previousId);
       });
     await createInitialUsers(identities, initialUsers);
@@ -186,7 +187,7 @@ function startBackgroundWork(
   };
   if (rootAccessKey === null && gatewayTokensFile === null && !anonymous) pollAuthMode();
   store.start();
-  void node.ended.then(() => store.stop());
+  void node.whenTerminated.then(() => store.stop());
   provisionWhenReady();
 }
 
@@ -203,7 +204,7 @@ async function exitWhenStopped(
   node: DhtNode,
   { installation, shutdown, servers, audit, log }: ExitDeps,
 ): Promise<void> {
-  const termination = await node.ended;
+  const termination = await node.whenTerminated;
   installation?.stop();
   // Skip the graceful stop after a disk failure, because the disk may never respond.
   if (termination.kind !== 'failed') await shutdown.stop();
@@ -238,7 +239,7 @@ function startNode(
     disk: new NodeDisk(),
     log,
     meter,
-    loopDelayMs: () => loopDelay.take().p99Ms,
+    loopDelayMs: () => loopDelay.readAndReset().p99Ms,
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
   };

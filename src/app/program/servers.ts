@@ -1,4 +1,4 @@
-/** Opens the HTTP ports. They listen before the node starts, so that clients and probes get a "not ready" response. */
+/** Starts the HTTP servers before the node itself, so that clients and probes get a "not ready" response. */
 import type { NodeSettings } from '../config/settings.ts';
 import { getAdvertisedAddress, getBindInterfaces, isLoopback } from '../config/parse-settings.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
@@ -31,9 +31,9 @@ import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import type { GatewayTokens } from './credentials.ts';
 import { getProgramCommand } from './commands.ts';
-import { createHosting } from './hosting.ts';
+import { createDeploymentPlatform } from './hosting.ts';
 import type { GatewayServices } from './gateway-services.ts';
-import { ADMIN_DRAIN_MS, HTTP_PROGRESS } from './limits.ts';
+import { ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
 
 /** Mutable process state that the HTTP apps read. */
 export interface ServerState {
@@ -52,7 +52,7 @@ export interface ServerState {
 type App = Parameters<typeof HttpServer.start>[0];
 type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tls'>;
 
-/** Used if it is free and no console port is configured. */
+/** The console uses this port if no console port is configured and this one is free. */
 const PREFERRED_CONSOLE_PORT = 9080;
 
 /** Whether this node serves requests without credentials. */
@@ -178,14 +178,14 @@ function createAuthenticator({
   const { authRequirement } = services;
   const allowsAnonymous = (): boolean => isAuthDisabled(settings, state.tokens, authRequirement);
   return new Authenticator(log, {
-    hosts: { own: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
-    isOpen: allowsAnonymous,
+    hosts: { configured: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
+    isAuthDisabled: allowsAnonymous,
     resolveAuthMode: () =>
       authRequirement.isRequired === null && !settings.anonymous && allowsAnonymous()
         ? authRequirement.refresh()
         : null,
     gatewayTokens: () => state.tokens.current ?? [],
-    key: (id) => services.accessKey(id),
+    findKey: (id) => services.findAccessKey(id),
     wallNow: () => clock.wallNow(),
     hostBucket,
     throttle,
@@ -216,9 +216,13 @@ function createApps(
   const findAdminKeyId = (): string | null =>
     settings.rootAccessKey ??
     (state.tokens.current?.some(({ name }) => name === ADMIN_TOKEN_NAME) ? ADMIN_TOKEN_NAME : null);
-  const hosting = createHosting(settings, getProgramCommand(), () => state.node?.view().port ?? settings.port);
+  const platform = createDeploymentPlatform(
+    settings,
+    getProgramCommand(),
+    () => state.node?.view().port ?? settings.port,
+  );
   const admin = createAdminApp(
-    { ...health, ...common, metrics: meter, hosting, signInLinks, adminKeyId: findAdminKeyId },
+    { ...health, ...common, metrics: meter, platform, signInLinks, adminKeyId: findAdminKeyId },
     { version },
   );
   const { documents } = context.services.store;
@@ -250,7 +254,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       hostBucket,
       service: () => (state.node === null ? null : service),
       identities: () => (state.node === null ? null : services.identities),
-      // The console forwards requests to this app, so the socket may belong to either server.
+      // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
     },
     {
@@ -277,7 +281,7 @@ async function startClientServer(context: AppContext, app: App, listener: Listen
 function startServer({ requestIds }: AppContext, app: App, listener: Listener): Promise<HttpServer> {
   return HttpServer.start(app, {
     ...listener,
-    progress: HTTP_PROGRESS,
+    progress: HTTP_STALL_THRESHOLDS,
     formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
   });
 }

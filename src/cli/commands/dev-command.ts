@@ -58,16 +58,16 @@ async function runDevCluster(context: DevContext): Promise<void> {
   processes.start(nodes);
   let absent: readonly string[] = [];
   const startExtraMembers = async (members: readonly string[]): Promise<void> => {
-    const extra = await findExtraMembers(context, nodes, members);
-    ({ absent } = extra);
-    if (extra.startable.length === 0 || processes.isInterrupted) return;
+    const extraMembers = await findExtraMembers(context, nodes, members);
+    ({ absent } = extraMembers);
+    if (extraMembers.startable.length === 0 || processes.isInterrupted) return;
     printNotice(
       deps.terminal,
       `the cluster in ${dev.dataDir} has ${members.length} nodes; also starting ` +
-        `${extra.startable.map(({ name }) => name).join(', ')}. Use a different --data-dir for a new cluster.`,
+        `${extraMembers.startable.map(({ name }) => name).join(', ')}. Use a different --data-dir for a new cluster.`,
     );
-    nodes.push(...extra.startable);
-    processes.start(extra.startable);
+    nodes.push(...extraMembers.startable);
+    processes.start(extraMembers.startable);
   };
   const isReady = await waitUntilReady(context, nodes, startExtraMembers, () => processes.isInterrupted);
   if (isReady) {
@@ -79,7 +79,7 @@ async function runDevCluster(context: DevContext): Promise<void> {
   await processes.waitForExit();
   if (wasStopRequested || (isReady && processes.isStopping)) return;
   const { firstExit } = processes;
-  if (isReady) throw new CommandFailure(EXIT.ERROR, `all nodes have exited; first, ${firstExit ?? ''}`);
+  if (isReady) throw new CommandFailure(EXIT.ERROR, `all nodes have exited; first exit: ${firstExit ?? ''}`);
   const reason = firstExit ?? `not ready after ${READY_TIMEOUT_MS / 1000} s; see ${dev.dataDir}/logs`;
   const hint = absent.length === 0 ? '' : `. ${formatAbsentMembers(absent, dev.dataDir)}`;
   throw new CommandFailure(EXIT.ERROR, `the cluster failed to start: ${reason}${hint}`);
@@ -88,7 +88,7 @@ async function runDevCluster(context: DevContext): Promise<void> {
 async function prepareCluster(context: DevContext, nodes: readonly DevNode[]): Promise<void> {
   const { deps, dev } = context;
   // Without this check, the nodes of another cluster could pass the readiness probes.
-  const busyPorts = await deps.ports.busy(nodes.flatMap(({ ports }) => ports));
+  const busyPorts = await deps.ports.findBusyPorts(nodes.flatMap(({ ports }) => ports));
   if (busyPorts.length > 0) throw new CommandFailure(EXIT.ERROR, formatBusyPorts(busyPorts));
   await deps.files.makeDirectory(`${dev.dataDir}/logs`);
   await deps.files.createSecret(getSecretPath(context), `${deps.random.hex(SECRET_BYTES)}\n`);
@@ -109,12 +109,14 @@ function formatAbsentMembers(absent: readonly string[], dataDir: string): string
 }
 
 function formatBusyPorts(busyPorts: readonly BusyPort[]): string {
-  const descriptions = busyPorts.slice(0, MAX_REPORTED_PORTS).map(({ port, code, holder }) => {
+  const descriptions = busyPorts.slice(0, MAX_REPORTED_PORTS).map(({ port, code, listeningProcess }) => {
     if (code === 'EACCES') return `${port} (requires root)`;
-    return holder === null ? `${port}` : `${port} (${holder.program}, PID ${holder.pid})`;
+    return listeningProcess === null ? `${port}` : `${port} (${listeningProcess.program}, PID ${listeningProcess.pid})`;
   });
   const overflow = busyPorts.length > MAX_REPORTED_PORTS ? ` and ${busyPorts.length - MAX_REPORTED_PORTS} more` : '';
-  const pids = new Set(busyPorts.flatMap(({ holder }) => (holder === null ? [] : [holder.pid])));
+  const pids = new Set(
+    busyPorts.flatMap(({ listeningProcess }) => (listeningProcess === null ? [] : [listeningProcess.pid])),
+  );
   const killHint = pids.size === 0 ? '' : ` or "kill ${[...pids].join(' ')}"`;
   return (
     `ports are in use: ${descriptions.join(', ')}${overflow}. If a cluster is already running, stop it with ` +

@@ -4,7 +4,7 @@ import type { CommandContext } from './command-context.ts';
 export const CLEAR_LINE = '\r\x1b[2K';
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
-/** Prints `value` with `--json`, otherwise `lines` with control characters escaped. */
+/** Prints `value` as JSON if `--json` is set. Otherwise prints `lines`, with control characters escaped. */
 export function printResult({ flags, deps }: CommandContext, value: unknown, lines: readonly string[]): void {
   const text = flags.json ? [JSON.stringify(value)] : lines.map(escapeControlCharacters);
   deps.terminal.print(text.map((line) => `${line}\n`).join(''));
@@ -12,7 +12,7 @@ export function printResult({ flags, deps }: CommandContext, value: unknown, lin
 
 /** Prints a line to stderr, overwriting the progress bar if one is displayed. */
 export function printNotice(terminal: Terminal, message: string): void {
-  terminal.note(`${terminal.isInteractive ? CLEAR_LINE : ''}dht: ${escapeControlCharacters(message)}\n`);
+  terminal.printToStderr(`${terminal.isInteractive ? CLEAR_LINE : ''}dht: ${escapeControlCharacters(message)}\n`);
 }
 
 export function formatBytes(bytes: number): string {

@@ -1,7 +1,7 @@
 /**
- * `dht put`: streams files to the gateway concurrently and verifies the SHA-256 that the node returns for each.
+ * `dht put`: streams files to the gateway concurrently and verifies the SHA-256 that the node returns for each file.
  *
- * Files that cannot be uploaded are reported, and the command fails after it has uploaded the rest.
+ * A failed upload does not stop the other uploads. The command reports each failure and then exits with an error.
  */
 import { createHash } from 'node:crypto';
 import { basename, extname, normalize } from 'node:path';
@@ -52,10 +52,10 @@ async function uploadAll(context: CommandContext, paths: readonly string[], flag
   const results = new ResultWriter(progress, context.flags.json, paths.length > 1 || flags.recursive === true);
   const failures: ItemFailure[] = [];
   let fileCount = 0;
-  const onSkip = ({ path, skipped, isMissing }: SkippedFile): void => {
-    const message = `skipped ${path}: ${skipped}`;
+  const onSkip = ({ path, skipReason, isError }: SkippedFile): void => {
+    const message = `skipped ${path}: ${skipReason}`;
     printNotice(deps.terminal, message);
-    if (isMissing) failures.push({ name: path, message, code: null });
+    if (isError) failures.push({ name: path, message, code: null });
   };
   try {
     // Computing the total takes an extra directory walk, so do it only for the progress bar.

@@ -1,26 +1,26 @@
 /**
- * Layout lineage: whether one layout descends from another. Normally the higher epoch in the same cluster wins. A
- * forced recovery (recovery.ts) bypasses voting, so both sides of a partition can create their own layout. Comparing
- * epochs alone would then let one side overwrite the other.
+ * Determines whether one cluster layout (members and replica placement) descends from another. Normally the higher
+ * epoch wins. A forced recovery (recovery.ts) bypasses voting, so both sides of a partition can create their own
+ * layout. Comparing epochs alone would then let one side overwrite the other.
  *
- * Each layout therefore carries its recovery history. It descends from another layout only if it extends that layout's
- * history and its first additional recovery started at or above that layout's epoch. Anything else is a fork. Forks
- * must never merge automatically, because both sides have acknowledged writes.
+ * Each layout therefore carries its recovery history. If the histories differ, layout B descends from layout A only
+ * if B's history extends A's, and B's first additional recovery started at or above A's epoch. Anything else is a fork.
+ * Forks must never merge automatically, because both sides have acknowledged writes.
  *
  * ```
  *   e7 -- e8 -- e9 --recovery from e9--> e123 -- e124       e124 descends from e9 (recovered)
  *                \-- e10 -- e11                             e10 and e124 are forked
  * ```
- * Rejected: a new clusterId per recovery. A node that was only offline could not distinguish its own cluster from a
- * foreign one.
+ * Rejected alternative: a new clusterId per recovery. A node that was offline during the recovery would then mistake
+ * its own cluster for a foreign cluster.
  */
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
 
 /**
- * `older`: an ancestor or the same layout. `follows`: a descendant by consensus. `recovered`: a descendant through a
- * forced recovery. `forked`: neither descends from the other. `foreign`: from another cluster.
+ * A layout counts as its own ancestor. `recovered`: a descendant through a forced recovery instead of consensus.
+ * `forked`: neither descends from the other. `foreign`: from another cluster.
  */
-export type LayoutLineage = 'older' | 'follows' | 'recovered' | 'forked' | 'foreign';
+export type LayoutLineage = 'ancestor' | 'descendant' | 'recovered' | 'forked' | 'foreign';
 
 /** Classifies `incoming` relative to `current`. */
 export function compareLineage(incoming: Layout, current: Layout): LayoutLineage {
@@ -31,8 +31,8 @@ export function compareLineage(incoming: Layout, current: Layout): LayoutLineage
   const incomingRecovery = incoming.recoveries[commonLength];
   if (incomingRecovery !== undefined) return incomingRecovery.fromEpoch >= current.epoch ? 'recovered' : 'forked';
   const currentRecovery = current.recoveries[commonLength];
-  if (currentRecovery !== undefined) return currentRecovery.fromEpoch >= incoming.epoch ? 'older' : 'forked';
-  return incoming.epoch > current.epoch ? 'follows' : 'older';
+  if (currentRecovery !== undefined) return currentRecovery.fromEpoch >= incoming.epoch ? 'ancestor' : 'forked';
+  return incoming.epoch > current.epoch ? 'descendant' : 'ancestor';
 }
 
 /** Whether this layout was created directly by a forced recovery. */

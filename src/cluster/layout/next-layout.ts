@@ -1,6 +1,7 @@
 /**
- * Computes the next layout from the decided layout and one node's local view. The result is only a proposal for
- * instance epoch + 1. A wrong view can cost time but never data, because quorums and catch-up do not depend on it.
+ * Computes the next layout (cluster map) from the current layout and one node's view of the cluster. The result is only
+ * a proposal for the Paxos instance that decides the next epoch. An inaccurate view can delay a rebalance but cannot
+ * lose data, because quorums and catch-up do not depend on the view.
  *
  * ```
  *            changes are pending and every moving range has live majorities
@@ -14,8 +15,8 @@
  * ```
  * A `moving` layout is transitional: each range has an `old` (source) and a `new` (target) replica set.
  *
- * A rebalance batches all pending changes. If the batch is not feasible, it applies the first change that is feasible
- * alone. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
+ * A rebalance batches all pending changes. If the batch is not feasible, only the first feasible change is
+ * applied. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
  * handled like a leave. A new nodeId with an existing name inherits that member's tokens. The last member cannot leave.
  * The effective replication factor is the configured one, capped at the number of members.
  * Source: protocol L3, L4, L5, L6, L11.
@@ -41,7 +42,7 @@ export interface LayoutPlanInput {
   /** Nodes that are currently up, including non-members and this node. */
   readonly live: ReadonlySet<NodeId>;
   /** The highest epoch that each node has reported as persisted, including this node. */
-  readonly seen: ReadonlyMap<NodeId, Epoch>;
+  readonly reportedEpochs: ReadonlyMap<NodeId, Epoch>;
   /** For each node, including this one, the end tokens of the ranges that it has finished streaming in this epoch. */
   readonly caughtUp: ReadonlyMap<NodeId, ReadonlySet<Position>>;
   /** Time since this node adopted the current layout. */
@@ -69,7 +70,7 @@ export interface NextLayoutOptions {
  */
 export type RebalanceProgress = 'waiting' | 'quorum' | 'complete';
 
-/** Returns the value to propose for instance layout.epoch + 1, or null if there is nothing to propose. */
+/** Returns the layout to propose for the next epoch, or null if there is nothing to propose. */
 export function planNextLayout(
   layout: Layout,
   input: LayoutPlanInput,
@@ -129,13 +130,17 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | nu
   }
   for (const changes of candidates) {
     if (changes.joins.length + changes.leaves.length + changes.removals.length === 0) continue;
-    const moving = buildTransitionalLayout(layout, changes, input.seen);
+    const moving = buildTransitionalLayout(layout, changes, input.reportedEpochs);
     if (moving !== null && getMovingRanges(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
   }
   return null;
 }
 
-function buildTransitionalLayout(layout: Layout, changes: Changes, seen: LayoutPlanInput['seen']): Layout | null {
+function buildTransitionalLayout(
+  layout: Layout,
+  changes: Changes,
+  reportedEpochs: LayoutPlanInput['reportedEpochs'],
+): Layout | null {
   const joining: LayoutMember[] = [];
   let remaining = layout.members.filter(
     ({ nodeId }) => !changes.leaves.includes(nodeId) && !changes.removals.includes(nodeId),
@@ -159,7 +164,7 @@ function buildTransitionalLayout(layout: Layout, changes: Changes, seen: LayoutP
     epoch: layout.epoch + 1,
     phase: 'moving',
     members: [...after, ...departing].sort(compareByNodeId),
-    ranges: computeNextRanges(layout, { before: layout.members, after }, seen),
+    ranges: computeNextRanges(layout, { before: layout.members, after }, reportedEpochs),
   };
 }
 
@@ -192,10 +197,10 @@ function planRebalanceEnd(
   rules: Rules,
 ): Layout | null {
   const progress = getRebalanceProgress(layout, input);
-  // A joining node that has not persisted the transitional layout may be gone (its request arrived late). Do not
-  // promote a dead node to a member.
+  // A joining node that has not persisted the transitional layout may have died after sending its join request, so
+  // do not promote it to a member yet.
   const hasJoined = layout.members.every(
-    (member) => member.state !== 'joining' || (input.seen.get(member.nodeId) ?? 0) >= layout.epoch,
+    (member) => member.state !== 'joining' || (input.reportedEpochs.get(member.nodeId) ?? 0) >= layout.epoch,
   );
   if (
     hasJoined &&
@@ -206,15 +211,15 @@ function planRebalanceEnd(
       layout,
       after.map((member) => member.nodeId),
       input.live,
-      input.seen,
+      input.reportedEpochs,
     );
-    if (voters !== null) return buildStableLayout(layout, after, voters, input.seen);
+    if (voters !== null) return buildStableLayout(layout, after, voters, input.reportedEpochs);
   }
-  // A recovery cannot be aborted, because the layout before it has no quorum.
+  // A disaster recovery cannot be aborted, because the previous layout has no quorum.
   if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout) || !isBlocked(layout, input.live, rules))
     return null;
   const before = layout.members.filter((member) => member.state !== 'joining');
-  return buildStableLayout(layout, before, layout.voters, input.seen);
+  return buildStableLayout(layout, before, layout.voters, input.reportedEpochs);
 }
 
 function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {
@@ -228,7 +233,7 @@ function buildStableLayout(
   layout: Layout,
   owners: readonly LayoutMember[],
   voters: readonly NodeId[],
-  seen: LayoutPlanInput['seen'],
+  reportedEpochs: LayoutPlanInput['reportedEpochs'],
 ): Layout {
   const members = owners.map((member) => withState(member, 'member'));
   return {
@@ -237,7 +242,7 @@ function buildStableLayout(
     phase: 'stable',
     members,
     voters,
-    ranges: computeNextRanges(layout, { before: members, after: members }, seen),
+    ranges: computeNextRanges(layout, { before: members, after: members }, reportedEpochs),
   };
 }
 

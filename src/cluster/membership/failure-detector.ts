@@ -27,7 +27,7 @@ import type {
 import type { Overload } from '../ring/cluster-view.ts';
 import { computeNeighbors } from '../ring/neighbors.ts';
 import { ContactTracker } from './contact-tracker.ts';
-import type { ExchangeResult, Exchange } from './exchange.ts';
+import type { RequestResult, EffectTracker } from './effect-tracker.ts';
 import { Gossip } from './gossip.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
@@ -43,8 +43,8 @@ const MAX_SHUTDOWN_NOTICES = 16;
 
 export interface FailureDetectorDeps {
   readonly self: NodeRef;
-  readonly boot: number;
-  readonly exchange: Exchange;
+  readonly bootCount: number;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly random: Random;
@@ -60,7 +60,7 @@ export class FailureDetector {
   readonly #health: LocalHealth;
   readonly #gossip: Gossip;
   readonly #contacts = new ContactTracker();
-  #position = 0;
+  #logPosition = 0;
   /**
    * How much slower than usual client requests are on this node: 0 at the baseline latency, 1 at twice the baseline.
    */
@@ -68,7 +68,7 @@ export class FailureDetector {
   readonly #neighborSlowdown = new NeighborSlowdown();
   #disk: DiskHealth = { diskUsed: 0, space: 'ample', isDiskSlow: false };
   readonly #overload = new PeerOverload();
-  #lastGossip: MonotonicMs | null = null;
+  #lastGossipAt: MonotonicMs | null = null;
   #unreachable: ReadonlySet<NodeId> = new Set();
   #monitoredInputs: { readonly layout: Layout | null; readonly unreachable: ReadonlySet<NodeId> } | null = null;
 
@@ -114,31 +114,31 @@ export class FailureDetector {
   isUp(nodeId: NodeId): boolean {
     if (nodeId === this.#deps.self.nodeId) return true;
     const status = this.#pingDetector.getStatus(nodeId);
-    return this.#deps.table.state(nodeId) === 'alive' && (status === 'up' || status === 'indirectly-reachable');
+    return this.#deps.table.getState(nodeId) === 'alive' && (status === 'up' || status === 'indirectly-reachable');
   }
 
   getLiveness(nodeId: NodeId): MemberLiveness {
     if (nodeId === this.#deps.self.nodeId) return this.#gossip.selfState === 'restarting' ? 'restarting' : 'alive';
-    const state = this.#deps.table.state(nodeId);
+    const state = this.#deps.table.getState(nodeId);
     if (state === null) return 'unknown';
     if (state === 'left') return 'down';
     return state === 'alive' && this.#pingDetector.getStatus(nodeId) !== 'up' ? 'suspect' : state;
   }
 
-  /** Local health score, from 0 (healthy) to 8. */
-  get awareness(): number {
-    return this.#health.awareness;
+  /** Lifeguard's local health score, from 0 (healthy) to 8. */
+  get localHealthScore(): number {
+    return this.#health.localHealthScore;
   }
 
   get gossipQueueLength(): number {
     return this.#gossip.queueLength;
   }
 
-  /** The suspicion level of every other member. */
+  /** The suspicion level of every other member: 0 to 1 as pings are missed, 1 if suspect, and 2 if down. */
   get suspicions(): readonly PeerSuspicion[] {
     const { table, times } = this.#deps;
-    return table.others.map((nodeId) => {
-      const state = table.state(nodeId);
+    return table.otherMemberIds.map((nodeId) => {
+      const state = table.getState(nodeId);
       const level =
         state === 'down' || state === 'left'
           ? 2
@@ -151,12 +151,12 @@ export class FailureDetector {
 
   // -------------------------------------------------------------------------------------------------------- events
 
-  tick(position: number, lateMs: number, now: MonotonicMs): void {
-    this.#position = position;
-    if (this.#health.recordLag(lateMs, now)) this.#pingDetector.recordStall(now);
+  tick(position: number, timerLagMs: number, now: MonotonicMs): void {
+    this.#logPosition = position;
+    if (this.#health.recordLag(timerLagMs, now)) this.#pingDetector.recordStall(now);
     this.#overload.expire(now);
     this.#updateMonitoredNodes(now);
-    for (const nodeId of this.#pingDetector.takeDue(now)) this.#pingMonitored(nodeId, now);
+    for (const nodeId of this.#pingDetector.takeDueTargets(now)) this.#pingMonitored(nodeId, now);
     this.#suspectUnresponsive(now);
     this.#deps.table.accumulateDowntime(now);
     for (const nodeId of this.#deps.table.expireSuspicions(now))
@@ -172,14 +172,14 @@ export class FailureDetector {
     } = this.#deps;
     if (this.#monitoredInputs?.layout === layout && this.#monitoredInputs.unreachable === this.#unreachable) return;
     this.#monitoredInputs = { layout, unreachable: this.#unreachable };
-    const watched =
+    const monitoredNodes =
       layout === null
         ? []
         : selectPingTargets(layout, self.nodeId, this.#unreachable, times.pingTargetsMax).map(
             (member) => member.nodeId,
           );
-    this.#pingDetector.watch(watched);
-    this.#contacts.watch(watched, now);
+    this.#pingDetector.setTargets(monitoredNodes);
+    this.#contacts.setMonitoredNodes(monitoredNodes, now);
   }
 
   /** Whether all members are healthy and no gossip is queued. */
@@ -187,27 +187,27 @@ export class FailureDetector {
     return (
       this.#unreachable.size === 0 &&
       this.#gossip.queueLength === 0 &&
-      this.#pingDetector.watched.every((nodeId) => this.#pingDetector.getMissCount(nodeId) === 0)
+      this.#pingDetector.targetIds.every((nodeId) => this.#pingDetector.getMissCount(nodeId) === 0)
     );
   }
 
   nextPingMs(now: MonotonicMs): number {
-    return this.#pingDetector.nextDueMs(now);
+    return this.#pingDetector.getMsUntilNextPing(now);
   }
 
-  /** Refreshes `unreachable` and sends queued gossip. Call at the end of each step. */
+  /** Refreshes `unreachable` and sends queued gossip. Call after handling each event. */
   flush(now: MonotonicMs): void {
     this.#refreshUnreachable(now);
     if (
       this.#gossip.queueLength === 0 ||
-      (this.#lastGossip !== null && elapsedMs(this.#lastGossip, now) < this.#deps.times.gossipIntervalMs)
+      (this.#lastGossipAt !== null && elapsedMs(this.#lastGossipAt, now) < this.#deps.times.gossipIntervalMs)
     )
       return;
-    this.#lastGossip = now;
+    this.#lastGossipAt = now;
     for (const nodeId of this.#pickRandomPeers(this.#deps.times.fanOut, null)) this.#sendGossip(nodeId);
   }
 
-  /** Nodes with slow or full disks. The same object is returned until that changes. */
+  /** The nodes with slow or full disks. The same object is returned until they change. */
   get overload(): Overload {
     return this.#overload.current;
   }
@@ -225,8 +225,8 @@ export class FailureDetector {
 
   /** Gossips this node's own state, which new members may not have yet. */
   onLayoutChanged(): void {
-    this.#contacts.retain((nodeId) => this.#deps.table.state(nodeId) !== null);
-    this.#gossip.pushSelf();
+    this.#contacts.retainMembers((nodeId) => this.#deps.table.getState(nodeId) !== null);
+    this.#gossip.enqueueSelfUpdate();
   }
 
   /** Notifies peers that this node is restarting or leaving permanently. */
@@ -240,36 +240,44 @@ export class FailureDetector {
     this.#gossip.markAlive();
   }
 
-  /** Sends one ping and processes the gossip in its reply. Only the caller can record a failed ping as a miss. */
-  ping(target: PeerTarget, callback: (result: ExchangeResult<'ping'>, now: MonotonicMs) => void): void {
+  /**
+   * Sends one ping and processes the gossip in its reply. A failure is not counted as a missed ping unless `callback`
+   * records it.
+   */
+  ping(target: PeerTarget, callback: (result: RequestResult<'ping'>, now: MonotonicMs) => void): void {
     const timeoutMs = this.#deps.times.pingTimeoutMs * this.#health.timeoutFactor;
-    this.#deps.exchange.request<'ping'>(target, this.#buildPingRequest(target.nodeId), timeoutMs, (result, now) => {
-      if (result.kind === 'reply') {
-        this.#recordPeerPosition(result.reply.from.nodeId, result.reply.boot);
-        this.#recordPeerHealth(result.reply.from.nodeId, result.reply.health, now);
-        this.#recordContact(result.reply.from.nodeId, now);
-        this.#gossip.apply(result.reply.gossip, now);
-      }
-      callback(result, now);
-    });
+    this.#deps.effectTracker.request<'ping'>(
+      target,
+      this.#buildPingRequest(target.nodeId),
+      timeoutMs,
+      (result, now) => {
+        if (result.kind === 'reply') {
+          this.#recordPeerPosition(result.reply.from.nodeId, result.reply.bootPosition);
+          this.#recordPeerHealth(result.reply.from.nodeId, result.reply.health, now);
+          this.#recordContact(result.reply.from.nodeId, now);
+          this.#gossip.apply(result.reply.gossip, now);
+        }
+        callback(result, now);
+      },
+    );
   }
 
   servePing(id: number, request: PingRequest, now: MonotonicMs): void {
-    const { exchange, layoutState, self } = this.#deps;
-    this.#recordPeerPosition(request.from.nodeId, request.boot);
+    const { effectTracker, layoutState, self } = this.#deps;
+    this.#recordPeerPosition(request.from.nodeId, request.bootPosition);
     this.#recordPeerHealth(request.from.nodeId, request.health, now);
     this.#recordContact(request.from.nodeId, now);
     const corrections = this.#gossip.apply(request.gossip, now);
     this.#refreshUnreachable(now);
     const ringNeighbors =
       layoutState.layout === null ? null : computeNeighbors(layoutState.layout, self.nodeId, this.#unreachable);
-    exchange.emit({
+    effectTracker.emit({
       kind: 'reply',
       id,
       reply: {
         kind: 'ping-reply',
         from: self,
-        boot: this.#getBootPosition(),
+        bootPosition: this.#getBootPosition(),
         health: this.#getNodeHealth(),
         predecessor: ringNeighbors === null ? null : toNodeRef(ringNeighbors.predecessor),
         successors: ringNeighbors === null ? [] : ringNeighbors.successors.map(toNodeRef),
@@ -279,14 +287,14 @@ export class FailureDetector {
   }
 
   serveProbe(id: number, request: ProbeRequest): void {
-    const { exchange, times } = this.#deps;
-    exchange.request<'ping'>(
+    const { effectTracker, times } = this.#deps;
+    effectTracker.request<'ping'>(
       request.target,
       this.#buildPingRequest(request.target.nodeId),
       times.probeTimeoutMs,
       (result, now) => {
         if (result.kind === 'reply') this.#gossip.apply(result.reply.gossip, now);
-        exchange.emit({ kind: 'reply', id, reply: { kind: 'probe-reply', isReachable: result.kind === 'reply' } });
+        effectTracker.emit({ kind: 'reply', id, reply: { kind: 'probe-reply', isReachable: result.kind === 'reply' } });
       },
     );
   }
@@ -295,7 +303,7 @@ export class FailureDetector {
 
   #pingMonitored(nodeId: NodeId, sentAt: MonotonicMs): void {
     const { metrics, table } = this.#deps;
-    const target = table.ref(nodeId);
+    const target = table.getNodeRef(nodeId);
     if (target === null) return;
     this.ping(target, (result, now) => {
       metrics.recordProbe('direct', toProbeResult(result, result.kind === 'reply'), elapsedMs(sentAt, now));
@@ -310,14 +318,14 @@ export class FailureDetector {
   }
 
   #probe(nodeId: NodeId, target: NodeRef, round: number, sentAt: MonotonicMs): void {
-    const { exchange, metrics, table, times } = this.#deps;
+    const { effectTracker, metrics, table, times } = this.#deps;
     const probers = this.#pickRandomPeers(times.fanOut, nodeId);
     let outstanding = probers.length;
     if (outstanding === 0) this.#pingDetector.recordProbeResult(nodeId, round, false);
     for (const prober of probers) {
-      const ref = table.ref(prober);
+      const ref = table.getNodeRef(prober);
       if (ref === null) continue;
-      exchange.request<'probe'>(
+      effectTracker.request<'probe'>(
         ref,
         { kind: 'probe', target },
         times.pingTimeoutMs * this.#health.timeoutFactor,
@@ -339,7 +347,7 @@ export class FailureDetector {
 
   #suspectUnresponsive(now: MonotonicMs): void {
     if (!this.#health.canSuspect(now)) return;
-    for (const nodeId of this.#pingDetector.watched) {
+    for (const nodeId of this.#pingDetector.targetIds) {
       if (this.#pingDetector.getStatus(nodeId) !== 'unresponsive' || !this.#deps.table.suspect(nodeId, now)) continue;
       this.#gossip.reportFailure(nodeId, 'Member is not responding');
     }
@@ -348,7 +356,7 @@ export class FailureDetector {
   // -------------------------------------------------------------------------------------------------------- gossip
 
   #sendGossip(nodeId: NodeId): void {
-    const target = this.#deps.table.ref(nodeId);
+    const target = this.#deps.table.getNodeRef(nodeId);
     if (target !== null) this.ping(target, () => undefined);
   }
 
@@ -356,7 +364,7 @@ export class FailureDetector {
     return {
       kind: 'ping',
       from: this.#deps.self,
-      boot: this.#getBootPosition(),
+      bootPosition: this.#getBootPosition(),
       health: this.#getNodeHealth(),
       gossip: this.#gossip.selectEntries(to, []),
     };
@@ -364,10 +372,12 @@ export class FailureDetector {
 
   /** Returns up to `count` random reachable members, excluding this node and `except`. */
   #pickRandomPeers(count: number, except: NodeId | null): readonly NodeId[] {
-    const pool = this.#deps.table.others.filter((nodeId) => nodeId !== except && !this.#unreachable.has(nodeId));
+    const pool = this.#deps.table.otherMemberIds.filter(
+      (nodeId) => nodeId !== except && !this.#unreachable.has(nodeId),
+    );
     const picked: NodeId[] = [];
     while (picked.length < count && pool.length > 0)
-      picked.push(...pool.splice(this.#deps.random.below(pool.length), 1));
+      picked.push(...pool.splice(this.#deps.random.intBelow(pool.length), 1));
     return picked;
   }
 
@@ -377,13 +387,13 @@ export class FailureDetector {
   }
 
   #recordContact(nodeId: NodeId, now: MonotonicMs): void {
-    if (this.#deps.table.state(nodeId) !== null) this.#contacts.recordContact(nodeId, now);
+    if (this.#deps.table.getState(nodeId) !== null) this.#contacts.recordContact(nodeId, now);
   }
 
   #refreshUnreachable(now: MonotonicMs): void {
     const { table } = this.#deps;
-    const current = table.others.filter(
-      (nodeId) => table.state(nodeId) !== 'alive' || this.#pingDetector.getStatus(nodeId) !== 'up',
+    const current = table.otherMemberIds.filter(
+      (nodeId) => table.getState(nodeId) !== 'alive' || this.#pingDetector.getStatus(nodeId) !== 'up',
     );
     const added = current.filter((nodeId) => !this.#unreachable.has(nodeId));
     if (added.length === 0 && current.length === this.#unreachable.size) return;
@@ -393,21 +403,21 @@ export class FailureDetector {
 
   /** Records the detection latency, unless the member announced its shutdown. */
   #recordDetection(nodeId: NodeId, now: MonotonicMs): void {
-    const state = this.#deps.table.state(nodeId);
+    const state = this.#deps.table.getState(nodeId);
     const latencyMs = this.#contacts.getMsSinceContact(nodeId, now);
     if (latencyMs !== null && state !== 'restarting' && state !== 'left') this.#deps.metrics.recordDetection(latencyMs);
   }
 
-  #recordPeerPosition(peer: NodeId, { boot, position }: BootPosition): void {
-    this.#deps.exchange.emit({ kind: 'record-peer-position', peer, boot, position });
+  #recordPeerPosition(peer: NodeId, { bootCount, position }: BootPosition): void {
+    this.#deps.effectTracker.emit({ kind: 'record-peer-position', peer, bootCount, position });
   }
 
   #getBootPosition(): BootPosition {
-    return { boot: this.#deps.boot, position: this.#position };
+    return { bootCount: this.#deps.bootCount, position: this.#logPosition };
   }
 
   #getNodeHealth(): NodeHealth {
-    return { awareness: this.#health.awareness, slowdown: this.#slowdown * SLOWDOWN_UNIT, ...this.#disk };
+    return { localHealthScore: this.#health.localHealthScore, slowdown: this.#slowdown * SLOWDOWN_UNIT, ...this.#disk };
   }
 }
 

@@ -1,15 +1,14 @@
 /**
- * Handles a layout produced by a forced recovery (an operator's removal of unreachable members without a vote) in which
- * this node did not take part. There are three cases:
+ * Detects split brain (a fork) after a forced recovery, in which an operator removes unreachable members without a vote
+ * and marks them `lost`. A removed node that receives the recovered cluster layout handles three cases:
  *
- * - The removed members have no quorum. This node adopts the layout and rejoins, and uses its data only as a cache.
- * - The removed members still have a quorum for some token range, so the recovery ran on one side of a partition. Both
- *   sides may have acknowledged writes. This node keeps its layout and reports a fork.
- * - Both sides were recovered. Neither ever adopts the other's layout.
+ * - The removed members have no quorum. The node adopts the layout, rejoins, and treats its old data as a cache.
+ * - The removed members still have a quorum for some token range, so both sides of a partition may have acknowledged
+ *   writes. The node keeps its own layout and reports a fork.
+ * - Both sides ran a forced recovery. Neither side ever adopts the other's layout.
  *
  * Members of a recovered cluster also poll the addresses of the removed members, to detect forks and to send the
- * recovered layout to nodes that return.
- * Source: protocol L12; layout/lineage.ts.
+ * recovered layout to nodes that return. Source: protocol L12; layout/lineage.ts.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -18,7 +17,7 @@ import { compareLineage } from '../layout/lineage.ts';
 import { hasQuorumWithout } from '../layout/recovery.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
@@ -29,7 +28,7 @@ const FORK_EXPIRY_POLLS = 4;
 
 export interface ForkDetectorDeps {
   readonly self: NodeRef;
-  readonly exchange: Exchange;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly times: MembershipTimes;
 }
@@ -50,13 +49,13 @@ export interface ClusterFork {
 export class ForkDetector {
   readonly #deps: ForkDetectorDeps;
   #fork: ClusterFork | null = null;
-  #seenAt: MonotonicMs | null = null;
-  #polledAt: MonotonicMs | null = null;
+  #forkSeenAt: MonotonicMs | null = null;
+  #lastPolledAt: MonotonicMs | null = null;
   #now: MonotonicMs | null = null;
   #pollIndex = 0;
   /** Check results for the members that are not in the recovered layout. */
   readonly #checks = new Map<NodeId, MemberCheck>();
-  #checkedAt: MonotonicMs | null = null;
+  #lastCheckedAt: MonotonicMs | null = null;
 
   constructor(deps: ForkDetectorDeps) {
     this.#deps = deps;
@@ -78,7 +77,7 @@ export class ForkDetector {
     );
     const others = current.members.filter(({ nodeId }) => nodeId !== self.nodeId && !recoveredIds.has(nodeId));
     this.#checkMembers(others, current);
-    const selectWithSelf = (condition: (check: MemberCheck | undefined) => boolean): ReadonlySet<NodeId> =>
+    const selectSelfAndMembers = (condition: (check: MemberCheck | undefined) => boolean): ReadonlySet<NodeId> =>
       new Set([
         self.nodeId,
         ...others.map(({ nodeId }) => nodeId).filter((nodeId) => condition(this.#checks.get(nodeId))),
@@ -86,7 +85,7 @@ export class ForkDetector {
     if (
       !hasQuorumWithout(
         current,
-        selectWithSelf((check) => (check?.failures ?? 0) < MAX_FAILED_CHECKS),
+        selectSelfAndMembers((check) => (check?.failures ?? 0) < MAX_FAILED_CHECKS),
         recoveredIds,
       )
     )
@@ -94,7 +93,7 @@ export class ForkDetector {
     if (
       hasQuorumWithout(
         current,
-        selectWithSelf((check) => check?.isPresent === true),
+        selectSelfAndMembers((check) => check?.isPresent === true),
         recoveredIds,
       )
     )
@@ -103,22 +102,23 @@ export class ForkDetector {
   }
 
   /**
-   * Queries members directly, because the failure detector pings only neighbors and presumes all other nodes are up.
+   * Queries the members directly, because the failure detector pings only ring neighbors. A member is on this node's
+   * side of the fork if its layout is an ancestor or a descendant of `current`.
    */
   #checkMembers(others: readonly LayoutMember[], current: Layout): void {
-    const { exchange, times } = this.#deps;
+    const { effectTracker, times } = this.#deps;
     if (
-      this.#checkedAt !== null &&
+      this.#lastCheckedAt !== null &&
       this.#now !== null &&
-      elapsedMs(this.#checkedAt, this.#now) < times.requestTimeoutMs
+      elapsedMs(this.#lastCheckedAt, this.#now) < times.requestTimeoutMs
     )
       return;
-    this.#checkedAt = this.#now;
+    this.#lastCheckedAt = this.#now;
     for (const member of others) {
-      exchange.request<'layout-fetch'>(member, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
+      effectTracker.request<'layout-fetch'>(member, { kind: 'layout-fetch' }, times.requestTimeoutMs, (result) => {
         const failures = this.#checks.get(member.nodeId)?.failures ?? 0;
         const layout = result.kind === 'reply' ? result.reply.layout : null;
-        const isPresent = layout !== null && ['older', 'follows'].includes(compareLineage(layout, current));
+        const isPresent = layout !== null && ['ancestor', 'descendant'].includes(compareLineage(layout, current));
         this.#checks.set(member.nodeId, { isPresent, failures: isPresent ? 0 : failures + 1 });
       });
     }
@@ -126,13 +126,13 @@ export class ForkDetector {
 
   recordFork(incoming: Layout): void {
     const isNew = this.#fork?.epoch !== incoming.epoch;
-    this.#seenAt = this.#now;
+    this.#forkSeenAt = this.#now;
     this.#fork = {
       epoch: incoming.epoch,
       members: incoming.members.filter((member) => member.state !== 'lost').map((member) => member.name),
     };
     if (!isNew) return;
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level: 'warn',
       message: 'Cluster fork detected: another cluster was recovered from the same members and cannot be merged',
@@ -151,11 +151,15 @@ export class ForkDetector {
 
   tick(now: MonotonicMs): void {
     this.#now = now;
-    const { forkPollMs } = this.#deps.times;
-    if (this.#fork !== null && this.#seenAt !== null && elapsedMs(this.#seenAt, now) > FORK_EXPIRY_POLLS * forkPollMs)
+    const { splitBrainPollMs } = this.#deps.times;
+    if (
+      this.#fork !== null &&
+      this.#forkSeenAt !== null &&
+      elapsedMs(this.#forkSeenAt, now) > FORK_EXPIRY_POLLS * splitBrainPollMs
+    )
       this.#fork = null;
-    if (this.#polledAt !== null && elapsedMs(this.#polledAt, now) < forkPollMs) return;
-    this.#polledAt = now;
+    if (this.#lastPolledAt !== null && elapsedMs(this.#lastPolledAt, now) < splitBrainPollMs) return;
+    this.#lastPolledAt = now;
     const { layout } = this.#deps.layoutState;
     if (layout === null || layout.recoveries.length === 0) return;
     const lostAddresses = new Set(layout.recoveries.flatMap((recovery) => recovery.lost));
@@ -165,16 +169,17 @@ export class ForkDetector {
   }
 
   #pollAddress(advertise: string, layout: Layout): void {
-    const { exchange, layoutState, times } = this.#deps;
-    exchange.request<'layout-fetch'>(
+    const { effectTracker, layoutState, times } = this.#deps;
+    effectTracker.request<'layout-fetch'>(
       { advertise, nodeId: null },
       { kind: 'layout-fetch' },
       times.requestTimeoutMs,
       (result) => {
         if (result.kind === 'none' || result.reply.layout === null || layoutState.layout !== layout) return;
         const incoming = result.reply.layout;
-        if (compareLineage(incoming, layout) !== 'older') return void layoutState.offer(incoming, result.from);
-        exchange.request<'layout-announce'>(
+        if (compareLineage(incoming, layout) !== 'ancestor')
+          return void layoutState.adoptIfNewer(incoming, result.from);
+        effectTracker.request<'layout-announce'>(
           { advertise, nodeId: result.from },
           { kind: 'layout-announce', layout },
           times.requestTimeoutMs,

@@ -1,11 +1,13 @@
 /**
- * Builds the gossip piggybacked on pings and applies the gossip received.
+ * Builds the SWIM gossip that is piggybacked on pings, and applies received gossip.
  *
- * In addition to queued updates, a ping carries the current suspicions, starting with any about its receiver. A
- * dropped message therefore cannot lose a suspicion, and a false suspicion is refuted in the next reply.
+ * Besides queued updates, each ping repeats the current suspicions, starting with any suspicion of its receiver. A
+ * dropped message therefore cannot lose a suspicion, and the receiver can refute a false one in its reply.
  *
  * A node never accepts gossip about itself. Unless it is shutting down, it refutes with a higher incarnation.
+ *
  * Cost: each node sends an update about 4 log10(n) times, and a ping carries at most about 50 entries.
+ *
  * Source: [SWIM] "Infection-Style Dissemination Component"; protocol#liveness.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -14,7 +16,7 @@ import { createInitialIncarnation } from '../liveness/incarnation.ts';
 import type { RumorState } from '../liveness/suspicion.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { GossipEntry, NodeRef } from '../../rpc/protocol/message.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import { GossipQueue } from './gossip-queue.ts';
 import type { MemberTable } from './member-table.ts';
 
@@ -26,8 +28,8 @@ const MAX_GOSSIP_ENTRIES = 16;
 
 export interface GossipDeps {
   readonly self: NodeRef;
-  readonly boot: number;
-  readonly exchange: Exchange;
+  readonly bootCount: number;
+  readonly effectTracker: EffectTracker;
   readonly table: MemberTable;
   readonly random: Random;
   readonly retransmitMultiplier: number;
@@ -53,7 +55,7 @@ export class Gossip {
     this.#deps = deps;
     this.#events = events;
     this.#queue = new GossipQueue(deps.retransmitMultiplier);
-    this.#incarnation = createInitialIncarnation(deps.boot, deps.random.float());
+    this.#incarnation = createInitialIncarnation(deps.bootCount, deps.random.float());
   }
 
   get incarnation(): number {
@@ -69,7 +71,7 @@ export class Gossip {
     return this.#queue.size;
   }
 
-  pushSelf(): void {
+  enqueueSelfUpdate(): void {
     this.#queue.push(this.#deps.self.nodeId);
   }
 
@@ -82,7 +84,7 @@ export class Gossip {
   markAlive(): void {
     this.#selfState = 'alive';
     this.#incarnation += 1;
-    this.pushSelf();
+    this.enqueueSelfUpdate();
   }
 
   /** Queues and logs a locally detected state change. */
@@ -92,8 +94,7 @@ export class Gossip {
   }
 
   /**
-   * Applies received gossip. Returns the nodes about which the sender has stale state, so that the reply can correct
-   * it.
+   * Applies received gossip. Returns the nodes whose state the sender has wrong, so that the reply can correct them.
    */
   apply(entries: readonly GossipEntry[], now: MonotonicMs): readonly NodeId[] {
     const { self, table } = this.#deps;
@@ -103,14 +104,15 @@ export class Gossip {
         this.#applyEntryAboutSelf(entry);
         continue;
       }
-      const previousState = table.state(entry.nodeId);
-      const previousBoot = table.boot(entry.nodeId);
+      const previousState = table.getState(entry.nodeId);
+      const previousBootCount = table.getBootCount(entry.nodeId);
       const outcome = table.merge(entry, now);
       if (outcome === 'correction') corrections.push(entry.nodeId);
       if (outcome !== 'updated') continue;
       this.#queue.push(entry.nodeId);
-      if (previousBoot !== 0 && table.boot(entry.nodeId) !== previousBoot) this.#events.onRestarted(entry.nodeId);
-      const newState = table.state(entry.nodeId);
+      if (previousBootCount !== 0 && table.getBootCount(entry.nodeId) !== previousBootCount)
+        this.#events.onRestarted(entry.nodeId);
+      const newState = table.getState(entry.nodeId);
       if (newState === 'alive') this.#events.onRefuted(entry.nodeId);
       if (newState !== previousState)
         this.#log(
@@ -126,15 +128,15 @@ export class Gossip {
    * Selects the entries for a ping: this node, any suspicion of the receiver, corrections, queued updates, and a
    * rotating sample of other unhealthy members.
    */
-  selectEntries(to: NodeId | null, corrections: readonly NodeId[]): readonly GossipEntry[] {
+  selectEntries(receiverId: NodeId | null, corrections: readonly NodeId[]): readonly GossipEntry[] {
     const { self, table } = this.#deps;
     const selected = new Set<NodeId>();
-    if (to !== null && table.state(to) !== 'alive') selected.add(to);
+    if (receiverId !== null && table.getState(receiverId) !== 'alive') selected.add(receiverId);
     for (const nodeId of corrections) selected.add(nodeId);
-    for (const nodeId of this.#queue.take(MAX_GOSSIP_ENTRIES, table.others.length + 1)) selected.add(nodeId);
-    const { unhealthy } = table;
-    for (let i = 0; i < Math.min(MAX_GOSSIP_ENTRIES, unhealthy.length); i++) {
-      const nodeId = unhealthy[(this.#unhealthyOffset + i) % unhealthy.length];
+    for (const nodeId of this.#queue.take(MAX_GOSSIP_ENTRIES, table.otherMemberIds.length + 1)) selected.add(nodeId);
+    const { unhealthyIds } = table;
+    for (let i = 0; i < Math.min(MAX_GOSSIP_ENTRIES, unhealthyIds.length); i++) {
+      const nodeId = unhealthyIds[(this.#unhealthyOffset + i) % unhealthyIds.length];
       if (nodeId !== undefined) selected.add(nodeId);
     }
     this.#unhealthyOffset += 1;
@@ -151,7 +153,7 @@ export class Gossip {
 
   #applyEntryAboutSelf(entry: GossipEntry): void {
     if (entry.incarnation > this.#incarnation) {
-      this.#deps.exchange.emit({
+      this.#deps.effectTracker.emit({
         kind: 'duplicate-identity',
         detail:
           `another process has this node's identity (incarnation ${entry.incarnation}, local incarnation ` +
@@ -162,12 +164,12 @@ export class Gossip {
     if (this.#selfState !== 'alive' || entry.state === 'alive' || entry.incarnation < this.#incarnation) return;
     this.#incarnation = entry.incarnation + 1;
     this.#events.onFalselySuspected();
-    this.pushSelf();
+    this.enqueueSelfUpdate();
   }
 
   #log(level: 'info' | 'warn', message: string, nodeId: NodeId): void {
     const entry = this.#deps.table.toGossipEntry(nodeId);
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level,
       message,

@@ -9,10 +9,10 @@
  * ```
  * JOIN is repeated until the layout includes this node, because the layout leader does not persist pending joins.
  *
- * If another nodeId takes over this node's name while it is running, this node does not rejoin. If it restarts and
- * finds the other nodeId registered at its own address, it reclaims the name, because holding the address proves that
- * the other process is gone. This lets a disk that was missing at one start serve again at the next. The name is
- * reclaimed only once, so two live nodes cannot keep replacing each other.
+ * A running node whose name is taken over by another nodeId does not rejoin. A restarted node does reclaim its name if
+ * the other nodeId is registered at the same address, which proves that the other process is gone. This happens when a
+ * node starts once without its volume. The name is reclaimed only once, so two live nodes cannot keep replacing each
+ * other.
  * Source: [Chord] "Node Joins"; protocol#liveness, protocol#bootstrap.
  */
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
@@ -23,10 +23,10 @@ import { parseAddress } from '../../common/domain/node-address.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { isMajority } from '../layout/next-layout.ts';
 import type { NodeRef, WhoAreYouReply } from '../../rpc/protocol/message.ts';
-import { nodeKey } from '../../common/domain/hasher.ts';
+import { computeNodeKey } from '../../common/domain/hasher.ts';
 import { findMember } from '../ring/placement.ts';
 import type { Bootstrap } from './bootstrap.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import type { FailureDetector } from './failure-detector.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
@@ -49,7 +49,7 @@ const MAX_KNOWN_MEMBERS = 8;
 
 export interface JoinDeps {
   readonly options: MembershipOptions;
-  readonly exchange: Exchange;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly bootstrap: Bootstrap;
   readonly failureDetector: FailureDetector;
@@ -59,14 +59,14 @@ export interface JoinDeps {
 
 interface JoinTask {
   readonly seeds: readonly string[];
-  readonly whenMember: JoinCommand['whenMember'];
+  readonly ifAlreadyMember: JoinCommand['ifAlreadyMember'];
   /** Deadline for finding a cluster, or null to retry forever. */
   readonly deadline: MonotonicMs | null;
   readonly startedAt: MonotonicMs;
 }
 
 /** The member that receives JOIN requests. */
-interface Contact {
+interface JoinContact {
   readonly target: PeerTarget;
   /** The node from which to fetch the first layout. */
   readonly layoutSource: PeerTarget;
@@ -76,7 +76,7 @@ interface Contact {
 export class Join {
   readonly #deps: JoinDeps;
   #task: JoinTask | null = null;
-  #contact: Contact | null = null;
+  #contact: JoinContact | null = null;
   /** Outstanding queries in the current discovery round. */
   #outstandingQueries = 0;
   #nextAttemptAt: MonotonicMs | null = null;
@@ -84,19 +84,20 @@ export class Join {
   #hasSeenCluster = false;
   #failure: string | null = null;
   /**
-   * A seed address at which this node reached itself. It may be a load balancer, so it is reported but still queried.
+   * A seed address that resolved to this node. It is shown in diagnostics but still queried, because it may be a load
+   * balancer.
    */
   #selfAlias: string | null = null;
   /** Seeds whose last query failed, with the reason. */
   readonly #failedSeeds = new Map<string, string>();
   #hasWarned = false;
   /**
-   * True until this node is a full member. If a rebalance is aborted before then, the member that this node was
-   * replacing reappears under the same name, which must not be mistaken for this node being replaced.
+   * True until this node is a full member. If this node is replacing a member and the rebalance is aborted, the old
+   * member reappears under the same name. That must not be mistaken for a replacement of this node.
    */
-  #isCandidate: boolean;
-  /** Whether this process has been a member of the cluster's current layout. */
-  #hasServed = false;
+  #isJoining: boolean;
+  /** Whether this process has ever been a full member of a layout that was confirmed to be current. */
+  #hasBeenActiveMember = false;
   /** When to next probe the addresses of the last known members. */
   #nextProbeAt: MonotonicMs | null = null;
 
@@ -107,12 +108,12 @@ export class Join {
       options: { self },
     } = deps;
     const ownEntry = layout === null ? undefined : findMember(layout, self.nodeId);
-    this.#isCandidate = layout === null || ownEntry?.state === 'joining';
+    this.#isJoining = layout === null || ownEntry?.state === 'joining';
   }
 
   /** Whether this node is a member and is not trying to join another cluster. */
   get isIdle(): boolean {
-    return this.#hasServed && (this.#task === null || this.#task.whenMember === 'stay');
+    return this.#hasBeenActiveMember && (this.#task === null || this.#task.ifAlreadyMember === 'keep-cluster');
   }
 
   get isInProgress(): boolean {
@@ -137,17 +138,17 @@ export class Join {
 
   begin(command: JoinCommand, now: MonotonicMs): void {
     const { layoutState } = this.#deps;
-    if (layoutState.isMember && command.whenMember === 'stay') {
-      this.#deps.exchange.emit({ kind: 'joined' });
+    if (layoutState.isMember && command.ifAlreadyMember === 'keep-cluster') {
+      this.#deps.effectTracker.emit({ kind: 'joined' });
       return;
     }
     this.#deps.bootstrap.begin(layoutState.layout === null ? command.initialNames : []);
     const seeds = [...new Set([...command.seeds, ...command.initialNames])];
-    const whenMember = layoutState.isMember ? command.whenMember : 'stay';
+    const ifAlreadyMember = layoutState.isMember ? command.ifAlreadyMember : 'keep-cluster';
     this.#start(
       {
         seeds,
-        whenMember,
+        ifAlreadyMember,
         deadline: command.timeoutMs === null ? null : plusMs(now, command.timeoutMs),
         startedAt: now,
       },
@@ -155,10 +156,9 @@ export class Join {
     );
   }
 
-  /** Bootstraps a single-node cluster. */
   bootstrapSingleNode(now: MonotonicMs): void {
-    const { bootstrap, exchange, layoutState } = this.#deps;
-    if (layoutState.isMember) exchange.emit({ kind: 'joined' });
+    const { bootstrap, effectTracker, layoutState } = this.#deps;
+    if (layoutState.isMember) effectTracker.emit({ kind: 'joined' });
     else if (layoutState.layout !== null)
       this.#fail('DHT_ERR_CONFLICT', 'this node previously belonged to a cluster and can only rejoin it');
     else if (!bootstrap.isAuthorized)
@@ -166,7 +166,7 @@ export class Join {
     else if (bootstrap.promisedNodeId !== null)
       this.#fail('DHT_ERR_CONFLICT', 'this node has promised to follow another bootstrap node');
     else {
-      this.#start({ seeds: [], whenMember: 'stay', deadline: null, startedAt: now }, now);
+      this.#start({ seeds: [], ifAlreadyMember: 'keep-cluster', deadline: null, startedAt: now }, now);
       this.#adoptInitialLayout(bootstrap.createLayout([]), now);
     }
   }
@@ -184,28 +184,28 @@ export class Join {
   }
 
   onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
-    const { exchange, metrics, options } = this.#deps;
+    const { effectTracker, metrics, options } = this.#deps;
     this.#nextAttemptAt = now;
     this.#contact = null;
     if (layout === null) {
-      if (this.#task !== null) this.#task = { ...this.#task, whenMember: 'stay' };
+      if (this.#task !== null) this.#task = { ...this.#task, ifAlreadyMember: 'keep-cluster' };
       return;
     }
     const ownEntry = findMember(layout, options.self.nodeId);
-    if (ownEntry !== undefined) this.#isCandidate = ownEntry.state === 'joining';
+    if (ownEntry !== undefined) this.#isJoining = ownEntry.state === 'joining';
     if (ownEntry === undefined) this.#onRemoved(layout, now);
     else if (ownEntry.state === 'member' && this.#task !== null) {
       this.#task = null;
-      this.#hasServed = true;
+      this.#hasBeenActiveMember = true;
       metrics.recordJoinAttempt('ok');
-      exchange.emit({ kind: 'joined' });
+      effectTracker.emit({ kind: 'joined' });
     }
   }
 
   tick(now: MonotonicMs): void {
     const { layoutState, options } = this.#deps;
-    this.#hasServed ||= this.#isServing();
-    if (layoutState.isMember && !this.#hasServed) this.#probeKnownAddresses(now);
+    this.#hasBeenActiveMember ||= this.#isActiveMember();
+    if (layoutState.isMember && !this.#hasBeenActiveMember) this.#probeKnownAddresses(now);
     const task = this.#task;
     if (
       task === null ||
@@ -213,7 +213,7 @@ export class Join {
       (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt))
     )
       return;
-    if (layoutState.isMember && task.whenMember === 'stay') return;
+    if (layoutState.isMember && task.ifAlreadyMember === 'keep-cluster') return;
     if (this.#contact === null && task.deadline !== null && isAtOrAfter(now, task.deadline)) {
       this.#fail('DHT_ERR_NO_SEED_ANSWERED', `no cluster found through ${task.seeds.join(', ')}`);
       return;
@@ -235,7 +235,7 @@ export class Join {
     )
       return;
     this.#hasWarned = true;
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level: 'warn',
       message: 'No cluster found yet',
@@ -246,12 +246,12 @@ export class Join {
   // ----------------------------------------------------------------------------------------------------- discovery
 
   #discover(task: JoinTask, addresses: readonly string[], now: MonotonicMs): void {
-    const { bootstrap, exchange, metrics, options } = this.#deps;
+    const { bootstrap, effectTracker, metrics, options } = this.#deps;
     const others = addresses.filter((address) => !bootstrap.isSelf(address));
     this.#outstandingQueries = others.length;
     bootstrap.beginRound();
     for (const advertise of others) {
-      exchange.request<'who-are-you'>(
+      effectTracker.request<'who-are-you'>(
         { advertise, nodeId: null },
         { kind: 'who-are-you', from: options.self },
         options.times.requestTimeoutMs,
@@ -278,16 +278,16 @@ export class Join {
     const initialLayout = bootstrap.tryCreateLayout();
     if (initialLayout === null) return;
     if (bootstrap.isAuthorized) this.#adoptInitialLayout(initialLayout, now);
-    else this.#deps.exchange.emit({ kind: 'authorize-bootstrap' });
+    else this.#deps.effectTracker.emit({ kind: 'authorize-bootstrap' });
   }
 
   #adoptInitialLayout(initialLayout: Layout, now: MonotonicMs): void {
-    const { exchange, layoutState, options } = this.#deps;
-    layoutState.offer(initialLayout, options.self.nodeId);
+    const { effectTracker, layoutState, options } = this.#deps;
+    layoutState.adoptIfNewer(initialLayout, options.self.nodeId);
     layoutState.runAfterAdoption(() => {
       for (const { nodeId, advertise } of initialLayout.members) {
         if (nodeId === options.self.nodeId) continue;
-        exchange.request<'layout-announce'>(
+        effectTracker.request<'layout-announce'>(
           { nodeId, advertise },
           { kind: 'layout-announce', layout: initialLayout },
           options.times.requestTimeoutMs,
@@ -321,12 +321,12 @@ export class Join {
    * cluster and must rejoin it.
    */
   #resolveWithExistingLayout(layout: Layout, reply: WhoAreYouReply): boolean {
-    const { exchange, layoutState, metrics } = this.#deps;
+    const { effectTracker, layoutState, metrics } = this.#deps;
     if (reply.clusterId === layout.clusterId) {
       if (!layoutState.isMember) return false;
       this.#task = null;
       metrics.recordJoinAttempt('ok');
-      exchange.emit({ kind: 'joined' });
+      effectTracker.emit({ kind: 'joined' });
       return true;
     }
     this.#onForeignCluster(reply.from.name);
@@ -341,13 +341,19 @@ export class Join {
     const { layoutState } = this.#deps;
     const { layout } = layoutState;
     this.#hasSeenCluster = true;
-    if (layout === null || layoutState.isChanging || this.#task === null || this.#task.whenMember === 'stay') return;
-    const isAlone =
+    if (
+      layout === null ||
+      layoutState.isChanging ||
+      this.#task === null ||
+      this.#task.ifAlreadyMember === 'keep-cluster'
+    )
+      return;
+    const isSingleNodeCluster =
       layoutState.isMember &&
       layout.members.length === 1 &&
       layout.phase === 'stable' &&
       layoutState.slot.accepted === null;
-    if (this.#task.whenMember === 'compare' || !isAlone)
+    if (this.#task.ifAlreadyMember === 'require-same-cluster' || !isSingleNodeCluster)
       this.#fail('DHT_ERR_CONFLICT', `this node is already in a cluster, and ${address} is in another cluster`);
     else
       layoutState.abandon(layout, () => {
@@ -356,11 +362,11 @@ export class Join {
   }
 
   #findSuccessor(seed: PeerTarget, layoutSource: PeerTarget | null): void {
-    const { bootstrap, exchange, options } = this.#deps;
+    const { bootstrap, effectTracker, options } = this.#deps;
     const address = parseAddress(options.self.name);
     if (address === null) return;
-    const position = nodeKey(address, options.ring.keyBits);
-    exchange.request<'find-successor'>(
+    const position = computeNodeKey(address, options.ring.keyBits);
+    effectTracker.request<'find-successor'>(
       seed,
       { kind: 'find-successor', position, hops: 0 },
       options.times.requestTimeoutMs,
@@ -382,11 +388,11 @@ export class Join {
 
   // ------------------------------------------------------------------------------------------------- join requests
 
-  #sendJoin(contact: Contact): void {
-    const { exchange, metrics, options, failureDetector } = this.#deps;
+  #sendJoin(contact: JoinContact): void {
+    const { effectTracker, metrics, options, failureDetector } = this.#deps;
     const { self, zone, weight, ring, times } = options;
     failureDetector.ping(contact.target, () => undefined);
-    exchange.request<'join'>(
+    effectTracker.request<'join'>(
       contact.target,
       { kind: 'join', node: self, zone, weight, keyBits: ring.keyBits },
       times.requestTimeoutMs,
@@ -401,7 +407,7 @@ export class Join {
           case 'accepted':
             return;
           case 'member':
-            this.#fetch(contact.layoutSource);
+            this.#fetchLayout(contact.layoutSource);
             return;
           case 'rejected':
             metrics.recordJoinAttempt('rejected');
@@ -412,15 +418,15 @@ export class Join {
     );
   }
 
-  #fetch(layoutSource: PeerTarget): void {
-    const { exchange, layoutState, options } = this.#deps;
-    exchange.request<'layout-fetch'>(
+  #fetchLayout(layoutSource: PeerTarget): void {
+    const { effectTracker, layoutState, options } = this.#deps;
+    effectTracker.request<'layout-fetch'>(
       layoutSource,
       { kind: 'layout-fetch' },
       options.times.requestTimeoutMs,
       (result) => {
         if (result.kind === 'reply' && result.reply.layout !== null)
-          layoutState.offer(result.reply.layout, result.from);
+          layoutState.adoptIfNewer(result.reply.layout, result.from);
       },
     );
   }
@@ -441,25 +447,25 @@ export class Join {
   #onRemoved(layout: Layout, now: MonotonicMs): void {
     if (this.#isReplaced(layout)) this.#onReplaced(layout);
     else if (this.#task === null) {
-      this.#deps.exchange.emit({
+      this.#deps.effectTracker.emit({
         kind: 'log',
         level: 'warn',
         message: 'Node is not in the latest layout; rejoining',
         fields: { epoch: layout.epoch },
       });
-      this.#start({ seeds: [], whenMember: 'stay', deadline: null, startedAt: now }, now);
+      this.#start({ seeds: [], ifAlreadyMember: 'keep-cluster', deadline: null, startedAt: now }, now);
     }
   }
 
   #isReplaced(layout: Layout): boolean {
     const { self } = this.#deps.options;
     const replacement = findMemberWithSameName(layout, self);
-    if (replacement === null || this.#isCandidate) return false;
-    return this.#hasServed || replacement.advertise !== self.advertise;
+    if (replacement === null || this.#isJoining) return false;
+    return this.#hasBeenActiveMember || replacement.advertise !== self.advertise;
   }
 
   /** Whether this node is a member and a majority of voters is at its epoch, which rules out a stale layout. */
-  #isServing(): boolean {
+  #isActiveMember(): boolean {
     const {
       layoutState: { layout },
       options: { self },
@@ -478,7 +484,7 @@ export class Join {
    */
   #probeKnownAddresses(now: MonotonicMs): void {
     const {
-      exchange,
+      effectTracker,
       layoutState: { layout },
       options: { self, times },
     } = this.#deps;
@@ -488,7 +494,7 @@ export class Join {
     if (isFirst) return;
     for (const { nodeId, advertise } of layout?.members.slice(0, MAX_KNOWN_MEMBERS) ?? []) {
       if (nodeId !== self.nodeId)
-        exchange.request<'who-are-you'>(
+        effectTracker.request<'who-are-you'>(
           { advertise, nodeId: null },
           { kind: 'who-are-you', from: self },
           times.requestTimeoutMs,
@@ -499,7 +505,7 @@ export class Join {
 
   #onReplaced(layout: Layout): void {
     const detail = describeReplacement(layout, this.#deps.options.self);
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level: 'warn',
       message: 'Node was replaced by another node with the same name',
@@ -517,7 +523,7 @@ export class Join {
   #fail(code: ErrorCode, detail: string): void {
     this.stop();
     this.#failure = detail;
-    this.#deps.exchange.emit({ kind: 'join-failed', code, detail });
+    this.#deps.effectTracker.emit({ kind: 'join-failed', code, detail });
   }
 }
 

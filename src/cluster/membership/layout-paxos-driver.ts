@@ -1,13 +1,15 @@
 /**
- * Connects the Paxos acceptor and proposer for cluster layouts to messaging and storage.
+ * Connects the Paxos acceptor and proposer to messaging and storage. Each Paxos instance decides the next cluster
+ * layout (membership and token assignment). `slot` is the acceptor's state for that instance.
  *
- * As an acceptor, the node adopts the request's layout, votes, and replies once the vote is durable. As a proposer, it
- * runs one round at a time, with jittered exponential backoff to avoid dueling proposers. It announces a decided layout
- * to all members of that layout and of the previous one.
+ * As an acceptor, the node adopts the request's layout, votes, and replies once the vote is durable. As a proposer, the
+ * node runs one round at a time, with jittered exponential backoff to avoid dueling proposers. It announces a decided
+ * layout to all members of that layout and of the previous one.
  *
  * A ballot's counter is round * 2^24 + the node's boot count. The boot count keeps ballots unique across restarts;
- * otherwise two values could be accepted under one ballot. The counter is stored in the ballot's `hlc` field, which
- * holds a timestamp only in per-key Paxos.
+ * otherwise two values could be accepted under one ballot. The counter reuses the ballot's `hlc` field, which in
+ * per-key Paxos holds a hybrid logical clock timestamp.
+ *
  * Source: protocol L1, L2; [PaxosSimple] "Choosing a Value", "Progress".
  */
 import { assertNever } from '../../common/domain/assert.ts';
@@ -27,23 +29,23 @@ import {
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, LayoutAcceptRequest, LayoutPrepareRequest, PeerReply } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { ExchangeResult, Exchange } from './exchange.ts';
+import type { RequestResult, EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /** The number of distinct boots that a ballot can encode. */
-const BOOT_RANGE = 2 ** 24;
+const BOOT_COUNT_RANGE = 2 ** 24;
 
 export interface LayoutPaxosDriverDeps {
   readonly self: NodeId;
-  readonly boot: number;
-  readonly exchange: Exchange;
+  readonly bootCount: number;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly random: Random;
   readonly times: MembershipTimes;
   readonly rules: Rules;
-  /** Voting is fenced while a forced recovery may be in progress (recovery-coordinator.ts). */
-  readonly isFenced: (now: MonotonicMs) => boolean;
+  /** Whether voting is suspended because a forced recovery may be in progress (recovery-coordinator.ts). */
+  readonly isVotingSuspended: (now: MonotonicMs) => boolean;
 }
 
 interface Round {
@@ -67,15 +69,16 @@ export class LayoutPaxosDriver {
   // --------------------------------------------------------------------------------------------------- acceptor
 
   serve(id: number, from: NodeId, request: LayoutPrepareRequest | LayoutAcceptRequest, now: MonotonicMs): void {
-    const { exchange, layoutState, rules } = this.#deps;
+    const { effectTracker, layoutState, rules } = this.#deps;
     const localLayout = layoutState.layout;
     if (localLayout !== null && localLayout.clusterId !== request.layout.clusterId)
       return this.#reject(id, 'DHT_ERR_CLUSTER_FOREIGN', 'vote request is for another cluster');
     if (request.kind === 'layout-accept' && !isSuccessor(request.value, request.layout)) {
       return this.#reject(id, 'DHT_ERR_PEER_PROTOCOL', 'proposed layout is not the successor of the current layout');
     }
-    const isQueued = layoutState.runAfterAdoption((at) => {
-      if (this.#deps.isFenced(at)) return this.#reject(id, 'DHT_ERR_NOT_READY', 'a recovery is in progress');
+    const isQueued = layoutState.runAfterAdoption((resumedAt) => {
+      if (this.#deps.isVotingSuspended(resumedAt))
+        return this.#reject(id, 'DHT_ERR_NOT_READY', 'a recovery is in progress');
       const paxosRequest: LayoutPaxosRequest =
         request.kind === 'layout-prepare'
           ? { kind: 'prepare', layout: request.layout, ballot: request.ballot }
@@ -86,23 +89,25 @@ export class LayoutPaxosDriver {
       );
       switch (step.kind) {
         case 'adopt':
-          if (layoutState.offer(step.layout, from) && layoutState.isChanging) this.serve(id, from, request, at);
+          if (layoutState.adoptIfNewer(step.layout, from) && layoutState.isChanging)
+            this.serve(id, from, request, resumedAt);
           else this.#reject(id, 'DHT_ERR_NOT_READY', 'not a member of that cluster');
           return;
         case 'vote':
-          layoutState.vote(step.slot);
-          exchange.write(
-            (tag) => ({ kind: 'save-slot', tag, slot: step.slot }),
+          layoutState.setAcceptorState(step.slot);
+          effectTracker.write(
+            (effectId) => ({ kind: 'save-acceptor-state', effectId, slot: step.slot }),
             () => {
-              exchange.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
+              effectTracker.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
             },
           );
-          if (!rules.acceptedIsNotDecided && request.kind === 'layout-accept') layoutState.offer(request.value, from);
+          if (!rules.acceptedIsNotDecided && request.kind === 'layout-accept')
+            layoutState.adoptIfNewer(request.value, from);
           return;
         case 'reply':
-          exchange.afterWrites(() => {
-            exchange.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
-          }, at);
+          effectTracker.afterWrites(() => {
+            effectTracker.emit({ kind: 'reply', id, reply: toPeerReply(request.kind, step.reply) });
+          }, resumedAt);
           return;
         default:
           assertNever(step);
@@ -127,14 +132,14 @@ export class LayoutPaxosDriver {
     const { layout } = this.#deps.layoutState;
     if (layout === null || !this.canPropose(now)) return;
     this.#roundNumber += 1;
-    const counter = this.#roundNumber * BOOT_RANGE + (this.#deps.boot % BOOT_RANGE);
+    const counter = this.#roundNumber * BOOT_COUNT_RANGE + (this.#deps.bootCount % BOOT_COUNT_RANGE);
     const step = startProposal(layout, createLayoutBallot(layout, counter, this.#deps.self), proposal);
     const round: Round = { proposer: step.state, outstanding: 0 };
     this.#round = round;
     this.#applyStep(round, step, now);
   }
 
-  /** Discards the current round, which belongs to an older instance. */
+  /** Discards the current round, which belongs to the Paxos instance of an older layout. */
   onLayoutChanged(): void {
     this.#round = null;
     this.#failures = 0;
@@ -152,14 +157,14 @@ export class LayoutPaxosDriver {
         case 'decided':
           this.#round = null;
           this.#announce(round.proposer.layout, effect.layout);
-          this.#deps.layoutState.offer(effect.layout, this.#deps.self);
+          this.#deps.layoutState.adoptIfNewer(effect.layout, this.#deps.self);
           break;
         case 'superseded':
           this.#round = null;
-          this.#deps.layoutState.offer(effect.layout, null);
+          this.#deps.layoutState.adoptIfNewer(effect.layout, null);
           break;
         case 'rejected':
-          this.#roundNumber = Math.max(this.#roundNumber, Math.floor(effect.promised.hlc / BOOT_RANGE));
+          this.#roundNumber = Math.max(this.#roundNumber, Math.floor(effect.promised.hlc / BOOT_COUNT_RANGE));
           this.#backOff(now);
           break;
         case 'idle':
@@ -172,11 +177,11 @@ export class LayoutPaxosDriver {
   }
 
   #sendToVoter(round: Round, voter: NodeId, request: LayoutPaxosRequest): void {
-    const { exchange, rules, times } = this.#deps;
+    const { effectTracker, rules, times } = this.#deps;
     const { phase, layout } = round.proposer;
     const advertise = findMember(layout, voter)?.advertise ?? '';
     const target = { advertise, nodeId: voter };
-    const onResult = (result: ExchangeResult<'layout-prepare' | 'layout-accept'>, now: MonotonicMs): void => {
+    const onResult = (result: RequestResult<'layout-prepare' | 'layout-accept'>, now: MonotonicMs): void => {
       if (this.#round !== round) return;
       if (result.kind === 'reply') {
         const reply = toPaxosReply(result.reply);
@@ -189,14 +194,14 @@ export class LayoutPaxosDriver {
       if (round.outstanding === 0) this.#backOff(now);
     };
     if (request.kind === 'prepare') {
-      exchange.request<'layout-prepare'>(
+      effectTracker.request<'layout-prepare'>(
         target,
         { kind: 'layout-prepare', layout: request.layout, ballot: request.ballot },
         times.requestTimeoutMs,
         onResult,
       );
     } else {
-      exchange.request<'layout-accept'>(
+      effectTracker.request<'layout-accept'>(
         target,
         { kind: 'layout-accept', layout: request.layout, ballot: request.ballot, value: request.value },
         times.requestTimeoutMs,
@@ -214,23 +219,23 @@ export class LayoutPaxosDriver {
   }
 
   #announce(current: Layout, decided: Layout): void {
-    const { exchange, layoutState, self, times } = this.#deps;
+    const { effectTracker, layoutState, self, times } = this.#deps;
     for (const member of listAllMembers(current, decided)) {
       if (member.nodeId === self) continue;
-      exchange.request<'layout-announce'>(
+      effectTracker.request<'layout-announce'>(
         member,
         { kind: 'layout-announce', layout: decided },
         times.requestTimeoutMs,
         (result) => {
           if (result.kind === 'reply' && result.reply.layout !== null)
-            layoutState.offer(result.reply.layout, result.from);
+            layoutState.adoptIfNewer(result.reply.layout, result.from);
         },
       );
     }
   }
 
   #reject(id: number, code: FaultReply['code'], detail: string): void {
-    this.#deps.exchange.emit({ kind: 'reply', id, reply: { kind: 'fault', code, detail } });
+    this.#deps.effectTracker.emit({ kind: 'reply', id, reply: { kind: 'fault', code, detail } });
   }
 }
 

@@ -1,9 +1,9 @@
 /**
  * Per-member liveness state and highest reported epoch, for the members of the current layout.
  *
- * Rumors are merged by the rules in liveness/suspicion.ts. Downtime is gossiped as a duration, so a new layout leader
- * continues the count. The table is in memory only and may be wrong: it affects which nodes are contacted, never
- * correctness.
+ * A rumor is a member's gossiped SWIM state; liveness/suspicion.ts defines how rumors are merged. Downtime is gossiped
+ * as a duration, so it is not reset when the layout leader changes. The table is in memory only and may be wrong: it
+ * affects which nodes are contacted, never correctness.
  * Source: protocol#layouts, protocol#liveness.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
@@ -11,7 +11,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { DownMember } from '../layout/automatic-removal.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
-import { getIncarnationBoot } from '../liveness/incarnation.ts';
+import { getIncarnationBootCount } from '../liveness/incarnation.ts';
 import {
   addSuspicion,
   getRequiredAccusers,
@@ -27,13 +27,16 @@ interface MemberEntry {
   ref: NodeRef;
   rumor: Rumor;
   /** When the current state and incarnation were first recorded. */
-  since: MonotonicMs;
+  stateChangedAt: MonotonicMs;
   /** Continuous downtime. `observedForMs` is the part that this node observed directly. */
   downForMs: number;
   observedForMs: number;
 }
 
-/** `updated`: the entry changed the local state, which must be gossiped. `correction`: the sender's state is stale. */
+/**
+ * `updated`: the gossip entry changed the local state, which must be gossiped in turn. `correction`: the sender's state
+ * is stale.
+ */
 export type RumorOutcome = 'updated' | 'correction' | 'unchanged';
 
 /** Caps the downtime added per tick. A paused process resumes with stale state and has observed nothing meanwhile. */
@@ -73,13 +76,13 @@ export class MemberTable {
       const ref = { nodeId, name, advertise };
       const entry = this.#entries.get(nodeId);
       if (entry === undefined)
-        this.#entries.set(nodeId, { ref, rumor: INITIAL_RUMOR, since: now, downForMs: 0, observedForMs: 0 });
+        this.#entries.set(nodeId, { ref, rumor: INITIAL_RUMOR, stateChangedAt: now, downForMs: 0, observedForMs: 0 });
       else entry.ref = ref;
     }
     this.#others = [...this.#entries.keys()];
   }
 
-  /** Clears the table after the cluster is abandoned. */
+  /** Clears the table when this node abandons its single-node cluster to join another. */
   clear(): void {
     this.#entries.clear();
     this.#others = [];
@@ -109,7 +112,8 @@ export class MemberTable {
     const member = this.#entries.get(nodeId);
     if (member === undefined) return false;
     const { rumor } = member;
-    if (rumor.state === 'restarting' && elapsedMs(member.since, now) < this.#options.restartGraceMs) return false;
+    if (rumor.state === 'restarting' && elapsedMs(member.stateChangedAt, now) < this.#options.restartGraceMs)
+      return false;
     const merged = addSuspicion(rumor, this.#self.nodeId);
     if (merged === rumor) return false;
     this.#set(member, merged, now);
@@ -127,21 +131,21 @@ export class MemberTable {
     }
   }
 
-  get hasDown(): boolean {
+  get hasDownMembers(): boolean {
     for (const { rumor } of this.#entries.values()) if (rumor.state === 'down') return true;
     return false;
   }
 
-  get down(): ReadonlyMap<NodeId, DownMember> {
+  get downMembers(): ReadonlyMap<NodeId, DownMember> {
     return new Map([...this.#entries].filter(([, { rumor }]) => rumor.state === 'down'));
   }
 
-  /** Marks suspects as down once they have timed out with enough accusers, and returns them. */
+  /** Marks as down, and returns, the suspects whose timeout has expired and that enough nodes (accusers) suspect. */
   expireSuspicions(now: MonotonicMs): readonly NodeId[] {
     const expired: NodeId[] = [];
     const timeoutMs = getSuspicionTimeoutMs(this.#options.suspicionBaseMs, this.#entries.size + 1);
     for (const [nodeId, member] of this.#entries) {
-      if (member.rumor.state !== 'suspect' || elapsedMs(member.since, now) < timeoutMs) continue;
+      if (member.rumor.state !== 'suspect' || elapsedMs(member.stateChangedAt, now) < timeoutMs) continue;
       if (member.rumor.accusers.length < getRequiredAccusers(this.#countLivePeers(nodeId))) continue;
       this.#set(member, { ...member.rumor, state: 'down' }, now);
       expired.push(nodeId);
@@ -164,16 +168,16 @@ export class MemberTable {
     return this.#reportedEpochs;
   }
 
-  state(nodeId: NodeId): RumorState | null {
+  getState(nodeId: NodeId): RumorState | null {
     return this.#entries.get(nodeId)?.rumor.state ?? null;
   }
 
-  /** Returns the member's latest known boot counter, or 0. */
-  boot(nodeId: NodeId): number {
-    return getIncarnationBoot(this.#entries.get(nodeId)?.rumor.incarnation ?? 0);
+  /** Returns how many times the member is known to have started, or 0. */
+  getBootCount(nodeId: NodeId): number {
+    return getIncarnationBootCount(this.#entries.get(nodeId)?.rumor.incarnation ?? 0);
   }
 
-  ref(nodeId: NodeId): NodeRef | null {
+  getNodeRef(nodeId: NodeId): NodeRef | null {
     return nodeId === this.#self.nodeId ? this.#self : (this.#entries.get(nodeId)?.ref ?? null);
   }
 
@@ -183,18 +187,18 @@ export class MemberTable {
   }
 
   /** The other members whose state is not `alive`. */
-  get unhealthy(): readonly NodeId[] {
+  get unhealthyIds(): readonly NodeId[] {
     return [...this.#entries].filter(([, member]) => member.rumor.state !== 'alive').map(([nodeId]) => nodeId);
   }
 
   /** All members but this node, in layout order. */
-  get others(): readonly NodeId[] {
+  get otherMemberIds(): readonly NodeId[] {
     return this.#others;
   }
 
   #set(member: MemberEntry, rumor: Rumor, now: MonotonicMs): void {
     if (rumor.state !== member.rumor.state || rumor.incarnation !== member.rumor.incarnation) {
-      member.since = now;
+      member.stateChangedAt = now;
       member.downForMs = 0;
       member.observedForMs = 0;
     }
@@ -210,7 +214,7 @@ export class MemberTable {
     else if (
       (from.state === 'suspect' || from.state === 'down') &&
       to.state !== 'left' &&
-      getIncarnationBoot(to.incarnation) === getIncarnationBoot(from.incarnation)
+      getIncarnationBootCount(to.incarnation) === getIncarnationBootCount(from.incarnation)
     )
       this.#metrics.recordRefutation();
   }

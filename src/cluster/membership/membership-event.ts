@@ -9,7 +9,8 @@ import type { Position } from '../../common/domain/ring-position.ts';
 import type { DiskHealth, PeerReply, PeerRequest } from '../../rpc/protocol/message.ts';
 
 /**
- * Request kinds handled by the state machine, by their wire names. Log position checks (R16) are handled outside it.
+ * Request kinds handled by the state machine, by their wire names. Checks for a rolled-back data directory (R16) are
+ * handled elsewhere.
  */
 export const MEMBERSHIP_KINDS = [
   'ping',
@@ -50,7 +51,8 @@ export interface HealthSample {
 
 export type MembershipEvent =
   /**
-   * Fires after `nextTickMs`. `lateMs` is the timer lag. `position` is the fsynced log position sent in pings (R16).
+   * Fires after `nextTickMs`. `lateMs` is the timer lag. `position` is the fsynced offset of the write-ahead log, which
+   * pings carry so that a rolled-back data directory can be detected (R16).
    */
   | { readonly kind: 'tick'; readonly position: number; readonly lateMs: number }
   /** A peer request, sent in layout epoch `epoch`. Requires exactly one `reply` effect with the same ID. */
@@ -61,13 +63,16 @@ export type MembershipEvent =
       readonly epoch: Epoch;
       readonly request: MembershipRequest;
     }
-  /** Result of the `send` effect with this tag. Exactly one of these two arrives within the timeout. */
-  | { readonly kind: 'reply'; readonly tag: number; readonly from: NodeId; readonly reply: PeerReply }
-  | { readonly kind: 'no-reply'; readonly tag: number; readonly failure: CallFailureKind; readonly detail: string }
-  /** The write with this tag is durable. A failed write terminates the process instead. */
-  | { readonly kind: 'persisted'; readonly tag: number }
-  /** The single-node cluster was not abandoned because it holds data. */
-  | { readonly kind: 'abandon-rejected'; readonly tag: number }
+  /**
+   * Result of the `send` effect with this ID. Exactly one `reply` or `no-reply` event arrives within
+   * the timeout.
+   */
+  | { readonly kind: 'reply'; readonly effectId: number; readonly from: NodeId; readonly reply: PeerReply }
+  | { readonly kind: 'no-reply'; readonly effectId: number; readonly failure: CallFailureKind; readonly detail: string }
+  /** The write with this ID is durable. A failed write terminates the process instead. */
+  | { readonly kind: 'persisted'; readonly effectId: number }
+  /** This node cannot discard its single-node cluster to join another cluster, because it stores data. */
+  | { readonly kind: 'abandon-rejected'; readonly effectId: number }
   /**
    * The cluster ID and layout epoch that a peer reported in a frame or handshake, or null and 0 if it has no layout.
    */
@@ -80,22 +85,18 @@ export type MembershipEvent =
   /** A layout that arrived with another message, such as a reply from a replica that is in a newer epoch. */
   | { readonly kind: 'layout-seen'; readonly layout: Layout }
   /** This node has finished streaming the token ranges with these end tokens in this epoch, and the data is durable. */
-  | { readonly kind: 'caught'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
+  | { readonly kind: 'caught-up'; readonly epoch: Epoch; readonly rangeEnds: readonly Position[] }
   | ({ readonly kind: 'health' } & HealthSample)
   /**
-   * Joins through any of the seeds (`host:port`). If no seed is in a cluster and this node is in `initialNames`, it
-   * takes part in bootstrap (protocol#bootstrap). `timeoutMs` limits discovery; null retries forever.
-   *
-   * `whenMember` applies if the node is already in a cluster:
-   * - `stay`: remain in it, as after a restart.
-   * - `compare`: fail if the seeds are in another cluster.
-   * - `abandon`: switch to the seeds' cluster if this one is a single node that has never stored data.
+   * Joins through any of the seeds (`host:port`). If no seed is in a cluster and this node is in `initialNames`, this
+   * node takes part in bootstrap (protocol#bootstrap). `timeoutMs` limits discovery; null retries forever.
+   * A member can switch to the seeds' cluster only if its own is a single node that has never stored data.
    */
   | {
       readonly kind: 'join';
       readonly seeds: readonly string[];
       readonly initialNames: readonly string[];
-      readonly whenMember: 'stay' | 'compare' | 'abandon';
+      readonly ifAlreadyMember: 'keep-cluster' | 'require-same-cluster' | 'switch-cluster';
       readonly timeoutMs: number | null;
     }
   /** Bootstrap is authorized: the installation has no record of another cluster. */

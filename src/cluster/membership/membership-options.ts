@@ -11,16 +11,16 @@ import type { TokenAllocationOptions } from '../ring/token-allocation.ts';
 /** State loaded from disk at startup. */
 export interface DurableState {
   readonly layout: Layout | null;
-  readonly slot: LayoutSlot;
-  /** End tokens of the ranges that this node has finished streaming in this epoch. */
-  readonly caughtUp: ReadonlySet<Position>;
+  readonly layoutAcceptorState: LayoutSlot;
+  /** End tokens of the token ranges that this node has finished streaming for the current layout. */
+  readonly caughtUpRanges: ReadonlySet<Position>;
   readonly promisedBootstrapNode: NodeId | null;
 }
 
 export interface MembershipOptions {
   readonly self: NodeRef;
   /** Persisted counter that increases on every start. */
-  readonly boot: number;
+  readonly bootCount: number;
   readonly zone: string;
   readonly weight: number;
   /** Ring parameters for a cluster that this node bootstraps. To join a cluster, `keyBits` must match the cluster's. */
@@ -63,11 +63,12 @@ export interface MembershipTimes {
   /** Timeout of forced-recovery requests, whose receiver may have to persist a layout before replying. */
   readonly recoveryTimeoutMs: number;
   /**
-   * How long a node abstains from layout votes after agreeing to a forced recovery. Must cover both recovery phases.
+   * How long a node abstains from layout votes after agreeing to a forced recovery (an operator's removal of members
+   * after quorum loss). Must be long enough for both phases of the recovery.
    */
-  readonly recoverFenceMs: number;
-  /** Interval for polling the addresses of members removed by a recovery. */
-  readonly forkPollMs: number;
+  readonly recoveryVoteBlockMs: number;
+  /** Interval for polling the members that a forced recovery removed, to detect a split brain. */
+  readonly splitBrainPollMs: number;
   /** Retry interval for join, bootstrap and leave. */
   readonly retryMs: number;
   /** Timeout of discovery, layout and vote requests. */
@@ -78,14 +79,14 @@ export interface MembershipTimes {
   readonly joinContactTimeoutMs: number;
   /** Interval at which a node resends its streaming progress, so that a new layout leader receives it. */
   readonly progressReportIntervalMs: number;
-  /** Delay, plus jitter, before another voter proposes a change that the layout leader has not completed. */
+  /** Delay (plus jitter) before another node takes over a layout change that the leader has not completed. */
   readonly takeoverDelayMs: number;
   /** Initial backoff after a failed voting round. Doubles up to proposalBackoffMaxMs. */
   readonly proposalBackoffMs: number;
   readonly proposalBackoffMaxMs: number;
-  /** Age at which a blocked rebalance is aborted (L6). */
+  /** Time after which a blocked rebalance is aborted. Source: protocol L6. */
   readonly abortAfterMs: number;
-  /** How long a rebalance that could complete waits for the remaining live replicas to finish streaming. */
+  /** How long a rebalance that is ready to complete waits for the remaining live replicas to finish streaming. */
   readonly catchUpWaitMs: number;
 }
 
@@ -105,8 +106,8 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
   outAfterMs: 600_000,
   minObservedDownMs: 10_000,
   recoveryTimeoutMs: 4_000,
-  recoverFenceMs: 10_000,
-  forkPollMs: 10_000,
+  recoveryVoteBlockMs: 10_000,
+  splitBrainPollMs: 10_000,
   retryMs: 500,
   requestTimeoutMs: 1_000,
   pendingChangeTtlMs: 3_000,

@@ -2,13 +2,13 @@
  * Cluster membership for one node, as a pure state machine: each step takes an event and the time, and returns effects.
  *
  * ```
- *                    Bootstrap   Join   Leave             membership requests
+ *                    Bootstrap   Join   LeaveProcedure    membership requests
  *                         \       |       /
  *   FailureDetector --> LayoutLeader -> LayoutPaxosDriver planning and voting
  *   (MemberTable)               \   /
  *                            LayoutState                  newest persisted layout
  *                                 |
- *                             Exchange                    requests, replies, writes
+ *                           EffectTracker                 requests, replies, writes
  * ```
  * Liveness only affects which nodes are contacted and what is proposed. Ownership comes solely from decided layouts.
  * The machine does no I/O and uses only the injected time and randomness, so whole clusters can be simulated
@@ -28,12 +28,12 @@ import { isMovingRange, findMember } from '../ring/placement.ts';
 import { findSuccessor } from '../ring/neighbors.ts';
 import { Bootstrap } from './bootstrap.ts';
 import { LayoutPaxosDriver, type LayoutPaxosDriverDeps } from './layout-paxos-driver.ts';
-import { Exchange } from './exchange.ts';
+import { EffectTracker } from './effect-tracker.ts';
 import { FailureDetector, type MemberLiveness } from './failure-detector.ts';
 import { ForkDetector, type ClusterFork } from './fork-detector.ts';
 import { Join, findMemberWithSameName, describeReplacement } from './join.ts';
 import { LayoutState } from './layout-state.ts';
-import { Leave } from './leave.ts';
+import { LeaveProcedure } from './leave.ts';
 import { MemberTable } from './member-table.ts';
 import type { MembershipEffect } from './membership-effect.ts';
 import type { MembershipEvent } from './membership-event.ts';
@@ -71,8 +71,8 @@ interface NewerEpochPeer {
 
 export class Membership {
   readonly #options: MembershipOptions;
-  readonly #exchange = new Exchange();
-  readonly #table: MemberTable;
+  readonly #effectTracker = new EffectTracker();
+  readonly #memberTable: MemberTable;
   readonly #layoutState: LayoutState;
   readonly #failureDetector: FailureDetector;
   readonly #paxos: LayoutPaxosDriver;
@@ -81,7 +81,7 @@ export class Membership {
   readonly #forkDetector: ForkDetector;
   readonly #bootstrap: Bootstrap;
   readonly #join: Join;
-  readonly #leave: Leave;
+  readonly #leave: LeaveProcedure;
   /**
    * Peers that reported a newer epoch. A peer reports each epoch only once, so its entry is kept until the layout is
    * fetched.
@@ -92,14 +92,14 @@ export class Membership {
 
   constructor(deps: MembershipDeps, options: MembershipOptions) {
     this.#options = options;
-    const { self, boot, times } = options;
+    const { self, bootCount, times } = options;
     const { random, durable, now, metrics = NOOP_MEMBERSHIP_METRICS } = deps;
-    const exchange = this.#exchange;
-    this.#table = new MemberTable(self, times, metrics);
+    const effectTracker = this.#effectTracker;
+    this.#memberTable = new MemberTable(self, times, metrics);
     this.#layoutState = new LayoutState(
       {
         self: self.nodeId,
-        exchange,
+        effectTracker,
         canAdoptFirst: (layout, from) => this.#join.canAdoptFirst(layout, from),
         canAdoptRecovered: (incoming, current) => this.#forkDetector.canAdopt(incoming, current),
         onForked: (incoming) => {
@@ -110,42 +110,53 @@ export class Membership {
         },
       },
       durable.layout,
-      durable.slot,
+      durable.layoutAcceptorState,
       now,
     );
     const layoutState = this.#layoutState;
-    const table = this.#table;
+    const table = this.#memberTable;
     const { rules } = options;
-    const shared = { self, exchange, layoutState, table, times, rules };
-    // The labels passed to random.fork() are seeds, so renaming one changes every simulated run.
-    const failureDetector = new FailureDetector({ ...shared, boot, metrics, random: random.fork('failure-watch') });
+    const commonDeps = { self, effectTracker, layoutState, table, times, rules };
+    // The labels passed to random.fork() only seed the generators. Renaming a label would change every simulated run.
+    const failureDetector = new FailureDetector({
+      ...commonDeps,
+      bootCount,
+      metrics,
+      random: random.fork('failure-watch'),
+    });
     this.#failureDetector = failureDetector;
     const isUp = (nodeId: NodeId): boolean => failureDetector.isUp(nodeId);
-    const isFenced: LayoutPaxosDriverDeps['isFenced'] = (at) => this.#recovery.isFenced(at);
-    this.#paxos = new LayoutPaxosDriver({ ...shared, self: self.nodeId, boot, isFenced, random: random.fork('chain') });
-    this.#recovery = new RecoveryCoordinator({ ...shared, isUp, random: random.fork('recover') });
-    this.#forkDetector = new ForkDetector(shared);
+    const isVotingSuspended: LayoutPaxosDriverDeps['isVotingSuspended'] = (at) => this.#recovery.isVotingSuspended(at);
+    this.#paxos = new LayoutPaxosDriver({
+      ...commonDeps,
+      self: self.nodeId,
+      bootCount,
+      isVotingSuspended,
+      random: random.fork('chain'),
+    });
+    this.#recovery = new RecoveryCoordinator({ ...commonDeps, isUp, random: random.fork('recover') });
+    this.#forkDetector = new ForkDetector(commonDeps);
     this.#leader = new LayoutLeader(
       {
-        ...shared,
+        ...commonDeps,
         isUp,
         paxos: this.#paxos,
         unreachable: () => failureDetector.unreachable,
         random: random.fork('steward'),
       },
-      durable.caughtUp,
+      durable.caughtUpRanges,
     );
-    this.#bootstrap = new Bootstrap({ exchange, options }, durable.promisedBootstrapNode);
+    this.#bootstrap = new Bootstrap({ effectTracker, options }, durable.promisedBootstrapNode);
     this.#join = new Join({
       options,
-      exchange,
+      effectTracker,
       layoutState,
       bootstrap: this.#bootstrap,
       failureDetector,
       table,
       metrics,
     });
-    this.#leave = new Leave({ ...shared, failureDetector });
+    this.#leave = new LeaveProcedure({ ...commonDeps, failureDetector });
     if (durable.layout !== null) {
       table.applyLayout(durable.layout, now);
       failureDetector.onLayoutChanged();
@@ -160,7 +171,7 @@ export class Membership {
     this.#dispatch(event, now);
     this.#failureDetector.flush(now);
     this.#refreshView();
-    return this.#exchange.takeEffects();
+    return this.#effectTracker.takeEffects();
   }
 
   /** Returns the delay until the next tick. */
@@ -192,7 +203,8 @@ export class Membership {
   }
 
   /**
-   * Returns the largest increase in client latency that a ring neighbor reports: 0 at its baseline, 1 at twice that.
+   * Returns the largest relative increase in client latency that a ring neighbor reports. 0 means baseline latency, and
+   * 1 means twice the baseline.
    */
   getNeighborSlowdown(now: MonotonicMs): number {
     return this.#failureDetector.getNeighborSlowdown(now);
@@ -232,7 +244,7 @@ export class Membership {
 
   /** The downtime and automatic removal decision of each down member. */
   get downMembers(): ReadonlyMap<NodeId, DownMember & { readonly decision: RemovalDecision }> {
-    const { down } = this.#table;
+    const { downMembers: down } = this.#memberTable;
     const decisions = [...this.#leader.removalDecisions];
     return new Map(
       decisions.flatMap(([nodeId, decision]) => {
@@ -247,9 +259,9 @@ export class Membership {
     return this.#forkDetector.fork;
   }
 
-  /** Local health score, from 0 (healthy) to 8. */
-  get awareness(): number {
-    return this.#failureDetector.awareness;
+  /** Lifeguard's local health multiplier, from 0 (healthy) to 8. */
+  get localHealthScore(): number {
+    return this.#failureDetector.localHealthScore;
   }
 
   get gossipQueueLength(): number {
@@ -274,18 +286,18 @@ export class Membership {
       case 'request':
         return this.#serve(event, now);
       case 'reply':
-        return this.#exchange.onReply(event.tag, event.from, event.reply, now);
+        return this.#effectTracker.onReply(event.effectId, event.from, event.reply, now);
       case 'no-reply':
-        return this.#exchange.onFailure(event.tag, event.failure, event.detail, now);
+        return this.#effectTracker.onFailure(event.effectId, event.failure, event.detail, now);
       case 'persisted':
-        return this.#exchange.onPersisted(event.tag, now);
+        return this.#effectTracker.onPersisted(event.effectId, now);
       case 'abandon-rejected':
-        return this.#exchange.onWriteRejected(event.tag, now);
+        return this.#effectTracker.onWriteRejected(event.effectId, now);
       case 'peer-seen':
         return this.#onPeerSeen(event, now);
       case 'layout-seen':
-        return void this.#layoutState.offer(event.layout, null);
-      case 'caught':
+        return void this.#layoutState.adoptIfNewer(event.layout, null);
+      case 'caught-up':
         return this.#leader.onLocalCaughtUp(event.epoch, event.rangeEnds, now);
       case 'health':
         return this.#failureDetector.recordHealthSample(event, now);
@@ -298,6 +310,7 @@ export class Membership {
         return this.#bootstrap.deny(event.detail);
       case 'bootstrap':
         return this.#join.bootstrapSingleNode(now);
+      // Orphans are members whose Kubernetes pods no longer exist.
       case 'orphans':
         return this.#leader.removeOrphans(event.names, now);
       case 'remove':
@@ -321,7 +334,7 @@ export class Membership {
     this.#join.tick(now);
     this.#leave.tick(now);
     this.#forkDetector.tick(now);
-    this.#fetchNewer();
+    this.#fetchNewerLayout();
     this.#leader.tick(now);
   }
 
@@ -333,7 +346,7 @@ export class Membership {
       case 'probe':
         return this.#failureDetector.serveProbe(id, request);
       case 'who-are-you':
-        return this.#bootstrap.serve(id, layout, now);
+        return this.#bootstrap.replyToDiscovery(id, layout, now);
       case 'find-successor': {
         const node =
           layout === null ? null : findSuccessor(layout, request.position, this.#failureDetector.unreachable);
@@ -350,7 +363,7 @@ export class Membership {
         this.#reply(id, this.#leader.serveLeave({ nodeId: from.nodeId, epoch }, request, now));
         return this.#leader.maybePropose(now);
       case 'notify':
-        this.#fetchFrom(request.successor);
+        this.#fetchLayoutFrom(request.successor);
         return this.#reply(id, { kind: 'notify-reply' });
       case 'layout-fetch':
         return this.#reply(id, { kind: 'layout-reply', layout });
@@ -373,11 +386,11 @@ export class Membership {
   }
 
   /**
-   * Adopts an announced layout and replies once it is durable. The reply includes the local layout only if that is
-   * newer.
+   * Adopts an announced layout and replies once that layout is durable. If the local layout is newer, the reply
+   * includes it.
    */
   #serveAnnounce(id: number, from: NodeId, incoming: Layout, now: MonotonicMs): void {
-    this.#layoutState.offer(incoming, from);
+    this.#layoutState.adoptIfNewer(incoming, from);
     const isQueued = this.#layoutState.runAfterAdoption(() => {
       const { layout } = this.#layoutState;
       // The layout was not adopted, so the sender must not count this as an acknowledgment.
@@ -394,29 +407,29 @@ export class Membership {
   #onPeerSeen({ peer, clusterId, epoch }: Extract<MembershipEvent, { kind: 'peer-seen' }>, now: MonotonicMs): void {
     const { layout } = this.#layoutState;
     if (layout === null || clusterId !== layout.clusterId || peer.nodeId === this.#options.self.nodeId) return;
-    if (this.#table.recordEpoch(peer.nodeId, epoch)) this.#leader.requestReplan(now);
+    if (this.#memberTable.recordEpoch(peer.nodeId, epoch)) this.#leader.requestReplan(now);
     const { nodeId, name, advertise } = peer;
     if (epoch > layout.epoch) this.#newerEpochPeers.set(nodeId, { target: { nodeId, name, advertise }, epoch });
   }
 
   /** Fetches a newer layout. Deferred to the next tick because the announcement usually arrives first. */
-  #fetchNewer(): void {
+  #fetchNewerLayout(): void {
     const { layout, isChanging } = this.#layoutState;
     if (layout === null || isChanging || this.#isFetching) return;
     for (const [nodeId, newer] of this.#newerEpochPeers) {
       this.#newerEpochPeers.delete(nodeId);
       if (newer.epoch <= layout.epoch) continue;
-      this.#fetchFrom(newer.target, () => {
+      this.#fetchLayoutFrom(newer.target, () => {
         this.#newerEpochPeers.set(nodeId, newer);
       });
       return;
     }
   }
 
-  #fetchFrom(target: NodeRef, onNoReply: () => void = () => undefined): void {
+  #fetchLayoutFrom(target: NodeRef, onNoReply: () => void = () => undefined): void {
     if (this.#isFetching || this.#layoutState.layout === null) return;
     this.#isFetching = true;
-    this.#exchange.request<'layout-fetch'>(
+    this.#effectTracker.request<'layout-fetch'>(
       target,
       { kind: 'layout-fetch' },
       this.#options.times.requestTimeoutMs,
@@ -424,18 +437,18 @@ export class Membership {
         this.#isFetching = false;
         if (result.kind === 'none') {
           if (result.failure !== 'wrong-node') onNoReply();
-        } else if (result.reply.layout !== null) this.#layoutState.offer(result.reply.layout, result.from);
+        } else if (result.reply.layout !== null) this.#layoutState.adoptIfNewer(result.reply.layout, result.from);
       },
     );
   }
 
   #onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
     if (layout === null) {
-      this.#table.clear();
+      this.#memberTable.clear();
       this.#newerEpochPeers.clear();
     } else {
-      this.#table.applyLayout(layout, now);
-      this.#exchange.emit({
+      this.#memberTable.applyLayout(layout, now);
+      this.#effectTracker.emit({
         kind: 'log',
         level: 'info',
         message: 'Layout persisted',
@@ -469,7 +482,7 @@ export class Membership {
   }
 
   #reply(id: number, reply: PeerReply): void {
-    this.#exchange.emit({ kind: 'reply', id, reply });
+    this.#effectTracker.emit({ kind: 'reply', id, reply });
   }
 }
 

@@ -27,22 +27,22 @@ import { assessRecovery, describeRecoveryCost, buildRecoveryLayout } from '../la
 import type { Random } from '../../common/ports/random.ts';
 import type { NodeRef, PeerReply, RecoverAdoptRequest, RecoverPrepareRequest } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
-import type { Exchange } from './exchange.ts';
+import type { EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
 
 /**
- * A recovery raises the epoch by this plus a random amount, to exceed any epoch that the lost members may have decided
- * and to avoid colliding with another recovery. After MAX_RECOVERIES such jumps, the epoch still fits in the 32 bits
- * that the storage index has for it.
+ * A recovery raises the layout epoch by this value plus a random amount. The new epoch thus exceeds any that the lost
+ * members may have reached, and is unlikely to equal that of another recovery. After MAX_RECOVERIES such jumps, the
+ * epoch still fits in the storage index's 32-bit field.
  */
 const MIN_EPOCH_JUMP = 2 ** 16;
 const EPOCH_JUMP_RANGE = 2 ** 25;
 
 export interface RecoveryCoordinatorDeps {
   readonly self: NodeRef;
-  readonly exchange: Exchange;
+  readonly effectTracker: EffectTracker;
   readonly layoutState: LayoutState;
   readonly table: MemberTable;
   readonly random: Random;
@@ -55,17 +55,17 @@ interface Attempt {
   readonly layout: Layout;
   readonly lostIds: ReadonlySet<NodeId>;
   readonly ballot: Ballot;
-  readonly others: readonly LayoutMember[];
+  readonly otherSurvivors: readonly LayoutMember[];
   readonly atMs: number;
   readonly startedAt: MonotonicMs;
   hasPendingVote: boolean;
-  outstanding: number;
+  pendingReplies: number;
 }
 
 export class RecoveryCoordinator {
   readonly #deps: RecoveryCoordinatorDeps;
   #attempt: Attempt | null = null;
-  #rounds = 0;
+  #lastRound = 0;
   /**
    * The latest recovery ballot that this node has promised, possibly its own. A recovery ballot's `hlc` field holds a
    * round number, not a timestamp.
@@ -77,8 +77,8 @@ export class RecoveryCoordinator {
   }
 
   /** Whether layout voting is suspended because a recovery may still complete. */
-  isFenced(now: MonotonicMs): boolean {
-    return this.#promise !== null && elapsedMs(this.#promise.at, now) < this.#deps.times.recoverFenceMs;
+  isVotingSuspended(now: MonotonicMs): boolean {
+    return this.#promise !== null && elapsedMs(this.#promise.at, now) < this.#deps.times.recoveryVoteBlockMs;
   }
 
   onLayoutChanged(): void {
@@ -94,7 +94,7 @@ export class RecoveryCoordinator {
       return this.#reject('this node is not a cluster member, or is currently adopting a layout');
     if (this.#attempt !== null) return this.#reject('a recovery is in progress');
     const lostIds = new Set(
-      layout.members.map((member) => member.nodeId).filter((nodeId) => table.state(nodeId) === 'down'),
+      layout.members.map((member) => member.nodeId).filter((nodeId) => table.getState(nodeId) === 'down'),
     );
     const { isNeeded, hasVoterQuorum } = assessRecovery(layout, lostIds);
     if (!isNeeded) {
@@ -109,24 +109,24 @@ export class RecoveryCoordinator {
       return this.#reject(`this cluster has reached the limit of ${MAX_RECOVERIES} recoveries; create a new cluster`);
     if (!acceptDataLoss) return this.#reject(`acceptDataLoss is missing. ${describeRecoveryCost(layout, lostIds)}`);
     const others = layout.members.filter((member) => !lostIds.has(member.nodeId) && member.nodeId !== self.nodeId);
-    this.#rounds += 1;
+    this.#lastRound += 1;
     const ballot: Ballot = {
       epoch: layout.epoch + 1,
-      hlc: Math.max(this.#rounds, (this.#promise?.ballot.hlc ?? 0) + 1),
+      hlc: Math.max(this.#lastRound, (this.#promise?.ballot.hlc ?? 0) + 1),
       nodeId: self.nodeId,
     };
-    this.#rounds = ballot.hlc;
+    this.#lastRound = ballot.hlc;
     this.#promise = { ballot, at: now };
     const hasPendingVote = hasVoterQuorum && layoutState.slot.accepted !== null;
     const attempt: Attempt = {
       layout,
       lostIds,
       ballot,
-      others,
+      otherSurvivors: others,
       atMs,
       startedAt: now,
       hasPendingVote,
-      outstanding: others.length,
+      pendingReplies: others.length,
     };
     this.#attempt = attempt;
     this.#log('Recovery started', attempt);
@@ -135,46 +135,46 @@ export class RecoveryCoordinator {
   }
 
   #prepare(attempt: Attempt, member: LayoutMember, hasVoterQuorum: boolean): void {
-    const { exchange, layoutState, times } = this.#deps;
+    const { effectTracker, layoutState, times } = this.#deps;
     const request: RecoverPrepareRequest = {
       kind: 'recover-prepare',
       layout: attempt.layout,
       ballot: attempt.ballot,
       lost: [...attempt.lostIds],
     };
-    exchange.request<'recover-prepare'>(member, request, times.recoveryTimeoutMs, (result, now) => {
+    effectTracker.request<'recover-prepare'>(member, request, times.recoveryTimeoutMs, (result, now) => {
       if (this.#attempt !== attempt) return;
       if (result.kind === 'none') return this.#reject(`${member.name} is up but did not agree: ${result.detail}`);
       if (result.reply.kind === 'layout-reply') {
-        if (result.reply.layout !== null) layoutState.offer(result.reply.layout, result.from);
+        if (result.reply.layout !== null) layoutState.adoptIfNewer(result.reply.layout, result.from);
         return this.#reject(`${member.name} has a different layout; retry in a few seconds`);
       }
       if (result.reply.state === 'rejected') return this.#reject(`${member.name}: ${result.reply.detail}`);
       attempt.hasPendingVote ||= hasVoterQuorum && result.reply.hasPendingVote;
-      attempt.outstanding -= 1;
-      if (attempt.outstanding === 0) this.#onPrepared(attempt, now);
+      attempt.pendingReplies -= 1;
+      if (attempt.pendingReplies === 0) this.#onPrepared(attempt, now);
     });
   }
 
   #onPrepared(attempt: Attempt, now: MonotonicMs): void {
-    const { exchange, layoutState, random, self, times } = this.#deps;
+    const { effectTracker, layoutState, random, self, times } = this.#deps;
     if (attempt.hasPendingVote) return this.#reject('a layout change is being decided; retry in a few seconds');
     if (layoutState.layout !== attempt.layout || layoutState.isChanging || !this.#isPromised(attempt.ballot, now))
       return this.#reject('the layout changed during the recovery; check dht status');
     const { layout, lostIds } = attempt;
     const lost = layout.members.filter((member) => lostIds.has(member.nodeId)).map((member) => member.advertise);
-    const epoch = layout.epoch + MIN_EPOCH_JUMP + random.below(EPOCH_JUMP_RANGE);
-    const recovered = buildRecoveryLayout(
+    const epoch = layout.epoch + MIN_EPOCH_JUMP + random.intBelow(EPOCH_JUMP_RANGE);
+    const recoveryLayout = buildRecoveryLayout(
       layout,
       lostIds,
       { epoch, fromEpoch: layout.epoch, atMs: attempt.atMs, by: self.name, lost },
       this.#deps.rules,
     );
-    attempt.outstanding = attempt.others.length;
-    if (attempt.outstanding === 0) return this.#onDecided(attempt, recovered, now);
-    for (const member of attempt.others) {
-      const request: RecoverAdoptRequest = { kind: 'recover-adopt', layout: recovered, ballot: attempt.ballot };
-      exchange.request<'recover-adopt'>(member, request, times.recoveryTimeoutMs, (result, at) => {
+    attempt.pendingReplies = attempt.otherSurvivors.length;
+    if (attempt.pendingReplies === 0) return this.#onDecided(attempt, recoveryLayout, now);
+    for (const member of attempt.otherSurvivors) {
+      const request: RecoverAdoptRequest = { kind: 'recover-adopt', layout: recoveryLayout, ballot: attempt.ballot };
+      effectTracker.request<'recover-adopt'>(member, request, times.recoveryTimeoutMs, (result, at) => {
         if (this.#attempt !== attempt) return;
         if (result.kind === 'none')
           return this.#reject(
@@ -182,45 +182,45 @@ export class RecoveryCoordinator {
               'retry if it shows the old layout',
           );
         if (result.reply.state === 'rejected') return this.#reject(`${member.name}: ${result.reply.detail}`);
-        attempt.outstanding -= 1;
-        if (attempt.outstanding === 0) this.#onDecided(attempt, recovered, at);
+        attempt.pendingReplies -= 1;
+        if (attempt.pendingReplies === 0) this.#onDecided(attempt, recoveryLayout, at);
       });
     }
   }
 
-  #onDecided(attempt: Attempt, recovered: Layout, now: MonotonicMs): void {
-    const { exchange, layoutState } = this.#deps;
+  #onDecided(attempt: Attempt, recoveryLayout: Layout, now: MonotonicMs): void {
+    const { effectTracker, layoutState } = this.#deps;
     if (layoutState.layout === attempt.layout && !layoutState.isChanging && !this.#isPromised(attempt.ballot, now))
-      return this.#reject('this node has since promised another recovery');
-    layoutState.offer(recovered, this.#deps.self.nodeId);
+      return this.#reject('this node has promised a ballot to a newer recovery');
+    layoutState.adoptIfNewer(recoveryLayout, this.#deps.self.nodeId);
     const isQueued = layoutState.runAfterAdoption(() => {
       this.#attempt = null;
-      if (layoutState.layout === null || layoutState.layout.epoch < recovered.epoch)
+      if (layoutState.layout === null || layoutState.layout.epoch < recoveryLayout.epoch)
         return this.#reject('another layout was adopted first; check dht status');
       this.#log('Cluster recovered without the lost members', attempt);
-      exchange.emit({ kind: 'recovered', layout: recovered });
+      effectTracker.emit({ kind: 'recovered', layout: recoveryLayout });
     }, now);
     if (!isQueued) this.#reject('too many requests are waiting for a layout change');
   }
 
   #reject(detail: string): void {
     this.#attempt = null;
-    this.#deps.exchange.emit({ kind: 'recovery-rejected', detail });
+    this.#deps.effectTracker.emit({ kind: 'recovery-rejected', detail });
   }
 
   // ------------------------------------------------------------------------------------------------------ survivor
 
   servePrepare(id: number, from: NodeId, request: RecoverPrepareRequest, now: MonotonicMs): void {
-    const { exchange, layoutState } = this.#deps;
-    layoutState.offer(request.layout, from);
+    const { effectTracker, layoutState } = this.#deps;
+    layoutState.adoptIfNewer(request.layout, from);
     const isQueued = layoutState.runAfterAdoption((at) => {
       const reply = this.#tryPromise(request, at);
-      exchange.afterWrites(() => {
-        exchange.emit({ kind: 'reply', id, reply });
+      effectTracker.afterWrites(() => {
+        effectTracker.emit({ kind: 'reply', id, reply });
       }, at);
     }, now);
     if (!isQueued)
-      exchange.emit({
+      effectTracker.emit({
         kind: 'reply',
         id,
         reply: {
@@ -242,7 +242,8 @@ export class RecoveryCoordinator {
       detail,
     });
     const reachableId = request.lost.find((nodeId) => isUp(nodeId));
-    if (reachableId !== undefined) return reject(`${table.ref(reachableId)?.name ?? reachableId} is still reachable`);
+    if (reachableId !== undefined)
+      return reject(`${table.getNodeRef(reachableId)?.name ?? reachableId} is still reachable`);
     if (this.#promise !== null && compareBallots(request.ballot, this.#promise.ballot) <= 0)
       return reject('another recovery is in progress; check dht status');
     this.#promise = { ballot: request.ballot, at: now };
@@ -256,9 +257,9 @@ export class RecoveryCoordinator {
 
   /** Handles recover-adopt. Replies once the layout is durable. */
   serveAdopt(id: number, from: NodeId, request: RecoverAdoptRequest, now: MonotonicMs): void {
-    const { exchange, layoutState } = this.#deps;
+    const { effectTracker, layoutState } = this.#deps;
     const reject = (detail: string): void => {
-      exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'rejected', detail } });
+      effectTracker.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'rejected', detail } });
     };
     const { layout } = layoutState;
     const isAlreadyAdopted = layout !== null && isSameLayout(layout, request.layout);
@@ -268,22 +269,22 @@ export class RecoveryCoordinator {
       request.layout.recoveries.at(-1)?.fromEpoch === layout.epoch &&
       this.#isPromised(request.ballot, now);
     if (!isAlreadyAdopted && !matchesPromise) return reject('no matching recovery promise');
-    layoutState.offer(request.layout, from);
+    layoutState.adoptIfNewer(request.layout, from);
     const isQueued = layoutState.runAfterAdoption(() => {
       if ((layoutState.layout?.epoch ?? 0) >= request.layout.epoch)
-        exchange.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'adopted', detail: '' } });
+        effectTracker.emit({ kind: 'reply', id, reply: { kind: 'recover-adopt-reply', state: 'adopted', detail: '' } });
       else reject('the layout was not adopted');
     }, now);
     if (!isQueued) reject('too many requests are waiting for a layout change');
   }
 
   #isPromised(ballot: Ballot, now: MonotonicMs): boolean {
-    return this.#promise !== null && compareBallots(ballot, this.#promise.ballot) === 0 && this.isFenced(now);
+    return this.#promise !== null && compareBallots(ballot, this.#promise.ballot) === 0 && this.isVotingSuspended(now);
   }
 
-  #log(message: string, { layout, lostIds, others, ballot }: Attempt): void {
+  #log(message: string, { layout, lostIds, otherSurvivors: others, ballot }: Attempt): void {
     const getName = (nodeId: NodeId): string => findMember(layout, nodeId)?.name ?? nodeId;
-    this.#deps.exchange.emit({
+    this.#deps.effectTracker.emit({
       kind: 'log',
       level: 'warn',
       message,

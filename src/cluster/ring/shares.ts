@@ -1,15 +1,15 @@
 /** Computes the fraction of the ring that each member owns and replicates. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { clockwiseDistance, ringSize } from '../../common/domain/ring-position.ts';
+import { clockwiseDistance, getRingSize } from '../../common/domain/ring-position.ts';
 import { getAllReplicaSets, type ReplicaSets } from './placement.ts';
 
 export interface RingShare {
-  /** Fraction for which the member is first in the preference list. Sums to 1 over all members. */
+  /** Fraction for which the member is the primary replica. Sums to 1 over all members. */
   readonly ownedShare: number;
   /**
-   * Fraction that the member replicates, before or after any rebalance in progress. Sums to the replication factor in a
-   * stable layout.
+   * Fraction that the member replicates; `heldShare` is the status API's field name. During a rebalance, it includes
+   * both outgoing and incoming ranges. Otherwise it sums to the replication factor over all members.
    */
   readonly heldShare: number;
 }
@@ -32,5 +32,5 @@ export function computeRingShares(layout: Layout): ReadonlyMap<NodeId, RingShare
 
 /** Returns the fraction of the ring that a range covers. */
 export function getRangeShare(sets: Pick<ReplicaSets, 'from' | 'end'>, keyBits: number): number {
-  return sets.from === sets.end ? 1 : clockwiseDistance(sets.from, sets.end, keyBits) / ringSize(keyBits);
+  return sets.from === sets.end ? 1 : clockwiseDistance(sets.from, sets.end, keyBits) / getRingSize(keyBits);
 }

@@ -1,6 +1,6 @@
 /**
- * A Paxos ballot, ordered by (epoch, hlc, nodeId). The epoch is the version of the cluster layout. It comes first so
- * that a round from an older layout never outranks one from a newer layout, regardless of clock skew. The ballot of the
+ * A Paxos ballot, ordered by (epoch, hlc, nodeId). The epoch is the version of the cluster configuration. It is
+ * compared first, so a ballot from a newer configuration is always higher, regardless of clock skew. The ballot of the
  * write that created a value is also the value's version and ETag. Re-proposing a value changes its accepted ballot but
  * not its version.
  *
@@ -26,7 +26,7 @@ export const ZERO_BALLOT: Ballot = { epoch: 0, hlc: 0, nodeId: '0'.repeat(32) as
 const MAX_NODE_ID = 'f'.repeat(32) as NodeId;
 
 /** Returns the highest ballot with this epoch and clock value. It is only a bound and is never proposed. */
-export function toCeilingBallot({ epoch, hlc }: Pick<Ballot, 'epoch' | 'hlc'>): Ballot {
+export function toUpperBoundBallot({ epoch, hlc }: Pick<Ballot, 'epoch' | 'hlc'>): Ballot {
   return { epoch, hlc, nodeId: MAX_NODE_ID };
 }
 

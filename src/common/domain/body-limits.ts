@@ -1,18 +1,18 @@
 /**
- * Size limits and timeouts for body transfers. They are injectable so that the simulator can exercise every limit with
- * bodies of a few kilobytes. Production always uses BODY_LIMITS.
+ * Size limits and timeouts for transfers of object data (bodies). They are injectable so that the simulator can
+ * exercise every limit with bodies of a few kilobytes. Production always uses BODY_LIMITS.
  */
 import {
   MAX_BODY_LAG_BYTES,
   BODY_LINGER_MS,
-  BODY_PROGRESS_MS,
+  BODY_STALL_TIMEOUT_MS,
   CHUNK_BYTES,
   MAX_INLINE_BODY_BYTES,
   STAGING_TTL_MS,
 } from './limits.ts';
 
 export interface BodyLimits {
-  /** Largest body that is sent in one frame and stored in the log. Must not exceed `chunkBytes`. */
+  /** Largest body that is sent in one RPC frame and stored in the log instead of its own file. At most `chunkBytes`. */
   readonly inlineBytesMax: number;
   /** The unit of checksums, range reads and failover between replicas. */
   readonly chunkBytes: number;
@@ -20,7 +20,7 @@ export interface BodyLimits {
   readonly lagBytesMax: number;
   /** A transfer is aborted after this long without progress. */
   readonly progressTimeoutMs: number;
-  /** How long a replaced body remains readable after its last read. */
+  /** How long the body of an overwritten object is kept after its last read, so that in-flight reads can finish. */
   readonly lingerMs: number;
   /** How long an uploaded body is kept if no object record references it. */
   readonly stagingTtlMs: number;
@@ -30,7 +30,7 @@ export const BODY_LIMITS: BodyLimits = {
   inlineBytesMax: MAX_INLINE_BODY_BYTES,
   chunkBytes: CHUNK_BYTES,
   lagBytesMax: MAX_BODY_LAG_BYTES,
-  progressTimeoutMs: BODY_PROGRESS_MS,
+  progressTimeoutMs: BODY_STALL_TIMEOUT_MS,
   lingerMs: BODY_LINGER_MS,
   stagingTtlMs: STAGING_TTL_MS,
 };

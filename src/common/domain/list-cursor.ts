@@ -1,15 +1,15 @@
 /**
- * Opaque listing cursor: the base64url encoding of a version, a kind, and the last name or common prefix returned. The
- * next page starts after that name or prefix regardless of concurrent writes. A listing therefore never repeats a name,
- * and never skips one that exists for its whole duration.
+ * Opaque listing cursor: the base64url encoding of a format version, an entry kind, and the last object name or common
+ * prefix returned. The next page starts after that entry regardless of concurrent writes. A listing therefore never
+ * repeats an object, and never skips an object that exists throughout the listing.
  */
 import { getPrefixUpperBound } from './name-order.ts';
 import { MAX_NAME_BYTES } from './limits.ts';
 
 /** The last entry that a listing returned. */
-export type ListPoint =
+export type ListPosition =
   | { readonly kind: 'name'; readonly text: string }
-  /** Covers all names with this prefix. */
+  /** A common prefix. The next page skips all names that start with it. */
   | { readonly kind: 'prefix'; readonly text: string };
 
 /** The lower bound of the next page, or null if no name can follow. */
@@ -20,14 +20,14 @@ const KINDS = ['name', 'prefix'] as const;
 /** Rejects cursors that contain invalid UTF-8. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-export function encodeCursor(point: ListPoint): string {
-  return Buffer.concat([Buffer.from([VERSION, KINDS.indexOf(point.kind)]), Buffer.from(point.text)]).toString(
+export function encodeCursor(position: ListPosition): string {
+  return Buffer.concat([Buffer.from([VERSION, KINDS.indexOf(position.kind)]), Buffer.from(position.text)]).toString(
     'base64url',
   );
 }
 
 /** Returns null for an invalid cursor. */
-export function parseCursor(cursor: string): ListPoint | null {
+export function parseCursor(cursor: string): ListPosition | null {
   const bytes = Buffer.from(cursor, 'base64url');
   const kind = KINDS[bytes[1] ?? KINDS.length];
   if (
@@ -44,14 +44,14 @@ export function parseCursor(cursor: string): ListPoint | null {
   }
 }
 
-/** Returns the lower bound for resuming a listing after `point`. */
-export function getResumeBound(point: ListPoint): ListLowerBound {
-  if (point.kind === 'name') return { name: point.text, isInclusive: false };
-  const next = getPrefixUpperBound(point.text);
+/** Returns the lower bound for resuming a listing after `position`. */
+export function getResumeBound(position: ListPosition): ListLowerBound {
+  if (position.kind === 'name') return { name: position.text, isInclusive: false };
+  const next = getPrefixUpperBound(position.text);
   if (next === null) return null;
   // A prefix of the maximum name length matches only itself.
   return Buffer.byteLength(next) > MAX_NAME_BYTES
-    ? { name: point.text, isInclusive: false }
+    ? { name: position.text, isInclusive: false }
     : { name: next, isInclusive: true };
 }
 

@@ -20,9 +20,9 @@ export type WriteCondition =
   | { readonly kind: 'unused' }
   /**
    * A custom pure predicate on the current record, which is null if there is none. Conditions with the same `id` must
-   * be equivalent. The tag `judged` means "custom predicate"; it is hashed into stored data and cannot be renamed.
+   * be equivalent.
    */
-  | { readonly kind: 'judged'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
+  | { readonly kind: 'predicate'; readonly id: string; readonly holds: (current: ObjectRecord | null) => boolean };
 
 /** Ordered name-value pairs. */
 export type Meta = readonly (readonly [string, string])[];
@@ -32,13 +32,13 @@ export type Meta = readonly (readonly [string, string])[];
  * proposed yet is dropped. The client may have retried on another node, and the original write could otherwise
  * overwrite newer data.
  */
-export type IsAwaited = () => boolean;
+export type IsClientWaiting = () => boolean;
 
-export const ALWAYS_AWAITED: IsAwaited = () => true;
+export const CLIENT_ALWAYS_WAITING: IsClientWaiting = () => true;
 
 /**
  * Called before each Paxos proposal with the record about to be replaced, or null. Returning false fails the write like
- * an unmet precondition. A retry of a write that was already applied cannot see the replaced record.
+ * an unmet precondition. The replaced record is not reported if a retry finds that the write was already applied.
  */
 export type OnReplace = (replaced: LiveRecord | null) => boolean;
 
@@ -51,8 +51,6 @@ export interface WriteIdentity {
    * set it if the content changes between retries.
    */
   readonly fingerprint?: string;
-  /** The ID that release 0.1 nodes use for the same write. */
-  readonly opIdInVersion1?: OpId;
   /** Unix time in milliseconds of the client's first attempt, if known. */
   readonly firstSentMs?: number | null;
 }
@@ -66,14 +64,14 @@ export interface PutRequest extends WriteIdentity {
   readonly contentType: string;
   readonly meta: Meta;
   readonly condition: WriteCondition;
-  /** Defaults to ALWAYS_AWAITED. */
-  readonly isAwaited?: IsAwaited;
+  /** Defaults to CLIENT_ALWAYS_WAITING. */
+  readonly isClientWaiting?: IsClientWaiting;
   readonly onReplace?: OnReplace;
 }
 
 /** Replaces an object's metadata and keeps its body. Has no effect if the object changed after it was read. */
 export interface UpdateMetadataRequest
-  extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isAwaited'> {
+  extends WriteIdentity, Pick<PutRequest, 'name' | 'contentType' | 'meta' | 'isClientWaiting'> {
   /** The record that the caller read. */
   readonly current: LiveRecord;
 }
@@ -153,7 +151,7 @@ export type ListOutcome =
 export interface DeleteRequest extends WriteIdentity {
   readonly name: string;
   readonly condition: WriteCondition;
-  readonly isAwaited?: IsAwaited;
+  readonly isClientWaiting?: IsClientWaiting;
   readonly onReplace?: OnReplace;
 }
 
@@ -175,7 +173,7 @@ export interface WriteReceipt {
   /** A strong ETag, including the quotes. */
   readonly etag: string;
   readonly version: string;
-  /** Name (`host:port`) of the owner. */
+  /** Name (`host:port`) of the node that owns the ring position. */
   readonly owner: string;
   readonly replicas: readonly { readonly node: string; readonly durable: boolean }[];
   readonly replicationFactor: number;
@@ -184,7 +182,7 @@ export interface WriteReceipt {
 
 export type WriteFailure =
   | { readonly kind: 'precondition-failed'; readonly current: Ballot | null }
-  /** The write had no effect: no ACCEPT was sent, or it provably failed. */
+  /** The write had no effect: no Paxos ACCEPT was sent, or the ACCEPT provably failed. */
   | { readonly kind: 'not-applied'; readonly code: ErrorCode; readonly detail: string }
   /** With DHT_ERR_EARLIER_TRY_UNKNOWN, this attempt had no effect but an earlier attempt may have been applied. */
   | {

@@ -2,8 +2,8 @@
  * Binary encoding of a layout (the assignment of token ranges to nodes), used on the wire and in the log. Ranges refer
  * to members by index, so 30 nodes with 16 tokens each take about 20 KB.
  *
- * In a range, `old` and `new` are the replica sets before and after a rebalance, and `since` maps a replica to the
- * epoch in which it gained the range.
+ * In a range, `old` and `new` are the replica sets before and after a rebalance, and `replicaStartEpochs` maps a
+ * replica to the epoch in which it gained the range.
  */
 import type { ClusterId, NodeId } from '../domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
@@ -14,9 +14,11 @@ import type { BinaryWriter } from './binary-writer.ts';
 
 const LAYOUT_ENCODING_VERSION = 1;
 const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
-/** Flags in the phase byte. */
-const PHASE_MOVING = 1;
-const HAS_RECOVERIES = 2;
+/**
+ * Flags in the phase byte: a rebalance is running (phase `moving`), and disaster recovery records follow the ranges.
+ */
+const REBALANCING_FLAG = 1;
+const RECOVERIES_FLAG = 2;
 const MAX_LIST_LENGTH = 100_000;
 
 export function writeLayout(writer: BinaryWriter, layout: Layout): void {
@@ -33,7 +35,9 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
   writer.u16(layout.replicas);
   writer.u16(layout.tokensPerNode);
   writer.u16(layout.candidatesPerToken);
-  writer.u8((layout.phase === 'stable' ? 0 : PHASE_MOVING) + (layout.recoveries.length === 0 ? 0 : HAS_RECOVERIES));
+  writer.u8(
+    (layout.phase === 'stable' ? 0 : REBALANCING_FLAG) + (layout.recoveries.length === 0 ? 0 : RECOVERIES_FLAG),
+  );
   writer.list(layout.members, (w, m) => {
     w.hex(m.nodeId, 16);
     w.text(m.name);
@@ -50,7 +54,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
     w.u64(range.end);
     w.list(range.old, writeIndex);
     w.list(range.new, writeIndex);
-    w.list([...range.since], (v, [id, epoch]) => {
+    w.list([...range.replicaStartEpochs], (v, [id, epoch]) => {
       writeIndex(v, id);
       v.u64(epoch);
     });
@@ -79,7 +83,7 @@ export function readLayout(reader: BinaryReader): Layout {
   const tokensPerNode = reader.u16();
   const candidatesPerToken = reader.u16();
   const phase = reader.u8();
-  if (phase > (PHASE_MOVING | HAS_RECOVERIES)) throw new DecodeError(`invalid layout phase ${phase}`);
+  if (phase > (REBALANCING_FLAG | RECOVERIES_FLAG)) throw new DecodeError(`invalid layout phase ${phase}`);
   const readPosition = (r: BinaryReader): Position => {
     const position = r.u64();
     if (position >= 2 ** keyBits) throw new DecodeError(`position ${position} does not fit in ${keyBits} bits`);
@@ -107,10 +111,10 @@ export function readLayout(reader: BinaryReader): Layout {
     end: readPosition(r),
     old: r.list(MAX_MEMBERS, 2, readMember),
     new: r.list(MAX_MEMBERS, 2, readMember),
-    since: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
+    replicaStartEpochs: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
   }));
   const recoveries =
-    (phase & HAS_RECOVERIES) === 0
+    (phase & RECOVERIES_FLAG) === 0
       ? []
       : reader.list(MAX_RECOVERIES, 30, (r): RecoveryRecord => ({
           epoch: r.u64(),
@@ -128,7 +132,7 @@ export function readLayout(reader: BinaryReader): Layout {
     candidatesPerToken,
     members,
     voters,
-    phase: (phase & PHASE_MOVING) === 0 ? 'stable' : 'moving',
+    phase: (phase & REBALANCING_FLAG) === 0 ? 'stable' : 'moving',
     ranges,
     recoveries,
   };

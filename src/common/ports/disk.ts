@@ -40,13 +40,13 @@ export interface Disk {
   makeDirectory(path: string): Promise<void>;
   /** Returns the sorted entry names, or an empty list if the directory does not exist. */
   list(path: string): Promise<string[]>;
-  /** `create` requires that the file does not exist. `read` and `update` require that it does. */
+  /** With `create`, the file must not exist. With `read` or `update`, it must exist. */
   open(path: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile>;
   /** Atomically replaces `to`. */
   rename(from: string, to: string): Promise<void>;
   remove(path: string): Promise<void>;
   syncDirectory(path: string): Promise<void>;
-  space(path: string): Promise<DiskSpace>;
+  getSpace(path: string): Promise<DiskSpace>;
   /**
    * Locks the directory with a Unix socket, because Node has no flock and PIDs are not unique across containers.
    * Rejects with DHT_ERR_DATA_DIR_IN_USE if a running process holds the lock. A stale socket is replaced.

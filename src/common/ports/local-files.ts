@@ -22,28 +22,28 @@ export interface FoundFile {
   readonly size: number;
 }
 
-/** An entry that a directory scan skipped. `skipped` is the reason. */
+/** An entry that a directory scan skipped. */
 export interface SkippedFile {
   readonly path: string;
-  readonly skipped: string;
-  /** True if a copy of the directory is incomplete without this entry. */
-  readonly isMissing: boolean;
+  readonly skipReason: string;
+  /** True if skipping this entry makes a recursive upload incomplete. */
+  readonly isError: boolean;
 }
 
 /** The target of a download. */
 export interface FileTarget {
   readonly path: string;
-  /** Returns the tag (the object version identifier) of a partial file from an earlier download, if any. */
-  findPartialTag(): Promise<string | null>;
-  /** Opens or creates the partial file with this tag, and removes partial files with other tags. */
-  begin(tag: string): Promise<PartFile>;
+  /** Returns the unquoted ETag of a partial file from an earlier download, if any. */
+  findPartialEtag(): Promise<string | null>;
+  /** Opens or creates the partial file with this ETag, and removes partial files with other ETags. */
+  openPartial(etag: string): Promise<PartialFile>;
 }
 
 /** A temporary file in the target's directory, used until the download completes. */
-export interface PartFile {
+export interface PartialFile {
   /** Bytes already present when the file was opened. */
   readonly size: number;
-  /** Opens the already present bytes for reading. */
+  /** Opens the previously downloaded bytes for reading. */
   openExisting(): Promise<OpenFile>;
   append(bytes: Uint8Array): Promise<void>;
   /** Moves the data to the target. An existing target keeps its owner, permissions and hard links. */
@@ -76,11 +76,11 @@ export interface LocalFiles {
   /** Recursively yields files, sorted within each directory. Skips node data directories. */
   walk(directory: string): AsyncIterable<FoundFile | SkippedFile>;
   /** Follows symbolic links. Rejects if the path is a directory. */
-  destination(path: string): Promise<Destination>;
+  resolveDestination(path: string): Promise<Destination>;
   /**
-   * Resolves a target under the current directory and creates its parents. Rejects if a segment or symbolic link
-   * escapes that directory. The returned path is relative. If two targets resolve to the same file, only one can
-   * finish.
+   * Resolves a download target under the current directory and creates its parent directories. Rejects if a segment or
+   * symbolic link escapes the current directory. The returned path is relative. If two targets resolve to the same
+   * file, only one of the downloads can succeed.
    */
   resolveTarget(segments: readonly string[]): Promise<FileTarget>;
   /** Creates the directory and any missing parents. */

@@ -14,12 +14,20 @@ export interface Histogram {
 }
 
 export interface MetricOptions {
-  /** Prometheus name in base units, `dht_..._seconds`, `..._bytes`, `..._total`. */
+  /** The Prometheus metric name, with a base-unit suffix such as `_seconds` or `_bytes`. */
   readonly name: string;
   readonly help: string;
   readonly labelNames?: readonly string[];
   /** Label sets initialized to 0 at startup. */
   readonly initial?: readonly Labels[];
+}
+
+/** Returns the options for a metric with one series for each combination of the given label values. */
+export function declareLabels(values: Record<string, readonly string[]>): Omit<MetricOptions, 'name' | 'help'> {
+  let initial: Labels[] = [{}];
+  for (const [name, choices] of Object.entries(values))
+    initial = initial.flatMap((labels) => choices.map((value) => ({ ...labels, [name]: value })));
+  return { labelNames: Object.keys(values), initial };
 }
 
 export interface Meter {

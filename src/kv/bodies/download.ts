@@ -1,10 +1,11 @@
 /**
- * Downloads large bodies from other replicas into staging files. Used when an ACCEPT arrives before its body (R6) and
- * when repair copies a record (R10). An interrupted download keeps its partial file, and the next attempt resumes from
- * it. Length and SHA-256 are verified before the body counts as stored.
+ * Downloads large object bodies from other replicas into staging files. Used when a Paxos ACCEPT arrives before its
+ * body (R6) and when repair copies a record (R10). An interrupted download keeps its partial file so that the next
+ * attempt can resume. Length and SHA-256 are verified before the body counts as stored.
  *
- * Concurrent requests for the same body share one download and may add sources to it. At most `downloadsMax` downloads
- * run at a time, each holding `readAheadWindowBytes` plus the chunks being written. Source: protocol#catch-up, R6, R10.
+ * Concurrent requests for the same body share one download and may add source nodes to it. At most `downloadsMax`
+ * downloads run at a time, each buffering `readAheadWindowBytes` plus the chunks being written. Source:
+ * protocol#catch-up, R6, R10.
  */
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -30,7 +31,7 @@ export interface BodyDownloadOptions extends RemoteBodyReaderOptions {
   /** Maximum concurrent downloads. Higher values finish sooner but compete with client requests. */
   readonly downloadsMax: number;
   /** Maximum queued downloads. Further downloads fail immediately. */
-  readonly waitingMax: number;
+  readonly maxQueuedDownloads: number;
 }
 
 export interface BodyDownloadTask {
@@ -43,11 +44,8 @@ export interface BodyDownloadTask {
   readonly isBackground: boolean;
 }
 
-/**
- * `held`: the body is durably stored on this node. `failed`: no replica supplied the body, the disk is full, or another
- * writer has the file open; the caller should retry later.
- */
-export type BodyDownloadResult = 'held' | 'failed';
+/** A download fails if no replica supplies the body, the disk is full or another writer has it open. Retry later. */
+export type BodyDownloadResult = 'stored' | 'failed';
 
 interface Download {
   holders: readonly NodeId[];
@@ -81,14 +79,14 @@ export class BodyDownloads {
   /** Downloads the body, or joins a download in progress. Never rejects. */
   download(task: BodyDownloadTask): Promise<BodyDownloadResult> {
     const { bodyId } = task.body;
-    if (this.#deps.store.hasBody(task.key, bodyId)) return Promise.resolve('held');
+    if (this.#deps.store.hasBody(task.key, bodyId)) return Promise.resolve('stored');
     const existing = this.#downloads.get(bodyId);
     if (existing !== undefined) {
       existing.holders = [...new Set([...task.holders, ...existing.holders])];
       existing.isBackground &&= task.isBackground;
       return existing.completion;
     }
-    if (this.#deps.sleeper.isStopped || this.#slotWaiters.length >= this.#options.waitingMax)
+    if (this.#deps.sleeper.isStopped || this.#slotWaiters.length >= this.#options.maxQueuedDownloads)
       return Promise.resolve('failed');
     const slot = this.#acquireSlot();
     const download: Download = {
@@ -137,7 +135,7 @@ export class BodyDownloads {
       size: body.size,
       range,
       isInFile: true,
-      holders: () => this.#resolveTargets(download.holders),
+      getReplicas: () => this.#resolveTargets(download.holders),
     });
     const isComplete = await this.#copy(stream, writer, download);
     if (!isComplete) {
@@ -145,7 +143,7 @@ export class BodyDownloads {
       return 'failed';
     }
     const result = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
-    return result === 'held' ? 'held' : 'failed';
+    return result === 'stored' ? 'stored' : 'failed';
   }
 
   /** Returns false if a chunk cannot be fetched or written. */

@@ -1,11 +1,11 @@
-/** The downloads, rate limiter, byte counters and timers that all background transfers between replicas share. */
+/** State shared by all background transfers between replicas: downloads, rate limiter, byte counters and timers. */
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
-import { BackgroundRate, type BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
+import { BackgroundThrottle, type BackgroundRateOptions } from '../../common/pacing/background-throttle.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Counter, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { RemoteBodyReaderOptions } from './body-reader.ts';
@@ -27,26 +27,25 @@ export interface TransfersOptions extends BackgroundRateOptions {
 }
 
 export class Transfers {
-  readonly #bytes: Counter;
+  readonly #transferredBytes: Counter;
   readonly sleeper: Sleeper;
-  readonly rate: BackgroundRate;
+  readonly rate: BackgroundThrottle;
   readonly downloads: BodyDownloads;
   /** Options for streaming large bodies from other nodes. */
-  readonly streams: RemoteBodyReaderOptions;
+  readonly readerOptions: RemoteBodyReaderOptions;
 
   constructor({ clock, meter, caller, store, views }: TransfersDeps, options: TransfersOptions) {
     const { bodies } = options;
-    this.#bytes = meter.counter({
+    this.#transferredBytes = meter.counter({
       name: 'dht_rebalance_transferred_bytes_total',
       help:
         'Object bytes transferred between replicas. in: received. out: sent, excluding large bodies, whose ' +
         'fetches are indistinguishable from client reads.',
-      labelNames: ['direction'],
-      initial: ['in', 'out'].map((direction) => ({ direction })),
+      ...declareLabels({ direction: ['in', 'out'] }),
     });
     this.sleeper = new Sleeper(clock);
-    this.rate = new BackgroundRate(this.sleeper, options);
-    this.streams = {
+    this.rate = new BackgroundThrottle(this.sleeper, options);
+    this.readerOptions = {
       chunkBytes: bodies.chunkBytes,
       fetchBytes: Math.min(4 * bodies.chunkBytes, MAX_FRAME_BODY_BYTES),
       readAheadWindowBytes: 8 * bodies.chunkBytes,
@@ -62,16 +61,16 @@ export class Transfers {
         onBytes: this.recordReceived,
         throttle: this.rate.throttleReceive,
       },
-      // The store writes one chunk at a time.
-      { ...this.streams, ...options.downloads, fetchBytes: bodies.chunkBytes },
+      // Fetch one chunk per request, because the store writes one chunk at a time.
+      { ...this.readerOptions, ...options.downloads, fetchBytes: bodies.chunkBytes },
     );
   }
 
   readonly recordReceived = (bytes: number): void => {
-    this.#bytes.add(bytes, { direction: 'in' });
+    this.#transferredBytes.add(bytes, { direction: 'in' });
   };
 
   readonly recordSent = (bytes: number): void => {
-    this.#bytes.add(bytes, { direction: 'out' });
+    this.#transferredBytes.add(bytes, { direction: 'out' });
   };
 }

@@ -1,12 +1,12 @@
 /**
- * Receives large bodies from coordinators. Each body has one session, which writes its chunks to the store in order.
- * Replies are sent after the write, so the sender's window provides backpressure.
+ * Receives ("stages") large object bodies from coordinators. Each body has one session, which writes its chunks to the
+ * store in order. Replies are sent after the write, so the sender's window provides backpressure.
  *
  * The reply to an out-of-order chunk carries the offset to resume from. An idle session is closed, but its partial file
  * is kept for a later attempt.
  *
- * Uploads are not fenced by epoch, because a body is immutable and has no effect until a record references it. Source:
- * protocol#large-bodies, protocol#connections, R3, R6.
+ * Uploads are accepted regardless of the sender's layout epoch, because a body is immutable and has no effect until an
+ * object record references it. Source: protocol#large-bodies, protocol#connections, R3, R6.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -45,27 +45,24 @@ export interface UploadSessionsOptions {
    * Shorter idle timeout, used when a download of the same body is waiting for the session to close. The sender has
    * then probably dropped this replica.
    */
-  readonly awaitedIdleMs: number;
+  readonly contendedIdleTimeoutMs: number;
 }
 
 const IDLE_CHECK_INTERVAL_MS = 500;
 
 interface Session {
   readonly key: ObjectKey;
-  /**
-   * The open writer, or the reason that there is none: the body is already stored (`held`), another writer has it open
-   * (`busy`), or the store rejected it (the error).
-   */
-  writer: BodyWriter | DhtError | 'held' | 'busy';
+  /** The open writer, or why there is none: the body is already stored, has another writer, or was rejected. */
+  writer: BodyWriter | DhtError | 'stored' | 'busy';
   length: number;
   /** Tail of the promise chain that orders the session's steps. */
   tail: Promise<void>;
   pendingCount: number;
   lastActiveAt: MonotonicMs;
-  isAwaited: boolean;
+  hasWaitingDownload: boolean;
   isClosed: boolean;
-  readonly ended: Promise<void>;
-  readonly resolveEnded: () => void;
+  readonly whenClosed: Promise<void>;
+  readonly resolveClosed: () => void;
 }
 
 export class UploadSessions {
@@ -85,7 +82,7 @@ export class UploadSessions {
     const rejection: StageReply | FaultReply = { kind: 'stage-reply', state: 'rejected', length: 0 };
     return this.#enqueue(name, bodyId, rejection, 'overlap', async (session) => {
       const { writer } = session;
-      if (writer === 'held') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
+      if (writer === 'stored') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
       if (writer instanceof DhtError) return toFaultReply(writer);
       if (writer === 'busy' || body.length > chunkBytes || session.length % chunkBytes !== 0) return rejection;
       if (offset !== session.length) return { kind: 'stage-reply', state: 'out-of-order', length: session.length };
@@ -103,20 +100,20 @@ export class UploadSessions {
     });
   }
 
-  /** Verifies the body. Replies `held` only after the file, its directories and the log record are durable (R1). */
+  /** Verifies the body. Replies `stored` only after the file, its directories and the log record are durable (R1). */
   stageEnd({ name, bodyId, size, sha256 }: StageEndRequest): Promise<StageEndReply | FaultReply> {
     const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'rejected' };
     return this.#enqueue(name, bodyId, rejection, 'exclusive', async (session) => {
       const { writer } = session;
-      if (writer === 'held') {
+      if (writer === 'stored') {
         await this.#deps.store.whenDurable(session.key);
-        return { kind: 'stage-end-reply', state: 'held' };
+        return { kind: 'stage-end-reply', state: 'stored' };
       }
       if (writer instanceof DhtError) return toFaultReply(writer);
       if (writer === 'busy' || session.length !== size) return rejection;
       session.writer = 'busy';
       const state = await writer.finish({ size, sha256 });
-      this.#end(bodyId, session);
+      this.#removeSession(bodyId, session);
       return { kind: 'stage-end-reply', state };
     });
   }
@@ -139,8 +136,8 @@ export class UploadSessions {
   waitForClose(bodyId: BodyId): Promise<void> | null {
     const session = this.#sessions.get(bodyId);
     if (session === undefined) return null;
-    session.isAwaited = true;
-    return session.ended;
+    session.hasWaitingDownload = true;
+    return session.whenClosed;
   }
 
   /** Closes all sessions and keeps their partial files. Resolves when no writer is open. */
@@ -165,7 +162,7 @@ export class UploadSessions {
   ): Promise<R> {
     const layout = this.#deps.views.current()?.layout;
     if (layout === undefined || this.#deps.sleeper.isStopped) return Promise.resolve(rejection);
-    const session = this.#sessions.get(bodyId) ?? this.#begin(objectKey(name, layout.keyBits), bodyId);
+    const session = this.#sessions.get(bodyId) ?? this.#createSession(objectKey(name, layout.keyBits), bodyId);
     if (session === null) return Promise.resolve(rejection);
     session.pendingCount++;
     const started = session.tail.then(() => ({
@@ -185,10 +182,10 @@ export class UploadSessions {
       });
   }
 
-  #begin(key: ObjectKey, bodyId: BodyId): Session | null {
+  #createSession(key: ObjectKey, bodyId: BodyId): Session | null {
     if (this.#sessions.size >= this.#options.sessionsMax) return null;
     const { store, sleeper } = this.#deps;
-    const { promise: ended, resolve: resolveEnded } = Promise.withResolvers<void>();
+    const { promise: whenClosed, resolve: resolveClosed } = Promise.withResolvers<void>();
     const session: Session = {
       key,
       writer: 'busy',
@@ -196,21 +193,21 @@ export class UploadSessions {
       tail: Promise.resolve(),
       pendingCount: 0,
       lastActiveAt: sleeper.clock.monotonicNow(),
-      isAwaited: false,
+      hasWaitingDownload: false,
       isClosed: false,
-      ended,
-      resolveEnded,
+      whenClosed,
+      resolveClosed,
     };
     this.#sessions.set(bodyId, session);
-    session.tail = this.#open(store, bodyId, session);
+    session.tail = this.#openWriter(store, bodyId, session);
     this.#idleTimer ??= sleeper.clock.after(IDLE_CHECK_INTERVAL_MS, () => {
       this.#closeIdleSessions();
     });
     return session;
   }
 
-  async #open(store: RegisterStore, bodyId: BodyId, session: Session): Promise<void> {
-    if (store.hasBody(session.key, bodyId)) session.writer = 'held';
+  async #openWriter(store: RegisterStore, bodyId: BodyId, session: Session): Promise<void> {
+    if (store.hasBody(session.key, bodyId)) session.writer = 'stored';
     else
       session.writer =
         store.checkCapacity(session.key, 'client') ??
@@ -225,26 +222,30 @@ export class UploadSessions {
         if (session.isClosed) return;
         session.isClosed = true;
         if (isOpen(session.writer)) await session.writer.abort(disposition);
-        this.#end(bodyId, session);
+        this.#removeSession(bodyId, session);
       })
       .catch(() => {
-        this.#end(bodyId, session);
+        this.#removeSession(bodyId, session);
       });
   }
 
-  #end(bodyId: BodyId, session: Session): void {
+  #removeSession(bodyId: BodyId, session: Session): void {
     session.isClosed = true;
     this.#sessions.delete(bodyId);
-    session.resolveEnded();
+    session.resolveClosed();
   }
 
   #closeIdleSessions(): void {
     const { clock } = this.#deps.sleeper;
-    const { progressTimeoutMs, awaitedIdleMs } = this.#options;
+    const { progressTimeoutMs, contendedIdleTimeoutMs } = this.#options;
     const now = clock.monotonicNow();
     for (const [bodyId, session] of this.#sessions) {
       const idleMs = session.pendingCount > 0 ? 0 : elapsedMs(session.lastActiveAt, now);
-      const limitMs = !isOpen(session.writer) ? 0 : session.isAwaited ? awaitedIdleMs : progressTimeoutMs;
+      const limitMs = !isOpen(session.writer)
+        ? 0
+        : session.hasWaitingDownload
+          ? contendedIdleTimeoutMs
+          : progressTimeoutMs;
       if (session.pendingCount === 0 && idleMs >= limitMs) this.#close(bodyId, session, 'keep');
     }
     this.#idleTimer =

@@ -3,9 +3,11 @@
  * builds the new record.
  *
  * A record's `version` is the ballot of the round that proposes it. Its `ops` lists the last MAX_OP_HISTORY operations,
- * including deletes. Its `historyWatermark` is the highest ballot of a purged tombstone at the time the key was
- * created; a retry uses it to detect that history may have been purged (R9). Source: [CASPaxos] "Change functions";
- * protocol#registers, protocol#retries.
+ * including deletes, so that a retried write can detect that it was already applied. Its `historyWatermark` is the
+ * highest ballot of any tombstone purged before the key was created. A retry compares against this watermark to detect
+ * that its first attempt may have been purged (R9).
+ *
+ * Source: [CASPaxos] "Change functions"; protocol#registers, protocol#retries.
  */
 import { hash } from 'node:crypto';
 import { getBallotWallMs, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
@@ -22,8 +24,6 @@ import type { OnReplace, WriteCondition } from '../../common/domain/object-opera
 export interface PutIntent {
   readonly kind: 'put';
   readonly opId: OpId;
-  /** The ID under which a version 0.1 node may have applied the same write. */
-  readonly opIdInVersion1?: OpId | undefined;
   readonly condition: WriteCondition;
   readonly body: RecordBody;
   readonly contentType: string;
@@ -34,7 +34,6 @@ export interface PutIntent {
 export interface DeleteIntent {
   readonly kind: 'delete';
   readonly opId: OpId;
-  readonly opIdInVersion1?: OpId | undefined;
   readonly condition: WriteCondition;
   readonly onReplace?: OnReplace | undefined;
 }
@@ -46,30 +45,32 @@ export interface IdentityIntent {
 
 export type WriteIntent = PutIntent | DeleteIntent | IdentityIntent;
 
-type OpIds = 'opId' | 'opIdInVersion1' | 'onReplace';
+type OpIds = 'opId' | 'onReplace';
 
 type PutWrite = Omit<PutIntent, OpIds | 'body'> & { readonly body: Pick<RecordBody, 'sha256'> };
 
 /** Returns a hex digest of a write's content and precondition. */
 export function computeWriteFingerprint(write: PutWrite | Omit<DeleteIntent, OpIds>): string {
   const stored = write.kind === 'put' ? [write.body.sha256, write.contentType, write.meta] : [];
-  return hash('sha256', JSON.stringify([write.kind, write.condition, ...stored]), 'hex');
+  // Fingerprints must stay equal across releases, so a predicate is hashed under its former name.
+  const condition = write.condition.kind === 'predicate' ? { ...write.condition, kind: 'judged' } : write.condition;
+  return hash('sha256', JSON.stringify([write.kind, condition, ...stored]), 'hex');
 }
 
 export function isConditionMet(condition: WriteCondition, current: ObjectRecord | null): boolean {
-  const live = current?.kind === 'object' ? current : null;
+  const liveObject = current?.kind === 'object' ? current : null;
   switch (condition.kind) {
     case 'none':
       return true;
     case 'absent':
-      return live === null;
+      return liveObject === null;
     case 'present':
-      return live !== null;
+      return liveObject !== null;
     case 'version':
-      return live !== null && condition.versions.some((version) => equalBallots(version, live.version));
-    case 'unused':
+      return liveObject !== null && condition.versions.some((version) => equalBallots(version, liveObject.version));
+    case 'unused': // The key has no record, not even a tombstone.
       return current === null;
-    case 'judged':
+    case 'predicate':
       return condition.holds(current);
     default:
       return assertNever(condition);
@@ -88,8 +89,8 @@ export function buildRecord(
   ballot: Ballot,
   watermark: Ballot,
 ): ObjectRecord {
-  const live = base?.kind === 'object' ? base : null;
-  const kind = intent.kind === 'delete' ? 'deleted' : live === null ? 'created' : 'replaced';
+  const liveObject = base?.kind === 'object' ? base : null;
+  const kind = intent.kind === 'delete' ? 'deleted' : liveObject === null ? 'created' : 'replaced';
   const op: OpResult = { opId: intent.opId, version: ballot, kind };
   const ops = base === null ? [op] : [...base.ops.slice(1 - MAX_OP_HISTORY), op];
   const historyWatermark = base === null ? watermark : base.historyWatermark;
@@ -102,6 +103,6 @@ export function buildRecord(
     body: intent.body,
     contentType: intent.contentType,
     meta: intent.meta,
-    createdMs: live === null ? getBallotWallMs(ballot) : live.createdMs,
+    createdMs: liveObject === null ? getBallotWallMs(ballot) : liveObject.createdMs,
   };
 }

@@ -11,7 +11,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { DIGEST_WORDS } from '../../storage/index/hash-tree.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import { checkEpochFence } from './epoch-mismatch.ts';
+import { checkEpochMismatch } from './epoch-mismatch.ts';
 
 export interface DigestSourceDeps {
   readonly store: RegisterStore;
@@ -26,19 +26,20 @@ export class DigestSource {
     this.#deps = deps;
   }
 
-  async digests(from: NodeId, { epoch, root, pages }: DigestsRequest): Promise<DigestsReply | StaleEpochReply> {
+  async serveDigests(from: NodeId, { epoch, root, pages }: DigestsRequest): Promise<DigestsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const view = views.current();
-    const stale = checkEpochFence(views, epoch, rules);
-    if (stale !== null || view === null) return stale ?? { kind: 'stale-epoch', epoch: 0, layout: null };
+    const staleEpochReply = checkEpochMismatch(views, epoch, rules);
+    if (staleEpochReply !== null || view === null)
+      return staleEpochReply ?? { kind: 'stale-epoch', epoch: 0, layout: null };
     const ranges = findSharedRanges(view.layout, view.self, from);
     const digests =
       pages === null
         ? [store.digests(ranges, null)]
         : pages.slice(0, MAX_DIGEST_PAGES).map((page) => store.digests(ranges, page));
     const isEqual = pages === null && digests.every((part) => computeRootDigest(part) === root);
-    await store.flushed();
+    await store.waitForFlush();
     return { kind: 'digests-reply', epoch, isEqual, body: isEqual ? null : encodeDigests(digests) };
   }
 }
@@ -64,12 +65,12 @@ function encodeDigests(parts: readonly Uint32Array[]): Buffer {
 export function findDifferingDigests(localDigests: readonly Uint32Array[], body: Buffer): readonly number[] | null {
   if (body.length !== localDigests.reduce((sum, part) => sum + part.byteLength, 0)) return null;
   const indexes: number[] = [];
-  let child = 0;
+  let digestIndex = 0;
   for (const part of localDigests) {
-    for (let offset = 0; offset < part.length; offset += DIGEST_WORDS, child++) {
-      const from = child * DIGEST_WORDS * 4;
+    for (let offset = 0; offset < part.length; offset += DIGEST_WORDS, digestIndex++) {
+      const from = digestIndex * DIGEST_WORDS * 4;
       if (body.readUInt32BE(from) !== part[offset] || body.readUInt32BE(from + 4) !== part[offset + 1])
-        indexes.push(child);
+        indexes.push(digestIndex);
     }
   }
   return indexes;

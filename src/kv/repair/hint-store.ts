@@ -1,20 +1,20 @@
 /**
- * In-memory store for hinted handoff. A hint records the key and ballot of a write that a replica missed. It holds no
- * data and never counts toward a quorum, so losing one only delays repair until the next anti-entropy pass. Hints are
- * dropped, and counted, when the store is full, after `ageMaxMs`, or when their node leaves the cluster.
+ * In-memory store for hinted handoff. A hint records the key and Paxos ballot of a write that a replica missed. It
+ * holds no data and never counts toward a quorum, so a lost hint only delays repair until the next anti-entropy pass.
+ * Hints are dropped when the store is full, after `ageMaxMs`, or when their target node leaves the cluster.
  *
- * Cost: about 250 bytes per key and node; only the newest ballot is kept. Rejected alternatives: hints with bodies (a
- * second store to keep consistent), and an on-disk hint log (an fsync per write during an outage, to save a comparison
- * that takes seconds). Source: [Dynamo07] "Hinted handoff"; protocol#hints.
+ * Cost: about 250 bytes per key and node; only the newest ballot is kept. Hints omit object data, which would be a
+ * second store to keep consistent. They are not persisted, which would cost an fsync per write during an outage and
+ * save only seconds of anti-entropy. Source: [Dynamo07] "Hinted handoff"; protocol#hints.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { WallMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { MissedRequest } from '../../rpc/protocol/message.ts';
+import type { HintsRequest } from '../../rpc/protocol/message.ts';
 
-export type HintCause = MissedRequest['cause'];
+export type HintCause = HintsRequest['cause'];
 export type HintDropReason = 'expired' | 'full' | 'left';
 export const HINT_DROP_REASONS: readonly HintDropReason[] = ['expired', 'full', 'left'];
 
@@ -33,7 +33,7 @@ export interface Hint {
 interface StoredHint {
   readonly accepted: Ballot;
   readonly cause: HintCause;
-  readonly at: WallMs;
+  readonly createdAt: WallMs;
 }
 
 export class HintStore {
@@ -65,7 +65,7 @@ export class HintStore {
     let oldest: WallMs | null = null;
     for (const hints of this.#hints.values()) {
       const [first] = hints.values();
-      if (first !== undefined && (oldest === null || first.at < oldest)) oldest = first.at;
+      if (first !== undefined && (oldest === null || first.createdAt < oldest)) oldest = first.createdAt;
     }
     return oldest;
   }
@@ -80,7 +80,7 @@ export class HintStore {
     }
     if (existing === undefined) this.#count++;
     // Keep the original timestamp so that the hints stay ordered by age.
-    hints.set(key, { accepted, cause: existing?.cause ?? cause, at: existing?.at ?? now });
+    hints.set(key, { accepted, cause: existing?.cause ?? cause, createdAt: existing?.createdAt ?? now });
     this.#hints.set(nodeId, hints);
   }
 
@@ -112,15 +112,15 @@ export class HintStore {
 
   prune(isMember: (nodeId: NodeId) => boolean, now: WallMs): void {
     for (const [nodeId, hints] of this.#hints) {
-      const isGone = !isMember(nodeId);
+      const hasLeftCluster = !isMember(nodeId);
       let droppedCount = 0;
-      for (const [key, { at }] of hints) {
-        if (!isGone && now - at <= this.#options.ageMaxMs) break;
+      for (const [key, { createdAt: at }] of hints) {
+        if (!hasLeftCluster && now - at <= this.#options.ageMaxMs) break;
         hints.delete(key);
         droppedCount++;
       }
       this.#count -= droppedCount;
-      if (droppedCount > 0) this.#onDrop(isGone ? 'left' : 'expired', droppedCount);
+      if (droppedCount > 0) this.#onDrop(hasLeftCluster ? 'left' : 'expired', droppedCount);
       if (hints.size === 0) this.#hints.delete(nodeId);
     }
   }

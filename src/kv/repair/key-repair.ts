@@ -1,13 +1,14 @@
 /**
  * Repair queue for individual keys that are known to be stale or incomplete on this replica.
  *
- * A key is queued because its body is missing (cause `body`), because this replica missed a write (`write`), or because
- * a read found this replica stale (`read`). The repair fetches the key's record from a quorum and then downloads any
- * missing body. Failures are retried with exponential backoff and jitter.
+ * A key is queued because its body (object data) is missing, because this replica missed a write, or because a read
+ * found this replica stale. The repair fetches the key's record from a quorum and then downloads any missing body.
+ * Failures are retried with exponential backoff and jitter.
  *
- * The queue is bounded and in memory, so it need not be kept crash-consistent with the index. After a restart or
- * overflow, `scanBodies` finds the missing bodies again and anti-entropy finds the missing records. Source:
- * protocol#large-bodies, protocol#hints, protocol#anti-entropy, R10, R12.
+ * The queue is bounded and not persisted. After a restart or overflow, `scanBodies` finds the missing bodies again and
+ * anti-entropy finds the missing records.
+ *
+ * Source: protocol#large-bodies, protocol#hints, protocol#anti-entropy, R10, R12.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots, ZERO_BALLOT } from '../../common/domain/ballot.ts';
@@ -15,14 +16,14 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import {
   getKeyPosition,
-  ringSize,
+  getRingSize,
   type ObjectKey,
   type Position,
   type TokenRange,
 } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { MissedReply, MissedRequest } from '../../rpc/protocol/message.ts';
+import type { HintsReply, HintsRequest } from '../../rpc/protocol/message.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
@@ -57,7 +58,7 @@ export interface KeyRepairOptions extends RangeSyncOptions {
 
 interface QueuedKey {
   readonly cause: RepairCause;
-  readonly since: MonotonicMs;
+  readonly queuedAt: MonotonicMs;
   delayMs: number;
   dueAt: MonotonicMs;
 }
@@ -87,9 +88,9 @@ export class KeyRepair {
   }
 
   /** Age of the oldest queued key in milliseconds, or null if the queue is empty. */
-  get oldestMs(): number | null {
+  get oldestAgeMs(): number | null {
     const [oldest] = this.#queue.values();
-    return oldest === undefined ? null : elapsedMs(oldest.since, this.#deps.clock.monotonicNow());
+    return oldest === undefined ? null : elapsedMs(oldest.queuedAt, this.#deps.clock.monotonicNow());
   }
 
   /** Queues a key whose newest record could not be accepted because its body is missing. */
@@ -98,8 +99,8 @@ export class KeyRepair {
     if (layout !== undefined) this.#add(objectKey(name, layout.keyBits), 'body', this.#options.delayMinMs);
   }
 
-  /** Queues hinted keys until the queue is full, and replies with the number consumed. */
-  handleHints({ cause, entries }: MissedRequest): MissedReply {
+  /** Queues the keys of a hinted handoff until the queue is full. Replies with the number of hints consumed. */
+  handleHints({ cause, entries }: HintsRequest): HintsReply {
     let consumedCount = 0;
     for (const { key, accepted } of entries) {
       if (this.#isStale(key, accepted) && !this.#add(key, cause, 0)) break;
@@ -135,7 +136,7 @@ export class KeyRepair {
   #isStale(key: ObjectKey, accepted: Ballot): boolean {
     const { views, store } = this.#deps;
     const view = views.current();
-    if (view === null || compareBallots(store.head(key)?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
+    if (view === null || compareBallots(store.getSummary(key)?.accepted ?? ZERO_BALLOT, accepted) >= 0) return false;
     return findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).all.includes(view.self);
   }
 
@@ -144,7 +145,7 @@ export class KeyRepair {
     if (this.#queue.has(key)) return true;
     if (this.#isStopped || this.#queue.size >= this.#options.pendingMax) return false;
     const now = this.#deps.clock.monotonicNow();
-    this.#queue.set(key, { cause, since: now, delayMs: this.#options.delayMinMs, dueAt: plusMs(now, delayMs) });
+    this.#queue.set(key, { cause, queuedAt: now, delayMs: this.#options.delayMinMs, dueAt: plusMs(now, delayMs) });
     if (delayMs === 0) this.#readyKeys.add(key);
     else this.#delayedKeys.add(key);
     this.#dispatch();
@@ -215,11 +216,11 @@ export class KeyRepair {
       .sort((a, b) => Number(view.unreachable.has(a)) - Number(view.unreachable.has(b)))
       .map((nodeId) => ({ nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' }));
     const requiredReplies = majoritySize(old.length) - (old.includes(self) ? 1 : 0);
-    const previousPosition = (position === 0 ? ringSize(layout.keyBits) - 1 : position - 1) as Position;
+    const previousPosition = (position === 0 ? getRingSize(layout.keyBits) - 1 : position - 1) as Position;
     for (const range of splitWrappingRange({ from: previousPosition, to: position }, layout.keyBits)) {
       const outcome = await new RangeSync(this.#deps, this.#options, {
         epoch: layout.epoch,
-        isMoving: layout.phase === 'moving',
+        isRebalancing: layout.phase === 'moving',
         range,
         sources,
         requiredReplies,
@@ -229,23 +230,28 @@ export class KeyRepair {
     return this.#downloadBody(key);
   }
 
-  /** Downloads the body of the locally accepted record from any replica, if it is missing. */
+  /** Downloads the locally accepted record's body from any replica, if the body is missing. */
   async #downloadBody(key: ObjectKey): Promise<SyncOutcome> {
     const { store, downloads, views } = this.#deps;
-    const head = store.head(key);
+    const summary = store.getSummary(key);
     const layout = views.current()?.layout;
-    if (head?.kind !== 'object' || head.bodyId === null || layout === undefined || store.hasBody(key, head.bodyId))
+    if (
+      summary?.kind !== 'object' ||
+      summary.bodyId === null ||
+      layout === undefined ||
+      store.hasBody(key, summary.bodyId)
+    )
       return 'done';
-    const loaded = await store.load(key, head);
+    const loaded = await store.load(key, summary);
     if (loaded?.record.kind !== 'object') return 'failed';
-    const holders = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all;
+    const replicaIds = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all;
     return (await downloads.download({
       key,
       name: loaded.name,
       body: loaded.record.body,
-      holders,
+      holders: replicaIds,
       isBackground: true,
-    })) === 'held'
+    })) === 'stored'
       ? 'done'
       : 'failed';
   }

@@ -1,6 +1,7 @@
 /**
- * Repair requests from other replicas. `receipts` requests acknowledgments before cleanup, and `erase` purges
- * tombstones. Both names are public metric label values.
+ * Repair requests from other replicas. `page` and `records` stream data, and `digests` serves anti-entropy. `receipts`
+ * checks that this node stores records before the sender drops its own replicas. `tombstones` and `erase` compare and
+ * purge tombstones. These names are public metric label values.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -26,13 +27,13 @@ export class RepairSource {
   handle(from: NodeId, request: SourceRequest): PeerReply | Promise<PeerReply> {
     switch (request.kind) {
       case 'page':
-        return this.#syncSource.page(request);
+        return this.#syncSource.servePage(request);
       case 'records':
-        return this.#syncSource.records(request);
+        return this.#syncSource.serveRecords(request);
       case 'receipts':
-        return this.#syncSource.confirm(request);
+        return this.#syncSource.serveAcknowledgments(request);
       case 'digests':
-        return this.#digestSource.digests(from, request);
+        return this.#digestSource.serveDigests(from, request);
       case 'tombstones':
         return this.#tombstoneSource.compare(request);
       case 'erase':

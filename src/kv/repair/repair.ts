@@ -1,10 +1,11 @@
 /**
  * Entry point of the repair subsystem, which keeps replicas consistent. Builds its components, owns their metrics and
- * routes their RPCs.
+ * routes their RPCs. A "register" is the Paxos state of one key.
  *
- * After a layout change, catch-up streams new token ranges and cleanup deletes old ones. Anti-entropy runs after an
- * outage and every 10 minutes. Key repair handles single keys reported by hints, reads and the missing-body scan.
- * Corruption repair restores corrupt data from other replicas. Tombstone GC purges old tombstones.
+ * After a layout change, `catchUp` streams the token ranges that this node gained, and `cleanup` deletes the ranges
+ * that it lost. Anti-entropy runs after an outage and every 10 minutes. Key repair handles single keys reported by
+ * hints, by reads and by the scan for missing object data. Corruption repair restores corrupt data from other replicas.
+ * Tombstone GC purges old tombstones.
  */
 import type { Transfers } from '../bodies/transfers.ts';
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -29,7 +30,7 @@ import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-rep
 import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';
 import { HintSender, type HintSenderOptions } from './hint-sender.ts';
 import { KeyRepair, type KeyRepairOptions } from './key-repair.ts';
-import type { SettleKeyFn } from './minority-record.ts';
+import type { WriteBackKeyFn } from './minority-record.ts';
 import { ReplicaCleanup } from './replica-cleanup.ts';
 import { RepairMetrics } from './repair-metrics.ts';
 import { RepairSource, type SourceRequest } from './repair-source.ts';
@@ -38,7 +39,7 @@ import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
 /** The register store, plus the operations needed to handle corruption and full disks. */
 export interface RepairStore extends RegisterStore, NodeStateStore {
   spaceView(): { readonly level: SpaceLevel };
-  /** Returns the object name of an accepted register, even if its record is unreadable. */
+  /** Returns the object name stored under `key`, even if its record is unreadable. */
   findName(key: ObjectKey): Promise<string | null>;
   /** Verifies the register's record and body on disk. */
   verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
@@ -59,7 +60,7 @@ export interface RepairDeps {
   readonly coordinator: {
     /** Re-proposes the key's current value with a ballot higher than `above`. Resolves to true on success. */
     writeBack(name: string, above: Ballot): Promise<boolean>;
-    settle: SettleKeyFn;
+    writeBackInEpoch: WriteBackKeyFn;
   };
   /** Reports the end tokens of all ranges that this node has finished streaming in this epoch. */
   readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
@@ -67,7 +68,7 @@ export interface RepairDeps {
 }
 
 export interface RepairOptions {
-  /** Maximum entries per register page, at 92 bytes each. */
+  /** Maximum number of registers listed in one reply. Each entry takes 92 bytes. */
   readonly pageEntriesMax: number;
   /** Maximum keys per `records` request. */
   readonly recordKeysMax: number;
@@ -78,7 +79,7 @@ export interface RepairOptions {
   /** Delay before failed ranges and missing acknowledgments are retried. */
   readonly repairRetryMs: number;
   /** Maximum write-backs per cleanup pass, for records that no majority of the current replicas holds. */
-  readonly minorityRecordsMax: number;
+  readonly maxWriteBacksPerPass: number;
   readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
   readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
@@ -141,8 +142,13 @@ export class Repair {
       { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
     );
     this.cleanup = new ReplicaCleanup(
-      { ...syncDeps, log, settle: (name, epoch) => deps.coordinator.settle(name, epoch), onDone: deps.onCleanupDone },
-      { ...pageOptions, retryMs, minorityRecordsMax: options.minorityRecordsMax },
+      {
+        ...syncDeps,
+        log,
+        writeBackKey: (name, epoch) => deps.coordinator.writeBackInEpoch(name, epoch),
+        onDone: deps.onCleanupDone,
+      },
+      { ...pageOptions, retryMs, maxWriteBacksPerPass: options.maxWriteBacksPerPass },
     );
     this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
     this.#tombstoneGc = new TombstoneGc(syncDeps, { ...options.tombstoneGc, callTimeoutMs });
@@ -185,7 +191,7 @@ export class Repair {
     this.#metrics.recordReadRepair(isOk);
   };
 
-  /** Queues a key whose newest record this replica could not accept for lack of its body. */
+  /** Queues a repair for a key whose newest record this replica rejected because the object data had not arrived. */
   readonly onMissingBody = (name: string): void => {
     this.keys.addMissingBody(name);
   };

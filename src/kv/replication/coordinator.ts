@@ -1,10 +1,11 @@
 /**
  * Coordinates client requests with a key's replicas. Any node can coordinate any request. The coordinator assigns
- * operation and body IDs, serializes writes per key, runs the operation (WriteRun, ReadRun) and reports its outcome.
+ * operation and body IDs, serializes writes per key, runs the read or the Paxos write, and reports the outcome.
  *
- * Invariants: a write is reported as `not-applied` only if nothing was proposed or a chosen value proves it. Any other
- * incomplete write is `unknown` and is resolved in the background. At most `operationsMax` operations are in flight;
- * further ones are rejected before anything is sent. Source: protocol#writes; [CASPaxos] "The protocol".
+ * A write is reported as `not-applied` only if it was never proposed, or if the value that Paxos chose shows that the
+ * write did not take effect. Any other incomplete write is reported as `unknown` and is resolved in the background. At
+ * most `operationsMax` operations are in flight; additional operations are rejected before anything is sent. Source:
+ * protocol#writes; [CASPaxos] "The protocol".
  */
 import { hash } from 'node:crypto';
 import { formatBallot, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -14,7 +15,7 @@ import { withFingerprint, type BodyId, type Epoch, type NodeId, type OpId } from
 import { plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_CLIENT_CLOCK_SKEW_MS } from '../../common/domain/limits.ts';
 import {
-  ALWAYS_AWAITED,
+  CLIENT_ALWAYS_WAITING,
   type UpdateMetadataRequest,
   type DeleteOutcome,
   type DeleteRequest,
@@ -36,7 +37,7 @@ import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { HybridClock } from '../register/hybrid-clock.ts';
-import { computeWriteFingerprint, isConditionMet, type DeleteIntent, type WriteIntent } from '../register/proposal.ts';
+import { computeWriteFingerprint, isConditionMet, type WriteIntent } from '../register/proposal.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
@@ -47,23 +48,29 @@ import { readInline } from '../bodies/inline-body.ts';
 import { AcceptedBallots } from './accepted-ballots.ts';
 import { BodyStager, validateBody, type BodyStagerOptions } from './body-stager.ts';
 import { KeyQueue } from './key-queue.ts';
-import type { ReadName } from './listed-records.ts';
+import type { ReadRecordByName } from './listed-records.ts';
 import { listNames } from './list-run.ts';
 import { readNearest } from './nearest-read.ts';
 import {
-  isTooFull,
+  isQuorumOutOfSpace,
   type OperationContext,
   type OperationOptions,
   type RepairListener,
   type RetriedOp,
-  type WriteCount,
+  type WriteResultLabel,
 } from './operation-context.ts';
 import { OperationTimers } from './operation-timers.ts';
 import { OutcomeResolver, type OutcomeResolverOptions } from './outcome-resolver.ts';
-import { ReadRun } from './read-run.ts';
+import { QuorumRead } from './quorum-read.ts';
 import { buildOutOfSpaceRejection, type WriteRejection } from '../bodies/rejection.ts';
 import { RetryBudget } from './retry-budget.ts';
-import { WriteRun, type WriteRequester, type FinalRound, type WriteBody, type WriteRunResult } from './write-run.ts';
+import {
+  QuorumWrite,
+  type WriteRequester,
+  type FinalRound,
+  type WriteBody,
+  type QuorumWriteResult,
+} from './quorum-write.ts';
 
 export interface CoordinatorDeps {
   readonly caller: PeerCaller;
@@ -74,13 +81,13 @@ export interface CoordinatorDeps {
   readonly rules: Rules;
   readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
-  readonly onWrite: (result: WriteCount) => void;
+  readonly onWrite: (result: WriteResultLabel) => void;
 }
 
 export interface CoordinatorOptions extends OperationOptions, BodyStagerOptions {
   /** Maximum operations in flight. Further ones are rejected with DHT_ERR_OVERLOADED. */
   readonly operationsMax: number;
-  readonly keyWaitingMax: number;
+  readonly maxQueuedWritesPerKey: number;
   /** Maximum concurrent listing pages, at up to 2 MiB of memory each. */
   readonly listingsMax: number;
   readonly resolver: OutcomeResolverOptions;
@@ -89,7 +96,7 @@ export interface CoordinatorOptions extends OperationOptions, BodyStagerOptions 
 }
 
 /** The request fields that identify a write across client retries. */
-type ClientWrite = WriteIdentity & Pick<DeleteRequest, 'isAwaited'>;
+type ClientWrite = WriteIdentity & Pick<DeleteRequest, 'isClientWaiting'>;
 
 export class Coordinator {
   readonly #context: OperationContext;
@@ -117,12 +124,12 @@ export class Coordinator {
     };
     this.#options = options;
     this.#stager = new BodyStager(this.#context, options);
-    this.#queue = new KeyQueue(options.keyWaitingMax);
+    this.#queue = new KeyQueue(options.maxQueuedWritesPerKey);
     this.#resolver = new OutcomeResolver(deps.clock, (name) => this.writeBack(name, ZERO_BALLOT), options.resolver);
   }
 
   /** Returns the number of operations in flight and of keys whose outcome is still being resolved. */
-  load(): { readonly inFlight: number; readonly unresolved: number } {
+  getLoad(): { readonly inFlight: number; readonly unresolved: number } {
     return { inFlight: this.#inFlight, unresolved: this.#resolver.pendingCount };
   }
 
@@ -172,9 +179,9 @@ export class Coordinator {
     const clockError = this.#checkClientClock(request);
     if (clockError !== null) return this.#recordFailure(clockError);
     this.#inFlight++;
-    const collected = await readInline(request.source, this.#options.bodies.inlineBytesMax);
+    const collectedBody = await readInline(request.source, this.#options.bodies.inlineBytesMax);
     this.#inFlight--;
-    switch (collected.kind) {
+    switch (collectedBody.kind) {
       case 'aborted':
         return this.#recordFailure({
           kind: 'not-applied',
@@ -182,16 +189,16 @@ export class Coordinator {
           detail: 'the client aborted the upload',
         });
       case 'small': {
-        const { bytes } = collected;
+        const { bytes } = collectedBody;
         const rejection = validateBody(request, bytes.length, () => hash('sha256', bytes, 'hex'));
         return rejection === null
           ? this.put({ ...request, meta: mergeMetadata(request), body: bytes })
           : this.#recordFailure({ kind: 'not-applied', ...rejection });
       }
       case 'large':
-        return this.#putLarge({ ...request, source: collected.source });
+        return this.#putLarge({ ...request, source: collectedBody.source });
       default:
-        return assertNever(collected);
+        return assertNever(collectedBody);
     }
   }
 
@@ -223,29 +230,33 @@ export class Coordinator {
     const record = outcome.kind === 'found' ? outcome.record : null;
     if (isConditionMet(condition, record)) return null;
     // If the client is retrying, its earlier attempt may have written the current record. Only the Paxos round can
-    // detect that.
+    // detect that case. (`hlc` is a hybrid logical clock timestamp.)
     const { firstSent } = this.#getRequester(request);
     const isFirstAttempt =
-      firstSent === null || (firstSent.isCertain && record !== null && record.version.hlc < firstSent.hlc);
+      firstSent === null || (firstSent.isFromClient && record !== null && record.version.hlc < firstSent.hlc);
     if (!isFirstAttempt) return null;
     return { kind: 'precondition-failed', current: record?.version ?? null };
   }
 
-  #putRecord(request: Omit<PutRequest, 'body' | 'sha256'>, body: RecordBody, staged: WriteBody): Promise<PutOutcome> {
+  #putRecord(
+    request: Omit<PutRequest, 'body' | 'sha256'>,
+    body: RecordBody,
+    stagedBody: WriteBody,
+  ): Promise<PutOutcome> {
     const { name, condition, contentType, meta, onReplace } = request;
     const clockError = this.#checkClientClock(request);
     if (clockError !== null) return Promise.resolve(this.#recordFailure(clockError));
     const write = { kind: 'put', condition, body, contentType, meta } as const;
-    const intent: WriteIntent = { ...write, ...this.#assignOpIds(request, write), onReplace };
+    const intent: WriteIntent = { ...write, opId: this.#assignOpId(request, write), onReplace };
     return new Promise((resolve) => {
       this.#write(
         name,
         intent,
-        staged,
+        stagedBody,
         this.#getRequester(request),
         (outcome) => {
           const op = getAppliedOp(outcome);
-          if (op === null || outcome.kind !== 'settled')
+          if (op === null || outcome.kind !== 'completed')
             resolve(this.#recordFailure(this.#toWriteFailure(name, outcome)));
           else
             resolve({
@@ -268,12 +279,12 @@ export class Coordinator {
     return new Promise((resolve) => {
       this.#write(
         name,
-        { ...write, ...this.#assignOpIds(request, write), onReplace: request.onReplace },
+        { ...write, opId: this.#assignOpId(request, write), onReplace: request.onReplace },
         null,
         this.#getRequester(request),
         (outcome) => {
           if (getAppliedOp(outcome) !== null) resolve({ kind: 'deleted', wasPresent: true });
-          else if (outcome.kind === 'settled' && outcome.result.kind === 'unchanged')
+          else if (outcome.kind === 'completed' && outcome.result.kind === 'unchanged')
             resolve({ kind: 'deleted', wasPresent: false });
           else resolve(this.#recordFailure(this.#toWriteFailure(name, outcome)));
         },
@@ -314,7 +325,7 @@ export class Coordinator {
     if (this.#activeListings >= this.#options.listingsMax)
       return { kind: 'failed', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent listings' };
     this.#activeListings++;
-    const read: ReadName = (name, deadline) =>
+    const read: ReadRecordByName = (name, deadline) =>
       new Promise((resolve) => {
         this.#read(name, false, deadline, resolve);
       });
@@ -324,25 +335,26 @@ export class Coordinator {
   }
 
   /**
-   * Runs a write-back: a Paxos round that re-proposes the key's current value with a ballot higher than `above`.
+   * Runs a write-back: a Paxos round that re-proposes the key's current value with a ballot higher than `minBallot`.
    * Resolves to true once a value, or its absence, is chosen. Never rejects.
    */
-  writeBack(name: string, above: Ballot): Promise<boolean> {
+  writeBack(name: string, minBallot: Ballot): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#runWriteBack(name, above, this.#newDeadline(), (outcome) => {
-        resolve(outcome.kind === 'settled' && outcome.result.kind === 'unchanged');
+      this.#runWriteBack(name, minBallot, this.#newDeadline(), (outcome) => {
+        resolve(outcome.kind === 'completed' && outcome.result.kind === 'unchanged');
       });
     });
   }
 
   /**
-   * Writes back the key's current value and reports whether it has one. Fails if the round ran in a different epoch.
+   * Runs a write-back and reports whether the key has a value. Fails if the round ran in a layout epoch other than
+   * `epoch`.
    */
-  settle(name: string, epoch: Epoch): Promise<'chosen' | 'absent' | 'failed'> {
+  writeBackInEpoch(name: string, epoch: Epoch): Promise<'chosen' | 'absent' | 'failed'> {
     return new Promise((resolve) => {
       this.#runWriteBack(name, ZERO_BALLOT, this.#newDeadline(), (outcome) => {
         if (
-          outcome.kind !== 'settled' ||
+          outcome.kind !== 'completed' ||
           outcome.result.kind !== 'unchanged' ||
           outcome.round.view.layout.epoch !== epoch
         )
@@ -353,19 +365,19 @@ export class Coordinator {
   }
 
   #read(name: string, wantBody: boolean, deadline: MonotonicMs, done: (outcome: GetOutcome) => void): void {
-    const writeBack = (onDone: (outcome: WriteRunResult) => void): void => {
+    const writeBack = (onDone: (outcome: QuorumWriteResult) => void): void => {
       this.#runWriteBack(name, ZERO_BALLOT, deadline, onDone);
     };
-    new ReadRun(this.#context, name, wantBody, deadline, writeBack, done).begin();
+    new QuorumRead(this.#context, name, wantBody, deadline, writeBack, done).begin();
   }
 
   /** Returns a rejection if so many of the key's replicas are nearly full that no quorum could store a body. */
   #checkCapacity(name: string): WriteRejection | null {
     const view = this.#context.views.current();
     if (view === null || view.overload.full.size === 0) return null;
-    const sets = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
-    if (!isTooFull(view, sets, [])) return null;
-    const names = sets.all
+    const replicaSets = findReplicaSets(view.layout, getNamePosition(name, view.layout.keyBits));
+    if (!isQuorumOutOfSpace(view, replicaSets, [])) return null;
+    const names = replicaSets.all
       .filter((id) => view.overload.full.has(id))
       .map((id) => findMember(view.layout, id)?.name ?? id)
       .join(', ');
@@ -375,21 +387,21 @@ export class Coordinator {
     });
   }
 
-  #assignOpIds(
-    { opId, opIdInVersion1, fingerprint }: ClientWrite,
-    write: Parameters<typeof computeWriteFingerprint>[0],
-  ): Pick<DeleteIntent, 'opId' | 'opIdInVersion1'> {
-    if (opId === null) return { opId: this.#context.random.hex(16) as OpId, opIdInVersion1: undefined };
-    return { opId: withFingerprint(opId, fingerprint ?? computeWriteFingerprint(write)), opIdInVersion1 };
+  #assignOpId({ opId, fingerprint }: ClientWrite, write: Parameters<typeof computeWriteFingerprint>[0]): OpId {
+    if (opId === null) return this.#context.random.hex(16) as OpId;
+    return withFingerprint(opId, fingerprint ?? computeWriteFingerprint(write));
   }
 
-  #getRequester({ opId, firstSentMs = null, isAwaited = ALWAYS_AWAITED }: ClientWrite): WriteRequester {
+  #getRequester({ opId, firstSentMs = null, isClientWaiting = CLIENT_ALWAYS_WAITING }: ClientWrite): WriteRequester {
     const { clock, ballots } = this.#context;
-    if (opId === null) return { isAwaited, firstSent: null };
-    const isCertain = firstSentMs !== null;
+    if (opId === null) return { isClientWaiting, firstSent: null };
+    const isFromClient = firstSentMs !== null;
     return {
-      isAwaited,
-      firstSent: { isCertain, hlc: isCertain ? firstSentMs * HLC_STEPS_PER_MS : ballots.next(clock.wallNow(), 0) },
+      isClientWaiting,
+      firstSent: {
+        isFromClient,
+        hlc: isFromClient ? firstSentMs * HLC_STEPS_PER_MS : ballots.next(clock.wallNow(), 0),
+      },
     };
   }
 
@@ -404,11 +416,16 @@ export class Coordinator {
   }
 
   #newDeadline(): MonotonicMs {
-    return plusMs(this.#context.clock.monotonicNow(), this.#options.operationDeadlineMs);
+    return plusMs(this.#context.clock.monotonicNow(), this.#options.operationTimeoutMs);
   }
 
-  #runWriteBack(name: string, above: Ballot, deadline: MonotonicMs, done: (outcome: WriteRunResult) => void): void {
-    const isQueued = this.#enqueue(name, { kind: 'identity' }, null, above, deadline, INTERNAL_REQUESTER, done);
+  #runWriteBack(
+    name: string,
+    minBallot: Ballot,
+    deadline: MonotonicMs,
+    done: (outcome: QuorumWriteResult) => void,
+  ): void {
+    const isQueued = this.#enqueue(name, { kind: 'identity' }, null, minBallot, deadline, INTERNAL_REQUESTER, done);
     if (!isQueued) done({ kind: 'aborted', isProposed: false, reason: 'no-quorum' });
   }
 
@@ -417,7 +434,7 @@ export class Coordinator {
     intent: WriteIntent,
     body: WriteBody,
     requester: WriteRequester,
-    done: (outcome: WriteRunResult) => void,
+    done: (outcome: QuorumWriteResult) => void,
     onRejected: (failure: WriteFailure) => void,
   ): void {
     if (this.#inFlight >= this.#options.operationsMax) {
@@ -438,20 +455,20 @@ export class Coordinator {
     name: string,
     intent: WriteIntent,
     body: WriteBody,
-    above: Ballot,
+    minBallot: Ballot,
     deadline: MonotonicMs,
     requester: WriteRequester,
-    done: (outcome: WriteRunResult) => void,
+    done: (outcome: QuorumWriteResult) => void,
   ): boolean {
     return this.#queue.enter(name, () => {
-      new WriteRun(this.#context, name, intent, body, deadline, requester, (outcome) => {
+      new QuorumWrite(this.#context, name, intent, body, deadline, requester, (outcome) => {
         done(outcome);
         this.#queue.leave(name);
-      }).begin(above);
+      }).begin(minBallot);
     });
   }
 
-  #toWriteFailure(name: string, outcome: WriteRunResult): WriteFailure {
+  #toWriteFailure(name: string, outcome: QuorumWriteResult): WriteFailure {
     if (outcome.kind === 'rejected') return { kind: 'not-applied', ...outcome.rejection };
     if (outcome.kind === 'aborted') {
       if (outcome.isProposed) {
@@ -462,7 +479,7 @@ export class Coordinator {
             : 'the write was proposed, but a quorum did not acknowledge it before the deadline',
         );
       }
-      if (outcome.reason === 'abandoned')
+      if (outcome.reason === 'client-disconnected')
         return {
           kind: 'not-applied',
           code: 'DHT_ERR_NO_QUORUM',
@@ -521,22 +538,22 @@ function mergeMetadata({ meta, deriveMeta }: PutStreamRequest): Meta {
   return deriveMeta === undefined ? meta : [...meta, ...deriveMeta()];
 }
 
-const INTERNAL_REQUESTER: WriteRequester = { isAwaited: ALWAYS_AWAITED, firstSent: null };
+const INTERNAL_REQUESTER: WriteRequester = { isClientWaiting: CLIENT_ALWAYS_WAITING, firstSent: null };
 
 function toOverloadFailure(detail: string): WriteFailure {
   return { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail };
 }
 
-function getAppliedOp(outcome: WriteRunResult): OpResult | null {
-  return outcome.kind === 'settled' && outcome.result.kind === 'applied' ? outcome.result.op : null;
+function getAppliedOp(outcome: QuorumWriteResult): OpResult | null {
+  return outcome.kind === 'completed' && outcome.result.kind === 'applied' ? outcome.result.op : null;
 }
 
 function buildReceipt(name: string, body: RecordBody, op: OpResult, round: FinalRound): WriteReceipt {
-  const { view, sets, position, chosenBy } = round;
+  const { view, sets: replicaSets, position, chosenBy } = round;
   const version = formatBallot(op.version);
   const getNodeName = (nodeId: NodeId): string => findMember(view.layout, nodeId)?.name ?? nodeId;
-  const owner = findOwner(view, position) ?? sets.old[0];
-  const replicas = sets.all.map((nodeId) => ({ node: getNodeName(nodeId), durable: chosenBy.includes(nodeId) }));
+  const owner = findOwner(view, position) ?? replicaSets.old[0];
+  const replicas = replicaSets.all.map((nodeId) => ({ node: getNodeName(nodeId), durable: chosenBy.includes(nodeId) }));
   return {
     name,
     key: position,

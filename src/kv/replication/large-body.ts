@@ -1,9 +1,9 @@
 /**
- * Reads large bodies for clients. A replica that holds the body is located before the response starts, and the body is
- * then streamed from the nearest one. Replicas verify each chunk's checksum before sending it.
+ * Reads large object bodies for clients. Before the response starts, the coordinator locates a replica that stores the
+ * body (a holder), and then streams from the nearest holder. Replicas verify each chunk's checksum before sending it.
  *
- * If no replica has the body, the object was replaced after its record was read, and the caller must read the record
- * again. Source: protocol#reads, R8.
+ * If no replica has the body, the object was replaced after its metadata was read, and the caller must read the
+ * metadata again. Source: protocol#reads, R8.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
@@ -16,10 +16,10 @@ import { RemoteBodyReader } from '../bodies/body-reader.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import type { OperationContext } from './operation-context.ts';
 
-export type OpenBody = (range: ByteRange) => BodyReader;
+export type BodyOpener = (range: ByteRange) => BodyReader;
 
 /** Opens a body that is already in memory. */
-export function openBytes(bytes: Buffer): OpenBody {
+export function createMemoryBodyOpener(bytes: Buffer): BodyOpener {
   return ({ offset, length }) => {
     let rest: Buffer | null = length === 0 ? null : bytes.subarray(offset, offset + length);
     return {
@@ -36,12 +36,12 @@ export function openBytes(bytes: Buffer): OpenBody {
 }
 
 /** Opens a body stored on its replicas, preferring this node and then reachable `holders`. */
-export function openStored(
+export function createReplicaBodyOpener(
   context: OperationContext,
   name: string,
   body: RecordBody,
   holders: readonly NodeId[],
-): OpenBody {
+): BodyOpener {
   const { largeBodies, caller, options } = context;
   return (range) =>
     new RemoteBodyReader(
@@ -53,14 +53,14 @@ export function openStored(
         size: body.size,
         range,
         isInFile: body.where === 'file',
-        holders: () => rankTargets(context, name, holders),
+        getReplicas: () => rankTargets(context, name, holders),
       },
     );
 }
 
 /**
- * Finds a replica that has the body and returns `holders` with that replica first, or null if none is found. The probe
- * also keeps a replaced body readable for a short time.
+ * Finds a replica that has the body and returns `holders` with that replica first, or null if none is found. If the
+ * object was just overwritten, the probe also briefly delays the deletion of the old body.
  */
 export function locateBody(
   context: OperationContext,
@@ -77,7 +77,7 @@ export function locateBody(
     if (
       outcome.kind === 'reply' &&
       outcome.reply.kind === 'body-fetch-reply' &&
-      outcome.reply.isHeld &&
+      outcome.reply.hasBody &&
       target.nodeId !== null
     ) {
       return [target.nodeId, ...holders.filter((id) => id !== target.nodeId)];

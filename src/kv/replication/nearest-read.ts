@@ -8,7 +8,7 @@ import type { ReadRequest } from '../../rpc/protocol/message.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
-import { locateBody, openBytes, openStored } from './large-body.ts';
+import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import { rankReplicas, getBodySourceDeps, getRemainingMs, type OperationContext } from './operation-context.ts';
 
@@ -27,8 +27,10 @@ export async function readNearest(
     if (view === null)
       return { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' };
     const { layout, self } = view;
-    const order = rankReplicas(view, findReplicaSets(layout, getNamePosition(name, layout.keyBits)));
-    const nearestFirst = order.includes(self) ? [self, ...order.filter((id) => id !== self)] : order;
+    const rankedReplicas = rankReplicas(view, findReplicaSets(layout, getNamePosition(name, layout.keyBits)));
+    const nearestFirst = rankedReplicas.includes(self)
+      ? [self, ...rankedReplicas.filter((id) => id !== self)]
+      : rankedReplicas;
     const request: ReadRequest = { kind: 'read', epoch: layout.epoch, name, wantBody };
     for (const nodeId of nearestFirst) {
       const timeoutMs = Math.min(options.callTimeoutMs, getRemainingMs(context, deadline));
@@ -44,16 +46,16 @@ export async function readNearest(
       if (reply?.kind !== 'read-reply') continue;
       const record = reply.accepted?.record ?? null;
       if (record?.kind !== 'object') return { kind: 'absent' };
-      const open = openStored(context, name, record.body, [nodeId]);
+      const open = createReplicaBodyOpener(context, name, record.body, [nodeId]);
       if (!wantBody) return { kind: 'found', record, body: null, open, isStalePossible: true };
       if (record.body.where === 'file') {
-        const holders = await locateBody(context, name, record, [nodeId], timeoutMs);
-        if (holders === null) continue;
+        const replicasWithBody = await locateBody(context, name, record, [nodeId], timeoutMs);
+        if (replicasWithBody === null) continue;
         return {
           kind: 'found',
           record,
           body: null,
-          open: openStored(context, name, record.body, holders),
+          open: createReplicaBodyOpener(context, name, record.body, replicasWithBody),
           isStalePossible: true,
         };
       }
@@ -61,7 +63,8 @@ export async function readNearest(
       const body = matchesBody(record.body, inlineBytes)
         ? inlineBytes
         : await fetchBody(getBodySourceDeps(context), layout, name, record.body, nearestFirst, timeoutMs);
-      if (body !== null) return { kind: 'found', record, body, open: openBytes(body), isStalePossible: true };
+      if (body !== null)
+        return { kind: 'found', record, body, open: createMemoryBodyOpener(body), isStalePossible: true };
     }
   }
   return buildUnavailableOutcome();

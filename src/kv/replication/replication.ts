@@ -11,16 +11,16 @@ import { OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { HotKeyHistoryOptions } from './hot-key-history.ts';
 import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
 import { ListSource, type ListSourceOptions } from './list-source.ts';
-import { RETRIED_OPS, WRITE_COUNTS, type RepairListener } from './operation-context.ts';
+import { RETRIED_OPS, WRITE_RESULT_LABELS, type RepairListener } from './operation-context.ts';
 import { Replica } from './replica.ts';
 
 export interface ReplicationDeps {
@@ -31,10 +31,10 @@ export interface ReplicationDeps {
   readonly caller: PeerCaller;
   readonly store: RegisterStore;
   readonly views: ViewSource;
-  readonly operations: StoreOperations;
+  readonly operations: StoreOperationMetrics;
   readonly transfers: Transfers;
   /** Returns the callbacks that report divergence to the repair subsystem. */
-  readonly repair: () => RepairListener & {
+  readonly getRepairListener: () => RepairListener & {
     /** Called when a record could not be accepted because its body could not be downloaded. */
     readonly onMissingBody: (name: string) => void;
   };
@@ -42,7 +42,7 @@ export interface ReplicationDeps {
 
 export interface ReplicationOptions {
   readonly bodies: BodyLimits;
-  readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
+  readonly operations: Omit<CoordinatorOptions, 'operationTimeoutMs' | 'bodies' | 'streams'>;
   readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressTimeoutMs'>;
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly hotKeys: HotKeyHistoryOptions;
@@ -69,27 +69,25 @@ export type ReplicationRequest = RequestOf<
 export class Replication {
   readonly coordinator: Coordinator;
   readonly #replica: Replica;
-  readonly #staging: UploadSessions;
-  readonly #lists: ListSource;
+  readonly #uploadSessions: UploadSessions;
+  readonly #listSource: ListSource;
 
   constructor(deps: ReplicationDeps, options: ReplicationOptions) {
-    const { clock, random, meter, rules, caller, store, views, operations, transfers, repair } = deps;
+    const { clock, random, meter, rules, caller, store, views, operations, transfers, getRepairListener } = deps;
     const { bodies, transferTimeoutMs } = options;
     const retries = meter.counter({
       name: 'dht_gateway_replica_retries_total',
-      help: 'Replica rounds retried by operations that this node coordinated.',
-      labelNames: ['op'],
-      initial: RETRIED_OPS.map((op) => ({ op })),
+      help: 'Read and write rounds that this node retried as the coordinator.',
+      ...declareLabels({ op: RETRIED_OPS }),
     });
     const writes = meter.counter({
       name: 'dht_replication_writes_total',
       help:
         'Client writes by result: acknowledged by all replicas, acknowledged by a quorum, not applied, or ' +
         'unknown.',
-      labelNames: ['result'],
-      initial: WRITE_COUNTS.map((result) => ({ result })),
+      ...declareLabels({ result: WRITE_RESULT_LABELS }),
     });
-    this.#staging = new UploadSessions(
+    this.#uploadSessions = new UploadSessions(
       { store, views, sleeper: transfers.sleeper },
       { ...options.staging, chunkBytes: bodies.chunkBytes, progressTimeoutMs: bodies.progressTimeoutMs },
     );
@@ -100,11 +98,11 @@ export class Replication {
         caller,
         rules,
         sleeper: transfers.sleeper,
-        staging: this.#staging,
+        uploadSessions: this.#uploadSessions,
         downloads: transfers.downloads,
         operations,
         onMissingBody: (name) => {
-          repair().onMissingBody(name);
+          getRepairListener().onMissingBody(name);
         },
       },
       {
@@ -124,10 +122,10 @@ export class Replication {
         rules,
         repair: {
           onMissedWrite: (...args) => {
-            repair().onMissedWrite(...args);
+            getRepairListener().onMissedWrite(...args);
           },
           onReadRepair: (isOk) => {
-            repair().onReadRepair(isOk);
+            getRepairListener().onReadRepair(isOk);
           },
         },
         onRetry: (op) => {
@@ -137,9 +135,9 @@ export class Replication {
           writes.add(1, { result });
         },
       },
-      { ...options.operations, operationDeadlineMs: OPERATION_DEADLINE_MS, bodies, streams: transfers.streams },
+      { ...options.operations, operationTimeoutMs: OPERATION_DEADLINE_MS, bodies, streams: transfers.readerOptions },
     );
-    this.#lists = new ListSource({ store, views, operations }, options.listing);
+    this.#listSource = new ListSource({ store, views, operations }, options.listing);
   }
 
   handle(request: ReplicationRequest, remainingMs: number): PeerReply | Promise<PeerReply> {
@@ -151,23 +149,23 @@ export class Replication {
       case 'read':
         return this.#replica.read(request, remainingMs);
       case 'ballots':
-        return this.#replica.ballots(request, remainingMs);
+        return this.#replica.readBallots(request, remainingMs);
       case 'history':
-        return this.#replica.history(request);
+        return this.#replica.readHistory(request);
       case 'body-fetch':
-        return this.#replica.bodyFetch(request);
+        return this.#replica.readBody(request);
       case 'inspect':
         return this.#replica.inspect(request, remainingMs);
       case 'stage':
-        return this.#staging.stage(request);
+        return this.#uploadSessions.stage(request);
       case 'stage-end':
-        return this.#staging.stageEnd(request);
+        return this.#uploadSessions.stageEnd(request);
       case 'stage-abort':
-        return this.#staging.stageAbort(request);
+        return this.#uploadSessions.stageAbort(request);
       case 'list':
-        return this.#lists.list(request);
+        return this.#listSource.list(request);
       case 'describe':
-        return this.#lists.describe(request);
+        return this.#listSource.describe(request);
       default:
         return assertNever(request);
     }
@@ -180,6 +178,6 @@ export class Replication {
 
   /** Closes all upload sessions and waits for their pending writes. */
   close(): Promise<void> {
-    return this.#staging.stop();
+    return this.#uploadSessions.stop();
   }
 }

@@ -6,7 +6,7 @@
  * user's grants, the policy, and the bucket and object ACLs may each allow. Everything else is denied.
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
-import { requiredPermission, type Action, type UserPermission } from './actions.ts';
+import { getRequiredPermission, type Action, type UserPermission } from './actions.ts';
 import {
   evaluatePolicy,
   isPublicPolicy,
@@ -43,8 +43,8 @@ export interface ObjectAccess {
   readonly owner: string | null;
   readonly acl: Acl;
   /**
-   * Whether the writer was authorized by the bucket's ACL or policy, and so owns the object. Not recorded up to release
-   * 0.2.
+   * Whether the writer owns the object, which is the case if the bucket's ACL or policy authorized the write. Release
+   * 0.2 and earlier did not record this.
    */
   readonly isWriterOwned: boolean;
 }
@@ -63,7 +63,10 @@ export interface AccessRequest {
   readonly settings: BucketAccess | null;
   /** Null if the object does not exist; undefined if it has not been read yet. */
   readonly object?: ObjectAccess | null;
-  /** A serialized snapshot of the object's owner, ACL and tags. Null and undefined as for `object`. */
+  /**
+   * A serialized snapshot of the object's owner, ACL and tags. Null if the object does not exist; undefined if not read
+   * yet.
+   */
   readonly objectSnapshot?: string | null;
   readonly conditionValues: ConditionValues;
   readonly sharedBudget?: PolicyRequest['sharedBudget'];
@@ -131,9 +134,9 @@ const NEEDS_OBJECT: Decision = { kind: 'needs-object' };
 /** Always allowed for the bucket owner, so that a policy that denies everything can be removed. */
 const POLICY_ACTIONS: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
 
-const LISTINGS: readonly Action[] = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
+const LIST_ACTIONS: readonly Action[] = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
 
-/** Actions on the object being uploaded that WRITE in a bucket ACL also allows. */
+/** Actions that the bucket ACL's WRITE permission also allows when they are part of an upload. */
 const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTagging'];
 
 /** Evaluates an access request. Performs no I/O. */
@@ -208,20 +211,21 @@ function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): b
 function hasGrant(request: AccessRequest): boolean {
   const { principal, action, bucket, key, conditionValues } = request;
   if (principal.kind !== 'user') return false;
-  const keyOrPrefix = key ?? (LISTINGS.includes(action) ? (conditionValues('s3:prefix')?.[0] ?? '') : '');
+  const keyOrPrefix = key ?? (LIST_ACTIONS.includes(action) ? (conditionValues('s3:prefix')?.[0] ?? '') : '');
   const resource = bucket === null ? keyOrPrefix : `${bucket}/${keyOrPrefix}`;
   const covers = (permission: UserPermission): boolean =>
-    permission === 'backup' ? isBackupAction(request) : permission === requiredPermission(action);
+    permission === 'backup' ? isBackupAction(request) : permission === getRequiredPermission(action);
   return principal.grants.some((grant) => resource.startsWith(grant.resource) && grant.rights.some(covers));
 }
 
 /**
- * Whether the action leaves every existing version intact. Without versioning, writes and deletes do not. Retagging is
- * excluded because it could make a lifecycle rule expire the version.
+ * Whether the `backup` permission allows the action, that is, whether the action leaves every existing version intact.
+ * Writes and deletes qualify only in a versioned bucket. Retagging is excluded because it could make a lifecycle rule
+ * expire the version.
  */
 function isBackupAction({ action, settings, mode }: AccessRequest): boolean {
   if (action === 's3:PutObject' || action === 's3:DeleteObject') return settings?.isVersioned === true;
   if (action === 's3:PutObjectTagging') return mode === 'upload-option';
   if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts') return true;
-  return requiredPermission(action) === 'list' || requiredPermission(action) === 'read';
+  return getRequiredPermission(action) === 'list' || getRequiredPermission(action) === 'read';
 }

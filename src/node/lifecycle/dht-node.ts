@@ -2,17 +2,15 @@
  * A storage node. Owns the lifecycle and exposes storage, membership, replication and repair as one `NodeService`. It
  * implements no protocol rules itself.
  *
- * ```
- *   start: open the store (fsync identity and incarnation) -> listen -> start timers
- *     empty store:   bootstrap, or join through the seeds -> member -> serving
- *     stored layout: a majority confirms the recovered log position (R16) -> serving, catch up on missed writes
- *   leave: layout without this node -> all data acknowledged by the new replicas (R15) -> notify peers -> `left`
- *   stop:  announce a planned restart to peers -> `stopped`
- *   disk failure -> `failed`
- *   the log has lost acknowledged state -> `identity-lost`
- * ```
+ * - Start: the node opens its store, listens for peers and starts its timers. With an empty store, it bootstraps a
+ *   cluster or joins one through the seeds. Otherwise, it serves once a majority confirms that its log is intact (R16).
+ * - Leave: the node is removed from the layout (the cluster map). It terminates as `left` once the new replicas have
+ *   acknowledged all of its data (R15).
+ * - Stop: the node announces a planned restart and terminates as `stopped`.
+ * - A disk failure terminates the node as `failed`.
+ * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
@@ -40,7 +38,7 @@ import { registerRepairGauges } from '../status/repair-gauges.ts';
 import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
 import { createClientOperations } from './client-operations.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
-import { assembleNode, type NodeParts } from './node-assembly.ts';
+import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { registerNodeCounters, type NodeCounters } from './node-counters.ts';
 import type { NodeEvents } from './node-events.ts';
@@ -55,7 +53,7 @@ import { registerMaintenanceMetrics } from './maintenance-metrics.ts';
 export class DhtNode implements NodeService {
   readonly objects: ObjectService;
   /** Resolves when the node terminates. */
-  readonly ended: Promise<NodeTermination>;
+  readonly whenTerminated: Promise<NodeTermination>;
   readonly #deps: NodeDeps;
   readonly #options: NodeOptions;
   readonly #counters: NodeCounters;
@@ -64,8 +62,8 @@ export class DhtNode implements NodeService {
   readonly #commands: MembershipCommands;
   readonly #monitor: NodeMonitor;
   /** Null during startup. */
-  #assembledParts: NodeParts | null = null;
-  readonly #resolveEnded: (end: NodeTermination) => void;
+  #componentsOrNull: NodeComponents | null = null;
+  readonly #resolveTermination: (termination: NodeTermination) => void;
   #termination: NodeTermination | null = null;
   #stopPromise: Promise<void> | null = null;
   #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
@@ -74,43 +72,48 @@ export class DhtNode implements NodeService {
     this.#deps = deps;
     this.#options = options;
     const { promise, resolve } = Promise.withResolvers<NodeTermination>();
-    this.ended = promise;
-    this.#resolveEnded = resolve;
-    const context: NodeContext = { deps, options, parts: () => this.#parts, termination: () => this.#termination };
+    this.whenTerminated = promise;
+    this.#resolveTermination = resolve;
+    const context: NodeContext = {
+      deps,
+      options,
+      getComponents: () => this.#components,
+      getTermination: () => this.#termination,
+    };
     this.#status = new StatusReporter(context, () => this.#commands.isLeaving);
     this.#commands = new MembershipCommands(context, this.#status, () => {
-      this.#finish({ kind: 'left' });
+      this.#terminate({ kind: 'left' });
     });
     this.objects = createClientOperations(context, this.#status);
     const { meter, clock } = deps;
-    const whenAssembled = <T>(read: (parts: NodeParts) => T): (() => T | null) => {
-      return () => (this.#assembledParts === null ? null : read(this.#assembledParts));
+    const readIfStarted = <T>(read: (components: NodeComponents) => T): (() => T | null) => {
+      return () => (this.#componentsOrNull === null ? null : read(this.#componentsOrNull));
     };
     registerRepairGauges(
       meter,
-      whenAssembled(() => this.repair()),
+      readIfStarted(() => this.repair()),
     );
     registerMaintenanceMetrics(
       meter,
-      whenAssembled(({ store }) => store.maintenanceStats()),
+      readIfStarted(({ store }) => store.maintenanceStats()),
     );
     registerClusterHealthMetrics(
       meter,
-      whenAssembled(({ store }) => ({ nodeId: store.nodeId, ring: this.ring() })),
+      readIfStarted(({ store }) => ({ nodeId: store.nodeId, ring: this.ring() })),
     );
     this.#layoutMetrics = new JoinAndLayoutMetrics(
       meter,
       clock,
-      () => this.#assembledParts?.member.driver.current() ?? null,
+      () => this.#componentsOrNull?.member.driver.current() ?? null,
     );
     this.#counters = registerNodeCounters(meter);
     const startedAtMs = clock.wallNow();
     registerNodeGauges(
       meter,
-      whenAssembled(({ store }) => ({
+      readIfStarted(({ store }) => ({
         node: this.view(),
         ring: this.ring(),
-        space: this.#status.storage(),
+        space: this.#status.getStorageView(),
         totals: store.totals(),
         diskUsedBytes: store.diskBytes(),
         startedAtMs,
@@ -134,12 +137,12 @@ export class DhtNode implements NodeService {
   ): Promise<DhtNode> {
     assertLimits();
     const node = new DhtNode(deps, options);
-    const failure = node.ended.then((end) => {
-      const code = end.kind === 'failed' ? end.code : 'DHT_ERR_DISK_FAILED';
-      throw new DhtError(code, 'detail' in end ? end.detail : end.kind);
+    const failure = node.whenTerminated.then((termination) => {
+      const code = termination.kind === 'failed' ? termination.code : 'DHT_ERR_DISK_FAILED';
+      throw new DhtError(code, 'detail' in termination ? termination.detail : termination.kind);
     });
     const events = node.#createEventHandlers(onBlocked);
-    node.#assembledParts = await Promise.race([failure, assembleNode(deps, options, node.#counters, events)]);
+    node.#componentsOrNull = await Promise.race([failure, assembleNode(deps, options, node.#counters, events)]);
     node.#startComponents();
     return node;
   }
@@ -147,8 +150,8 @@ export class DhtNode implements NodeService {
   #createEventHandlers(onBlocked: (detail: string | null) => void): NodeEvents {
     return {
       onStartupBlocked: onBlocked,
-      onEnd: (end) => {
-        this.#finish(end);
+      onTerminated: (termination) => {
+        this.#terminate(termination);
       },
       onLayout: (layout) => {
         this.#onLayout(layout);
@@ -169,10 +172,10 @@ export class DhtNode implements NodeService {
         this.#commands.onRemovedFromLayout();
       },
       onIdentityLost: (detail) => {
-        this.#finish({ kind: 'identity-lost', detail });
+        this.#terminate({ kind: 'identity-lost', detail });
       },
       onDiskFailed: (error) => {
-        this.#finish({ kind: 'failed', code: 'DHT_ERR_DISK_FAILED', detail: String(error) });
+        this.#terminate({ kind: 'failed', code: 'DHT_ERR_DISK_FAILED', detail: String(error) });
       },
       onRecovered: ({ epoch }) => {
         this.#commands.settleRecover({ kind: 'recovered', epoch });
@@ -186,12 +189,12 @@ export class DhtNode implements NodeService {
     };
   }
 
-  get #parts(): NodeParts {
-    return must(this.#assembledParts, 'node components');
+  get #components(): NodeComponents {
+    return assertDefined(this.#componentsOrNull, 'node components');
   }
 
   #startComponents(): void {
-    const { member, scrub, store, repair } = this.#parts;
+    const { member, scrub, store, repair } = this.#components;
     member.start();
     scrub.start();
     const layout = store.layout();
@@ -202,17 +205,17 @@ export class DhtNode implements NodeService {
 
   /** The local store, exposed for the simulator's invariant checkers. */
   get store(): RegisterStore & NodeStateStore {
-    return this.#parts.store;
+    return this.#components.store;
   }
 
   /** Cluster events observed since this process started. */
   get events(): RingEventSource {
-    return this.#parts.eventLog;
+    return this.#components.eventLog;
   }
 
   /** Returns the subset of `view()` that is cheap to compute. */
   summary(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'> {
-    const { store, member } = this.#parts;
+    const { store, member } = this.#components;
     return {
       nodeId: store.nodeId,
       state: this.#status.state().state,
@@ -226,28 +229,28 @@ export class DhtNode implements NodeService {
   }
 
   /** Whether this node is the only member of its cluster. */
-  get isAlone(): boolean {
-    const layout = this.#parts.member.driver.current()?.layout;
-    return layout !== undefined && isSoleMember(layout, this.#parts.store.nodeId);
+  get isSingleNode(): boolean {
+    const layout = this.#components.member.driver.current()?.layout;
+    return layout !== undefined && isSoleMember(layout, this.#components.store.nodeId);
   }
 
   view(): NodeView {
-    return this.#status.view(this.#ports);
+    return this.#status.getNodeView(this.#ports);
   }
 
   files(cursor: string | null, limit: number): Promise<FilesPage> {
-    return this.#status.files(cursor, limit);
+    return this.#status.listFiles(cursor, limit);
   }
 
   ring(): RingView {
-    return this.#status.ring();
+    return this.#status.getRingView();
   }
 
   repair(): RepairView {
-    return this.#status.repair();
+    return this.#status.getRepairView();
   }
 
-  explain(name: string): Promise<ExplainView> {
+  explainPlacement(name: string): Promise<ExplainView> {
     return this.#status.explain(name);
   }
 
@@ -255,12 +258,12 @@ export class DhtNode implements NodeService {
     return this.#status.capacity();
   }
 
-  preview(request: ChangeRequest): Promise<ChangePreview> {
+  previewChange(request: ChangeRequest): Promise<ChangePreview> {
     return this.#status.preview(request);
   }
 
-  owns(name: string): boolean {
-    return this.#status.owns(name);
+  ownsKey(name: string): boolean {
+    return this.#status.ownsKey(name);
   }
 
   readiness(): HealthView {
@@ -268,7 +271,7 @@ export class DhtNode implements NodeService {
   }
 
   startup(): HealthView {
-    return this.#status.startup();
+    return this.#status.getStartupHealth();
   }
 
   clusterHealth(): HealthView {
@@ -302,19 +305,19 @@ export class DhtNode implements NodeService {
 
   async #stop(): Promise<void> {
     if (this.#termination === null) {
-      this.#parts.member.driver.dispatch({ kind: 'stopping' });
+      this.#components.member.driver.dispatch({ kind: 'stopping' });
       await new Promise<void>((resolve) => {
         this.#deps.clock.after(this.#options.tuning.restartAnnounceMs, resolve);
       });
     }
-    this.#finish({ kind: 'stopped' });
-    const layout = this.#parts.store.layout();
-    await this.#parts.close();
+    this.#terminate({ kind: 'stopped' });
+    const layout = this.#components.store.layout();
+    await this.#components.close();
     if (this.#termination?.kind !== 'identity-lost') return;
     const peerAddresses =
-      layout?.members.filter((m) => m.nodeId !== this.#parts.store.nodeId).map((m) => m.advertise) ?? [];
+      layout?.members.filter((m) => m.nodeId !== this.#components.store.nodeId).map((m) => m.advertise) ?? [];
     const { disk, random, log } = this.#deps;
-    const directory = getNodeDirectory(this.#options.dataDirectory, this.#parts.address);
+    const directory = getNodeDirectory(this.#options.dataDirectory, this.#components.address);
     await renewIdentity({ disk, random: random.fork('renewal') }, directory, peerAddresses).catch((error: unknown) => {
       log.error('Failed to renew the node identity; will retry on the next start', {
         directory,
@@ -325,7 +328,7 @@ export class DhtNode implements NodeService {
 
   /** Lists all members with their downtime (null if not down), for comparison with the orchestrator's state. */
   listMemberDowntimes(): readonly { readonly host: string; readonly name: string; readonly downMs: number | null }[] {
-    const { driver, membership } = this.#parts.member;
+    const { driver, membership } = this.#components.member;
     const down = membership.downMembers;
     return (driver.current()?.layout.members ?? []).map(({ nodeId, name }) => ({
       host: parseAddress(name)?.host ?? name,
@@ -336,7 +339,7 @@ export class DhtNode implements NodeService {
 
   /** Reports orphans: members that are down and that the orchestrator will not restart. */
   reportOrphans(names: readonly string[]): void {
-    this.#parts.member.driver.dispatch({ kind: 'orphans', names });
+    this.#components.member.driver.dispatch({ kind: 'orphans', names });
   }
 
   /** Sets the source of the orchestrator's desired member count (null if unknown). It is read on each scrape. */
@@ -353,16 +356,16 @@ export class DhtNode implements NodeService {
       members: layout.members.length,
       voters: layout.voters.length,
     });
-    this.#parts.repair.onLayout(layout);
+    this.#components.repair.onLayout(layout);
   }
 
-  #finish(end: NodeTermination): void {
+  #terminate(termination: NodeTermination): void {
     if (this.#termination !== null) return;
-    this.#termination = end;
+    this.#termination = termination;
     this.#monitor.stop();
     this.#commands.settleJoin({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
     this.#commands.settleRecover({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
-    this.#assembledParts?.halt();
-    this.#resolveEnded(end);
+    this.#componentsOrNull?.halt();
+    this.#resolveTermination(termination);
   }
 }

@@ -7,7 +7,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { JoinAttempt } from '../../cluster/membership/membership-metrics.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Counter, Gauge, Histogram, Meter } from '../../common/ports/meter.ts';
+import { declareLabels, type Counter, type Gauge, type Histogram, type Meter } from '../../common/ports/meter.ts';
 import { findMember } from '../../cluster/ring/placement.ts';
 
 const JOIN_ATTEMPTS: readonly JoinAttempt[] = ['ok', 'no_ring', 'rejected', 'unreachable'];
@@ -19,18 +19,17 @@ export class JoinAndLayoutMetrics {
   readonly #attempts: Counter;
   readonly #joinSeconds: Histogram;
   readonly #lastChange: Gauge;
-  #hasServed = false;
+  #hasRecordedJoinDuration = false;
   #getExpectedMembers: () => number | null = () => null;
 
-  /** @param source - Returns the current layout and this node's ID, or null if there is no layout yet. */
-  constructor(meter: Meter, clock: Clock, source: () => { readonly layout: Layout; readonly self: NodeId } | null) {
+  /** @param getLayout - Returns the current layout and this node's ID, or null if there is no layout yet. */
+  constructor(meter: Meter, clock: Clock, getLayout: () => { readonly layout: Layout; readonly self: NodeId } | null) {
     this.#clock = clock;
     this.#startedAt = clock.monotonicNow();
     this.#attempts = meter.counter({
       name: 'dht_ring_join_attempts_total',
       help: 'Attempts to join or bootstrap a cluster, counted once per contacted node.',
-      labelNames: ['result'],
-      initial: JOIN_ATTEMPTS.map((result) => ({ result })),
+      ...declareLabels({ result: JOIN_ATTEMPTS }),
     });
     this.#joinSeconds = meter.histogram({
       name: 'dht_ring_join_duration_seconds',
@@ -54,7 +53,7 @@ export class JoinAndLayoutMetrics {
     let cached: { readonly layout: Layout; readonly checksum: number } | null = null;
     meter.onScrape(() => {
       expected.set(this.#getExpectedMembers() ?? 0);
-      const current = source();
+      const current = getLayout();
       if (current === null) {
         checksum.set(0);
         tokens.set(0);
@@ -67,9 +66,9 @@ export class JoinAndLayoutMetrics {
     });
   }
 
-  /** Sets the source of the orchestrator's desired member count, which returns null if unknown. */
-  setExpectedMembers(members: () => number | null): void {
-    this.#getExpectedMembers = members;
+  /** @param getCount - Returns the StatefulSet's desired replica count, or null if unknown. */
+  setExpectedMembers(getCount: () => number | null): void {
+    this.#getExpectedMembers = getCount;
   }
 
   recordJoinAttempt(result: JoinAttempt): void {
@@ -81,9 +80,9 @@ export class JoinAndLayoutMetrics {
   }
 
   /** Records the join duration on the first call. Later calls have no effect. */
-  recordServing(): void {
-    if (this.#hasServed) return;
-    this.#hasServed = true;
+  recordReady(): void {
+    if (this.#hasRecordedJoinDuration) return;
+    this.#hasRecordedJoinDuration = true;
     this.#joinSeconds.observe(elapsedMs(this.#startedAt, this.#clock.monotonicNow()) / 1000);
   }
 }

@@ -2,7 +2,7 @@ import { findMember } from '../../cluster/ring/placement.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { JoinOutcome, LeaveOutcome, RecoverOutcome } from '../status/node-service.ts';
-import type { NodeParts } from './node-assembly.ts';
+import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
@@ -10,8 +10,9 @@ import type { StatusReporter } from './status-reporter.ts';
 const JOIN_GRACE_MS = 2_000;
 
 /**
- * Runs the commands that change cluster membership (join, leave, remove, recover). Each one dispatches an event to the
- * membership state machine; `settleJoin` and `settleRecover` deliver the result. `NodeService` documents the contracts.
+ * Runs the commands that change cluster membership (join, leave, remove, recover). Each command dispatches an event to
+ * the membership state machine, which reports the result through `settleJoin` or `settleRecover`. See `NodeService` for
+ * the contract of each command.
  */
 export class MembershipCommands {
   readonly #node: NodeContext;
@@ -38,15 +39,15 @@ export class MembershipCommands {
    * @param layout - The layout recovered from disk, or null if the store is empty.
    */
   joinAtStartup(layout: Layout | null): void {
-    const { store } = this.#parts;
-    const { driver } = this.#parts.member;
+    const { store } = this.#components;
+    const { driver } = this.#components.member;
     const { join, bootstrapExpect, isAutoJoinDisabled } = this.#node.options;
-    if (layout === null && store.rejoin.length > 0) {
+    if (layout === null && store.rejoinSeeds.length > 0) {
       driver.dispatch({
         kind: 'join',
-        seeds: [...store.rejoin, ...join],
+        seeds: [...store.rejoinSeeds, ...join],
         initialNames: [],
-        whenMember: 'stay',
+        ifAlreadyMember: 'keep-cluster',
         timeoutMs: null,
       });
     } else if (join.length > 0) {
@@ -54,7 +55,7 @@ export class MembershipCommands {
         kind: 'join',
         seeds: join,
         initialNames: join.slice(0, bootstrapExpect),
-        whenMember: 'stay',
+        ifAlreadyMember: 'keep-cluster',
         timeoutMs: null,
       });
     } else if (layout === null && !isAutoJoinDisabled) {
@@ -63,10 +64,10 @@ export class MembershipCommands {
   }
 
   async join(seeds: readonly string[]): Promise<JoinOutcome> {
-    const { driver } = this.#parts.member;
-    const { store } = this.#parts;
+    const { driver } = this.#components.member;
+    const { store } = this.#components;
     const layout = driver.current()?.layout ?? null;
-    if (this.#node.termination() !== null || this.#isLeaving)
+    if (this.#node.getTermination() !== null || this.#isLeaving)
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is leaving or stopped' };
     if (seeds.length === 0 && layout !== null) {
       if (isSoleMember(layout, store.nodeId)) return { kind: 'joined' };
@@ -93,19 +94,19 @@ export class MembershipCommands {
           kind: 'join',
           seeds,
           initialNames: [],
-          whenMember: isEmptySingleNodeCluster ? 'abandon' : 'compare',
+          ifAlreadyMember: isEmptySingleNodeCluster ? 'switch-cluster' : 'require-same-cluster',
           timeoutMs,
         });
     });
   }
 
   async leave(): Promise<LeaveOutcome> {
-    const { driver } = this.#parts.member;
-    const { store } = this.#parts;
+    const { driver } = this.#components.member;
+    const { store } = this.#components;
     if (this.#isLeaving) return { kind: 'leaving' };
     const layout = driver.current()?.layout ?? null;
     const member = layout === null ? undefined : findMember(layout, store.nodeId);
-    if (this.#node.termination() !== null || layout === null || member === undefined) {
+    if (this.#node.getTermination() !== null || layout === null || member === undefined) {
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is not a member of a cluster' };
     }
     // Leaving could abort the join. If the join replaces a lost node, the lost node would then remain a member.
@@ -113,7 +114,7 @@ export class MembershipCommands {
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is still joining' };
     this.#isLeaving = true;
     this.#node.deps.log.info('Leaving the cluster', { epoch: layout.epoch });
-    // Use the store's layout, which may be newer than the adopted one and already include a joining node.
+    // Prefer the layout on disk: it may be newer than the driver's layout and already include a joining node.
     if (isSoleMember(store.layout() ?? layout, store.nodeId)) this.#onLeft();
     else driver.dispatch({ kind: 'leave' });
     return { kind: 'leaving' };
@@ -124,8 +125,8 @@ export class MembershipCommands {
     if (rejection !== null) return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: rejection };
     const member = this.#status.requireClusterView().layout.members.find((candidate) => candidate.name === name);
     if (member === undefined) return { kind: 'leaving' };
-    if (member.nodeId === this.#parts.store.nodeId) return await this.leave();
-    if (!this.#parts.removals.begin(member.nodeId, this.#node.deps.clock.monotonicNow()))
+    if (member.nodeId === this.#components.store.nodeId) return await this.leave();
+    if (!this.#components.removals.begin(member.nodeId, this.#node.deps.clock.monotonicNow()))
       return {
         kind: 'failed',
         code: 'DHT_ERR_CONFLICT',
@@ -136,9 +137,9 @@ export class MembershipCommands {
   }
 
   recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {
-    const { driver } = this.#parts.member;
-    const { store } = this.#parts;
-    if (this.#node.termination() !== null || this.#recoverWaiter !== null)
+    const { driver } = this.#components.member;
+    const { store } = this.#components;
+    if (this.#node.getTermination() !== null || this.#recoverWaiter !== null)
       return Promise.resolve({
         kind: 'failed',
         code: 'DHT_ERR_CONFLICT',
@@ -158,7 +159,11 @@ export class MembershipCommands {
   }
 
   finishLeaveIfDone(): void {
-    if (!this.#isLeaving || this.#parts.member.membership.state.kind !== 'left' || !this.#parts.repair.cleanup.isDone)
+    if (
+      !this.#isLeaving ||
+      this.#components.member.membership.state.kind !== 'left' ||
+      !this.#components.repair.cleanup.isDone
+    )
       return;
     this.#onLeft();
   }
@@ -175,8 +180,8 @@ export class MembershipCommands {
     settle?.(outcome);
   }
 
-  get #parts(): NodeParts {
-    return this.#node.parts();
+  get #components(): NodeComponents {
+    return this.#node.getComponents();
   }
 }
 

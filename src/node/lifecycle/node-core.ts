@@ -12,13 +12,13 @@ import {
 import { Repair, type RepairDeps, type RepairStore } from '../../kv/repair/repair.ts';
 import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply } from '../../rpc/protocol/message.ts';
-import type { StoreOperations } from '../../storage/store-operations.ts';
+import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { NodeTuning } from './node-tuning.ts';
 import { RequestRouter } from './request-router.ts';
 
 export interface NodeCoreDeps extends RingMemberDeps {
   readonly store: RepairStore;
-  readonly operations: StoreOperations;
+  readonly operations: StoreOperationMetrics;
   readonly onCleanupDone: () => void;
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
@@ -51,24 +51,24 @@ export function buildCore(
   const { clock, meter, rules, log, random, caller, store, operations, onCleanupDone, capacity } = deps;
   const { tuning } = options;
   const member = new RingMember(deps, options, names);
-  const shared = { clock, meter, rules, caller, store, views: member.driver };
-  const transfers = new Transfers(shared, tuning);
+  const sharedDeps = { clock, meter, rules, caller, store, views: member.driver };
+  const transfers = new Transfers(sharedDeps, tuning);
   const replication = new Replication(
-    { ...shared, random: random.fork('coordinator'), operations, transfers, repair: () => repair },
+    { ...sharedDeps, random: random.fork('coordinator'), operations, transfers, getRepairListener: () => repair },
     tuning,
   );
   const { coordinator } = replication;
   const onCaughtUp: RepairDeps['onCaughtUp'] = (epoch, rangeEnds) => {
-    member.driver.dispatch({ kind: 'caught', epoch, rangeEnds });
+    member.driver.dispatch({ kind: 'caught-up', epoch, rangeEnds });
   };
   const repair: Repair = new Repair(
-    { ...shared, log, random, transfers, coordinator, onCleanupDone, onCaughtUp },
+    { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp },
     tuning,
   );
   const router = new RequestRouter({ member, replication, repair, capacity });
   const halt = (): void => {
     transfers.sleeper.stop();
-    for (const part of [repair, member, replication]) part.stop();
+    for (const component of [repair, member, replication]) component.stop();
   };
   return { member, transfers, replication, repair, router, halt };
 }

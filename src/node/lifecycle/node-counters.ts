@@ -1,31 +1,29 @@
 /** Node-level and cluster-level counters. Each component registers its own counters separately. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { Counter, Meter } from '../../common/ports/meter.ts';
-import { TimeAtRisk } from '../status/time-at-risk.ts';
+import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
+import { UnderReplicationTimer } from '../status/time-at-risk.ts';
 
 export interface NodeCounters {
-  /** Detected corruptions, labeled by `stage`. */
+  /** Detected corruptions. The `stage` label is the activity that found the corruption: read, scrub or startup. */
   readonly corruptions: Counter;
   /** Records the result of scrubbing one object. */
   readonly onScrubbed: (result: 'ok' | 'corrupt' | 'error') => void;
-  /** Records the membership changes in a newly adopted layout. */
+  /** Counts the membership changes in a new cluster layout (the versioned membership and token assignment). */
   readonly onLayout: (layout: Layout) => void;
-  readonly timeAtRisk: TimeAtRisk;
+  readonly underReplicationTimer: UnderReplicationTimer;
 }
 
 export function registerNodeCounters(meter: Meter): NodeCounters {
   const corruptions = meter.counter({
     name: 'dht_storage_corruptions_total',
     help: 'Corruptions detected in stored data.',
-    labelNames: ['stage'],
-    initial: ['read', 'scrub', 'startup'].map((stage) => ({ stage })),
+    ...declareLabels({ stage: ['read', 'scrub', 'startup'] }),
   });
   const scrubResults = meter.counter({
     name: 'dht_storage_scrubbed_objects_total',
     help: 'Objects verified by the scrubber. All checkpoints together count as one object.',
-    labelNames: ['result'],
-    initial: ['ok', 'corrupt', 'error'].map((result) => ({ result })),
+    ...declareLabels({ result: ['ok', 'corrupt', 'error'] }),
   });
   return {
     corruptions,
@@ -33,22 +31,21 @@ export function registerNodeCounters(meter: Meter): NodeCounters {
       scrubResults.add(1, { result });
       if (result === 'corrupt') corruptions.add(1, { stage: 'scrub' });
     },
-    timeAtRisk: new TimeAtRisk(meter),
+    underReplicationTimer: new UnderReplicationTimer(meter),
     onLayout: registerLayoutCounters(meter),
   };
 }
 
 const CHANGES = ['join', 'leave', 'replace', 'remove', 'recover'] as const;
 
-/** Counts each membership change once, when the layout that completes it is adopted. */
+/** Counts each membership change once, when its rebalance finishes (the layout goes from `moving` to `stable`). */
 function registerLayoutCounters(meter: Meter): (layout: Layout) => void {
   const changes = meter.counter({
     name: 'dht_ring_changes_total',
     help:
       'Membership changes in the layouts that this node adopted. "remove" means that the member was removed while ' +
       'down.',
-    labelNames: ['change'],
-    initial: CHANGES.map((change) => ({ change })),
+    ...declareLabels({ change: CHANGES }),
   });
   const layouts = meter.counter({
     name: 'dht_ring_layouts_total',

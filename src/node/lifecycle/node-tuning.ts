@@ -3,7 +3,7 @@
  * runs still roll over segments, paginate and exhaust pools.
  */
 import type { HotKeyHistoryOptions } from '../../kv/replication/hot-key-history.ts';
-import type { BackgroundRateOptions } from '../../common/pacing/background-rate.ts';
+import type { BackgroundRateOptions } from '../../common/pacing/background-throttle.ts';
 import { BODY_LIMITS, type BodyLimits } from '../../common/domain/body-limits.ts';
 import { MEMBERSHIP_TIMES, type MembershipTimes } from '../../cluster/membership/membership-options.ts';
 import type { PeerOptions } from '../../rpc/peer/peer-options.ts';
@@ -38,11 +38,11 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly corruptLogStartup: CorruptLogStartupOptions;
   readonly scrub: ScrubTuning;
   readonly corruptions: CorruptionRepairOptions;
-  /** Inline and chunk sizes, shared by storage, replication and repair. */
+  /** Maximum inline body size and chunk size, shared by storage, replication and repair. */
   readonly bodies: BodyLimits;
   readonly store: StoreTuning;
   readonly peer: PeerOptions;
-  readonly operations: Omit<CoordinatorOptions, 'operationDeadlineMs' | 'bodies' | 'streams'>;
+  readonly operations: Omit<CoordinatorOptions, 'operationTimeoutMs' | 'bodies' | 'streams'>;
   readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressTimeoutMs'>;
   readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
   readonly pendingDownloads: PendingDownloadsOptions;
@@ -51,16 +51,16 @@ export interface NodeTuning extends BackgroundRateOptions {
   /** Tick interval of the membership state machine. Must be a fraction of the ping interval. */
   readonly tickMs: number;
   readonly membership: Omit<MembershipTimes, 'tickMs' | 'outAfterMs'>;
-  /** Index entries per page when streaming a token range. Each takes 92 bytes. */
+  /** Index entries per page when streaming a token range. Each entry takes 92 bytes. */
   readonly pageEntriesMax: number;
-  /** Keys per `records` request. */
+  /** Maximum keys per peer request for object records. */
   readonly recordKeysMax: number;
   readonly listing: ListSourceOptions;
   /**
-   * After a rebalance, a previous replica re-proposes the records that the new replicas lack. This limits the number
-   * per cleanup pass, to prevent a burst of Paxos rounds.
+   * After a rebalance, a previous replica uses Paxos to re-propose the records that the new replicas lack. This option
+   * limits how many records it re-proposes per cleanup pass, to prevent a burst of Paxos rounds.
    */
-  readonly minorityRecordsMax: number;
+  readonly maxWriteBacksPerPass: number;
   readonly antiEntropy: Pick<AntiEntropyOptions, 'intervalMs' | 'retryMs' | 'retryMaxMs'>;
   readonly tombstoneGc: Omit<TombstoneGcOptions, 'callTimeoutMs'>;
   /** Token ranges streamed concurrently. Higher values rebalance faster at the expense of client latency. */
@@ -69,9 +69,15 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly transferTimeoutMs: number;
   /** Delay before retrying failed token ranges or missing acknowledgments. */
   readonly repairRetryMs: number;
-  /** Delay between attempts to have peers confirm that this node's log lost no writes in a restart (R16). */
+  /**
+   * After a restart, peers must confirm that this node's log lost no writes (R16). This is the retry delay of that
+   * check.
+   */
   readonly confirmRetryMs: number;
-  /** How often, at most, a peer's reported log position is persisted (R16). Limits the log growth caused by pings. */
+  /**
+   * Minimum interval between saves of a peer's reported log position, which is kept to detect a rolled-back disk (R16).
+   * Each ping reports a position, so saving them all would bloat the log.
+   */
   readonly peerPositionSaveIntervalMs: number;
   /** Timeout of POST /v1/node/join. */
   readonly joinTimeoutMs: number;
@@ -84,7 +90,7 @@ export interface NodeTuning extends BackgroundRateOptions {
 }
 
 export const NODE_TUNING: NodeTuning = {
-  hotKeys: { entriesPerKeyMax: 1_000, totalMax: 50_000 },
+  hotKeys: { entriesPerKeyMax: 1_000, totalEntriesMax: 50_000 },
   diskMonitor: {
     slowMs: 1_000,
     recoveryMs: 10_000,
@@ -109,6 +115,7 @@ export const NODE_TUNING: NodeTuning = {
     maintenance: { checkpointBytes: 256 * 1024 * 1024, minLiveFraction: 0.5, bytesPerSecond: 64 * 1024 * 1024 },
     space: {
       sampleMs: 2_000,
+      // The ballast is a preallocated file that is released so that deletes can be logged on a full volume.
       ballastBytes: 256 * 1024 * 1024,
       ballastChunkBytes: 1024 * 1024,
       ballastPauseMs: 250,
@@ -122,7 +129,7 @@ export const NODE_TUNING: NodeTuning = {
     dialBackoffMaxMs: 800,
     dataConnectionsMax: 8,
     bodyConnectionsMax: 4,
-    spreadCallsMin: 64,
+    busyCallThreshold: 64,
     callsPerConnectionMax: 4_096,
     queuedBytesMax: 64 * 1024 * 1024,
     unresponsiveMs: 5_000,
@@ -140,21 +147,21 @@ export const NODE_TUNING: NodeTuning = {
     backOffMaxMs: 500,
     // Retries are limited to 10% of the successful operations. The burst allows five seconds' worth of retries, because
     // one node failure makes all operations in flight retry at once.
-    retries: { share: 0.1, perSecond: 100, burst: 500, waitMsMax: 2_000 },
+    retries: { tokensPerSuccess: 0.1, perSecond: 100, burst: 500, waitMsMax: 2_000 },
     readHedgeDelayMs: 20,
     operationsMax: 4_096,
-    keyWaitingMax: 256,
+    maxQueuedWritesPerKey: 256,
     listingsMax: 32,
     resolver: { pendingMax: 10_000, delayMinMs: 1_000, delayMaxMs: 60_000 },
-    unreachableDeadlineMs: 10_000,
+    unreachableTimeoutMs: 10_000,
     fanOutsMax: 256,
     fanOutBytesMax: 32 * 1024 * 1024,
     readAheadBytesMax: 32 * 1024 * 1024,
     senderRetryTimeoutMs: 10_000,
     senderRetryMs: 100,
   },
-  staging: { sessionsMax: 1_024, awaitedIdleMs: 2_000 },
-  downloads: { downloadsMax: 8, waitingMax: 10_000 },
+  staging: { sessionsMax: 1_024, contendedIdleTimeoutMs: 2_000 },
+  downloads: { downloadsMax: 8, maxQueuedDownloads: 10_000 },
   pendingDownloads: { tasksMax: 1_024, waitMs: 1_000 },
   // The maximum backoff equals the anti-entropy interval, because anti-entropy would retry the repair by then.
   keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 512 },
@@ -165,7 +172,7 @@ export const NODE_TUNING: NodeTuning = {
   pageEntriesMax: 512,
   recordKeysMax: 256,
   listing: { entriesMax: 4_096, scanLimit: 8_192 },
-  minorityRecordsMax: 64,
+  maxWriteBacksPerPass: 64,
   // The minimum rate re-replicates 10 GiB per hour. The maximum is effectively unlimited.
   pacing: {
     rateMin: 3 * 2 ** 20,
@@ -183,7 +190,7 @@ export const NODE_TUNING: NodeTuning = {
     passDurationMs: 600_000,
     stepMs: 50,
     scanBatchSize: 512,
-    reconciledPerPass: 256,
+    maxWriteBacksPerPass: 256,
   },
   rangeConcurrency: 8,
   transferTimeoutMs: 3_000,

@@ -1,7 +1,7 @@
 /**
- * Opens the node's store at startup. If the log is corrupt, the state of the cluster determines what happens
- * (corrupt-log-startup.ts): the node either restarts empty under a new identity, or fails to start with its disk
- * unchanged.
+ * Opens the node's store at startup. If the log is corrupt and the cluster has a quorum without this node, the node
+ * restarts empty under a new identity. Otherwise, it fails to start and leaves its disk unchanged. See
+ * corrupt-log-startup.ts.
  */
 import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -20,7 +20,7 @@ import { CEILING_LEAD_MS } from '../../storage/promise-ceiling.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import { LocalStore, type OpenOutcome } from '../../storage/local-store.ts';
 import { decideCorruptLogStartup, type CorruptLogDecision } from './corrupt-log-startup.ts';
-import { openWhenFree } from './lock-wait.ts';
+import { openWhenUnlocked } from './lock-wait.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 
@@ -49,7 +49,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     counters,
   } = context;
   const { lockWait } = context.options.tuning;
-  const outcome = await openWhenFree(
+  const outcome = await openWhenUnlocked(
     clock,
     lockWait,
     () => open(context),
@@ -80,14 +80,15 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   log.error('Other replicas hold all acknowledged data; rejoining as a new member and keeping the old log', {
     directory,
   });
-  await renewIdentity({ disk, random: random.fork('renewal') }, directory, decision.rejoin);
+  await renewIdentity({ disk, random: random.fork('renewal') }, directory, decision.rejoinSeeds);
   return requireOpened(await open(context), directory);
 }
 
 /**
- * After a crash, the store rejects ballots up to a persisted upper bound on its Paxos promises, and that bound may be
- * slightly ahead of the clock (R1). This function waits until the clock passes the bound, so that proposers need not
- * use future timestamps. The wait is capped in case the clock was set back.
+ * After a crash, the store rejects all ballots up to the promise ceiling, a persisted upper bound on its Paxos promises
+ * (R1). Ballots are timestamps, and the ceiling may be slightly ahead of the clock. This function waits until the clock
+ * passes the ceiling, so that proposers need not use future timestamps. The wait is capped in case the clock was set
+ * back.
  */
 async function waitForPromiseCeiling(store: LocalStore, clock: Clock): Promise<LocalStore> {
   const aheadMs = Math.min(getBallotWallMs(store.recoveredPromiseCeiling) + 1 - clock.wallNow(), CEILING_LEAD_MS);
@@ -150,7 +151,7 @@ function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
         'DHT_ERR_DATA_DIR_FOREIGN',
         `${directory} belongs to ${outcome.name} with ${outcome.keyBits} key bits`,
       );
-    case 'newer':
+    case 'unsupported-version':
       throw new DhtError('DHT_ERR_DATA_DIR_NEWER', `${directory} has format version ${outcome.version}`);
     case 'in-use':
       throw new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is locked by a running process`);
@@ -169,12 +170,13 @@ async function queryCluster(
   if (corruptStore.nodeId === null) return { kind: 'blocked', detail: 'the node identity is unreadable' };
   const name = formatAddress(address);
   const advertise = options.advertise ?? name;
-  const identity: PeerIdentity = { nodeId: random.fork('question').hex(16) as NodeId, name, advertise, incarnation: 1 };
+  // The fork labels only name independent random streams.
+  const identity: PeerIdentity = { nodeId: random.fork('question').hex(16) as NodeId, name, advertise, bootCount: 1 };
   const local: LocalNode = {
     versions: options.versions,
     identity: () => identity,
     clusterId: () => null,
-    position: () => ({ boot: 1, position: 0 }),
+    bootPosition: () => ({ bootCount: 1, position: 0 }),
     epoch: () => 0,
     isMember: () => false,
     onPeerSeen: () => undefined,

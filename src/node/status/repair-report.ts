@@ -9,7 +9,7 @@ import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import type { RepairView } from './node-service.ts';
 
 export interface RepairReportInput {
-  /** Null if the node has no cluster yet. */
+  /** The cluster configuration. Null if the node has not joined a cluster yet. */
   readonly layout: Layout | null;
   readonly self: NodeId;
   readonly isUp: (nodeId: NodeId) => boolean;
@@ -22,8 +22,8 @@ export interface RepairReportInput {
     readonly nodes: () => readonly NodeId[];
     readonly countForNode: (nodeId: NodeId) => number;
   };
-  readonly keys: { readonly pendingCount: number; readonly oldestMs: number | null };
-  /** Peers with which this node must still run anti-entropy after an outage. */
+  readonly keys: { readonly pendingCount: number; readonly oldestAgeMs: number | null };
+  /** Number of peers with which this node must still run anti-entropy after an outage. */
   readonly peersLeft: number;
   /** Current rate limit for background transfers. */
   readonly bytesPerSecond: number;
@@ -50,7 +50,7 @@ export function buildRepairReport({
     .reduce((sum, nodeId) => sum + hints.countForNode(nodeId), 0);
   const underReplicatedObjects = degradedObjects + missedWrites + keys.pendingCount;
   const hintAgeMs = hints.oldestAt === null ? null : Math.max(0, nowMs - hints.oldestAt);
-  const ages = [hintAgeMs, keys.oldestMs].filter((age) => age !== null);
+  const ages = [hintAgeMs, keys.oldestAgeMs].filter((age) => age !== null);
   const oldestUnrepairedSeconds = ages.length === 0 ? null : Math.max(...ages) / 1000;
   return {
     underReplicatedObjects,

@@ -2,8 +2,8 @@
  * Detects orphans: members that are down and whose ordinal is beyond the StatefulSet's replica count.
  *
  * A pod that is killed, evicted or partitioned during a scale-down cannot leave the cluster and never returns, so it
- * would count as a lost replica forever. The other nodes remove it after a delay, based on two fresh reads at least a
- * minute apart. Members within the replica count are subject to ordinary automatic removal. Source: protocol L11.
+ * would count as a lost replica forever. The other nodes remove such a member after a delay, once two reads of the
+ * StatefulSet at least a minute apart confirm the replica count. Source: protocol L11.
  */
 import type { DesiredNodes } from '../../common/ports/cluster-info.ts';
 import { parseOrdinal } from './ordinal.ts';
@@ -13,7 +13,7 @@ export const ORPHAN_CHECK_INTERVAL_MS = 60_000;
 
 export interface OrphanCheckInput {
   readonly statefulSet: string;
-  readonly reapAfterMs: number;
+  readonly orphanRemovalDelayMs: number;
   readonly latestRead: DesiredNodes;
   /** At least ORPHAN_CHECK_INTERVAL_MS older than `latestRead`. Null if there has been only one read. */
   readonly previousRead: DesiredNodes | null;
@@ -23,7 +23,7 @@ export interface OrphanCheckInput {
 
 /** Returns the names of the members that may be removed now. */
 export function findOrphanMembers(input: OrphanCheckInput): readonly string[] {
-  const { latestRead, previousRead, uidAtStart, statefulSet, reapAfterMs, members } = input;
+  const { latestRead, previousRead, uidAtStart, statefulSet, orphanRemovalDelayMs, members } = input;
   const ordinalLimits = [latestRead, previousRead].map((desired) => {
     if (desired?.kind !== 'known' || desired.isDeleting || desired.replicas === 0) return null;
     if (uidAtStart !== null && desired.uid !== uidAtStart) return null;
@@ -35,7 +35,7 @@ export function findOrphanMembers(input: OrphanCheckInput): readonly string[] {
       return (
         ordinal !== null &&
         downMs !== null &&
-        downMs >= reapAfterMs &&
+        downMs >= orphanRemovalDelayMs &&
         ordinalLimits.every((limit) => limit !== null && ordinal >= limit)
       );
     })

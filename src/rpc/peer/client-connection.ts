@@ -1,6 +1,6 @@
 /**
- * An outbound connection. Multiplexes requests and matches replies by request ID. Every call that was sent settles when
- * its reply arrives, its deadline passes, or the connection closes.
+ * An outbound connection to a peer. Multiplexes requests and matches replies by request ID. A call completes when its
+ * reply arrives, its deadline passes, or the connection closes.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -30,7 +30,7 @@ export interface ClientConnectionEvents {
   onDrain(connection: ClientConnection): void;
   /** Called once. `wasReady` is false if the handshake never completed. */
   onClosed(connection: ClientConnection, reason: CloseReason, wasReady: boolean): void;
-  /** Called once, last, when the underlying stream has been released. */
+  /** The final event, emitted once the underlying socket has been released. */
   onReleased(connection: ClientConnection): void;
 }
 
@@ -60,8 +60,7 @@ export class ClientConnection {
     return this.#frames !== null && this.#frames.isReady;
   }
 
-  /** Number of calls in flight. */
-  get load(): number {
+  get inFlightCount(): number {
     return this.#calls.size;
   }
 
@@ -72,7 +71,7 @@ export class ClientConnection {
 
   /** Whether new calls should prefer another connection. */
   get isBusy(): boolean {
-    return this.isBlocked || this.#calls.size >= this.#options.spreadCallsMin;
+    return this.isBlocked || this.#calls.size >= this.#options.busyCallThreshold;
   }
 
   /** Starts connecting. Call once. */
@@ -143,7 +142,7 @@ export class ClientConnection {
       return;
     }
     if (call.nodeId !== null && frames.peer !== null && call.nodeId !== frames.peer.nodeId) {
-      deadlines.settle(call, {
+      deadlines.complete(call, {
         kind: 'wrong-node',
         detail: `the node at ${frames.peer.advertise} has ID ${frames.peer.nodeId}`,
       });
@@ -163,14 +162,14 @@ export class ClientConnection {
     this.#lastUsedAt = clock.monotonicNow();
     this.#awaitingReplySince ??= this.#lastUsedAt;
     call.state = 'sent';
-    call.release = (isExpired) => {
+    call.detach = (isExpired) => {
       this.#calls.delete(id);
       if (isExpired) this.#closeIfUnresponsive();
     };
   }
 
-  /** Closes the connection if it is idle or stalled. Call periodically. */
-  sweep(now: MonotonicMs): void {
+  /** Call periodically. */
+  closeIfIdleOrStalled(now: MonotonicMs): void {
     const frames = this.#frames;
     if (frames === null || !frames.isReady) return;
     if (this.#calls.size === 0 && elapsedMs(this.#lastUsedAt, now) >= this.#options.idleMs) {
@@ -201,7 +200,7 @@ export class ClientConnection {
     const { clock, deadlines, meters } = this.#deps;
     const call = this.#calls.get(frame.reqId);
     if (call === undefined) {
-      if (frame.reqId > this.#calls.last)
+      if (frame.reqId > this.#calls.lastId)
         this.#closeWithProtocolError(`received a reply to unknown request ${frame.reqId}`);
       else meters.drops.add('late_reply', 1);
       return;
@@ -214,7 +213,7 @@ export class ClientConnection {
       deadlines.fail(call, outcome.detail);
     } else if (isReplyTo(call.request.kind, outcome.message)) {
       const from = this.#frames?.peer?.nodeId;
-      if (from !== undefined) deadlines.settle(call, { kind: 'reply', from, reply: outcome.message });
+      if (from !== undefined) deadlines.complete(call, { kind: 'reply', from, reply: outcome.message });
     } else {
       deadlines.fail(call, `invalid reply ${outcome.message.kind} to request ${call.request.kind}`);
       this.#closeWithProtocolError(`invalid reply ${outcome.message.kind} to request ${call.request.kind}`);

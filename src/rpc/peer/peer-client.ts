@@ -42,7 +42,7 @@ export class PeerClient implements PeerCaller {
   ): Promise<CallOutcome<K>> {
     if (this.#stopping !== null) return Promise.resolve({ kind: 'not-sent', detail: 'the node is stopping' });
     const outcome = new Promise<CallOutcome<RequestKind>>((resolve) => {
-      const call = this.#deadlines.open(request, target.nodeId, timeoutMs, resolve);
+      const call = this.#deadlines.register(request, target.nodeId, timeoutMs, resolve);
       this.#start(call, target);
     });
     // The connection has already checked the reply kind with `isReplyTo`.
@@ -56,7 +56,7 @@ export class PeerClient implements PeerCaller {
       this.#sweepTimer?.cancel();
       this.#deadlines.stop();
       for (const peer of [...this.#peers.values()]) peer.close('the node is stopping');
-      this.#resolveIfEmpty();
+      this.#finishStopIfAllClosed();
     }
     return this.#stopping.promise;
   }
@@ -66,7 +66,7 @@ export class PeerClient implements PeerCaller {
     if (target.nodeId === self.nodeId || (target.nodeId === null && target.advertise === self.advertise)) {
       void this.#callSelf(call);
     } else if (target.advertise === self.advertise) {
-      this.#deadlines.settle(call, {
+      this.#deadlines.complete(call, {
         kind: 'wrong-node',
         detail: `${self.advertise} is the address of this node (${self.nodeId})`,
       });
@@ -78,7 +78,7 @@ export class PeerClient implements PeerCaller {
   async #callSelf(call: PendingCall): Promise<void> {
     const self = this.#deps.local.identity();
     await Promise.resolve();
-    if (call.state === 'settled') return;
+    if (call.state === 'completed') return;
     call.state = 'sent';
     const reply: ReplyOf<RequestKind> = await this.#handler.handle<RequestKind>(
       self,
@@ -86,36 +86,36 @@ export class PeerClient implements PeerCaller {
       this.#deadlines.remainingMs(call),
       this.#deps.local.epoch(),
     );
-    this.#deadlines.settle(call, { kind: 'reply', from: self.nodeId, reply });
+    this.#deadlines.complete(call, { kind: 'reply', from: self.nodeId, reply });
   }
 
-  #getOrCreatePeer(advertise: string): RemotePeer {
-    const existing = this.#peers.get(advertise);
+  #getOrCreatePeer(address: string): RemotePeer {
+    const existing = this.#peers.get(address);
     if (existing !== undefined) return existing;
-    const peer = new RemotePeer(this.#deps, this.#options, advertise, () => {
-      this.#resolveIfEmpty();
+    const peer = new RemotePeer(this.#deps, this.#options, address, () => {
+      this.#finishStopIfAllClosed();
     });
-    this.#peers.set(advertise, peer);
+    this.#peers.set(address, peer);
     this.#sweepTimer ??= this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
-      this.#sweep();
+      this.#closeIdleAndStalledConnections();
     });
     return peer;
   }
 
-  #resolveIfEmpty(): void {
+  #finishStopIfAllClosed(): void {
     if (this.#stopping === null) return;
     for (const peer of this.#peers.values()) if (!peer.isEmpty) return;
     this.#stopping.resolve();
   }
 
-  #sweep(): void {
+  #closeIdleAndStalledConnections(): void {
     const now = this.#deps.clock.monotonicNow();
-    for (const [advertise, peer] of [...this.#peers]) {
-      peer.sweep(now);
-      if (peer.isEvictable(now)) this.#peers.delete(advertise);
+    for (const [address, peer] of [...this.#peers]) {
+      peer.closeIdleOrStalled(now);
+      if (peer.isEvictable(now)) this.#peers.delete(address);
     }
     this.#sweepTimer = this.#deps.clock.after(this.#options.sweepIntervalMs, () => {
-      this.#sweep();
+      this.#closeIdleAndStalledConnections();
     });
   }
 }

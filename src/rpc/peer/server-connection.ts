@@ -27,7 +27,7 @@ import { FrameStream, type CloseReason } from './frame-stream.ts';
 import type { LocalNode } from './local-node.ts';
 import type { PeerIdentity, RequestHandler } from './peer-caller.ts';
 import type { PeerMeters } from './peer-meters.ts';
-import { LISTENER_IDLE_FACTOR, type PeerOptions } from './peer-options.ts';
+import { SERVER_IDLE_FACTOR, type PeerOptions } from './peer-options.ts';
 
 export interface ServerConnectionDeps {
   readonly clock: Clock;
@@ -38,11 +38,12 @@ export interface ServerConnectionDeps {
 
 export interface ServerConnectionEvents {
   onClosed(connection: ServerConnection, reason: CloseReason): void;
+  /** Called after `onClosed`, once the socket has been released. */
   onReleased(connection: ServerConnection): void;
 }
 
 export class ServerConnection {
-  readonly remote: string;
+  readonly remoteAddress: string;
   readonly #deps: ServerConnectionDeps;
   readonly #options: PeerOptions;
   readonly #frames: FrameStream;
@@ -53,7 +54,7 @@ export class ServerConnection {
   constructor(deps: ServerConnectionDeps, options: PeerOptions, stream: ByteStream, events: ServerConnectionEvents) {
     this.#deps = deps;
     this.#options = options;
-    this.remote = stream.remote;
+    this.remoteAddress = stream.remote;
     this.#acceptedAt = deps.clock.monotonicNow();
     const { local, clock, meters } = deps;
     this.#frames = new FrameStream(
@@ -90,7 +91,7 @@ export class ServerConnection {
   }
 
   /** Closes the connection if its handshake timed out or it is stalled or idle. Call periodically. */
-  sweep(now: MonotonicMs): void {
+  closeIfTimedOut(now: MonotonicMs): void {
     const { dialTimeoutMs, idleMs, stallMs } = this.#options;
     const { meters } = this.#deps;
     if (this.#frames.peer === null) {
@@ -102,7 +103,7 @@ export class ServerConnection {
       this.close({ kind: 'timeout', code: null, detail: 'the peer stopped reading' });
     } else if (
       this.#requestsInFlight === 0 &&
-      elapsedMs(this.#frames.lastReceivedAt, now) >= idleMs * LISTENER_IDLE_FACTOR
+      elapsedMs(this.#frames.lastReceivedAt, now) >= idleMs * SERVER_IDLE_FACTOR
     ) {
       this.close({ kind: 'ended', code: null, detail: 'idle' });
     }
@@ -133,7 +134,8 @@ export class ServerConnection {
       return;
     }
     const waitedMs = elapsedMs(this.#frames.lastReceivedAt, this.#deps.clock.monotonicNow());
-    const remainingMs = frame.deadlineMs - waitedMs;
+    // The `timeoutMs` wire field is a duration: the time that the sender is still willing to wait.
+    const remainingMs = frame.timeoutMs - waitedMs;
     if (remainingMs <= 0) {
       meters.drops.add('expired', 1);
       return;
@@ -146,10 +148,14 @@ export class ServerConnection {
     if (this.#isFull()) this.#frames.pause();
   }
 
-  async #processRequest(request: PeerRequest, { reqId, epoch, head, body }: Frame, remainingMs: number): Promise<void> {
+  async #processRequest(
+    request: PeerRequest,
+    { reqId, epoch, metadata, body }: Frame,
+    remainingMs: number,
+  ): Promise<void> {
     const peer = this.#frames.peer;
     if (peer === null) return;
-    const bytes = head.length + body.length;
+    const bytes = metadata.length + body.length;
     this.#requestsInFlight++;
     this.#bytesInFlight += bytes;
     const reply: PeerReply = await this.#deps.handler.handle<RequestKind>(peer, request, remainingMs, epoch);

@@ -1,10 +1,10 @@
 /**
- * The HELLO handshake. The client sends HELLO first. The server replies with its own HELLO, or sends a rejection and
- * closes the connection. A node sends HELLO again after it joins a cluster.
+ * The HELLO handshake between nodes. The client sends HELLO first. The server replies with its own HELLO, or sends a
+ * rejection and closes the connection. A node sends HELLO again after it joins a cluster.
  *
  * Each side advertises a range of protocol versions, and the highest common version is used. Nodes of different
- * clusters reject each other, so that a DNS mistake cannot merge two clusters. A node without a cluster may connect to
- * any node, which lets it discover its cluster.
+ * clusters reject each other, so that a DNS mistake cannot merge two clusters. A node that has not joined yet may
+ * connect to any node in order to discover the cluster.
  *
  * Every version must be able to parse HELLO, so fields may only be appended.
  *
@@ -17,26 +17,16 @@ import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.t
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { readErrorCode } from './transfer-messages.ts';
 import { FRAME_HEADER_BYTES, writeFrameHeader, type Envelope, type Frame, type FrameLimits } from './frame.ts';
-import {
-  NO_BODY,
-  readAddressText,
-  readBoot,
-  readClusterId,
-  readNodeId,
-  readEnum,
-  writeBoot,
-  writeClusterId,
-  writeEnum,
-} from './message-fields.ts';
+import * as field from './message-fields.ts';
 import type { BootPosition, Channel } from './message.ts';
 
 export const HELLO_TYPE = 1;
 export const REJECTION_TYPE = 2;
-export const HELLO_LIMITS: FrameLimits = { headBytesMax: 4096, bodyBytesMax: 0 };
+export const HELLO_LIMITS: FrameLimits = { metadataBytesMax: 4096, bodyBytesMax: 0 };
 
-const CHANNELS: readonly Channel[] = ['control', 'data', 'body'];
+const channel = field.oneOf<Channel>(['control', 'data', 'body']);
 const MAX_DETAIL_CHARS = 500;
-const HEADER_SPACE = Buffer.alloc(FRAME_HEADER_BYTES);
+const HEADER_PLACEHOLDER = Buffer.alloc(FRAME_HEADER_BYTES);
 
 export interface Hello {
   readonly versionMin: number;
@@ -46,10 +36,14 @@ export interface Hello {
   /** Null if the node has not joined a cluster. */
   readonly clusterId: ClusterId | null;
   readonly identity: PeerIdentity;
-  /** The node's incarnation number and the position up to which its log is fsynced (R16). */
+  /**
+   * The node's boot count and the fsynced offset of its log. Peers use them to detect a rolled-back disk (R16).
+   */
   readonly position: BootPosition;
   readonly epoch: Epoch;
-  /** The channel for which the client opened the connection. */
+  /**
+   * The traffic class of the connection: cluster control, key-value requests (`data`) or large object data (`body`).
+   */
   readonly channel: Channel;
 }
 
@@ -60,31 +54,31 @@ export interface HelloRejection {
 
 export function encodeHello(hello: Hello): Buffer {
   const writer = new BinaryWriter();
-  writer.raw(HEADER_SPACE);
+  writer.raw(HEADER_PLACEHOLDER);
   writer.u16(hello.versionMin);
   writer.u16(hello.versionMax);
   writer.u32(hello.features);
-  writer.optional(hello.clusterId, writeClusterId);
+  writer.optional(hello.clusterId, field.clusterId.write);
   writer.hex(hello.identity.nodeId, 16);
   writer.text(hello.identity.name);
   writer.text(hello.identity.advertise);
-  writer.u64(hello.identity.incarnation);
-  writeBoot(writer, hello.position);
-  writeEnum(writer, CHANNELS, hello.channel);
-  return finishFrame(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, deadlineMs: 0 });
+  writer.u64(hello.identity.bootCount);
+  field.bootPosition.write(writer, hello.position);
+  channel.write(writer, hello.channel);
+  return finishFrame(writer, HELLO_TYPE, { reqId: 0, epoch: hello.epoch, timeoutMs: 0 });
 }
 
 export function encodeRejection(rejection: HelloRejection): Buffer {
   const writer = new BinaryWriter();
-  writer.raw(HEADER_SPACE);
+  writer.raw(HEADER_PLACEHOLDER);
   writer.text(rejection.code);
   writer.text(rejection.detail.slice(0, MAX_DETAIL_CHARS));
-  return finishFrame(writer, REJECTION_TYPE, { reqId: 0, epoch: 0, deadlineMs: 0 });
+  return finishFrame(writer, REJECTION_TYPE, { reqId: 0, epoch: 0, timeoutMs: 0 });
 }
 
 function finishFrame(writer: BinaryWriter, type: number, envelope: Envelope): Buffer {
   const frame = writer.finish();
-  writeFrameHeader(frame, NO_BODY, type, envelope);
+  writeFrameHeader(frame, field.NO_BODY, type, envelope);
   return frame;
 }
 
@@ -95,7 +89,7 @@ export type HelloOutcome =
 
 /** Decodes a HELLO or a rejection. Any other frame type is reported as malformed. */
 export function decodeHello(frame: Frame): HelloOutcome {
-  const reader = new BinaryReader(frame.head);
+  const reader = new BinaryReader(frame.metadata);
   try {
     if (frame.type === HELLO_TYPE) return { kind: 'hello', hello: readHello(reader, frame.epoch) };
     if (frame.type === REJECTION_TYPE)
@@ -111,12 +105,12 @@ function readHello(reader: BinaryReader, epoch: Epoch): Hello {
   const versionMin = reader.u16();
   const versionMax = reader.u16();
   const features = reader.u32();
-  const clusterId = reader.optional(readClusterId);
+  const clusterId = reader.optional(field.clusterId.read);
   const identity = {
-    nodeId: readNodeId(reader),
-    name: readAddressText(reader),
-    advertise: readAddressText(reader),
-    incarnation: reader.u64(),
+    nodeId: field.nodeId.read(reader),
+    name: field.address.read(reader),
+    advertise: field.address.read(reader),
+    bootCount: reader.u64(),
   };
   return {
     versionMin,
@@ -124,9 +118,9 @@ function readHello(reader: BinaryReader, epoch: Epoch): Hello {
     features,
     clusterId,
     identity,
-    position: readBoot(reader),
+    position: field.bootPosition.read(reader),
     epoch,
-    channel: readEnum(reader, CHANNELS),
+    channel: channel.read(reader),
   };
 }
 

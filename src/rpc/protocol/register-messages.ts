@@ -1,40 +1,17 @@
 /**
  * Messages of the per-key Paxos protocol: PREPARE, ACCEPT and READ. These are on the hot path of every put and get, so
- * the codecs avoid intermediate objects and do not copy the inline body.
+ * their codecs are hand-written to avoid intermediate objects and copies of the body.
+ *
+ * In all messages, `name` is the object key, `epoch` is the cluster layout version, and `watermark` is the highest
+ * ballot that tombstone GC has purged in the key's token range.
  */
-import type { BodyId } from '../../common/domain/ids.ts';
-import {
-  MAX_FRAME_BODY_BYTES,
-  MAX_FRAME_HEAD_BYTES,
-  MAX_INLINE_BODY_BYTES,
-  MAX_MEMBERS,
-} from '../../common/domain/limits.ts';
-import { type BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
-import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import type { BodyId, Epoch, NodeId } from '../../common/domain/ids.ts';
+import { MAX_INLINE_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { DecodeError } from '../../common/encoding/binary-reader.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
-import {
-  KEY_BYTES,
-  encodeLayouts,
-  NO_BODY,
-  readAccepted,
-  readBodyPresence,
-  readKey,
-  readName,
-  readNodeId,
-  readOptionalLayout,
-  readEnum,
-  writeAccepted,
-  writeBodyPresence,
-  writeKey,
-  writeNodeId,
-  writeEnum,
-} from './message-fields.ts';
-import { reply, request } from './message-entry.ts';
+import { defineMessages } from './message-entry.ts';
+import * as field from './message-fields.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
-import type { Epoch } from '../../common/domain/ids.ts';
-import type { NodeId } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 
 /** Identifies a small body that is sent with PREPARE, so that the replica has stored it before the ACCEPT arrives. */
@@ -78,11 +55,11 @@ export interface AcceptReply {
   readonly kind: 'accept-reply';
   readonly epoch: Epoch;
   /**
-   * `body-missing`: not accepted, because no holder supplied the body. `body-pulling`: not accepted yet, because a
-   * large body is still downloading. The proposer should retry; `pulledBytes` reports the progress.
+   * `body-missing`: not accepted, because none of the `holders` supplied the body. `body-downloading`: not accepted
+   * yet; the proposer should retry, and `downloadedBytes` reports the progress.
    */
-  readonly state: 'accepted' | 'rejected' | 'body-missing' | 'body-pulling';
-  readonly pulledBytes: number;
+  readonly state: 'accepted' | 'rejected' | 'body-missing' | 'body-downloading';
+  readonly downloadedBytes: number;
   readonly promised: Ballot;
 }
 
@@ -103,213 +80,178 @@ export interface ReadReply {
   readonly body: Buffer | null;
 }
 
-/** Requests the accepted ballots for a batch of keys. Most reads need the full record from only one replica. */
-export interface BallotsRequest {
-  readonly kind: 'ballots';
-  readonly epoch: Epoch;
-  readonly keys: readonly ObjectKey[];
-}
-
-export interface BallotsReply {
-  readonly kind: 'ballots-reply';
-  readonly epoch: Epoch;
-  /**
-   * One ballot per requested key. The zero ballot means that nothing was accepted. Null means that the caller must fall
-   * back to READ.
-   */
-  readonly accepted: readonly (Ballot | null)[];
-}
-
-/**
- * Reply to a register or transfer request from a different epoch (R3). Includes the replica's layout if it is newer.
- */
-export interface StaleEpochReply {
-  readonly kind: 'stale-epoch';
-  readonly epoch: Epoch;
-  readonly layout: Layout | null;
-}
-
-/** Maximum keys per `ballots` request, chosen so that the reply fits in a frame head. */
+/** Maximum keys per `ballots` request, chosen so that the reply fits in `MAX_FRAME_METADATA_BYTES`. */
 export const MAX_BALLOT_KEYS = 1024;
-const writeOptionalBallot = (writer: BinaryWriter, ballot: Ballot | null): void => writer.optional(ballot, writeBallot);
-const writeBallot = (writer: BinaryWriter, ballot: Ballot): void => writer.ballot(ballot);
-const readOptionalBallot = (reader: BinaryReader): Ballot | null => reader.optional(readBallot);
-const readBallot = (reader: BinaryReader): Ballot => reader.ballot();
 
-const HEAD_ONLY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: 0 } as const;
-const WITH_INLINE_BODY = { headBytesMax: MAX_FRAME_HEAD_BYTES, bodyBytesMax: MAX_INLINE_BODY_BYTES } as const;
-const PREPARE_STATES: readonly PrepareReply['state'][] = ['promised', 'rejected'];
-const ACCEPT_STATES: readonly AcceptReply['state'][] = ['accepted', 'rejected', 'body-missing', 'body-pulling'];
+const prepareState = field.oneOf(['promised', 'rejected']);
+const acceptState = field.oneOf(['accepted', 'rejected', 'body-missing', 'body-downloading']);
 
-export const REGISTER_MESSAGES = {
-  prepare: request<PrepareRequest, PrepareReply | StaleEpochReply>({
+export const REGISTER_MESSAGES = defineMessages({
+  prepare: {
+    type: 0x40,
     channel: 'data',
     minVersion: 3,
-    replies: { 'prepare-reply': true, 'stale-epoch': true },
-    ...WITH_INLINE_BODY,
-    type: 0x40,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      w.text(m.name);
-      w.ballot(m.ballot);
-      w.bool(m.staged !== null);
-      if (m.staged === null) return NO_BODY;
-      w.hex(m.staged.bodyId, 16);
-      w.hex(m.staged.sha256, 32);
-      return m.body ?? NO_BODY;
+    replies: ['prepare-reply', 'stale-epoch'],
+    bodyBytesMax: MAX_INLINE_BODY_BYTES,
+    write: (writer, message: PrepareRequest) => {
+      writer.u64(message.epoch);
+      writer.text(message.name);
+      writer.ballot(message.ballot);
+      writer.bool(message.staged !== null);
+      if (message.staged === null) return field.NO_BODY;
+      writer.hex(message.staged.bodyId, 16);
+      writer.hex(message.staged.sha256, 32);
+      return message.body ?? field.NO_BODY;
     },
-    read: (r, body) => {
-      const epoch = r.u64();
-      const name = readName(r);
-      const ballot = r.ballot();
-      if (r.bool())
+    read: (reader, body): PrepareRequest => {
+      const epoch = reader.u64();
+      const name = field.name.read(reader);
+      const ballot = reader.ballot();
+      if (reader.bool())
         return {
           kind: 'prepare',
           epoch,
           name,
           ballot,
-          staged: { bodyId: r.hex(16) as BodyId, sha256: r.hex(32) },
+          staged: { bodyId: reader.hex(16) as BodyId, sha256: reader.hex(32) },
           body,
         };
       if (body.length > 0) throw new DecodeError('PREPARE has a body but no staging information');
       return { kind: 'prepare', epoch, name, ballot, staged: null, body: null };
     },
-  }),
-  'prepare-reply': reply<PrepareReply>({
-    minVersion: 3,
-    ...HEAD_ONLY,
+  },
+  'prepare-reply': {
     type: 0x41,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      writeEnum(w, PREPARE_STATES, m.state);
-      w.ballot(m.promised);
-      w.optional(m.accepted, writeAccepted);
-      w.ballot(m.watermark);
-      w.bool(m.isStaged);
-      return NO_BODY;
+    minVersion: 3,
+    write: (writer, message: PrepareReply) => {
+      writer.u64(message.epoch);
+      prepareState.write(writer, message.state);
+      writer.ballot(message.promised);
+      writer.optional(message.accepted, field.accepted.write);
+      writer.ballot(message.watermark);
+      writer.bool(message.isStaged);
+      return field.NO_BODY;
     },
-    read: (r) => ({
+    read: (reader): PrepareReply => ({
       kind: 'prepare-reply',
-      epoch: r.u64(),
-      state: readEnum(r, PREPARE_STATES),
-      promised: r.ballot(),
-      accepted: r.optional(readAccepted),
-      watermark: r.ballot(),
-      isStaged: r.bool(),
+      epoch: reader.u64(),
+      state: prepareState.read(reader),
+      promised: reader.ballot(),
+      accepted: reader.optional(field.accepted.read),
+      watermark: reader.ballot(),
+      isStaged: reader.bool(),
     }),
-  }),
-  accept: request<AcceptRequest, AcceptReply | StaleEpochReply>({
-    channel: 'data',
-    minVersion: 3,
-    replies: { 'accept-reply': true, 'stale-epoch': true },
-    ...HEAD_ONLY,
+  },
+  accept: {
     type: 0x42,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      w.text(m.name);
-      w.ballot(m.ballot);
-      writeRecord(w, m.record);
-      w.list(m.holders, writeNodeId);
-      return NO_BODY;
+    channel: 'data',
+    minVersion: 3,
+    replies: ['accept-reply', 'stale-epoch'],
+    write: (writer, message: AcceptRequest) => {
+      writer.u64(message.epoch);
+      writer.text(message.name);
+      writer.ballot(message.ballot);
+      writeRecord(writer, message.record);
+      writer.list(message.holders, field.nodeId.write);
+      return field.NO_BODY;
     },
-    read: (r) => ({
+    read: (reader): AcceptRequest => ({
       kind: 'accept',
-      epoch: r.u64(),
-      name: readName(r),
-      ballot: r.ballot(),
-      record: readRecord(r),
-      holders: r.list(MAX_MEMBERS, 16, readNodeId),
+      epoch: reader.u64(),
+      name: field.name.read(reader),
+      ballot: reader.ballot(),
+      record: readRecord(reader),
+      holders: reader.list(MAX_MEMBERS, 16, field.nodeId.read),
     }),
-  }),
-  'accept-reply': reply<AcceptReply>({
-    minVersion: 3,
-    ...HEAD_ONLY,
+  },
+  'accept-reply': {
     type: 0x43,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      writeEnum(w, ACCEPT_STATES, m.state);
-      w.ballot(m.promised);
-      if (m.state === 'body-pulling') w.u64(m.pulledBytes);
-      return NO_BODY;
-    },
-    read: (r) => {
-      const epoch = r.u64();
-      const state = readEnum(r, ACCEPT_STATES);
-      const promised = r.ballot();
-      return { kind: 'accept-reply', epoch, state, pulledBytes: state === 'body-pulling' ? r.u64() : 0, promised };
-    },
-  }),
-  read: request<ReadRequest, ReadReply | StaleEpochReply>({
-    channel: 'data',
     minVersion: 3,
-    replies: { 'read-reply': true, 'stale-epoch': true },
-    ...HEAD_ONLY,
+    write: (writer, message: AcceptReply) => {
+      writer.u64(message.epoch);
+      acceptState.write(writer, message.state);
+      writer.ballot(message.promised);
+      if (message.state === 'body-downloading') writer.u64(message.downloadedBytes);
+      return field.NO_BODY;
+    },
+    read: (reader): AcceptReply => {
+      const epoch = reader.u64();
+      const state = acceptState.read(reader);
+      const promised = reader.ballot();
+      return {
+        kind: 'accept-reply',
+        epoch,
+        state,
+        downloadedBytes: state === 'body-downloading' ? reader.u64() : 0,
+        promised,
+      };
+    },
+  },
+  read: {
     type: 0x44,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      w.text(m.name);
-      w.bool(m.wantBody);
-      return NO_BODY;
-    },
-    read: (r) => ({ kind: 'read', epoch: r.u64(), name: readName(r), wantBody: r.bool() }),
-  }),
-  'read-reply': reply<ReadReply>({
-    minVersion: 3,
-    ...WITH_INLINE_BODY,
-    type: 0x45,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      w.ballot(m.promised);
-      w.optional(m.accepted, writeAccepted);
-      w.ballot(m.watermark);
-      return writeBodyPresence(w, m.body);
-    },
-    read: (r, body) => ({
-      kind: 'read-reply',
-      epoch: r.u64(),
-      promised: r.ballot(),
-      accepted: r.optional(readAccepted),
-      watermark: r.ballot(),
-      body: readBodyPresence(r, body),
-    }),
-  }),
-  ballots: request<BallotsRequest, BallotsReply | StaleEpochReply>({
     channel: 'data',
-    minVersion: 6,
-    replies: { 'ballots-reply': true, 'stale-epoch': true },
-    ...HEAD_ONLY,
-    type: 0x47,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      w.list(m.keys, writeKey);
-      return NO_BODY;
-    },
-    read: (r) => ({ kind: 'ballots', epoch: r.u64(), keys: r.list(MAX_BALLOT_KEYS, KEY_BYTES, readKey) }),
-  }),
-  'ballots-reply': reply<BallotsReply>({
-    minVersion: 6,
-    ...HEAD_ONLY,
-    type: 0x48,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      w.list(m.accepted, writeOptionalBallot);
-      return NO_BODY;
-    },
-    read: (r) => ({
-      kind: 'ballots-reply',
-      epoch: r.u64(),
-      accepted: r.list(MAX_BALLOT_KEYS, 1, readOptionalBallot),
-    }),
-  }),
-  'stale-epoch': reply<StaleEpochReply>({
     minVersion: 3,
-    headBytesMax: 1024,
-    bodyBytesMax: MAX_FRAME_BODY_BYTES,
-    type: 0x46,
-    write: (w, m) => {
-      w.u64(m.epoch);
-      return m.layout === null ? NO_BODY : encodeLayouts(m.layout);
+    replies: ['read-reply', 'stale-epoch'],
+    write: (writer, message: ReadRequest) => {
+      writer.u64(message.epoch);
+      writer.text(message.name);
+      writer.bool(message.wantBody);
+      return field.NO_BODY;
     },
-    read: (r, body) => ({ kind: 'stale-epoch', epoch: r.u64(), layout: readOptionalLayout(body) }),
-  }),
-};
+    read: (reader): ReadRequest => ({
+      kind: 'read',
+      epoch: reader.u64(),
+      name: field.name.read(reader),
+      wantBody: reader.bool(),
+    }),
+  },
+  'read-reply': {
+    type: 0x45,
+    minVersion: 3,
+    bodyBytesMax: MAX_INLINE_BODY_BYTES,
+    write: (writer, message: ReadReply) => {
+      writer.u64(message.epoch);
+      writer.ballot(message.promised);
+      writer.optional(message.accepted, field.accepted.write);
+      writer.ballot(message.watermark);
+      return field.optionalBody.write(writer, message.body);
+    },
+    read: (reader, body): ReadReply => ({
+      kind: 'read-reply',
+      epoch: reader.u64(),
+      promised: reader.ballot(),
+      accepted: reader.optional(field.accepted.read),
+      watermark: reader.ballot(),
+      body: field.optionalBody.read(reader, body),
+    }),
+  },
+  /** Requests the accepted ballots for a batch of keys. Most reads need the full record from only one replica. */
+  ballots: {
+    type: 0x47,
+    minVersion: 6,
+    channel: 'data',
+    replies: ['ballots-reply', 'stale-epoch'],
+    fields: { epoch: field.u64, keys: field.list(field.key, MAX_BALLOT_KEYS, field.KEY_BYTES) },
+  },
+  'ballots-reply': {
+    type: 0x48,
+    minVersion: 6,
+    fields: {
+      epoch: field.u64,
+      /**
+       * One ballot per requested key. The zero ballot means that nothing was accepted. Null means that the caller must
+       * fall back to READ.
+       */
+      accepted: field.list(field.optional(field.ballot), MAX_BALLOT_KEYS, 1),
+    },
+  },
+  /**
+   * Rejects a request that was sent in a different epoch (R3). Includes the replica's layout if that layout is newer.
+   */
+  'stale-epoch': {
+    type: 0x46,
+    minVersion: 3,
+    metadataBytesMax: 1024,
+    fields: { epoch: field.u64, layout: field.optionalLayout },
+  },
+});

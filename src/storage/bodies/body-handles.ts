@@ -1,8 +1,8 @@
 /**
- * Reads body files through an LRU cache of open file handles, verifying every chunk.
+ * Reads body files (object data) through an LRU cache of open file handles, verifying every chunk.
  *
- * An unlinked file stays readable while its handle is open, so a download in progress survives an overwrite. Such a
- * handle lingers until it has been idle for `lingerMs`.
+ * An unlinked file stays readable while its handle is open, so a download in progress survives an overwrite. The handle
+ * of an unlinked file stays open ("lingers") until it has been idle for `lingerMs`.
  *
  * Cost: one CRC per chunk read, and 4 bytes of memory per chunk of each open file.
  *
@@ -13,7 +13,7 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { openIfExists } from './disk-errors.ts';
-import { bodyPath, verifyChunks, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
+import { getBodyPath, verifyChunks, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
 
 export interface BodyHandlesDeps {
   readonly disk: Disk;
@@ -60,7 +60,7 @@ export class BodyHandles {
   }
 
   /** Returns whether the body's file is unlinked but still readable through an open handle. */
-  isLingering(bodyId: BodyId): boolean {
+  isUnlinkedButOpen(bodyId: BodyId): boolean {
     return this.#handles.get(bodyId)?.isUnlinked === true;
   }
 
@@ -77,11 +77,11 @@ export class BodyHandles {
       const { size, chunkBytes } = metadata;
       const end = Math.min(offset + length, size);
       if (end <= offset) return { kind: 'read', bytes: Buffer.alloc(0), size };
-      const first = Math.floor(offset / chunkBytes);
-      const from = first * chunkBytes;
+      const firstChunk = Math.floor(offset / chunkBytes);
+      const from = firstChunk * chunkBytes;
       const readBytes = Math.min(Math.ceil(end / chunkBytes) * chunkBytes, size) - from;
       const bytes = await file.read(from, readBytes);
-      if (bytes.length !== readBytes || !verifyChunks(bytes, first, metadata)) {
+      if (bytes.length !== readBytes || !verifyChunks(bytes, firstChunk, metadata)) {
         this.#evict(bodyId, handle);
         return { kind: 'corrupt' };
       }
@@ -97,7 +97,7 @@ export class BodyHandles {
     } finally {
       handle.readers--;
       handle.lastReadAt = this.#deps.clock.monotonicNow();
-      this.#closeIdle(bodyId, handle);
+      this.#closeIfEvictedAndIdle(bodyId, handle);
       this.#evictExcess();
     }
   }
@@ -108,7 +108,7 @@ export class BodyHandles {
   }
 
   /** Marks the file as unlinked. Its handle stays open for downloads in progress. */
-  linger(bodyId: BodyId): void {
+  markUnlinked(bodyId: BodyId): void {
     const handle = this.#handles.get(bodyId);
     if (handle === undefined) return;
     handle.isUnlinked = true;
@@ -139,7 +139,7 @@ export class BodyHandles {
   }
 
   async #open(bodyId: BodyId): Promise<OpenResult> {
-    const file = await openIfExists(this.#deps.disk, bodyPath(this.#options.directory, bodyId), 'read');
+    const file = await openIfExists(this.#deps.disk, getBodyPath(this.#options.directory, bodyId), 'read');
     if (file === null) return 'missing';
     try {
       const metadata = await readBodyMetadata(file, bodyId);
@@ -162,11 +162,11 @@ export class BodyHandles {
   #evict(bodyId: BodyId, handle: Handle | undefined): void {
     if (handle === undefined || this.#handles.get(bodyId) !== handle) return;
     this.#handles.delete(bodyId);
-    this.#closeIdle(bodyId, handle);
+    this.#closeIfEvictedAndIdle(bodyId, handle);
   }
 
   /** Closes an evicted handle once it has no readers. */
-  #closeIdle(bodyId: BodyId, handle: Handle): void {
+  #closeIfEvictedAndIdle(bodyId: BodyId, handle: Handle): void {
     if (handle.readers > 0 || this.#handles.get(bodyId) === handle) return;
     const closing: Promise<unknown> = handle.opening
       .then((result) => (typeof result === 'string' ? undefined : result.file.close()))

@@ -23,13 +23,13 @@ import { checksum } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { toBodyWriteError, isOutOfSpace, isTransientDiskError, openIfExists, removeIfExists } from './disk-errors.ts';
 import {
-  bodyDirectory,
-  bodyPath,
+  getBodyDirectory,
+  getBodyPath,
   encodeBodyTrailer,
-  stagedPath,
-  stagingDirectory,
+  getStagedPath,
+  getStagingDirectory,
   CHUNK_CHECKSUM_BYTES,
-  checksumsPath,
+  getChecksumsPath,
 } from './body-format.ts';
 import type { BodyCheck, BodyWriter } from '../register-store.ts';
 
@@ -40,11 +40,11 @@ export interface BodyFileWriterDeps {
   /** Rejects if the volume has no space for `bytes` more. */
   readonly ensureSpace: (bytes: number) => Promise<void>;
   /** Called when the volume is out of space. */
-  readonly onFull: (detail: string) => void;
+  readonly onOutOfSpace: (detail: string) => void;
   /** Called once the file is at its final path. Resolves when the log record is durable. */
   readonly onCommit: (size: number, sha256: string) => Promise<void>;
-  /** Called once, when the writer is released. `keep` means that a file remains on disk. */
-  readonly onReleased: (leftover: 'keep' | 'nothing') => void;
+  /** Called once, when the writer finishes or aborts. A leftover file is one that was not committed. */
+  readonly onReleased: (hasLeftoverFile: boolean) => void;
 }
 
 export interface BodyFileWriterOptions {
@@ -73,21 +73,21 @@ export class BodyFileWriter implements BodyWriter {
   #checksumBytesWritten = 0;
   #length = 0;
   /** File offset covered by completed or in-flight fsyncs. */
-  #syncedTo = 0;
-  #writing: Promise<unknown> = Promise.resolve();
+  #syncedOffset = 0;
+  #lastWrite: Promise<unknown> = Promise.resolve();
   /** The batch that is still accepting chunks. */
   #nextBatch: WriteBatch | null = null;
-  #syncing: Promise<void> = Promise.resolve();
+  #lastSync: Promise<void> = Promise.resolve();
   #failure: DhtError | null = null;
-  #finishing: Promise<'held' | 'mismatch'> | null = null;
+  #finishPromise: Promise<'stored' | 'mismatch'> | null = null;
   #isClosed = false;
-  /** Set once the rename may have happened. */
+  /** True once the rename has been attempted. */
   #mayBeRenamed = false;
   #isReleased = false;
 
   /** Opens or creates the staged file, truncating it after the last valid chunk. Disk errors propagate. */
   static async open(deps: BodyFileWriterDeps, options: BodyFileWriterOptions): Promise<BodyFileWriter> {
-    const path = stagedPath(options.directory, options.bodyId);
+    const path = getStagedPath(options.directory, options.bodyId);
     const existing = await openIfExists(deps.disk, path, 'update');
     const writer = new BodyFileWriter(deps, options, existing ?? (await deps.disk.open(path, 'create')));
     if (existing === null) return writer;
@@ -120,67 +120,71 @@ export class BodyFileWriter implements BodyWriter {
     try {
       await done;
       this.#throwIfFailed();
-      const isSyncDue = this.#length - this.#syncedTo >= SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes;
+      const isSyncDue = this.#length - this.#syncedOffset >= SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes;
       // `finish` has already awaited earlier fsyncs and performs the last one itself.
-      if (isSyncDue && this.#finishing === null) await this.#syncInBackground();
+      if (isSyncDue && this.#finishPromise === null) await this.#syncInBackground();
     } catch (error) {
-      throw this.#fail(error);
+      throw this.#recordFailure(error);
     }
   }
 
   #scheduleBatch(position: number): WriteBatch {
     const chunks: Buffer[] = [];
-    const done = this.#writing.then(() => {
+    const done = this.#lastWrite.then(() => {
       this.#nextBatch = null;
       return this.#file.write(position, chunks);
     });
-    this.#writing = done.catch((error: unknown) => void this.#fail(error));
+    this.#lastWrite = done.catch((error: unknown) => void this.#recordFailure(error));
     return { chunks, done };
   }
 
-  async finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'> {
+  /** Verifies the body and commits it durably. */
+  async finish(expected: { readonly size: number; readonly sha256: string }): Promise<'stored' | 'mismatch'> {
     this.#assertOpen();
-    this.#finishing = this.#finish(expected);
-    return this.#finishing;
+    this.#finishPromise = this.#finish(expected);
+    return this.#finishPromise;
   }
 
-  async #finish(expected: { readonly size: number; readonly sha256: string }): Promise<'held' | 'mismatch'> {
+  async #finish(expected: { readonly size: number; readonly sha256: string }): Promise<'stored' | 'mismatch'> {
     try {
-      await this.#writing;
-      await this.#syncing;
+      await this.#lastWrite;
+      await this.#lastSync;
       if (this.#failure !== null) throw this.#failure;
       const sha256 = this.#hash?.digest('hex') ?? expected.sha256;
       if (this.#length !== expected.size || sha256 !== expected.sha256) {
-        await this.#release('drop');
+        await this.#closeAndCleanUp('drop');
         return 'mismatch';
       }
       await this.#commitFile(sha256);
       await this.#deps.onCommit(this.#length, sha256);
-      this.#markReleased('nothing');
-      return 'held';
+      this.#markReleased(false);
+      return 'stored';
     } catch (error) {
-      const failure = this.#fail(error);
-      // The file may already be at its final path with no log record. It is then collected as an orphan.
-      await this.#release('drop', this.#mayBeRenamed ? 'keep' : 'nothing');
+      const failure = this.#recordFailure(error);
+      // The file may already be at its final path without a log record. Garbage collection then deletes it as an
+      // orphan.
+      await this.#closeAndCleanUp('drop', this.#mayBeRenamed);
       throw failure;
     }
   }
 
-  /** Aborts the write. If `finish` was already called, only waits for it. */
+  /**
+   * Aborts the write. `keep` retains the staged file for resuming. If `finish` was already called, only waits for it.
+   */
   async abort(mode: 'keep' | 'drop'): Promise<void> {
-    if (this.#finishing !== null) return void (await this.#finishing.catch(() => undefined));
+    if (this.#finishPromise !== null) return void (await this.#finishPromise.catch(() => undefined));
     if (this.#isReleased) return;
     this.#failure ??= new DhtError('DHT_ERR_CONFLICT', 'the body write was aborted');
-    await this.#writing;
-    await this.#syncing.catch(() => undefined);
+    await this.#lastWrite;
+    await this.#lastSync.catch(() => undefined);
     if (mode === 'keep') await this.#writeChecksums().catch(() => undefined);
-    await this.#release(mode);
+    await this.#closeAndCleanUp(mode);
   }
 
   async #resume(): Promise<void> {
     const { disk } = this.#deps;
     const { directory, bodyId, chunkBytes } = this.#options;
-    const checksumsFile = await openIfExists(disk, checksumsPath(directory, bodyId), 'read');
+    const checksumsFile = await openIfExists(disk, getChecksumsPath(directory, bodyId), 'read');
     let checksums: Buffer = Buffer.alloc(0);
     if (checksumsFile !== null) {
       try {
@@ -195,7 +199,7 @@ export class BodyFileWriter implements BodyWriter {
       this.#trackChunk(chunk);
     }
     this.#checksumBytesWritten = this.#checksums.length;
-    this.#syncedTo = this.#length;
+    this.#syncedOffset = this.#length;
     await this.#file.truncate(this.#length);
   }
 
@@ -207,11 +211,11 @@ export class BodyFileWriter implements BodyWriter {
 
   /** Starts a background fsync after the previous one completes, so at most two intervals are ever unsynced. */
   async #syncInBackground(): Promise<void> {
-    this.#syncedTo = this.#length;
-    const previousSync = this.#syncing;
+    this.#syncedOffset = this.#length;
+    const previousSync = this.#lastSync;
     const { promise, resolve, reject } = Promise.withResolvers<undefined>();
     promise.catch(() => undefined);
-    this.#syncing = promise;
+    this.#lastSync = promise;
     try {
       await previousSync;
       await this.#deps.ensureSpace(SYNC_INTERVAL_CHUNKS * this.#options.chunkBytes);
@@ -236,12 +240,12 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   /**
-   * Appends only the new checksums, since rewriting all of them would be quadratic. The sidecar file is never fsynced:
-   * it is verified on resume, and a gap only discards the chunks from that point on.
+   * Appends only the new checksums, since rewriting all of them would be quadratic. The sidecar file is never fsynced,
+   * because a resume verifies it and a lost checksum only discards the chunks from that point on.
    */
   async #writeChecksums(): Promise<void> {
     const { disk } = this.#deps;
-    const path = checksumsPath(this.#options.directory, this.#options.bodyId);
+    const path = getChecksumsPath(this.#options.directory, this.#options.bodyId);
     let file = await openIfExists(disk, path, 'update');
     if (file === null) {
       file = await disk.open(path, 'create');
@@ -269,34 +273,34 @@ export class BodyFileWriter implements BodyWriter {
     await this.#file.write(this.#length, [trailer]);
     await this.#sync();
     await this.#close();
-    await disk.makeDirectory(bodyDirectory(directory, bodyId));
+    await disk.makeDirectory(getBodyDirectory(directory, bodyId));
     this.#mayBeRenamed = true;
-    await disk.rename(stagedPath(directory, bodyId), bodyPath(directory, bodyId));
-    await removeIfExists(disk, checksumsPath(directory, bodyId));
+    await disk.rename(getStagedPath(directory, bodyId), getBodyPath(directory, bodyId));
+    await removeIfExists(disk, getChecksumsPath(directory, bodyId));
     try {
-      await disk.syncDirectory(bodyDirectory(directory, bodyId));
-      await disk.syncDirectory(stagingDirectory(directory));
+      await disk.syncDirectory(getBodyDirectory(directory, bodyId));
+      await disk.syncDirectory(getStagingDirectory(directory));
     } catch (error) {
       this.#onSyncError(error);
       throw error;
     }
   }
 
-  async #release(mode: 'keep' | 'drop', leftoverAfterDrop: 'keep' | 'nothing' = 'nothing'): Promise<void> {
+  async #closeAndCleanUp(mode: 'keep' | 'drop', mayBeRenamed = false): Promise<void> {
     if (this.#isReleased) return;
     const { disk } = this.#deps;
     const { directory, bodyId } = this.#options;
     await this.#close().catch(() => undefined);
-    let leftover: 'keep' | 'nothing' = mode === 'keep' ? 'keep' : leftoverAfterDrop;
+    let hasLeftoverFile = mode === 'keep' || mayBeRenamed;
     if (mode === 'drop') {
       try {
-        await removeIfExists(disk, stagedPath(directory, bodyId));
-        await removeIfExists(disk, checksumsPath(directory, bodyId));
+        await removeIfExists(disk, getStagedPath(directory, bodyId));
+        await removeIfExists(disk, getChecksumsPath(directory, bodyId));
       } catch {
-        leftover = 'keep';
+        hasLeftoverFile = true;
       }
     }
-    this.#markReleased(leftover);
+    this.#markReleased(hasLeftoverFile);
   }
 
   async #close(): Promise<void> {
@@ -305,10 +309,10 @@ export class BodyFileWriter implements BodyWriter {
     await this.#file.close();
   }
 
-  #markReleased(leftover: 'keep' | 'nothing'): void {
+  #markReleased(hasLeftoverFile: boolean): void {
     if (this.#isReleased) return;
     this.#isReleased = true;
-    this.#deps.onReleased(leftover);
+    this.#deps.onReleased(hasLeftoverFile);
   }
 
   /** Rethrows an earlier failure, which may have come from another chunk. */
@@ -317,14 +321,14 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   #assertOpen(): void {
-    if (this.#finishing !== null || this.#isReleased)
+    if (this.#finishPromise !== null || this.#isReleased)
       throw new DhtError('DHT_ERR_CONFLICT', 'the body writer is already closed');
   }
 
-  #fail(error: unknown): DhtError {
+  #recordFailure(error: unknown): DhtError {
     if (this.#failure === null) {
       this.#failure = toBodyWriteError(error);
-      if (isOutOfSpace(this.#failure)) this.#deps.onFull(this.#failure.message);
+      if (isOutOfSpace(this.#failure)) this.#deps.onOutOfSpace(this.#failure.message);
     }
     return this.#failure;
   }

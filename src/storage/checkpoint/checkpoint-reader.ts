@@ -22,7 +22,7 @@ import {
 } from './checkpoint-format.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 import { WindowedReader } from '../log/windowed-reader.ts';
-import { COMPACT, FULL } from '../index/entry-format.ts';
+import { COMPACT_FORMAT, FULL_FORMAT } from '../index/entry-format.ts';
 import { KEY_BYTES } from '../index/name-block.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
 import { readLogRecord } from '../log/log-record.ts';
@@ -37,7 +37,7 @@ export interface SegmentExtent {
 }
 
 export interface LoadedCheckpoint extends LogBoundary {
-  readonly kind: 'read';
+  readonly kind: 'valid';
   readonly bytes: number;
   /** Sorted by position; never empty. */
   readonly segments: readonly SegmentExtent[];
@@ -45,7 +45,7 @@ export interface LoadedCheckpoint extends LogBoundary {
 
 export type CheckpointOutcome =
   | LoadedCheckpoint
-  | { readonly kind: 'newer'; readonly version: number }
+  | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly offset: number; readonly detail: string };
 
 export interface CheckpointReaderOptions {
@@ -60,9 +60,9 @@ export interface CheckpointReaderDeps {
 }
 
 /**
- * Loads a checkpoint. Unreadable sectors are reported as `corrupt`; other disk errors propagate.
+ * Loads a checkpoint. Unreadable sectors count as corruption. Other disk errors propagate.
  *
- * @param state - Must be empty, and must be discarded unless the outcome is `read`.
+ * @param state - Must be empty, and must be discarded unless the outcome is `valid`.
  */
 export async function readCheckpoint(
   { disk, delay }: CheckpointReaderDeps,
@@ -110,29 +110,29 @@ async function readBlocks(
   target: LoadTarget | null,
 ): Promise<CheckpointOutcome> {
   const { keyBits, salt } = options;
-  const parsed = parseCheckpointHeader(await source.view(0, CHECKPOINT_HEADER_BYTES), salt);
-  if (parsed.kind === 'newer') return parsed;
+  const parsed = parseCheckpointHeader(await source.read(0, CHECKPOINT_HEADER_BYTES), salt);
+  if (parsed.kind === 'unsupported-version') return parsed;
   if (parsed.kind === 'invalid') return { kind: 'corrupt', offset: 0, detail: 'invalid header' };
   const { position, sequence } = parsed.header;
   if (parsed.header.keyBits !== keyBits)
     return { kind: 'corrupt', offset: 0, detail: 'the checkpoint belongs to another store' };
   const segments: SegmentExtent[] = [];
   let offset = CHECKPOINT_HEADER_BYTES;
-  for (let blocks = 0; ; blocks++) {
+  for (let blockCount = 0; ; blockCount++) {
     const toCorruption = (detail: string): CheckpointOutcome => ({ kind: 'corrupt', offset, detail });
-    const header = parseBlockHeader(await source.view(offset, BLOCK_HEADER_BYTES));
+    const header = parseBlockHeader(await source.read(offset, BLOCK_HEADER_BYTES));
     if (header === null) return toCorruption('the checkpoint is truncated');
     const blockBytes = BLOCK_HEADER_BYTES + header.payloadBytes;
-    const block = await source.view(offset, blockBytes);
+    const block = await source.read(offset, blockBytes);
     if (block.length !== blockBytes || !isValidBlock(block, salt)) return toCorruption('block checksum mismatch');
     try {
       const reader = new BinaryReader(block, BLOCK_HEADER_BYTES);
       if (header.kind === 'end') {
-        const isComplete = reader.u32() === blocks && segments.length > 0 && offset + blockBytes === source.size;
-        const registers = reader.u64();
-        if (!isComplete || (target !== null && registers !== target.state.index.registers))
+        const isComplete = reader.u32() === blockCount && segments.length > 0 && offset + blockBytes === source.size;
+        const keyCount = reader.u64();
+        if (!isComplete || (target !== null && keyCount !== target.state.index.registers))
           return toCorruption('blocks are missing');
-        return { kind: 'read', position, sequence, bytes: source.size, segments };
+        return { kind: 'valid', position, sequence, bytes: source.size, segments };
       }
       while (reader.remaining > 0) {
         if (header.kind === 'segments')
@@ -161,9 +161,9 @@ function readItem(
       return;
     }
     case 'watermarks': {
-      const runs: [number, Ballot][] = [];
-      while (reader.remaining > 0) runs.push([reader.u16(), reader.ballot()]);
-      state.watermarks.load(runs);
+      const watermarkRuns: [number, Ballot][] = [];
+      while (reader.remaining > 0) watermarkRuns.push([reader.u16(), reader.ballot()]);
+      state.watermarks.load(watermarkRuns);
       return;
     }
     case 'node-ids': {
@@ -198,9 +198,11 @@ function readItem(
   }
 }
 
-/** Loads one hash bucket of the key index. Compact entries precede `fullAt`, and full-size entries follow it. */
+/**
+ * Loads one hash bucket of the key index. `fullAt` is the offset where compact entries end and full-size ones begin.
+ */
 function loadBucket({ index }: StoreState, bucket: number, bytes: Buffer, fullAt: number): void {
-  if (fullAt < 0 || fullAt % COMPACT.bytes !== 0 || (bytes.length - fullAt) % FULL.bytes !== 0)
+  if (fullAt < 0 || fullAt % COMPACT_FORMAT.bytes !== 0 || (bytes.length - fullAt) % FULL_FORMAT.bytes !== 0)
     throw new DecodeError('malformed bucket entries');
   index.loadBucket(bucket, { bytes, fullAt });
 }

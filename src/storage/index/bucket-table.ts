@@ -5,14 +5,14 @@
 import {
   alignPosition,
   parseHexDigits,
-  ringSize,
+  getRingSize,
   type ObjectKey,
   type TokenRange,
 } from '../../common/domain/ring-position.ts';
 
 export const BUCKET_COUNT = 65_536;
 /** Low bits of a 48-bit position that are not part of the bucket number. */
-const BITS_BELOW_BUCKET = 32;
+const BUCKET_SHIFT = 32;
 
 /** Inclusive interval of hash buckets, or of ring positions scaled to 48 bits. */
 export interface Span {
@@ -22,7 +22,7 @@ export interface Span {
 
 /** Converts a token range to ring positions scaled to 48 bits. A range that wraps around yields two spans. */
 export function toSpans(range: TokenRange, keyBits: number): readonly Span[] {
-  const last = ringSize(keyBits) - 1;
+  const last = getRingSize(keyBits) - 1;
   const pairs: (readonly [number, number])[] =
     range.from < range.to
       ? [[range.from + 1, range.to]]
@@ -36,7 +36,7 @@ export function toSpans(range: TokenRange, keyBits: number): readonly Span[] {
 }
 
 export function positionToBucket(position: number): number {
-  return Math.floor(position / 2 ** BITS_BELOW_BUCKET);
+  return Math.floor(position / 2 ** BUCKET_SHIFT);
 }
 
 export function keyToBucket(key: ObjectKey): number {
@@ -61,7 +61,7 @@ export function findContainedBuckets(ranges: readonly TokenRange[], keyBits: num
   }
   return merged
     .map(({ first, last }) => ({
-      first: positionToBucket(first + 2 ** BITS_BELOW_BUCKET - 1),
+      first: positionToBucket(first + 2 ** BUCKET_SHIFT - 1),
       last: positionToBucket(last + 1) - 1,
     }))
     .filter(({ first, last }) => first <= last);

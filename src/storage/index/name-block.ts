@@ -2,10 +2,10 @@
  * Prefix-compressed block of object names in UTF-8 byte order. Each entry omits the prefix that it shares with the
  * previous name; the first name is stored in full.
  *
- *   block = (shared prefix length | 2 * suffix length + has key | suffix | key 20 ?)*
+ *   block = (shared prefix length | 2 * suffix length + key flag | suffix | optional 20-byte key)*
  *
- * Both numbers are varints: one byte below 128, two bytes up to 32,767. The key is stored only if it differs from the
- * hash of the name.
+ * Both numbers are varints: one byte below 128, two bytes up to 32,767. The key (the ring position) is stored only if
+ * it differs from the hash of the name.
  */
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 
@@ -44,7 +44,7 @@ function writeEntry(target: Buffer, offset: number, shared: number, name: Buffer
 /** Cursor over the entries of a block. */
 export class NameReader {
   /** Start and end offsets of the current entry. */
-  at = 0;
+  start = 0;
   end = 0;
   /** Length of the prefix shared with the previous name. */
   shared = 0;
@@ -62,9 +62,9 @@ export class NameReader {
   next(): boolean {
     const block = this.#block;
     if (this.end >= block.length) return false;
-    this.at = this.end;
-    this.shared = readVarint(block, this.at);
-    const suffixHeaderOffset = this.at + varintLength(this.shared);
+    this.start = this.end;
+    this.shared = readVarint(block, this.start);
+    const suffixHeaderOffset = this.start + varintLength(this.shared);
     const suffixHeader = readVarint(block, suffixHeaderOffset);
     const from = suffixHeaderOffset + varintLength(suffixHeader);
     this.#keyOffset = from + (suffixHeader >>> 1);
@@ -77,7 +77,7 @@ export class NameReader {
 
   /** Advances to the entry that starts at `offset`. */
   skipTo(offset: number): boolean {
-    while (this.next()) if (this.at >= offset) return true;
+    while (this.next()) if (this.start >= offset) return true;
     return false;
   }
 
@@ -133,7 +133,7 @@ export class NameBlockBuilder {
   }
 
   /** Returns whether `name` is the most recently added name, even if that was in the previous block. */
-  isLast(name: Buffer): boolean {
+  isLastAdded(name: Buffer): boolean {
     return name.length === this.#lastBytes && this.#last.compare(name, 0, name.length, 0, name.length) === 0;
   }
 
@@ -147,22 +147,23 @@ export class NameBlockBuilder {
 
 /** Position or insertion point of a name in a block. */
 export interface NamePosition {
-  readonly at: number;
+  readonly offset: number;
   readonly isPresent: boolean;
-  /** Lengths of the prefixes shared with the previous name and with the name at offset `at`. */
+  /** Lengths of the prefixes shared with the previous name and with the name at `offset`. */
   readonly shared: number;
   readonly sharedWithNext: number;
 }
 
 /**
- * Searches a block without decompressing it. `matched` is the prefix length that the target shares with the previous
- * entry. An entry with a longer shared prefix sorts before the target, and one with a shorter prefix sorts after it.
+ * Searches a block without decompressing it. `matched` is the length of the prefix that `name` shares with the previous
+ * entry. If the next entry shares more than `matched` bytes with the previous entry, it sorts before `name`. If it
+ * shares fewer, it sorts after `name`.
  */
 export function findName(block: Buffer, name: Buffer): NamePosition {
   let matched = 0;
   for (let offset = 0; offset < block.length;) {
     const shared = readVarint(block, offset);
-    if (shared < matched) return { at: offset, isPresent: false, shared: matched, sharedWithNext: shared };
+    if (shared < matched) return { offset, isPresent: false, shared: matched, sharedWithNext: shared };
     const suffixHeaderOffset = offset + varintLength(shared);
     const suffixHeader = readVarint(block, suffixHeaderOffset);
     const from = suffixHeaderOffset + varintLength(suffixHeader);
@@ -173,13 +174,13 @@ export function findName(block: Buffer, name: Buffer): NamePosition {
         i++;
         matched++;
       }
-      if (i === end && matched === name.length) return { at: offset, isPresent: true, shared, sharedWithNext: matched };
+      if (i === end && matched === name.length) return { offset, isPresent: true, shared, sharedWithNext: matched };
       if (i < end && (matched === name.length || (block[i] ?? 0) > (name[matched] ?? 0)))
-        return { at: offset, isPresent: false, shared, sharedWithNext: matched };
+        return { offset, isPresent: false, shared, sharedWithNext: matched };
     }
     offset = end + (suffixHeader & 1) * KEY_BYTES;
   }
-  return { at: block.length, isPresent: false, shared: matched, sharedWithNext: 0 };
+  return { offset: block.length, isPresent: false, shared: matched, sharedWithNext: 0 };
 }
 
 /** Compares the first name of a block with `name`. */
@@ -196,10 +197,13 @@ export function compareFirstName(block: Buffer, name: Buffer): number {
 
 const REPLACEMENT = Buffer.alloc(MAX_NAME_ENTRY_BYTES + MAX_HEADER_BYTES);
 
-/** Computes the splice that inserts an absent name: `bytes` replaces [from, to) and is valid until the next call. */
+/**
+ * Computes the splice that inserts a new name: `bytes` replaces block[from, to). The returned buffer is reused by the
+ * next call.
+ */
 export function encodeInsertion(
   block: Buffer,
-  { at: offset, shared, sharedWithNext }: NamePosition,
+  { offset, shared, sharedWithNext }: NamePosition,
   name: Buffer,
   key: Buffer | null,
 ): { readonly from: number; readonly to: number; readonly bytes: Buffer } {

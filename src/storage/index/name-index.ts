@@ -8,13 +8,13 @@
  * Blocks are allocated in fixed increments, so most inserts happen in place and freed buffers are reusable. Exact-size
  * blocks doubled memory use through fragmentation.
  *
- * Until `seal` is called, names are buffered and bulk-sorted, which is ten times faster than inserting them
+ * Until `finishLoading` is called, names are buffered and bulk-sorted, which is ten times faster than inserting them
  * individually. The buffer is merged whenever it grows large, to bound memory at startup.
  *
  * Cost: O(log blocks + entries per block) per insert or lookup. A sorted array of strings was rejected because it uses
  * ten times the memory and sorts in UTF-16 order.
  */
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import {
   compareFirstName,
@@ -40,7 +40,7 @@ const MIN_MERGE_BYTES = 32 * 1024 * 1024;
 const MERGE_DIVISOR = 2;
 /** The sort uses 32-bit offsets. */
 const MAX_PENDING_BYTES = 2 ** 31;
-/** If the pending names are at most a quarter of the index size, `seal` inserts them one by one instead of merging. */
+/** Pending names totaling at most a quarter of the index size are inserted one by one instead of being merged. */
 const INSERT_DIVISOR = 4;
 const LENGTH_BYTES = 2;
 
@@ -55,7 +55,7 @@ export interface NameIndexDeps {
   readonly isLive: (key: ObjectKey) => boolean;
 }
 
-/** Unsorted names, encoded as (length 2 | name | has key 1 | key 20 ?)* */
+/** Unsorted names. Each entry is: name length (2 bytes), name, has-key flag (1 byte), optional key (20 bytes). */
 interface PendingNames {
   arena: Buffer;
   length: number;
@@ -85,9 +85,9 @@ export class NameIndex {
     return this.#bytes;
   }
 
-  /** Adds a name. Pass `defaultKey` if the hash of the name is already available. */
-  add(name: string, key: ObjectKey, defaultKey = this.#deps.hashName(name)): void {
-    const explicitKey = defaultKey === key ? null : Buffer.from(key, 'hex');
+  /** Adds a name. The key is stored only if it differs from `nameHash`, which callers may pass to avoid rehashing. */
+  add(name: string, key: ObjectKey, nameHash = this.#deps.hashName(name)): void {
+    const explicitKey = nameHash === key ? null : Buffer.from(key, 'hex');
     if (this.#pending === null) {
       this.#insert(Buffer.from(name), explicitKey);
       return;
@@ -111,11 +111,11 @@ export class NameIndex {
    *
    * @returns The cursor for the next call, or null at the end.
    */
-  copyFrom(after: Buffer | null, maxBytes: number, emit: (block: Buffer) => void): Buffer | null {
+  exportBlocks(after: Buffer | null, maxBytes: number, emit: (block: Buffer) => void): Buffer | null {
     let index = after === null ? 0 : this.#findBlock(after);
     let bytes = 0;
     for (let isFirst = after !== null; index < this.#blocks.length; index++, isFirst = false) {
-      const fullBlock = must(this.#blocks[index], 'block');
+      const fullBlock = assertDefined(this.#blocks[index], 'block');
       const block = isFirst && after !== null ? this.#sliceAfter(fullBlock, after) : fullBlock;
       if (block === null) continue;
       emit(block);
@@ -129,8 +129,8 @@ export class NameIndex {
   }
 
   /** Ends bulk loading and indexes the pending names, skipping stale ones. */
-  seal(): void {
-    const pending = must(this.#pending, 'pending names');
+  finishLoading(): void {
+    const pending = assertDefined(this.#pending, 'pending names');
     this.#pending = null;
     if (pending.length * INSERT_DIVISOR > this.#bytes) {
       this.#merge(pending);
@@ -157,7 +157,7 @@ export class NameIndex {
       remainingBlocks--, blocks++
     ) {
       if (this.#sweepCursor >= this.#blocks.length) this.#sweepCursor = 0;
-      const block = must(this.#blocks[this.#sweepCursor], 'block');
+      const block = assertDefined(this.#blocks[this.#sweepCursor], 'block');
       const builder = new NameBlockBuilder(block.length);
       let staleNames = 0;
       this.#reader.open(block);
@@ -183,15 +183,15 @@ export class NameIndex {
   ): 'end' | 'stopped' {
     const prefixBytes = Buffer.from(prefix);
     const fromBytes = from === null ? prefixBytes : Buffer.from(from.name);
-    const isFromLater = fromBytes.compare(prefixBytes) > 0;
-    const start = isFromLater ? fromBytes : prefixBytes;
+    const isCursorAfterPrefix = fromBytes.compare(prefixBytes) > 0;
+    const start = isCursorAfterPrefix ? fromBytes : prefixBytes;
     const reader = this.#reader;
     let index = this.#findBlock(start);
     const first = this.#blocks[index];
     if (first === undefined) return 'end';
     const position = findName(first, start);
     reader.open(first);
-    let hasEntry = reader.skipTo(position.at);
+    let hasEntry = reader.skipTo(position.offset);
     if (hasEntry && position.isPresent && from?.isInclusive === false && start.equals(fromBytes))
       hasEntry = reader.next();
     let matchesPrefix = false;
@@ -244,16 +244,16 @@ export class NameIndex {
       this.#bytes += builder.length;
       this.#blocks.push(builder.take());
     };
-    const take = (name: Buffer, key: Buffer | null): void => {
-      if (builder.isLast(name)) return;
+    const appendName = (name: Buffer, key: Buffer | null): void => {
+      if (builder.isLastAdded(name)) return;
       builder.add(name, key);
       if (builder.length >= BLOCK_FILL_BYTES) flush();
     };
     let next = 0;
     let nextName = count === 0 ? null : readPendingName(arena, starts[0] ?? 0);
-    const takeNext = (): void => {
+    const appendNextPending = (): void => {
       const key = readPendingKey(arena, starts[next] ?? 0);
-      if (nextName !== null && this.#isLive(nextName, key)) take(nextName, key);
+      if (nextName !== null && this.#isLive(nextName, key)) appendName(nextName, key);
       next++;
       nextName = next < count ? readPendingName(arena, starts[next] ?? 0) : null;
     };
@@ -261,11 +261,11 @@ export class NameIndex {
       this.#reader.open(block);
       while (this.#reader.next()) {
         const { name, key } = this.#reader;
-        while (nextName !== null && nextName.compare(name) < 0) takeNext();
-        take(name, key);
+        while (nextName !== null && nextName.compare(name) < 0) appendNextPending();
+        appendName(name, key);
       }
     }
-    while (nextName !== null) takeNext();
+    while (nextName !== null) appendNextPending();
     if (builder.length > 0) flush();
   }
 
@@ -275,7 +275,7 @@ export class NameIndex {
     let high = this.#blocks.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (compareFirstName(must(this.#blocks[middle], 'block'), name) <= 0) low = middle + 1;
+      if (compareFirstName(assertDefined(this.#blocks[middle], 'block'), name) <= 0) low = middle + 1;
       else high = middle;
     }
     return Math.max(0, low - 1);
@@ -283,7 +283,7 @@ export class NameIndex {
 
   /** Returns a block with the entries after `name`, or null if there are none. */
   #sliceAfter(block: Buffer, name: Buffer): Buffer | null {
-    const { at: offset, isPresent } = findName(block, name);
+    const { offset, isPresent } = findName(block, name);
     this.#reader.open(block);
     const hasEntry = this.#reader.skipTo(offset) && (!isPresent || this.#reader.next());
     return hasEntry ? this.#reader.tail() : null;
@@ -295,8 +295,8 @@ export class NameIndex {
     reader.open(block);
     reader.next();
     while (reader.next()) {
-      if (reader.at >= block.length / 2 || reader.end === block.length)
-        return [copyUnpooled(block.subarray(0, reader.at)), copyUnpooled(reader.tail())];
+      if (reader.start >= block.length / 2 || reader.end === block.length)
+        return [copyUnpooled(block.subarray(0, reader.start)), copyUnpooled(reader.tail())];
     }
     return [block];
   }

@@ -1,27 +1,27 @@
 /**
- * Replays the log at startup and distinguishes a torn tail from corruption.
+ * Replays the log at startup and distinguishes a torn tail from corruption. A "position" is a byte offset in the whole
+ * log, across segments.
  *
- * A batch is written only after the previous one is durable, and it records that durable position. After a crash, the
- * last valid batch is therefore followed by zeros or by one torn, unacknowledged batch, which is truncated. If a later
- * batch or segment proves that the invalid data was once durable, acknowledged data is corrupt: recovery fails and
- * leaves the disk unmodified. Corruption of the final batch is indistinguishable from a torn write. Peers detect that
- * case because they track this node's log position (R16).
+ * A batch is written only after the previous batch is durable, and its header records that durable position. After a
+ * crash, the last valid batch is therefore followed by zeros or by one torn, unacknowledged batch, which is truncated.
+ * If a later batch or segment proves that the invalid data was once durable, acknowledged data is corrupt: recovery
+ * fails and leaves the disk unmodified. Corruption of the final batch is indistinguishable from a torn write. Peers
+ * detect that case because they track this node's log position (R16).
  *
- * State is derived from records only, so a corrupt body in a durable batch is reported but does not fail recovery.
+ * A corrupt object body in a durable batch is reported but does not fail recovery, which needs only the metadata.
  *
  * With a checkpoint, only later batches are replayed. Earlier segments are opened but not scanned, and their contents
- * are verified on use. The checkpoint records where each one starts, so their headers are not required.
+ * are verified on use. The checkpoint records where each segment starts, so their headers are not required.
  *
  * A valid final batch may exist only in the page cache, if the process was killed or a failed fsync marked its pages
- * clean. Its contents are about to become visible to peers, so the caller rewrites it durably.
- *
- * This module only reads. The caller truncates and rewrites the tail after all checks have passed.
+ * clean. The caller must rewrite that batch durably before serving it. This module only reads: the caller also
+ * truncates the torn tail.
  *
  * Source: protocol#log-recovery; [ProtocolAware18] "Crash-corruption disentanglement"; [FsyncFailures] "Can
  * applications recover from fsync failures?".
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { must } from '../../common/domain/assert.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { SegmentExtent } from '../checkpoint/checkpoint-reader.ts';
@@ -36,8 +36,8 @@ import {
   parseBatchHeader,
   parseSegmentHeader,
   parseSegmentName,
-  recordCrc,
-  segmentName,
+  computeRecordCrc,
+  formatSegmentName,
   type BatchHeader,
   type SegmentHeader,
 } from './log-format.ts';
@@ -77,9 +77,10 @@ export interface RecoveredLog {
   /** Log positions of replayed bodies with a checksum mismatch. */
   readonly corruptBodies: ReadonlySet<number>;
   /**
-   * Segment files to delete: a last segment whose header never became durable, and deleted ones that a crash restored.
+   * Segment files to delete: a last segment whose header never became durable, and segments whose deletion was undone
+   * by a crash.
    */
-  readonly leftovers: readonly string[];
+  readonly orphanedFiles: readonly string[];
 }
 
 export interface BatchBytes {
@@ -87,7 +88,8 @@ export interface BatchBytes {
   readonly bytes: Buffer;
 }
 
-export type LogRecoveryOutcome = RecoveredLog | { readonly kind: 'newer'; readonly version: number } | LogCorruption;
+export type LogRecoveryOutcome =
+  RecoveredLog | { readonly kind: 'unsupported-version'; readonly version: number } | LogCorruption;
 
 export interface LogCorruption {
   readonly kind: 'corrupt';
@@ -123,7 +125,7 @@ class LogRecovery {
   readonly #options: LogRecoveryOptions;
   readonly #apply: ApplyRecord;
   readonly segments: { number: number; position: number; end: number | null; file: DiskFile }[] = [];
-  readonly #leftovers: string[] = [];
+  readonly #orphanedFiles: string[] = [];
   readonly #corruptBodies = new Set<number>();
 
   constructor(deps: LogRecoveryDeps, options: LogRecoveryOptions, apply: ApplyRecord) {
@@ -139,27 +141,31 @@ class LogRecovery {
       .filter((number) => number !== null)
       .sort((a, b) => a - b);
     const extents = new Map(start?.segments.map((extent) => [extent.number, extent]));
-    const first = start?.segments.at(-1)?.number ?? 1;
-    for (const number of numbers.filter((number) => number < first)) {
+    const firstSegment = start?.segments.at(-1)?.number ?? 1;
+    for (const number of numbers.filter((number) => number < firstSegment)) {
       const extent = extents.get(number);
       if (extent === undefined) {
-        this.#leftovers.push(this.#path(number));
+        this.#orphanedFiles.push(this.#path(number));
         continue;
       }
       const opened = await this.#open(number, extent);
       if (opened.kind !== 'opened') return opened;
-      // If the file was truncated, the missing positions must not resolve to this segment.
+      // If the file is shorter than the checkpoint records, end the segment at the actual end of the file.
       const dataBytes = Math.max(0, opened.source.size - SEGMENT_HEADER_BYTES);
-      must(this.segments.at(-1), 'opened segment').end = Math.min(extent.end, extent.position + dataBytes);
+      assertDefined(this.segments.at(-1), 'opened segment').end = Math.min(extent.end, extent.position + dataBytes);
     }
     return this.#replay(
-      numbers.filter((number) => number >= first),
-      first,
+      numbers.filter((number) => number >= firstSegment),
+      firstSegment,
       start,
     );
   }
 
-  async #replay(numbers: readonly number[], first: number, start: ReplayStart | null): Promise<LogRecoveryOutcome> {
+  async #replay(
+    numbers: readonly number[],
+    firstSegment: number,
+    start: ReplayStart | null,
+  ): Promise<LogRecoveryOutcome> {
     const { salt } = this.#options;
     let end: LogEnd = { position: start?.position ?? 0, sequence: start?.sequence ?? 1, fileBytes: 0 };
     let truncateTo: number | null = null;
@@ -171,20 +177,21 @@ class LogRecovery {
       truncateTo,
       lastBatch,
       corruptBodies: this.#corruptBodies,
-      leftovers: this.#leftovers,
+      orphanedFiles: this.#orphanedFiles,
     });
-    if (numbers.length === 0 && start !== null) return this.#toCorruption(first, 0, `segment ${first} is missing`);
+    if (numbers.length === 0 && start !== null)
+      return this.#toCorruption(firstSegment, 0, `segment ${firstSegment} is missing`);
     for (const [index, number] of numbers.entries()) {
       const toCorruption = (offset: number, detail: string): LogCorruption =>
         this.#toCorruption(number, offset, detail);
-      if (number !== first + index) return toCorruption(0, `segment ${first + index} is missing`);
+      if (number !== firstSegment + index) return toCorruption(0, `segment ${firstSegment + index} is missing`);
       const isLast = index === numbers.length - 1;
       const extent = index === 0 ? (start?.segments.at(-1) ?? null) : null;
       const opened = await this.#open(number, extent);
       if (opened.kind !== 'opened') return opened;
       const { source, header } = opened;
-      const begin = extent ?? header;
-      if (begin === null) {
+      const segmentStart = extent ?? header;
+      if (segmentStart === null) {
         // A segment is created only after all earlier data is durable, so a torn batch before it means corruption.
         const isUninitialized =
           isLast &&
@@ -192,18 +199,18 @@ class LogRecovery {
           (await classifyTail(source, SEGMENT_HEADER_BYTES, salt, end.position)) === 'zeros';
         if (!isUninitialized) return toCorruption(0, 'invalid segment header');
         await this.segments.pop()?.file.close();
-        this.#leftovers.push(this.#path(number));
+        this.#orphanedFiles.push(this.#path(number));
         return buildResult();
       }
-      if (extent === null && (begin.position !== end.position || header?.sequence !== end.sequence)) {
+      if (extent === null && (segmentStart.position !== end.position || header?.sequence !== end.sequence)) {
         return toCorruption(
           0,
-          `the segment starts at position ${begin.position}, but the previous one ends at ${end.position}`,
+          `the segment starts at position ${segmentStart.position}, but the previous one ends at ${end.position}`,
         );
       }
       const previous = this.segments.at(-2);
-      if (previous !== undefined && extent === null) previous.end = begin.position;
-      const from = SEGMENT_HEADER_BYTES + end.position - begin.position;
+      if (previous !== undefined && extent === null) previous.end = segmentStart.position;
+      const from = SEGMENT_HEADER_BYTES + end.position - segmentStart.position;
       if (from > source.size)
         return toCorruption(source.size, `the log ends before the checkpoint position ${end.position}`);
       const task: ReplayTask = { segment: number, isLast, from: { ...end, offset: from }, salt };
@@ -216,9 +223,12 @@ class LogRecovery {
       truncateTo = tail === 'torn' ? offset : null;
       end = { position, sequence, fileBytes: truncateTo ?? source.size };
       lastBatch =
-        read.lastAt === null
+        read.lastBatchOffset === null
           ? null
-          : { offset: read.lastAt, bytes: Buffer.from(await source.view(read.lastAt, offset - read.lastAt)) };
+          : {
+              offset: read.lastBatchOffset,
+              bytes: Buffer.from(await source.read(read.lastBatchOffset, offset - read.lastBatchOffset)),
+            };
     }
     return buildResult();
   }
@@ -234,7 +244,7 @@ class LogRecovery {
     // Read only the header. Most segments are not replayed, and a bad sector in one must not fail startup.
     const bytes = await readWithRetry(() => file.read(0, SEGMENT_HEADER_BYTES), retryDelay);
     const parsed = parseSegmentHeader(bytes ?? Buffer.alloc(0), salt);
-    if (parsed.kind === 'newer') return parsed;
+    if (parsed.kind === 'unsupported-version') return parsed;
     if (parsed.kind === 'invalid') return { kind: 'opened', source, header: null };
     const { header } = parsed;
     const isMisplaced = extent !== null && header.position !== extent.position;
@@ -250,7 +260,7 @@ class LogRecovery {
   }
 
   #path(number: number): string {
-    return `${this.#options.directory}/${segmentName(number)}`;
+    return `${this.#options.directory}/${formatSegmentName(number)}`;
   }
 }
 
@@ -269,7 +279,7 @@ interface ReplayTask {
 }
 
 type ReplayResult =
-  | { readonly kind: 'read'; readonly lastAt: number | null; readonly end: BatchCursor }
+  | { readonly kind: 'replayed'; readonly lastBatchOffset: number | null; readonly end: BatchCursor }
   | { readonly kind: 'undecodable'; readonly offset: number; readonly detail: string };
 
 /** Applies batches in order, stopping at the first invalid one. */
@@ -283,10 +293,10 @@ async function replayBatches(
   let lastBatchOffset: number | null = null;
   for (;;) {
     const header = await readBatchHeader(source, task, at);
-    if (header === null) return { kind: 'read', lastAt: lastBatchOffset, end: at };
-    const payload = await source.view(at.offset + BATCH_HEADER_BYTES, header.payloadBytes);
+    if (header === null) return { kind: 'replayed', lastBatchOffset, end: at };
+    const payload = await source.read(at.offset + BATCH_HEADER_BYTES, header.payloadBytes);
     const records = splitRecords(payload, header);
-    if (records === null) return { kind: 'read', lastAt: lastBatchOffset, end: at };
+    if (records === null) return { kind: 'replayed', lastBatchOffset, end: at };
     const batchBytes = BATCH_HEADER_BYTES + header.payloadBytes;
     const next: BatchCursor = {
       offset: at.offset + batchBytes,
@@ -296,7 +306,7 @@ async function replayBatches(
     // Each batch is durable before the next is written, so only the last can be torn.
     const isCorrupt = records.some(({ isBodyCorrupt }) => isBodyCorrupt);
     const isTorn = isCorrupt && task.isLast && (await readBatchHeader(source, task, next)) === null;
-    if (isTorn) return { kind: 'read', lastAt: lastBatchOffset, end: at };
+    if (isTorn) return { kind: 'replayed', lastBatchOffset, end: at };
     for (const slice of records) {
       let record: LogRecord;
       try {
@@ -325,7 +335,7 @@ async function readBatchHeader(
   task: ReplayTask,
   cursor: BatchCursor,
 ): Promise<BatchHeader | null> {
-  const header = parseBatchHeader(await source.view(cursor.offset, BATCH_HEADER_BYTES), 0, task.salt);
+  const header = parseBatchHeader(await source.read(cursor.offset, BATCH_HEADER_BYTES), 0, task.salt);
   if (header?.segment !== task.segment) return null;
   return header.position === cursor.position && header.sequence === cursor.sequence ? header : null;
 }
@@ -347,7 +357,7 @@ function splitRecords(payload: Buffer, header: BatchHeader): readonly RecordSlic
   for (let i = 0; i < header.count; i++) {
     if (at + RECORD_HEADER_BYTES > payload.length) return null;
     const end = at + RECORD_HEADER_BYTES + payload.readUInt32BE(at + 6);
-    if (end > payload.length || recordCrc(payload.subarray(at, end)) !== payload.readUInt32BE(at)) return null;
+    if (end > payload.length || computeRecordCrc(payload.subarray(at, end)) !== payload.readUInt32BE(at)) return null;
     let bodyBytes: number | null = null;
     let isBodyCorrupt = false;
     let next = end;
@@ -374,7 +384,7 @@ async function classifyTail(
   let tail: 'zeros' | 'torn' = 'zeros';
   // Windows overlap so that a header spanning two of them is not missed.
   for (let offset = from; offset < source.size; offset += WINDOW_BYTES - BATCH_HEADER_BYTES) {
-    const window = await source.view(offset, Math.min(WINDOW_BYTES, source.size - offset));
+    const window = await source.read(offset, Math.min(WINDOW_BYTES, source.size - offset));
     if (!isZeros(window)) tail = 'torn';
     for (let at = window.indexOf(BATCH_MAGIC); at >= 0; at = window.indexOf(BATCH_MAGIC, at + 1)) {
       const header = parseBatchHeader(window, at, salt);

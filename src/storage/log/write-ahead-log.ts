@@ -24,11 +24,11 @@ import {
   RECORD_HEADER_BYTES,
   SEGMENT_HEADER_BYTES,
   patchBatchHeader,
-  recordCrc,
+  computeRecordCrc,
   encodeSegmentHeader,
-  segmentName,
+  formatSegmentName,
 } from './log-format.ts';
-import { recordType, writeLogRecord, type LogRecord } from './log-record.ts';
+import { getRecordTypeNumber, writeLogRecord, type LogRecord } from './log-record.ts';
 import type { LogSegments, Segment } from './log-segments.ts';
 
 export interface LogDeps {
@@ -40,7 +40,7 @@ export interface LogDeps {
   /** Retries a write until the volume has space for it. */
   readonly retryUntilSpace: (write: () => Promise<void>) => Promise<void>;
   /** Rejects if another process has taken over the data directory. */
-  readonly confirmOwner: () => Promise<void>;
+  readonly verifyOwnership: () => Promise<void>;
   /** Called once, when a write or fsync fails. */
   readonly onFailure: (error: unknown) => void;
 }
@@ -150,16 +150,16 @@ export class WriteAheadLog {
   }
 
   /**
-   * Calls `run` once, as soon as the open batch is empty. The in-memory state then matches the log up to that boundary,
-   * which may not be durable yet. Passes null if the log has failed. Forces a commit, since the boundary might
-   * otherwise never arrive.
+   * Calls `callback` once, as soon as the open batch is empty. The in-memory state then matches the log up to that
+   * boundary, which may not be durable yet. Passes null if the log has failed. Forces a commit, since the open batch
+   * might otherwise never be written.
    */
-  atBoundary(run: (boundary: LogBoundary | null) => void): void {
-    if (this.#failure !== null) run(null);
+  runAtBatchBoundary(callback: (boundary: LogBoundary | null) => void): void {
+    if (this.#failure !== null) callback(null);
     else if (this.#openBatch.count > 0) {
-      this.#boundaryCallbacks.push(run);
+      this.#boundaryCallbacks.push(callback);
       void this.commit();
-    } else run(this.#openBatch);
+    } else callback(this.#openBatch);
   }
 
   /** Returns whether the position is, or will be, on disk. False once its segment has been removed. */
@@ -173,25 +173,25 @@ export class WriteAheadLog {
    * @throws RangeError if the record cannot be encoded.
    * @throws DHT_ERR_OVERLOADED if the record has a body and the batch is full.
    */
-  append(record: LogRecord, body: Buffer | null, changes: ObjectKey | 'all' | 'none'): AppendResult {
+  append(record: LogRecord, body: Buffer | null, modifiedKeys: ObjectKey | 'all' | 'none'): AppendResult {
     const batch = this.#openBatch;
     const { writer } = batch;
     const start = writer.length;
     try {
       writer.u32(0);
-      writer.u8(recordType(record.kind));
+      writer.u8(getRecordTypeNumber(record.kind));
       writer.bool(body !== null);
       writer.u32(0);
       writeLogRecord(writer, record);
       const recordBytes = writer.length - start;
       writer.patchU32(start + 6, recordBytes - RECORD_HEADER_BYTES);
-      writer.patchU32(start, recordCrc(writer.view(start)));
+      writer.patchU32(start, computeRecordCrc(writer.view(start)));
       if (body !== null) writeBody(writer, body);
       if (body !== null && writer.length > MAX_LOG_BATCH_BYTES)
         throw new DhtError('DHT_ERR_OVERLOADED', 'too many bodies are queued for the disk');
       batch.count++;
-      if (changes === 'all') batch.affectsAllKeys = true;
-      else if (changes !== 'none') batch.keys.add(changes);
+      if (modifiedKeys === 'all') batch.affectsAllKeys = true;
+      else if (modifiedKeys !== 'none') batch.keys.add(modifiedKeys);
       const recordAt = batch.position + start;
       return { recordAt, recordBytes, bodyAt: body === null ? 0 : recordAt + recordBytes };
     } catch (error) {
@@ -217,7 +217,7 @@ export class WriteAheadLog {
   }
 
   /** Leaves the appended records for the next commit, or commits now if they exceed MAX_DEFERRED_BYTES. */
-  defer(): void {
+  deferCommit(): void {
     if (this.#failure === null && this.#openBatch.writer.length > MAX_DEFERRED_BYTES) void this.commit();
   }
 
@@ -286,7 +286,7 @@ export class WriteAheadLog {
   #notifyBoundary(boundary: LogBoundary | null): void {
     const callbacks = this.#boundaryCallbacks;
     this.#boundaryCallbacks = [];
-    for (const run of callbacks) run(boundary);
+    for (const callback of callbacks) callback(boundary);
   }
 
   async #writeDurably(batch: Batch): Promise<void> {
@@ -318,9 +318,9 @@ export class WriteAheadLog {
   }
 
   /**
-   * Returns zeros to append to a small batch that extends the file. Later batches overwrite them, so their fsyncs need
-   * not journal a new file size, which would double the latency. Large batches skip this: they already amortize that
-   * cost, and writing every byte twice would cost more.
+   * Returns zeros to write after a small batch that extends the file. Later batches overwrite the zeros, so their
+   * fsyncs need not journal a new file size, which would double the latency. Large batches get no preallocation: they
+   * already amortize the journaling, and writing every byte twice would cost more.
    */
   #preallocate(end: number, batchBytes: number): Buffer {
     if (end <= this.#fileBytes) return EMPTY_BUFFER;
@@ -332,9 +332,9 @@ export class WriteAheadLog {
 
   /** Creates a segment. Its header and directory entry are durable before its first batch is written. */
   async #createSegment(number: number, { position, sequence }: LogBoundary): Promise<Segment> {
-    await this.#deps.confirmOwner();
+    await this.#deps.verifyOwnership();
     const { directory, nodeId, keyBits, salt } = this.#options;
-    const path = `${directory}/${segmentName(number)}`;
+    const path = `${directory}/${formatSegmentName(number)}`;
     const file = await this.#deps.disk.open(path, 'create');
     try {
       await file.write(0, [encodeSegmentHeader({ number, keyBits, position, sequence, nodeId }, salt)]);

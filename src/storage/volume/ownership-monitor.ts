@@ -1,8 +1,8 @@
 /**
  * Detects another process taking over the data directory. The directory lock works only within one machine, so it does
- * not protect a network volume. Every startup increments the boot number in `node.json`, and this process exits if that
- * number changes. The check runs every few seconds and before creating a segment or checkpoint. Writes made before
- * detection may be lost, which the cluster handles like any other log data loss.
+ * not protect a network volume. Every startup increments the boot count in `node.json`, and this process exits if
+ * that counter changes. The check runs every few seconds and before creating a log segment or checkpoint. Writes made
+ * before detection may be lost; the cluster then recovers as it does after any loss of log data.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
@@ -34,16 +34,16 @@ export class OwnershipMonitor {
   }
 
   /**
-   * Checks ownership.
+   * Verifies that this process still owns the data directory.
    *
    * @throws DHT_ERR_DATA_DIR_IN_USE if another process has opened the directory.
    */
-  async confirm(): Promise<void> {
+  async verifyOwnership(): Promise<void> {
     // A read error is not evidence of a takeover.
     const stored = await readIdentity(this.#deps.disk, this.#directory).catch(() => null);
     if (stored?.kind !== 'identity') return;
-    const { nodeId, boot } = stored.identity;
-    if (nodeId !== this.#identity.nodeId || boot !== this.#identity.boot)
+    const { nodeId, bootCount } = stored.identity;
+    if (nodeId !== this.#identity.nodeId || bootCount !== this.#identity.bootCount)
       throw new DhtError(
         'DHT_ERR_DATA_DIR_IN_USE',
         'another process, possibly on another machine, has opened the data directory',
@@ -58,7 +58,7 @@ export class OwnershipMonitor {
 
   #scheduleCheck(): Timer {
     return this.#deps.clock.after(CHECK_INTERVAL_MS, () => {
-      this.#pendingCheck = this.confirm().then(
+      this.#pendingCheck = this.verifyOwnership().then(
         () => {
           if (!this.#isStopped) this.#timer = this.#scheduleCheck();
         },

@@ -1,6 +1,6 @@
 /**
  * Opens a data directory: locks it, reads the identity, replays the log, truncates a torn tail, and increments the boot
- * number. Existing files are not modified until recovery has succeeded, and the boot number is durable before the store
+ * count. Existing files are not modified until recovery has succeeded, and the boot count is durable before the store
  * is used.
  *
  *   node.json        identity (see identity-file.ts)
@@ -23,7 +23,7 @@ import { isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
 import { INITIAL_LOG_NAME, readIdentity, writeIdentity, type Identity } from './identity-file.ts';
 import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { parseSegmentName, SALT_BYTES } from '../log/log-format.ts';
-import { BALLAST_NAME, ballastPath } from './space-guard.ts';
+import { BALLAST_NAME, getBallastPath } from './space-guard.ts';
 import { recoverStore, type RecoveredStore } from '../store-recovery.ts';
 import type { StoreState } from '../store-state.ts';
 
@@ -42,7 +42,9 @@ export interface StoreDirectoryOptions {
   /** The node name, `host:port`. */
   readonly name: string;
   readonly keyBits: number;
-  /** Test only: reuses the node ID after a disk wipe, violating R16. */
+  /**
+   * Test only: reuses the node ID after a disk wipe, which is unsafe because the node has lost its Paxos state (R16).
+   */
   readonly reuseIdAfterWipe: boolean;
 }
 
@@ -56,7 +58,7 @@ export interface StoreDirectory {
 export type OpenFailure =
   /** The directory belongs to another node, whose `name` or `keyBits` differs from this node's. */
   | { readonly kind: 'foreign'; readonly name: string; readonly keyBits: number }
-  | { readonly kind: 'newer'; readonly version: number }
+  | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'in-use' }
   | {
       readonly kind: 'corrupt';
@@ -64,12 +66,13 @@ export type OpenFailure =
       readonly offset: number;
       readonly detail: string;
       readonly nodeId: NodeId | null;
-      readonly rejoin: readonly string[];
+      /** Member addresses through which the node can rejoin, from the identity file. */
+      readonly rejoinSeeds: readonly string[];
     };
 
 export type DirectoryOutcome = { readonly kind: 'opened'; readonly opened: StoreDirectory } | OpenFailure;
 
-/** Opens the directory and, on success, keeps it locked. Only disk errors reject. */
+/** Opens the directory and, on success, keeps it locked. Rejects only on a disk error. */
 export async function openStoreDirectory(
   deps: StoreDirectoryDeps,
   options: StoreDirectoryOptions,
@@ -98,62 +101,66 @@ async function openLocked(
 ): Promise<DirectoryOutcome> {
   const { disk, random } = deps;
   const { directory, name, keyBits } = options;
-  const stored = await readIdentity(disk, directory);
-  if (stored.kind === 'newer') return stored;
-  if (stored.kind === 'corrupt') return { ...stored, offset: 0, nodeId: null, rejoin: [] };
-  if (stored.kind === 'identity' && (stored.identity.name !== name || stored.identity.keyBits !== keyBits)) {
-    return { kind: 'foreign', name: stored.identity.name, keyBits: stored.identity.keyBits };
+  const identityResult = await readIdentity(disk, directory);
+  if (identityResult.kind === 'unsupported-version') return identityResult;
+  if (identityResult.kind === 'corrupt') return { ...identityResult, offset: 0, nodeId: null, rejoinSeeds: [] };
+  if (
+    identityResult.kind === 'identity' &&
+    (identityResult.identity.name !== name || identityResult.identity.keyBits !== keyBits)
+  ) {
+    return { kind: 'foreign', name: identityResult.identity.name, keyBits: identityResult.identity.keyBits };
   }
-  if (stored.kind === 'missing' && (await disk.list(`${directory}/${INITIAL_LOG_NAME}`)).some(isLogFile)) {
+  if (identityResult.kind === 'missing' && (await disk.list(`${directory}/${INITIAL_LOG_NAME}`)).some(isLogFile)) {
     return {
       kind: 'corrupt',
       file: `${directory}/node.json`,
       offset: 0,
       detail: 'the identity file is missing, but a log exists',
       nodeId: null,
-      rejoin: [],
+      rejoinSeeds: [],
     };
   }
-  const previous: Identity =
-    stored.kind === 'identity'
-      ? stored.identity
+  const previousIdentity: Identity =
+    identityResult.kind === 'identity'
+      ? identityResult.identity
       : {
           name,
           keyBits,
           nodeId: (options.reuseIdAfterWipe ? hash('md5', name) : random.hex(16)) as NodeId,
-          boot: 0,
+          bootCount: 0,
           logSalt: random.hex(SALT_BYTES),
           logName: INITIAL_LOG_NAME,
           hasLog: false,
-          rejoin: [],
+          rejoinSeeds: [],
         };
-  const logDirectory = `${directory}/${previous.logName}`;
+  const logDirectory = `${directory}/${previousIdentity.logName}`;
   await disk.makeDirectory(logDirectory);
   const recovered = await recoverStore(deps, {
     directory: logDirectory,
     keyBits,
-    salt: Buffer.from(previous.logSalt, 'hex'),
+    salt: Buffer.from(previousIdentity.logSalt, 'hex'),
   });
-  if (recovered.kind === 'corrupt') return { ...recovered, nodeId: previous.nodeId, rejoin: previous.rejoin };
+  if (recovered.kind === 'corrupt')
+    return { ...recovered, nodeId: previousIdentity.nodeId, rejoinSeeds: previousIdentity.rejoinSeeds };
   if (recovered.kind !== 'recovered') return recovered;
-  if (previous.hasLog && recovered.segments.last() === null)
+  if (previousIdentity.hasLog && recovered.segments.last() === null)
     return {
       kind: 'corrupt',
       file: logDirectory,
       offset: 0,
       detail: 'the log is missing',
-      nodeId: previous.nodeId,
-      rejoin: previous.rejoin,
+      nodeId: previousIdentity.nodeId,
+      rejoinSeeds: previousIdentity.rejoinSeeds,
     };
   // On a network volume, a process on another machine may have started concurrently. Boot numbers must be unique.
   const current = await readIdentity(disk, directory);
-  if (current.kind === 'identity' && current.identity.boot !== previous.boot) {
+  if (current.kind === 'identity' && current.identity.bootCount !== previousIdentity.bootCount) {
     await recovered.segments.close();
     return { kind: 'in-use' };
   }
-  // An empty segment does not set `hasLog`, because the file may exist only in the page cache.
-  const hasLog = previous.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
-  const identity: Identity = { ...previous, boot: previous.boot + 1, hasLog };
+  // An empty segment does not count as a log, because its file may exist only in the page cache and vanish in a crash.
+  const hasLog = previousIdentity.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
+  const identity: Identity = { ...previousIdentity, bootCount: previousIdentity.bootCount + 1, hasLog };
   try {
     await writeReclaimingBallast(deps, directory, async () => {
       await repairTail(deps, logDirectory, recovered);
@@ -177,16 +184,20 @@ async function writeReclaimingBallast(
 ): Promise<void> {
   const parent = directory.slice(0, directory.lastIndexOf('/'));
   const siblings = (await disk.list(parent)).map((name) => `${parent}/${name}`).filter((path) => path !== directory);
-  for (const owner of [directory, ...siblings]) {
+  for (const ballastDirectory of [directory, ...siblings]) {
     try {
       return await write();
     } catch (error) {
       if (!isOutOfSpace(error)) throw error;
     }
     const isReleased =
-      owner === directory ? await removeBallast(disk, directory) : await removeUnusedBallast(disk, owner);
+      ballastDirectory === directory
+        ? await removeBallast(disk, directory)
+        : await removeUnusedBallast(disk, ballastDirectory);
     if (isReleased)
-      log.warn('Volume is full; released the space reserved for deletes in order to start', { directory: owner });
+      log.warn('Volume is full; released the space reserved for deletes in order to start', {
+        directory: ballastDirectory,
+      });
   }
   await write();
 }
@@ -194,7 +205,7 @@ async function writeReclaimingBallast(
 /** Returns false if there was no ballast file. */
 async function removeBallast(disk: Disk, directory: string): Promise<boolean> {
   if (!(await disk.list(directory)).includes(BALLAST_NAME)) return false;
-  await disk.remove(ballastPath(directory));
+  await disk.remove(getBallastPath(directory));
   return true;
 }
 
@@ -218,15 +229,16 @@ async function repairTail(
 ): Promise<void> {
   const { segments, truncateTo, lastBatch, leftovers } = recovered;
   for (const path of leftovers) await removeIfExists(disk, path);
-  const last = segments.last();
-  if (last !== null && truncateTo !== null) {
-    log.warn('Truncating a torn write at the end of the log', { segment: last.number, bytes: truncateTo });
-    await last.file.truncate(truncateTo);
-    await last.file.sync();
+  const lastSegment = segments.last();
+  if (lastSegment !== null && truncateTo !== null) {
+    log.warn('Truncating a torn write at the end of the log', { segment: lastSegment.number, bytes: truncateTo });
+    await lastSegment.file.truncate(truncateTo);
+    await lastSegment.file.sync();
   }
-  if (last !== null && lastBatch !== null) await last.file.writeDurably(lastBatch.offset, [lastBatch.bytes]);
+  if (lastSegment !== null && lastBatch !== null)
+    await lastSegment.file.writeDurably(lastBatch.offset, [lastBatch.bytes]);
   // The directory entry of the last segment may not be durable either.
-  if (last !== null || leftovers.length > 0) await disk.syncDirectory(logDirectory);
+  if (lastSegment !== null || leftovers.length > 0) await disk.syncDirectory(logDirectory);
 }
 
 function isLogFile(file: string): boolean {

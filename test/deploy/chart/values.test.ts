@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { Ajv, type ValidateFunction } from 'ajv';
 import path from 'node:path';
 import { CHART, listCiValuesFiles, readText, readValues } from './chart-files.ts';
-import { documentedValues, withTable } from '../../../scripts/generate/chart-readme.ts';
+import { listDocumentedValues, updateValuesTable } from '../../../scripts/generate/chart-readme.ts';
 
 const schema = JSON.parse(readText(path.join(CHART, 'values.schema.json'))) as object;
 const validate: ValidateFunction = new Ajv({ allErrors: true, strict: true, allowUnionTypes: true }).compile(schema);
@@ -40,19 +40,24 @@ test('accepts the global and enabled keys set by a parent chart', () => {
 });
 
 test('every value is documented and the README table is current', () => {
-  expect(documentedValues().filter(({ help }) => help === null)).toEqual([]);
+  expect(listDocumentedValues().filter(({ help }) => help === null)).toEqual([]);
   const readme = readText(path.join(CHART, 'README.md'));
-  expect(withTable(readme)).toBe(readme);
+  expect(updateValuesTable(readme)).toBe(readme);
 });
 
 test('the schema covers every key in values.yaml', () => {
-  type Node = { readonly properties?: Readonly<Record<string, Node>>; readonly additionalProperties?: unknown };
-  const findMissingKeys = (value: unknown, node: Node, prefix: string): string[] =>
+  type SchemaNode = {
+    readonly properties?: Readonly<Record<string, SchemaNode>>;
+    readonly additionalProperties?: unknown;
+  };
+  const findMissingKeys = (value: unknown, node: SchemaNode, prefix: string): string[] =>
     node.properties === undefined || typeof value !== 'object' || value === null
       ? []
       : Object.entries(value).flatMap(([key, field]) => {
-          const next = node.properties?.[key];
-          return next === undefined ? [`${prefix}${key}`] : findMissingKeys(field, next, `${prefix}${key}.`);
+          const childSchema = node.properties?.[key];
+          return childSchema === undefined
+            ? [`${prefix}${key}`]
+            : findMissingKeys(field, childSchema, `${prefix}${key}.`);
         });
-  expect(findMissingKeys(defaults, schema as Node, '')).toEqual([]);
+  expect(findMissingKeys(defaults, schema as SchemaNode, '')).toEqual([]);
 });

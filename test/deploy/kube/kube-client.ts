@@ -3,6 +3,7 @@
  * the image loaded into the cluster. See test/e2e/chaos/README.md for the DHT_TEST_* variables.
  */
 import { spawn } from 'node:child_process';
+import { setTimeout as sleep } from 'node:timers/promises';
 import * as k8s from '@kubernetes/client-node';
 import { CHART, HELM } from '../chart/chart-files.ts';
 
@@ -17,7 +18,7 @@ export function findMissingPrerequisite(): string | null {
   return null;
 }
 
-/** Identifies a Kubernetes node to a DHT_TEST_* hook: by name, or by number if it is called n<number>. */
+/** Converts a Kubernetes node name to the argument of a DHT_TEST_* command: "n2" becomes "2"; others are unchanged. */
 export function toNodeArgument(node: string): string {
   return node.replace(/^n(?=\d+$)/, '');
 }
@@ -47,13 +48,13 @@ export class KubeClient {
   }
 
   /** Creates the namespace with the restricted Pod Security Standard enforced. */
-  async create(): Promise<void> {
+  async createNamespace(): Promise<void> {
     await this.core.createNamespace({
       body: { metadata: { name: this.namespace, labels: { 'pod-security.kubernetes.io/enforce': 'restricted' } } },
     });
   }
 
-  async remove(): Promise<void> {
+  async deleteNamespace(): Promise<void> {
     await this.core.deleteNamespace({ name: this.namespace, gracePeriodSeconds: 0 }).catch(() => undefined);
   }
 
@@ -77,7 +78,7 @@ export class KubeClient {
   }
 
   async waitUntilReady(release: string, count: number, timeoutMs: number): Promise<readonly PodState[]> {
-    await until(
+    await pollUntil(
       async () => {
         const pods = await this.listPods(release);
         return pods.length === count && pods.every(({ isReady, isTerminating }) => isReady && !isTerminating);
@@ -89,7 +90,10 @@ export class KubeClient {
   }
 
   async getServiceUrl(release: string): Promise<string> {
-    const service = await this.core.readNamespacedService({ namespace: this.namespace, name: fullname(release) });
+    const service = await this.core.readNamespacedService({
+      namespace: this.namespace,
+      name: getHelmFullName(release),
+    });
     return `http://${service.spec?.clusterIP ?? ''}:${service.spec?.ports?.[0]?.port ?? 0}`;
   }
 
@@ -109,13 +113,13 @@ export class KubeClient {
    * Returns the first gateway token of a release. "anonymous" or an empty string means that authentication is disabled.
    */
   async readToken(release: string): Promise<string> {
-    const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
+    const tokens = await this.readSecretEntry(`${getHelmFullName(release)}-cluster`, 'tokens').catch(() => null);
     return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
   }
 
-  /** The first `name:token` line of the cluster Secret, which is also an S3 key pair. Empty if there is none. */
+  /** Returns the first `name:token` line of the cluster Secret, or "" if there is none. It is also an S3 key pair. */
   async readNamedToken(release: string): Promise<string> {
-    const tokens = await this.readSecretEntry(`${fullname(release)}-cluster`, 'tokens').catch(() => null);
+    const tokens = await this.readSecretEntry(`${getHelmFullName(release)}-cluster`, 'tokens').catch(() => null);
     return /^[\w.-]+:\S+/.exec(tokens ?? '')?.[0] ?? '';
   }
 
@@ -124,14 +128,14 @@ export class KubeClient {
   }
 
   async scale(release: string, replicas: number): Promise<void> {
-    const set = { namespace: this.namespace, name: fullname(release) };
+    const statefulSet = { namespace: this.namespace, name: getHelmFullName(release) };
     // Without a resourceVersion the update cannot conflict with the controller's status updates.
-    const body = { metadata: set, spec: { replicas } };
-    await this.apps.replaceNamespacedStatefulSetScale({ ...set, body });
+    const body = { metadata: statefulSet, spec: { replicas } };
+    await this.apps.replaceNamespacedStatefulSetScale({ ...statefulSet, body });
   }
 }
 
-export function fullname(release: string): string {
+export function getHelmFullName(release: string): string {
   return release.includes('dht') ? release : `${release}-dht`;
 }
 
@@ -140,12 +144,16 @@ export function fullname(release: string): string {
  *
  * @throws Error with the output if Helm fails.
  */
-export async function helm(...args: readonly string[]): Promise<string> {
+export async function runHelm(...args: readonly string[]): Promise<string> {
   return await runCommand(HELM ?? 'helm', args);
 }
 
-export async function install(client: KubeClient, release: string, ...sets: readonly string[]): Promise<void> {
-  await helm(
+export async function install(
+  client: KubeClient,
+  release: string,
+  ...valueOverrides: readonly string[]
+): Promise<void> {
+  await runHelm(
     'upgrade',
     '--install',
     release,
@@ -153,7 +161,7 @@ export async function install(client: KubeClient, release: string, ...sets: read
     '--namespace',
     client.namespace,
     ...buildImageArguments(),
-    ...sets.flatMap((set) => ['--set', set]),
+    ...valueOverrides.flatMap((override) => ['--set', override]),
     '--wait',
     '--timeout',
     '5m',
@@ -161,7 +169,7 @@ export async function install(client: KubeClient, release: string, ...sets: read
 }
 
 export async function uninstall(client: KubeClient, release: string): Promise<void> {
-  await helm('uninstall', release, '--namespace', client.namespace, '--wait', '--timeout', '5m');
+  await runHelm('uninstall', release, '--namespace', client.namespace, '--wait', '--timeout', '5m');
 }
 
 /** Returns the Helm arguments that select the image under test. */
@@ -193,7 +201,7 @@ export function isCommandSet(name: string): boolean {
   return (process.env[name] ?? '') !== '';
 }
 
-export async function until(
+export async function pollUntil(
   condition: () => Promise<boolean>,
   timeoutMs: number,
   description: string,
@@ -203,8 +211,6 @@ export async function until(
     if (await condition().catch(() => false)) return performance.now() - startMs;
     if (performance.now() - startMs > timeoutMs)
       throw new Error(`Timed out after ${timeoutMs} ms waiting until ${description}`);
-    await new Promise((resolve) => {
-      setTimeout(resolve, 200);
-    });
+    await sleep(200);
   }
 }

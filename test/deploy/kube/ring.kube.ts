@@ -10,34 +10,40 @@ import { computeWorstCaseMovedBytes, type SizedObject } from '../../support/reba
 import {
   KubeClient,
   runCommand,
-  helm,
+  runHelm,
   buildImageArguments,
   install,
   isCommandSet,
   toNodeArgument,
   uninstall,
-  until,
+  pollUntil,
   findMissingPrerequisite,
 } from './kube-client.ts';
-import { sha256Hex, http, Load, requestWithRetry, setBearerToken } from '../../support/retrying-load.ts';
+import {
+  sha256Hex,
+  sendRequest,
+  BackgroundLoad,
+  requestWithRetry,
+  setBearerToken,
+} from '../../support/retrying-load.ts';
 import { CHART } from '../chart/chart-files.ts';
-import { fetchAdminJson, adminUrl, RingWatch } from './ring-watch.ts';
+import { fetchAdminJson, adminUrl, ClusterMonitor } from './cluster-monitor.ts';
 
 const RELEASE = 'dht';
 const READY_TIMEOUT_MS = 120_000;
 /** Time allowed for a pod to terminate on scale-down, including drain delay and handoff. */
 const TERMINATION_TIMEOUT_MS = 180_000;
-/** Covers the reap delay plus two StatefulSet reads one minute apart. */
+/** Time allowed for automatic removal of a dead node: `reapAfterSeconds` plus two StatefulSet reads a minute apart. */
 const REAP_TIMEOUT_MS = 300_000;
 /**
- * Allows for objects written by the background load and for retransmission after broken connections. The simulator
- * checks the exact byte count.
+ * Limit on bytes streamed relative to the bytes that a rebalance must move. The margin allows for background writes and
+ * retransmissions.
  */
 const MAX_STREAMED_RATIO = 1.5;
 const OBJECT_COUNT = 120;
 
-const reason = findMissingPrerequisite();
-if (reason !== null) throw new Error(reason);
+const missingPrerequisite = findMissingPrerequisite();
+if (missingPrerequisite !== null) throw new Error(missingPrerequisite);
 
 describe('Helm chart on Kubernetes', () => {
   const client = new KubeClient(`dht-test-${randomBytes(3).toString('hex')}`);
@@ -46,10 +52,10 @@ describe('Helm chart on Kubernetes', () => {
   let url = '';
 
   beforeAll(async () => {
-    await client.create();
+    await client.createNamespace();
   });
   afterAll(async () => {
-    await client.remove();
+    await client.deleteNamespace();
   });
 
   async function storeObjects(): Promise<void> {
@@ -78,7 +84,7 @@ describe('Helm chart on Kubernetes', () => {
 
   async function waitUntilStable(members: number, timeoutMs = TERMINATION_TIMEOUT_MS): Promise<RingView> {
     let view: RingView | null = null;
-    await until(
+    await pollUntil(
       async () => {
         const pods = await client.listPods(RELEASE);
         const rings = await Promise.all(
@@ -110,23 +116,26 @@ describe('Helm chart on Kubernetes', () => {
   async function runUnderLoad(
     label: string,
     action: () => Promise<void>,
-  ): Promise<{ unavailable: readonly number[]; movedBytes: number; requiredBytes: number }> {
-    const load = new Load(url, `load/${label.replaceAll(' ', '-')}`);
-    const watch = await RingWatch.start(client, RELEASE);
+  ): Promise<{ unavailable: readonly number[]; streamedBytes: number; requiredBytes: number }> {
+    const load = new BackgroundLoad(url, `load/${label.replaceAll(' ', '-')}`);
+    const monitor = await ClusterMonitor.start(client, RELEASE);
     await action();
-    const result = await watch.stop();
+    const result = await monitor.stop();
     const report = await load.stop();
     console.log(
       `${label}: ${report.operations} operations, ${report.retries} retries, longest ` +
-        `${report.longestMs.toFixed(0)} ms, ${result.unavailable.length} scrapes, ${result.stable.length} ` +
-        `layouts, ${result.movedBytes} bytes moved`,
+        `${report.longestMs.toFixed(0)} ms, ${result.unavailableRangeCounts.length} scrapes, ` +
+        `${result.stableLayouts.length} layouts, ${result.streamedBytes} bytes moved`,
     );
     expect(report.failures).toEqual([]);
     expect(await findLostKeys(url, load.acknowledged)).toEqual([]);
-    const requiredBytes = result.stable
+    const requiredBytes = result.stableLayouts
       .slice(1)
-      .reduce((sum, after, i) => sum + computeWorstCaseMovedBytes(result.stable[i] as RingView, after, sizes), 0);
-    return { unavailable: result.unavailable, movedBytes: result.movedBytes, requiredBytes };
+      .reduce(
+        (sum, after, i) => sum + computeWorstCaseMovedBytes(result.stableLayouts[i] as RingView, after, sizes),
+        0,
+      );
+    return { unavailable: result.unavailableRangeCounts, streamedBytes: result.streamedBytes, requiredBytes };
   }
 
   test('is ready within two minutes with the defaults', async () => {
@@ -139,9 +148,9 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('requires the token generated at install', async () => {
-    expect((await http('GET', `${url}/v1/objects`)).status).toBe(401);
+    expect((await sendRequest('GET', `${url}/v1/objects`)).status).toBe(401);
     setBearerToken(await client.readToken(RELEASE));
-    expect((await http('GET', `${url}/v1/objects`)).status).toBe(200);
+    expect((await sendRequest('GET', `${url}/v1/objects`)).status).toBe(200);
   });
 
   test('serves objects written through the Service from every pod', async () => {
@@ -150,7 +159,7 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('passes helm test', async () => {
-    expect(await helm('test', RELEASE, '--namespace', client.namespace)).toContain('Succeeded');
+    expect(await runHelm('test', RELEASE, '--namespace', client.namespace)).toContain('Succeeded');
   });
 
   test.each<[string, (replicas: number) => Promise<void>]>([
@@ -163,9 +172,9 @@ describe('Helm chart on Kubernetes', () => {
           ({ metadata }) => metadata?.name,
         ),
       );
-      const { unavailable, movedBytes, requiredBytes } = await runUnderLoad(`${method} to ${replicas}`, async () => {
+      const { unavailable, streamedBytes, requiredBytes } = await runUnderLoad(`${method} to ${replicas}`, async () => {
         await scale(replicas);
-        await until(
+        await pollUntil(
           async () => (await client.listPods(RELEASE)).length === replicas,
           TERMINATION_TIMEOUT_MS,
           `${replicas} pods exist`,
@@ -175,10 +184,10 @@ describe('Helm chart on Kubernetes', () => {
       });
       expect(unavailable.filter((ranges) => ranges > 0)).toEqual([]);
       console.log(
-        `${method} to ${replicas}: streamed ${movedBytes}, required ${requiredBytes}, ratio ` +
-          `${requiredBytes === 0 ? 'none' : (movedBytes / requiredBytes).toFixed(3)}`,
+        `${method} to ${replicas}: streamed ${streamedBytes}, required ${requiredBytes}, ratio ` +
+          `${requiredBytes === 0 ? 'none' : (streamedBytes / requiredBytes).toFixed(3)}`,
       );
-      if (requiredBytes > 0) expect(movedBytes / requiredBytes).toBeLessThanOrEqual(MAX_STREAMED_RATIO);
+      if (requiredBytes > 0) expect(streamedBytes / requiredBytes).toBeLessThanOrEqual(MAX_STREAMED_RATIO);
       expect(await findLostKeys(url)).toEqual([]);
       const after = new Set(
         (await client.core.listNamespacedPersistentVolumeClaim({ namespace: client.namespace })).items.map(
@@ -193,7 +202,7 @@ describe('Helm chart on Kubernetes', () => {
     const before = (await client.listPods(RELEASE)).map(({ uid }) => uid);
     await runUnderLoad('rolling restart', async () => {
       await install(client, RELEASE, `podAnnotations.restarted=${randomBytes(4).toString('hex')}x`);
-      await until(
+      await pollUntil(
         async () => (await client.listPods(RELEASE)).every(({ uid, isReady }) => isReady && !before.includes(uid)),
         TERMINATION_TIMEOUT_MS,
         'every pod is replaced',
@@ -206,7 +215,11 @@ describe('Helm chart on Kubernetes', () => {
   test('stays available when a pod is force-deleted', async () => {
     await runUnderLoad('kill a pod', async () => {
       await client.deletePod(`${RELEASE}-1`, 0);
-      await until(async () => (await client.listPods(RELEASE)).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+      await pollUntil(
+        async () => (await client.listPods(RELEASE)).length === 3,
+        READY_TIMEOUT_MS,
+        'the pod is recreated',
+      );
       await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     });
     await waitUntilStable(3);
@@ -221,7 +234,7 @@ describe('Helm chart on Kubernetes', () => {
         name: `data-${RELEASE}-2`,
       });
       await client.deletePod(`${RELEASE}-2`, 0);
-      await until(
+      await pollUntil(
         async () => {
           const pod = (await client.listPods(RELEASE)).find(({ name }) => name === `${RELEASE}-2`);
           return (
@@ -254,7 +267,7 @@ describe('Helm chart on Kubernetes', () => {
       const initial = await client.listPods(RELEASE);
       expect(await evict(`${RELEASE}-0`)).toBe(201);
       expect(await evict(`${RELEASE}-1`)).toBe(429);
-      await until(
+      await pollUntil(
         async () =>
           (await client.listPods(RELEASE)).every(({ name, uid }) => name !== `${RELEASE}-0` || uid !== initial[0]?.uid),
         TERMINATION_TIMEOUT_MS,
@@ -267,14 +280,18 @@ describe('Helm chart on Kubernetes', () => {
 
   test('keeps all data when scaled to zero and back', async () => {
     await client.scale(RELEASE, 0);
-    await until(async () => (await client.listPods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
+    await pollUntil(
+      async () => (await client.listPods(RELEASE)).length === 0,
+      TERMINATION_TIMEOUT_MS,
+      'no pod is left',
+    );
     await client.scale(RELEASE, 3);
     await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     await waitUntilStable(3);
     expect(await findLostKeys(url)).toEqual([]);
   });
 
-  test('a reinstall on the old volumes keeps the cluster, its encrypted objects and its access keys', async () => {
+  test('a reinstall on the old volumes preserves the cluster ID, encrypted objects and access keys', async () => {
     const [pod] = await client.listPods(RELEASE);
     const { clusterId } = await fetchAdminJson<NodeView>(pod?.ip ?? '', '/v1/node');
     const headers = { authorization: `Bearer ${await client.readToken(RELEASE)}`, 'content-type': 'application/json' };
@@ -285,7 +302,7 @@ describe('Helm chart on Kubernetes', () => {
     const s3 = (): S3Client => new S3Client({ endpoint: url, region: 'us-east-1', forcePathStyle: true, credentials });
     const object = { Bucket: 'encrypted', Key: 'a' };
     // A new key or bucket takes a few seconds to reach every node's cache.
-    await until(
+    await pollUntil(
       () =>
         s3()
           .send(new CreateBucketCommand({ Bucket: object.Bucket }))
@@ -294,10 +311,14 @@ describe('Helm chart on Kubernetes', () => {
       'bucket',
     );
     const put = new PutObjectCommand({ ...object, Body: 'plaintext', ServerSideEncryption: 'AES256' });
-    await until(() => s3().send(put).then(Boolean), READY_TIMEOUT_MS, 'the encrypted object is stored');
+    await pollUntil(() => s3().send(put).then(Boolean), READY_TIMEOUT_MS, 'the encrypted object is stored');
 
     await uninstall(client, RELEASE);
-    await until(async () => (await client.listPods(RELEASE)).length === 0, TERMINATION_TIMEOUT_MS, 'no pod is left');
+    await pollUntil(
+      async () => (await client.listPods(RELEASE)).length === 0,
+      TERMINATION_TIMEOUT_MS,
+      'no pod is left',
+    );
     await install(client, RELEASE);
     await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     url = await client.getServiceUrl(RELEASE);
@@ -310,11 +331,11 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('removes a node that was killed before it could leave', async () => {
-    const sets = ['membership.reapAfterSeconds=60'];
-    await install(client, RELEASE, ...sets, 'replicaCount=4');
+    const helmValues = ['membership.reapAfterSeconds=60'];
+    await install(client, RELEASE, ...helmValues, 'replicaCount=4');
     await client.waitUntilReady(RELEASE, 4, READY_TIMEOUT_MS);
     await waitUntilStable(4);
-    // Force deletion kills the pod during the drain delay, before it can leave.
+    // Force deletion kills the pod during the drain delay, before the node can leave the cluster.
     await client.scale(RELEASE, 3);
     await client.deletePod(`${RELEASE}-3`, 0);
     await waitUntilStable(3, REAP_TIMEOUT_MS);
@@ -331,18 +352,20 @@ describe('Helm chart on Kubernetes', () => {
       'networkPolicy.enabled=true',
       'podLabels.topology\\.kubernetes\\.io/zone=zone-x',
     );
-    const others = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
+    const otherPods = await client.waitUntilReady('other', 2, READY_TIMEOUT_MS);
     const ids = new Set<string>();
     for (const { ip } of await client.listPods(RELEASE))
       ids.add((await fetchAdminJson<NodeView>(ip, '/v1/node')).clusterId ?? 'none');
     ids.add((await client.readSecretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
-    expect(others.length).toBe(2);
+    expect(otherPods.length).toBe(2);
     expect(ids.size).toBe(2);
-    expect((await http('GET', `${await client.getServiceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
-    const { members } = await fetchAdminJson<RingView>(others[0]?.ip ?? '', '/v1/ring').catch(() => ({ members: [] }));
+    expect((await sendRequest('GET', `${await client.getServiceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
+    const { members } = await fetchAdminJson<RingView>(otherPods[0]?.ip ?? '', '/v1/ring').catch(() => ({
+      members: [],
+    }));
     // The network policy may block the admin port from this machine, in which case the zone check is skipped.
     for (const { zone } of members) expect(zone).toBe('zone-x');
-    expect(await helm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
+    expect(await runHelm('test', 'other', '--namespace', client.namespace)).toContain('Succeeded');
     await waitUntilStable(3);
     await uninstall(client, 'other');
   });
@@ -357,18 +380,18 @@ describe('Helm chart on Kubernetes', () => {
           () => false,
           () => true,
         );
-      await until(isGone, TERMINATION_TIMEOUT_MS, `${name} is deleted`);
+      await pollUntil(isGone, TERMINATION_TIMEOUT_MS, `${name} is deleted`);
     };
     // The previous test left the Secret and two volumes of the release "other".
     const oldId = await readRecordedId();
     expect(oldId).not.toBeNull();
     await deleteClaim('data-other-dht-0');
-    const sets = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
-    await helm('install', 'other', CHART, '--namespace', client.namespace, ...buildImageArguments(), ...sets);
-    await until(
+    const helmValues = ['--set', 'replicaCount=1,shutdown.drainDelaySeconds=0'];
+    await runHelm('install', 'other', CHART, '--namespace', client.namespace, ...buildImageArguments(), ...helmValues);
+    await pollUntil(
       async () => {
         const [pod] = await client.listPods('other');
-        return (await http('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
+        return (await sendRequest('GET', `${adminUrl(pod?.ip ?? '')}/readyz`)).body.includes('data-other-dht-1');
       },
       READY_TIMEOUT_MS,
       'the empty pod reports the remaining claim',
@@ -395,10 +418,14 @@ describe('Helm chart on Kubernetes', () => {
       'gateway.auth.existingSecret=existing',
     );
     await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
-    expect(await helm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
+    expect(await runHelm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
     // Without the API, SIGTERM is treated as a restart and the node remains a member.
     await client.deletePod('no-api-dht-0', 30);
-    await until(async () => (await client.listPods('no-api')).length === 3, READY_TIMEOUT_MS, 'the pod is recreated');
+    await pollUntil(
+      async () => (await client.listPods('no-api')).length === 3,
+      READY_TIMEOUT_MS,
+      'the pod is recreated',
+    );
     const pods = await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
     expect((await fetchAdminJson<RingView>(pods[1]?.ip ?? '', '/v1/ring')).members.length).toBe(3);
     await uninstall(client, 'no-api');
@@ -409,21 +436,21 @@ describe('Helm chart on Kubernetes', () => {
       (await fetch(`${await client.getServiceUrl('old')}/v1/objects`)).status === 200;
     await install(client, 'old', 'replicaCount=1', 'gateway.auth.anonymous=true');
     const [before] = await client.waitUntilReady('old', 1, READY_TIMEOUT_MS);
-    await until(
+    await pollUntil(
       async () => (await client.readSecretEntry('old-dht-cluster', 'clusterId')) !== null,
       READY_TIMEOUT_MS,
       'the cluster ID is recorded',
     );
     await client.removeSecretEntry('old-dht-cluster', 'tokens');
     await install(client, 'old', 'replicaCount=1');
-    await until(
+    await pollUntil(
       async () => (await client.listPods('old')).every(({ uid, isReady }) => isReady && uid !== before?.uid),
       READY_TIMEOUT_MS,
       'the pod is replaced',
     );
     expect(await allowsAnonymous()).toBe(true);
-    expect(await helm('get', 'notes', 'old', '--namespace', client.namespace)).toContain('predates tokens');
-    expect(await helm('test', 'old', '--namespace', client.namespace)).toContain('Succeeded');
+    expect(await runHelm('get', 'notes', 'old', '--namespace', client.namespace)).toContain('predates tokens');
+    expect(await runHelm('test', 'old', '--namespace', client.namespace)).toContain('Succeeded');
     await uninstall(client, 'old');
   });
 

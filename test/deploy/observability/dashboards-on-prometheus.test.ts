@@ -1,13 +1,14 @@
 /**
- * Runs every dashboard query against a real Prometheus that scrapes a three-node cluster under load, while one node
- * joins, is killed and restarts. Every query must succeed and return data, except for the panels listed below. Skipped
- * if `prometheus` is not on the PATH.
+ * Runs every dashboard query against a real Prometheus that scrapes a three-node cluster under load. During the run,
+ * one node joins, is killed and restarts. Every query must succeed and return data, except in KUBERNETES_ONLY_PANELS.
+ * Skipped if `prometheus` is not on the PATH.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { Load, http } from '../../support/retrying-load.ts';
-import { RealRing, reservePorts, until, type RealNode } from '../../support/real-ring.ts';
+import { BackgroundLoad, sendRequest } from '../../support/retrying-load.ts';
+import { RealCluster, reservePorts, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { listQueryPanels, readDashboards } from './dashboard-files.ts';
 import { HAS_PROMETHEUS, OTHER_JOB, PrometheusServer } from './prometheus-server.ts';
 
@@ -37,10 +38,7 @@ const KUBERNETES_ONLY_PANELS: ReadonlyMap<string, string> = new Map([
 
 const substituteVariables = (expr: string): string =>
   Object.entries(VARIABLES).reduce((text, [name, value]) => text.replaceAll(name, value), expr);
-const sleepSeconds = (count: number): Promise<void> =>
-  new Promise((resolve) => {
-    setTimeout(resolve, count * 1000);
-  });
+const sleepSeconds = (count: number): Promise<void> => sleep(count * 1000);
 
 /** Sends requests that the background load omits: a large object, a listing, a delete and a missing key. */
 async function sendOtherRequests(url: string): Promise<void> {
@@ -52,24 +50,24 @@ async function sendOtherRequests(url: string): Promise<void> {
     ['DELETE', '/large', null],
     ['GET', '/large', null],
   ] as const) {
-    statuses.push((await http(method, `${url}/v1/objects${route}`, body)).status);
+    statuses.push((await sendRequest(method, `${url}/v1/objects${route}`, body)).status);
   }
   expect(statuses).toEqual([201, 200, 200, 204, 404]);
 }
 
 if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is not on the PATH');
 
-(HAS_PROMETHEUS ? describe : describe.skip)('on a real Prometheus', () => {
-  let cluster: RealRing;
+(HAS_PROMETHEUS ? describe : describe.skip)('dashboard queries against a real Prometheus', () => {
+  let cluster: RealCluster;
   let prometheus: PrometheusServer;
   let canary: ChildProcess;
   let startMs: number;
 
   beforeAll(async () => {
-    cluster = await RealRing.create({ flags: ['--metrics-per-peer'] });
+    cluster = await RealCluster.create({ flags: ['--metrics-per-peer'] });
     const bootstrapNode = await cluster.startNew([]);
-    const second = await cluster.startNew([bootstrapNode]);
-    const third = await cluster.add();
+    const secondNode = await cluster.startNew([bootstrapNode]);
+    const thirdNode = await cluster.add();
     const address = (node: RealNode): string => `127.0.0.1:${node.adminPort}`;
     const [canaryPort = 0] = await reservePorts(1);
     canary = spawn(
@@ -80,7 +78,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
         '--url',
         bootstrapNode.url,
         '--url',
-        second.url,
+        secondNode.url,
         '--port',
         String(canaryPort),
         '--objects',
@@ -95,29 +93,29 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       { address: `localhost:${canaryPort}`, labels: { job: `${JOB}-canary` } },
     ]);
     startMs = Date.now();
-    const load = new Load(bootstrapNode.url, 'load');
+    const load = new BackgroundLoad(bootstrapNode.url, 'load');
     await sleepSeconds(3);
-    cluster.start(third, ['--join', bootstrapNode.name]);
-    await cluster.waitUntilReady(third, 60_000);
-    await until(
+    cluster.start(thirdNode, ['--join', bootstrapNode.name]);
+    await cluster.waitUntilReady(thirdNode, 60_000);
+    await waitUntil(
       async () => (await bootstrapNode.ring()).phase === 'stable' && (await bootstrapNode.ring()).members.length === 3,
       60_000,
       'the third node has joined',
     );
-    await sendOtherRequests(second.url);
+    await sendOtherRequests(secondNode.url);
     await sleepSeconds(3);
     const reportsDownMember = (node: RealNode): Promise<boolean> =>
       node.ring().then((view) => view.members.some((member) => member.liveness === 'down'));
-    third.kill('SIGKILL');
-    await third.exited;
-    await until(
-      async () => (await reportsDownMember(bootstrapNode)) && reportsDownMember(second),
+    thirdNode.kill('SIGKILL');
+    await thirdNode.exited;
+    await waitUntil(
+      async () => (await reportsDownMember(bootstrapNode)) && reportsDownMember(secondNode),
       60_000,
       'both surviving nodes mark the third as down',
     );
     await sleepSeconds(2);
-    cluster.start(third, ['--join', bootstrapNode.name]);
-    await cluster.waitUntilReady(third, 60_000);
+    cluster.start(thirdNode, ['--join', bootstrapNode.name]);
+    await cluster.waitUntilReady(thirdNode, 60_000);
     await sleepSeconds(5);
     expect((await load.stop()).operations).toBeGreaterThan(0);
     // Wait for a scrape after the last operation.
@@ -135,28 +133,29 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       listQueryPanels(dashboard).map((panel) => [dashboard.uid, panel.title, panel] as const),
     ),
   )('%s: %s', async (_uid, title, { targets }) => {
-    const empty: string[] = [];
+    const emptyQueries: string[] = [];
     for (const { expr } of targets) {
-      const series = await prometheus.range(substituteVariables(expr), (Date.now() - startMs) / 1000);
+      const series = await prometheus.queryRange(substituteVariables(expr), (Date.now() - startMs) / 1000);
       // Selecting all jobs must not include unrelated targets.
       expect(
         series.filter(({ metric }) => metric['job'] === OTHER_JOB || metric['instance'] === prometheus.address),
       ).toEqual([]);
-      if (!series.some(({ values }) => values.some(([, value]) => Number.isFinite(Number(value))))) empty.push(expr);
+      if (!series.some(({ values }) => values.some(([, value]) => Number.isFinite(Number(value)))))
+        emptyQueries.push(expr);
     }
-    if (KUBERNETES_ONLY_PANELS.has(title)) expect(empty.length).toBe(targets.length);
-    else expect(empty).toEqual([]);
+    if (KUBERNETES_ONLY_PANELS.has(title)) expect(emptyQueries.length).toBe(targets.length);
+    else expect(emptyQueries).toEqual([]);
   });
 
   test.each(readDashboards().map((dashboard) => [dashboard.uid, dashboard] as const))(
-    '%s: the variables find the job and all instances',
+    '%s: the template variables list the job and all instances',
     async (_uid, { templating, annotations }) => {
       const queryVariable = (name: string): Promise<readonly string[]> => {
         const [, selector = '', label = ''] =
           /^label_values\((.*), (\w+)\)$/.exec(
             templating.list.find((variable) => variable.name === name)?.definition ?? '',
           ) ?? [];
-        return prometheus.labelValues(label, substituteVariables(selector));
+        return prometheus.getLabelValues(label, substituteVariables(selector));
       };
       expect(await queryVariable('job')).toEqual([JOB]);
       expect(await queryVariable('instance')).toHaveLength(3);
@@ -164,7 +163,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       for (const { expr } of annotations.list)
         if (expr !== undefined)
           expect(
-            (await prometheus.range(substituteVariables(expr), (Date.now() - startMs) / 1000)).length,
+            (await prometheus.queryRange(substituteVariables(expr), (Date.now() - startMs) / 1000)).length,
           ).toBeGreaterThan(0);
     },
   );

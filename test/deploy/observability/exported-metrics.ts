@@ -7,30 +7,30 @@ import path from 'node:path';
 import { CanaryMetrics } from '../../../src/cli/canary/canary-metrics.ts';
 import { PromMeter } from '../../../src/platform/metrics/prom-meter.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
-import { RealRing, until, type RealNode } from '../../support/real-ring.ts';
+import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
 import { parseExposition, type Family } from './exposition.ts';
 
 const POD_SCRIPT = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node.ts');
 export const TOKEN = 'a-token-of-the-tests';
 
 export class MetricsCluster {
-  readonly #ring: RealRing;
+  readonly #cluster: RealCluster;
   readonly #api: MockApi;
   readonly node: RealNode;
 
-  private constructor(ring: RealRing, api: MockApi, node: RealNode) {
-    this.#ring = ring;
+  private constructor(realCluster: RealCluster, api: MockApi, node: RealNode) {
+    this.#cluster = realCluster;
     this.#api = api;
     this.node = node;
   }
 
-  /** Starts a single-node cluster with authentication enabled that has not served any request. */
+  /** Starts a single-node cluster with authentication enabled. The node has not served any request yet. */
   static async start(): Promise<MetricsCluster> {
     const api = await MockApi.start();
     api.statefulSet = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 1 } };
-    const ring = await RealRing.create({ hasSecretFile: false });
-    await writeFile(getTokensFile(ring), `tests:${TOKEN}\n`, { mode: 0o600 });
-    const cluster = new MetricsCluster(ring, api, await ring.add());
+    const realCluster = await RealCluster.create({ hasSecretFile: false });
+    await writeFile(getTokensFile(realCluster), `tests:${TOKEN}\n`, { mode: 0o600 });
+    const cluster = new MetricsCluster(realCluster, api, await realCluster.add());
     await cluster.#start(cluster.node).catch(async (error: unknown) => {
       await cluster.stop();
       throw error;
@@ -40,8 +40,8 @@ export class MetricsCluster {
 
   /** Adds a second node and waits for it to appear in the per-peer metrics. */
   async addNode(): Promise<void> {
-    await this.#start(await this.#ring.add());
-    await until(
+    await this.#start(await this.#cluster.add());
+    await waitUntil(
       async () =>
         parseExposition(await this.scrape()).every(
           ({ name, series }) =>
@@ -59,12 +59,12 @@ export class MetricsCluster {
   }
 
   async stop(): Promise<void> {
-    await this.#ring.stop();
+    await this.#cluster.stop();
     await this.#api.stop();
   }
 
   async #start(node: RealNode): Promise<void> {
-    this.#ring.start(
+    this.#cluster.start(
       node,
       [
         '--join',
@@ -77,21 +77,27 @@ export class MetricsCluster {
         'dht-cluster',
         '--metrics-per-peer',
         '--gateway-tokens-file',
-        getTokensFile(this.#ring),
+        getTokensFile(this.#cluster),
       ],
       POD_SCRIPT,
       { CHAOS_API: this.#api.url },
     );
-    await this.#ring.waitUntilReady(node);
+    await this.#cluster.waitUntilReady(node);
   }
 }
 
-const getTokensFile = (ring: RealRing): string => path.join(ring.directory, 'tokens');
+const getTokensFile = (realCluster: RealCluster): string => path.join(realCluster.directory, 'tokens');
 
 /** Returns the initial metrics of an idle canary. */
 export function scrapeCanary(): Promise<string> {
   const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
-  new CanaryMetrics(meter, () => ({ objects: 0, anomalies: 0, usesS3: 0, unknownWrites: 0, oldestVerified: 0 }));
+  new CanaryMetrics(meter, () => ({
+    objects: 0,
+    anomalies: 0,
+    usesS3: 0,
+    unknownWrites: 0,
+    oldestVerifiedAtSeconds: 0,
+  }));
   return meter.text();
 }
 
@@ -103,10 +109,10 @@ export async function mergeFamilies(nodeText: string): Promise<readonly Family[]
 }
 
 export async function listMetricNames(): Promise<ReadonlySet<string>> {
-  const ring = await MetricsCluster.start();
+  const realCluster = await MetricsCluster.start();
   try {
-    return new Set((await mergeFamilies(await ring.scrape())).map(({ name }) => name));
+    return new Set((await mergeFamilies(await realCluster.scrape())).map(({ name }) => name));
   } finally {
-    await ring.stop();
+    await realCluster.stop();
   }
 }

@@ -1,5 +1,6 @@
 /** Measures failure detection: the time until each peer marks a member as suspect, and then as down. */
-import type { ChaosRing } from './chaos-ring.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { ChaosCluster } from './chaos-cluster.ts';
 import { quantile } from './probe.ts';
 
 const POLL_INTERVAL_MS = 40;
@@ -11,21 +12,21 @@ export interface Detection {
 
 export interface DetectionWatch {
   /** Starts the timer. */
-  begin(): void;
-  end(): Promise<Detection>;
+  start(): void;
+  stop(): Promise<Detection>;
 }
 
-export function watchDetection(ring: ChaosRing, victim: number, timeoutMs: number): DetectionWatch {
+export function watchDetection(cluster: ChaosCluster, victimOrdinal: number, timeoutMs: number): DetectionWatch {
   const suspectMs: number[] = [];
   const downMs: number[] = [];
-  const name = ring.nodes[victim]?.name ?? '';
+  const name = cluster.nodes[victimOrdinal]?.name ?? '';
   let isStopped = false;
   let pollers: readonly Promise<void>[] = [];
   return {
-    begin: () => {
+    start: () => {
       const startedAt = performance.now();
-      pollers = ring.nodes
-        .filter(({ ordinal }) => ordinal !== victim)
+      pollers = cluster.nodes
+        .filter(({ ordinal }) => ordinal !== victimOrdinal)
         .map(async (node) => {
           let isSuspected = false;
           while (!isStopped && performance.now() - startedAt < timeoutMs) {
@@ -39,13 +40,11 @@ export function watchDetection(ring: ChaosRing, victim: number, timeoutMs: numbe
               downMs.push(performance.now() - startedAt);
               return;
             }
-            await new Promise((resolve) => {
-              setTimeout(resolve, POLL_INTERVAL_MS);
-            });
+            await sleep(POLL_INTERVAL_MS);
           }
         });
     },
-    end: async () => {
+    stop: async () => {
       isStopped = true;
       await Promise.all(pollers);
       return { suspectMs, downMs };
@@ -59,7 +58,7 @@ export function formatDetection({ suspectMs, downMs }: Detection): string {
     return sorted.length === 0
       ? 'never'
       : `after ${(quantile(sorted, 0.5) / 1000).toFixed(2)} s (median), ` +
-          `${(quantile(sorted, 0.99) / 1000).toFixed(2)} s (p99) of ${sorted.length}`;
+          `${(quantile(sorted, 0.99) / 1000).toFixed(2)} s (p99) across ${sorted.length} peers`;
   };
   return `marked suspect ${formatTimes(suspectMs)}; marked down ${formatTimes(downMs)}`;
 }

@@ -1,5 +1,5 @@
-/** Bootstraps a local cluster, runs one scenario under the oracle, and tears the cluster down. */
-import { LocalRing } from './local-ring.ts';
+/** Starts a local cluster, runs one chaos scenario while checking invariants, and tears the cluster down. */
+import { LocalCluster } from './local-cluster.ts';
 import { runScenario, formatChaosError, type OracleOptions } from './oracle.ts';
 import type { ScenarioResult } from './report.ts';
 import type { Scenario } from './scenario.ts';
@@ -11,26 +11,26 @@ export async function runLocally(
   options: OracleOptions,
   environment: Readonly<Record<string, string>> = {},
 ): Promise<ScenarioResult> {
-  const ring = await LocalRing.create({
+  const cluster = await LocalCluster.create({
     replicas: scenario.replicas,
     environment,
-    hasOwnVolumes: scenario.needs.includes('full-disk') && process.getuid?.() === 0,
-    hasCertificate: scenario.needs.includes('certificate'),
+    hasOwnVolumes: scenario.requiredCapabilities.includes('full-disk') && process.getuid?.() === 0,
+    hasCertificate: scenario.requiredCapabilities.includes('certificate'),
     ...(scenario.allowedExitCodes !== undefined && { allowedExitCodes: scenario.allowedExitCodes }),
   });
   try {
-    const missing = scenario.needs.find((capability) => !ring.capabilities.has(capability));
-    if (missing !== undefined) {
-      await ring.stop(false);
-      return { kind: 'skipped', scenario: scenario.name, reason: ring.explainUnsupported(missing) };
+    const missingCapability = scenario.requiredCapabilities.find((capability) => !cluster.capabilities.has(capability));
+    if (missingCapability !== undefined) {
+      await cluster.stop(false);
+      return { kind: 'skipped', scenario: scenario.name, reason: cluster.explainUnsupported(missingCapability) };
     }
-    await ring.waitUntilHealthy(BOOTSTRAP_TIMEOUT_MS);
-    const outcome = await runScenario(ring, scenario, options);
+    await cluster.waitUntilHealthy(BOOTSTRAP_TIMEOUT_MS);
+    const outcome = await runScenario(cluster, scenario, options);
     const keepData = outcome.violations.length > 0;
-    const dataLocation = await ring.stop(keepData);
+    const dataLocation = await cluster.stop(keepData);
     return { kind: 'ran', outcome, dataLocation: keepData ? dataLocation : null };
   } catch (error) {
-    throw new Error(`${scenario.name}: ${formatChaosError(error)}; data and logs are in ${await ring.stop(true)}`, {
+    throw new Error(`${scenario.name}: ${formatChaosError(error)}; data and logs are in ${await cluster.stop(true)}`, {
       cause: error,
     });
   }

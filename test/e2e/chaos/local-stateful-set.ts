@@ -4,8 +4,9 @@
  *
  * `isOrdered` selects the OrderedReady pod management policy instead of Parallel.
  */
-import type { RealNode } from '../../support/real-ring.ts';
-import { until } from '../../support/real-ring.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { RealNode } from '../../support/real-cluster.ts';
+import { waitUntil } from '../../support/real-cluster.ts';
 
 export interface StatefulSetOptions {
   readonly isOrdered: boolean;
@@ -23,18 +24,18 @@ export interface Pod {
   isTerminating: boolean;
   /** Killed deliberately, so any exit is expected. */
   isKilled: boolean;
-  /** A leave was requested, so the next exit with code 0 is expected. */
+  /** The node was told to leave the cluster, so its next exit with code 0 is expected. */
   isLeaving: boolean;
   /** Earliest time of the next start, on the `performance.now()` clock. */
   startAt: number;
-  starts: number;
+  startCount: number;
 }
 
-const TICK_MS = 50;
-const PROBE_MS = 200;
+const RECONCILE_INTERVAL_MS = 50;
+const PROBE_INTERVAL_MS = 200;
 const PROBE_TIMEOUT_MS = 1_000;
-/** Restart delay. Unlike the kubelet's, it does not back off. */
-const RESTART_MS = 300;
+/** Restart delay. It is constant, whereas a kubelet backs off exponentially. */
+const RESTART_DELAY_MS = 300;
 
 export class LocalStatefulSet {
   readonly pods: Pod[] = [];
@@ -47,7 +48,10 @@ export class LocalStatefulSet {
 
   constructor(options: StatefulSetOptions) {
     this.#options = options;
-    this.#loops = [this.#repeat(TICK_MS, () => this.#reconcile()), this.#repeat(PROBE_MS, () => this.#probe())];
+    this.#loops = [
+      this.#repeat(RECONCILE_INTERVAL_MS, () => this.#reconcile()),
+      this.#repeat(PROBE_INTERVAL_MS, () => this.#probe()),
+    ];
   }
 
   get replicas(): number {
@@ -68,7 +72,7 @@ export class LocalStatefulSet {
     const pods = ordinals.map((ordinal) => this.pod(ordinal));
     for (const pod of pods) {
       pod.isKilled = true;
-      pod.startAt = performance.now() + Math.max(RESTART_MS, downMs);
+      pod.startAt = performance.now() + Math.max(RESTART_DELAY_MS, downMs);
       pod.node.kill('SIGKILL');
     }
     await Promise.all(pods.map(({ node }) => node.exited));
@@ -96,15 +100,15 @@ export class LocalStatefulSet {
   async rollingRestart(readyTimeoutMs: number): Promise<void> {
     for (let ordinal = this.#replicas - 1; ordinal >= 0; ordinal--) {
       const pod = this.pod(ordinal);
-      await until(
+      await waitUntil(
         () => Promise.resolve(this.pods.slice(0, this.#replicas).every(({ isReady }) => isReady)),
         readyTimeoutMs,
         'all pods are ready before the next restart',
       );
-      const { starts } = pod;
+      const { startCount: starts } = pod;
       await this.terminate(pod);
-      await until(
-        () => Promise.resolve(pod.isReady && pod.starts > starts),
+      await waitUntil(
+        () => Promise.resolve(pod.isReady && pod.startCount > starts),
         readyTimeoutMs,
         `${pod.node.name} is ready again`,
       );
@@ -120,9 +124,7 @@ export class LocalStatefulSet {
   async #repeat(ms: number, step: () => Promise<void>): Promise<void> {
     while (this.#isRunning) {
       await step();
-      await new Promise((resolve) => {
-        setTimeout(resolve, ms);
-      });
+      await sleep(ms);
     }
   }
 
@@ -137,7 +139,7 @@ export class LocalStatefulSet {
         isKilled: false,
         isLeaving: false,
         startAt: 0,
-        starts: 0,
+        startCount: 0,
       });
     }
     for (const pod of this.pods) {
@@ -156,13 +158,13 @@ export class LocalStatefulSet {
     const { node } = pod;
     pod.isKilled = false;
     pod.isTerminating = false;
-    pod.starts += 1;
+    pod.startCount += 1;
     this.#options.start(node);
     const { process: child } = node;
     void node.exited.then((code) => {
       if (node.process !== child) return;
       pod.isReady = false;
-      pod.startAt = Math.max(pod.startAt, performance.now() + RESTART_MS);
+      pod.startAt = Math.max(pod.startAt, performance.now() + RESTART_DELAY_MS);
       if (pod.isLeaving && code === 0) {
         pod.isLeaving = false;
         return;
@@ -179,7 +181,7 @@ export class LocalStatefulSet {
     await Promise.all(
       this.pods.map(async (pod) => {
         if (!pod.node.isRunning) return;
-        const { starts } = pod;
+        const { startCount: starts } = pod;
         const isProbeOk = await fetch(`${pod.node.adminUrl}/readyz`, {
           signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
         }).then(
@@ -189,7 +191,7 @@ export class LocalStatefulSet {
           },
           () => false,
         );
-        pod.isReady = isProbeOk && pod.node.isRunning && pod.starts === starts;
+        pod.isReady = isProbeOk && pod.node.isRunning && pod.startCount === starts;
       }),
     );
   }

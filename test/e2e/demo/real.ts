@@ -8,8 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
 import { compareNames } from '../../../src/common/domain/name-order.ts';
 import { computeMinMovedBytes } from '../../support/rebalance-bytes.ts';
-import { peakResidentMiB } from '../../support/process-memory.ts';
-import { RealRing, type RealNode } from '../../support/real-ring.ts';
+import { readPeakRssMiB } from '../../support/process-memory.ts';
+import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import { parseToolArguments } from '../../support/tool-arguments.ts';
 import { generateHugeBody, selectLocalFiles, hashStream, type Source } from './sources.ts';
@@ -48,7 +48,7 @@ const { values: args } = parseToolArguments(USAGE, {
   },
 });
 
-const ring = await RealRing.create();
+const cluster = await RealCluster.create();
 const stored = new Map<string, { readonly sha256: string; readonly version: string }>();
 let failureCount = 0;
 
@@ -59,7 +59,7 @@ function check(condition: boolean, expectation: string): void {
 }
 
 const formatMiB = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
-const listLiveNodes = (): RealNode[] => ring.nodes.filter(({ isRunning }) => isRunning);
+const listLiveNodes = (): RealNode[] => cluster.nodes.filter(({ isRunning }) => isRunning);
 
 function pickNode(index: number): RealNode {
   const nodes = listLiveNodes();
@@ -106,11 +106,10 @@ async function checkReplicas(source: Source, index: number): Promise<void> {
     const isComplete =
       preferenceList.length === 3 &&
       preferenceList.every(
-        // `holds` is the admin API's field name for the record that a replica stores.
-        ({ holds }) =>
-          holds?.durable === true &&
-          holds.version === expected?.version &&
-          (holds.sha256 === expected.sha256 || (holds.sha256 === null && source.size > MAX_INSPECTED_BYTES)),
+        ({ holds: record }) =>
+          record?.durable === true &&
+          record.version === expected?.version &&
+          (record.sha256 === expected.sha256 || (record.sha256 === null && source.size > MAX_INSPECTED_BYTES)),
       );
     if (isComplete || performance.now() > deadline) {
       check(isComplete, `three replicas store ${source.name}: ${JSON.stringify(preferenceList)}`);
@@ -122,7 +121,7 @@ async function checkReplicas(source: Source, index: number): Promise<void> {
 
 async function checkMemory(): Promise<void> {
   for (const node of listLiveNodes()) {
-    const peak = await peakResidentMiB(node.process?.pid ?? 0);
+    const peak = await readPeakRssMiB(node.process?.pid ?? 0);
     console.log(`  ${node.name}: peak RSS ${peak.toFixed(0)} MiB`);
     check(peak < MAX_RESIDENT_MIB, `${node.name} stays below ${MAX_RESIDENT_MIB} MiB`);
   }
@@ -146,7 +145,9 @@ async function checkListing(): Promise<void> {
 }
 
 async function sumReceivedBytes(nodes: readonly RealNode[]): Promise<number> {
-  const counts = await pMap(nodes, (node) => node.metric('dht_rebalance_transferred_bytes_total', 'direction="in"'));
+  const counts = await pMap(nodes, (node) =>
+    node.readMetric('dht_rebalance_transferred_bytes_total', 'direction="in"'),
+  );
   return counts.reduce((sum, count) => sum + count, 0);
 }
 
@@ -155,7 +156,7 @@ async function waitForRebalance(nodeCount: number): Promise<void> {
 }
 
 async function leave(node: RealNode): Promise<void> {
-  await node.admin('/v1/node/leave', { method: 'POST' });
+  await node.requestAdmin('/v1/node/leave', { method: 'POST' });
   const exitCode = await Promise.race([node.exited, sleep(REBALANCE_TIMEOUT_MS, -1)]);
   check(exitCode === 0, 'the leaving node exits with code 0');
 }
@@ -166,8 +167,8 @@ try {
   check(files.length >= Number(args.files), `${args.files} local files are available (found ${files.length})`);
   // The large object comes first, so that its transfer overlaps all the others.
   const sources = Number(args.huge) > 0 ? [generateHugeBody(Number(args.huge), Number(args.seed)), ...files] : files;
-  await ring.startStable(5);
-  const [seed, leaving] = ring.nodes as [RealNode, RealNode];
+  await cluster.startStable(5);
+  const [seed, leaving] = cluster.nodes as [RealNode, RealNode];
 
   console.log(`Storing ${sources.length} objects, ${formatMiB(sources.reduce((sum, { size }) => sum + size, 0))}`);
   await pMap(sources, put, { concurrency: CONCURRENCY });
@@ -177,8 +178,8 @@ try {
 
   console.log('Reading while a sixth node joins');
   const initialLayout = await seed.ring();
-  const receivedBefore = await sumReceivedBytes(ring.nodes);
-  await Promise.all([pMap(sources, checkContent, { concurrency: CONCURRENCY }), ring.startNew([seed])]);
+  const receivedBefore = await sumReceivedBytes(cluster.nodes);
+  await Promise.all([pMap(sources, checkContent, { concurrency: CONCURRENCY }), cluster.startNew([seed])]);
   await waitForRebalance(6);
   const expandedLayout = await seed.ring();
 
@@ -198,7 +199,7 @@ try {
   await checkListing();
   await pMap(sources, checkReplicas, { concurrency: REPLICA_CHECK_CONCURRENCY });
 } finally {
-  await ring.stop();
+  await cluster.stop();
 }
 console.log(failureCount === 0 ? 'All checks passed.' : `${failureCount} checks failed.`);
 process.exit(failureCount === 0 ? 0 : 1);

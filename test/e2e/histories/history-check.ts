@@ -1,21 +1,21 @@
 /**
  * Checks each key's history for linearizability. S3 histories use the model and the extra checks in version-check.ts.
- * Histories of the native /v1 API use a read/write register model.
+ * Histories of the native /v1 API use a read/write register model. As in Jepsen, `f` names an operation's type.
  *
- * For /v1, the reads made after the workload has stopped (the audit) get an extra check: they must all return the same
- * value, and no acknowledged write may have started after the put of that value completed.
+ * For /v1, the reads made after the workload has stopped (the audit) get an extra check. They must all return the same
+ * value, and that value must not have been overwritten by a later acknowledged write.
  */
 import {
   checkLinearizability,
   type LinearizabilityResult,
   type SequentialModel,
 } from '../../simulation/harness/checkers/linearizability.ts';
-import { OBJECT_MODEL, type ModelOp, type ObjectCell } from '../../simulation/harness/checkers/object-model.ts';
+import { OBJECT_MODEL, type ModelOp, type ObjectModelState } from '../../simulation/harness/checkers/object-model.ts';
 import {
   AUDITOR,
   toHistoryEntries,
   formatHistoryEntry,
-  type FileEntry,
+  type RecordedOperation,
   type HistoryLine,
   type HistoryOp,
   type HistoryResult,
@@ -25,7 +25,7 @@ import { analyzeVersions } from './version-check.ts';
 /** Search budget per key. A key has a few hundred operations, a handful of them with unknown outcomes. */
 const MAX_SEARCH_STEPS = 2_000_000;
 
-const FILE_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
+const REGISTER_MODEL: SequentialModel<ObjectModelState, HistoryOp, HistoryResult> = {
   initial: OBJECT_MODEL.initial,
   serialize: OBJECT_MODEL.serialize,
   step(state, op, result) {
@@ -33,13 +33,13 @@ const FILE_MODEL: SequentialModel<ObjectCell, HistoryOp, HistoryResult> = {
     if (result === null) return OBJECT_MODEL.step(state, modelOp, null);
     switch (result.kind) {
       case 'value':
-        return OBJECT_MODEL.step(state, modelOp, { kind: 'value', tag: result.value });
+        return OBJECT_MODEL.step(state, modelOp, { kind: 'value', writeId: result.value });
       case 'stored':
         return OBJECT_MODEL.step(state, modelOp, { kind: 'stored', isCreated: result.isCreated === true });
       case 'versions':
         return null;
       case 'deleted':
-        return OBJECT_MODEL.step(state, modelOp, { kind: 'deleted', wasPresent: state.tag !== null });
+        return OBJECT_MODEL.step(state, modelOp, { kind: 'deleted', wasPresent: state.writeId !== null });
       case 'precondition-failed':
         return OBJECT_MODEL.step(state, modelOp, result);
     }
@@ -51,7 +51,7 @@ function toModelOp(op: HistoryOp): ModelOp {
     case 'get':
       return { kind: 'get' };
     case 'put':
-      return { kind: 'put', tag: op.value, condition: op.condition };
+      return { kind: 'put', writeId: op.value, condition: op.condition };
     case 'delete':
       return { kind: 'delete', condition: op.condition };
     case 'get-version':
@@ -78,14 +78,14 @@ export function checkHistory(lines: readonly HistoryLine[]): HistoryCheckResult 
   return { keys: byKey.size, operations: entries.length, violations: [...checkLengths(lines, entries), ...violations] };
 }
 
-function checkRegister(key: string, entries: readonly FileEntry[]): readonly string[] {
+function checkRegister(key: string, entries: readonly RecordedOperation[]): readonly string[] {
   return [
-    ...describeViolations(checkLinearizability(entries, FILE_MODEL, MAX_SEARCH_STEPS)),
+    ...describeViolations(checkLinearizability(entries, REGISTER_MODEL, MAX_SEARCH_STEPS)),
     ...checkFinalState(key, entries),
   ];
 }
 
-function checkVersionedKey(key: string, keyEntries: readonly FileEntry[]): readonly string[] {
+function checkVersionedKey(key: string, keyEntries: readonly RecordedOperation[]): readonly string[] {
   const { violations, entries, model } = analyzeVersions(key, keyEntries);
   return [...violations, ...describeViolations(checkLinearizability(entries, model, MAX_SEARCH_STEPS))];
 }
@@ -105,13 +105,13 @@ function describeViolations(result: LinearizabilityResult<HistoryOp, HistoryResu
   }
 }
 
-/** The workload builds a body by repeating its value, so only the length reveals that the end is missing. */
-function checkLengths(lines: readonly HistoryLine[], entries: readonly FileEntry[]): readonly string[] {
-  const written = collectWrittenLengths(lines);
+/** Detects truncated reads. A body is its value repeated many times, so truncation changes only its length. */
+function checkLengths(lines: readonly HistoryLine[], entries: readonly RecordedOperation[]): readonly string[] {
+  const writtenLengths = collectWrittenLengths(lines);
   return entries.flatMap((entry) => {
     const { key, result } = entry;
     if (result?.kind !== 'value' || result.value === null || result.bytes === undefined) return [];
-    const bytes = written.get(result.value) ?? result.bytes;
+    const bytes = writtenLengths.get(result.value) ?? result.bytes;
     return bytes === result.bytes
       ? []
       : [`"${key}": read ${result.bytes} of ${bytes} bytes\n${formatHistoryEntry(entry)}`];
@@ -126,28 +126,30 @@ export function collectWrittenLengths(lines: readonly HistoryLine[]): ReadonlyMa
 }
 
 /** Checks the audit reads against the last acknowledged writes. */
-function checkFinalState(key: string, entries: readonly FileEntry[]): readonly string[] {
+function checkFinalState(key: string, entries: readonly RecordedOperation[]): readonly string[] {
   const reads = entries.flatMap(({ client, result }) =>
     client === AUDITOR && result?.kind === 'value' ? [result.value] : [],
   );
   if (reads.length === 0) return [];
-  const seen = new Set(reads);
-  if (seen.size > 1)
+  const values = new Set(reads);
+  if (values.size > 1)
     return [
-      `"${key}" is inconsistent in the final audit: ${[...seen].map((value) => value ?? 'absent').join(' and ')}`,
+      `"${key}" is inconsistent in the final audit: ${[...values].map((value) => value ?? 'absent').join(' and ')}`,
     ];
   const writes = entries.filter(({ op, result }) => op.f !== 'get' && result?.kind !== 'precondition-failed');
-  const acknowledged = writes.filter(({ returnAt }) => returnAt !== null);
-  const last = writes.filter(({ returnAt }) => !acknowledged.some(({ invokeAt }) => invokeAt > (returnAt ?? Infinity)));
+  const acknowledgedWrites = writes.filter(({ returnAt }) => returnAt !== null);
+  const lastWrites = writes.filter(
+    ({ returnAt }) => !acknowledgedWrites.some(({ invokeAt }) => invokeAt > (returnAt ?? Infinity)),
+  );
   const value = reads[0] ?? null;
   const isPossible =
     value === null
-      ? acknowledged.length === 0 || last.some(({ op }) => op.f === 'delete')
-      : last.some(({ op }) => op.f === 'put' && op.value === value);
+      ? acknowledgedWrites.length === 0 || lastWrites.some(({ op }) => op.f === 'delete')
+      : lastWrites.some(({ op }) => op.f === 'put' && op.value === value);
   return isPossible
     ? []
     : [
         `"${key}" is ${value ?? 'absent'} in the final audit, but the last writes ` +
-          `are\n${last.map(formatHistoryEntry).join('\n')}`,
+          `are\n${lastWrites.map(formatHistoryEntry).join('\n')}`,
       ];
 }

@@ -1,9 +1,11 @@
 /**
  * The history file: one JSON line per invocation or response, in the order observed by the single process that runs all
- * clients. The checker uses line order as real-time order; `ms` is informational. docs/internals/history-checking.md
- * specifies the format, including the field names.
+ * clients. The checker uses line order as real-time order; `ms` is informational.
  *
  * Invocations and responses are separate lines, so that a crashed run still records its in-flight operations.
+ *
+ * docs/internals/history-checking.md fixes these names: `head` (the header line), `f` (operation type, as in Jepsen),
+ * `op` (operation ID), `why` (failure reason), `what` (fault description), `isMarker` (delete marker) and `tag` (ETag).
  */
 import { createWriteStream, type WriteStream } from 'node:fs';
 import { once } from 'node:events';
@@ -66,10 +68,9 @@ export type HistoryLine =
   | { readonly type: 'fail'; readonly op: number; readonly ms: number; readonly why: string }
   /** The operation may have been applied, may be applied later, or may never be. */
   | { readonly type: 'unknown'; readonly op: number; readonly ms: number; readonly why: string }
-  // `what` is the file format's field name for the description of the fault.
   | { readonly type: 'fault'; readonly ms: number; readonly what: string };
 
-export type FileEntry = HistoryEntry<HistoryOp, HistoryResult>;
+export type RecordedOperation = HistoryEntry<HistoryOp, HistoryResult>;
 
 export class HistoryRecorder {
   readonly #file: WriteStream;
@@ -151,15 +152,15 @@ export function parseHistory(text: string): HistoryLine[] {
       throw new Error(`line ${i + 1} has an unknown type`);
     lines.push(value as HistoryLine);
   }
-  const [head] = lines;
-  if (head?.type !== 'head' || head.format !== HISTORY_FORMAT || head.version !== HISTORY_VERSION)
+  const [header] = lines;
+  if (header?.type !== 'head' || header.format !== HISTORY_FORMAT || header.version !== HISTORY_VERSION)
     throw new Error(`the first line is not a ${HISTORY_FORMAT} version ${HISTORY_VERSION} header`);
   return lines;
 }
 
 /** Pairs invocations with responses, using line indexes as timestamps. Omits failed operations and incomplete reads. */
-export function toHistoryEntries(lines: readonly HistoryLine[]): FileEntry[] {
-  const operations = new Map<number, { entry: FileEntry; isCompleted: boolean }>();
+export function toHistoryEntries(lines: readonly HistoryLine[]): RecordedOperation[] {
+  const operations = new Map<number, { entry: RecordedOperation; isCompleted: boolean }>();
   for (const [index, line] of lines.entries()) {
     switch (line.type) {
       case 'head':
@@ -167,7 +168,7 @@ export function toHistoryEntries(lines: readonly HistoryLine[]): FileEntry[] {
         break;
       case 'invoke': {
         if (operations.has(line.op)) throw new Error(`operation ${line.op} is invoked twice`);
-        const entry: FileEntry = {
+        const entry: RecordedOperation = {
           client: line.client,
           key: line.key,
           op: line.call,
@@ -210,7 +211,7 @@ function isRead({ f }: HistoryOp): boolean {
 }
 
 /** Formats an operation as one indented line of a violation report. */
-export function formatHistoryEntry({ client, op, result, invokeAt, returnAt }: FileEntry): string {
+export function formatHistoryEntry({ client, op, result, invokeAt, returnAt }: RecordedOperation): string {
   const argument = 'value' in op ? ` ${op.value}` : 'versionId' in op ? ` ${op.versionId}` : '';
   const condition =
     !('condition' in op) || op.condition.kind === 'none'

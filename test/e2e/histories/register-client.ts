@@ -1,13 +1,16 @@
 /**
- * A workload client for /v1. Runs one operation at a time through a random node and records its outcome. Some writes
- * are retried with the same Idempotency-Key, as in the CLI; all attempts count as one operation.
+ * A workload client for the /v1 API that records a history for linearizability checking. It runs one operation at a
+ * time through a random node. Some writes are retried with the same Idempotency-Key; all attempts count as one
+ * operation.
  *
- * After an attempt with an unknown outcome, a later rejection proves nothing, because the first attempt may still be in
- * flight. Only a later success resolves the operation. A failed connect has no effect; a broken connection makes a
- * write's outcome unknown.
+ * A failed connection attempt has no effect, but a broken connection makes the outcome of a write unknown. A rejected
+ * retry does not resolve an unknown outcome, because the first attempt may still be in flight. Only a successful retry
+ * does.
  *
- * A body is its unique value repeated, so a reader can identify the write and detect mixed content.
+ * Each write has a unique value, which is repeated to fill the body. A reader can therefore identify the write and
+ * detect mixed content.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import { createIdempotencyKey } from '../../../src/common/domain/operation-key.ts';
 import { NoResponseError } from '../../../src/common/ports/http-client.ts';
@@ -25,7 +28,7 @@ export interface GatewayEndpoint {
 
 export interface WorkloadClient {
   /** Runs one random operation on the key. */
-  operate(key: string): Promise<void>;
+  runRandomOperation(key: string): Promise<void>;
   /** Returns whether the read succeeded. */
   get(key: string, endpoint: GatewayEndpoint): Promise<boolean>;
   /** Writes a new unique value. */
@@ -37,7 +40,7 @@ export interface ClientDeps {
   readonly history: HistoryRecorder;
   /** The nodes that a client may use, including those that are down. */
   readonly endpoints: () => readonly GatewayEndpoint[];
-  /** Reports a response that is invalid in any history, such as a body that no put wrote. */
+  /** Reports a response that is invalid regardless of ordering, such as a body that no client wrote. */
   readonly onViolation: (description: string) => void;
   readonly onOutcome: (outcome: 'ok' | 'fail' | 'unknown', key: string) => void;
   /** Idle timeout. Defaults to 32 seconds. */
@@ -65,7 +68,7 @@ const IDLE_TIMEOUT_MS = 32_000;
 const SHORT_TIMEOUT_MS = 1_500;
 const MAX_LARGE_BYTES = 700_000;
 const MAX_INLINE_BYTES = 131_072;
-const LARGE_SHARE = 0.06;
+const LARGE_BODY_PROBABILITY = 0.06;
 const MAX_ATTEMPTS = 4;
 
 export function encodeWorkloadBody(value: string, bytes: number): Buffer {
@@ -83,20 +86,20 @@ export function decodeWorkloadBody(body: Buffer): string | null {
 /**
  * Returns a body length in bytes: mostly tiny, sometimes near or above the size at which the server starts streaming.
  */
-export function drawBodySize(random: SimRandom): number {
-  return chance(random, LARGE_SHARE)
+export function pickBodySize(random: SimRandom): number {
+  return chance(random, LARGE_BODY_PROBABILITY)
     ? Math.floor(between(random, MAX_INLINE_BYTES - 500, MAX_LARGE_BYTES))
-    : random.below(300);
+    : random.intBelow(300);
 }
 
 /** Returns a client timeout. For one request in ten, it is shorter than the server's deadline. */
-export function drawTimeoutMs(random: SimRandom, { idleTimeoutMs = IDLE_TIMEOUT_MS }: ClientDeps): number {
+export function pickTimeoutMs(random: SimRandom, { idleTimeoutMs = IDLE_TIMEOUT_MS }: ClientDeps): number {
   return chance(random, 0.1) ? SHORT_TIMEOUT_MS : idleTimeoutMs;
 }
 
 export function buildConditionHeaders(
   condition: ModelCondition,
-  known: ObservedObject | undefined,
+  observed: ObservedObject | undefined,
 ): Record<string, string> {
   switch (condition.kind) {
     case 'none':
@@ -106,16 +109,16 @@ export function buildConditionHeaders(
     case 'present':
       return { 'if-match': '*' };
     case 'tag':
-      return { 'if-match': known?.etag ?? '""' };
+      return { 'if-match': observed?.etag ?? '""' };
   }
 }
 
-/** The latest state of each key that any client has observed. Conditional writes are based on it. */
+/** The latest state of each key that any client has observed. Clients use it to build write preconditions. */
 export class KnownVersions {
-  readonly #known = new Map<string, ObservedObject>();
+  readonly #observed = new Map<string, ObservedObject>();
   readonly #versionIds = new Map<string, Set<string>>();
 
-  /** Returns the IDs that clients wrote or read, oldest first, including deleted ones. */
+  /** Returns the version IDs that clients wrote or read, oldest first, including those of deleted versions. */
   versionIds(key: string): readonly string[] {
     return [...(this.#versionIds.get(key) ?? [])];
   }
@@ -125,12 +128,12 @@ export class KnownVersions {
   }
 
   get(key: string): ObservedObject | undefined {
-    return this.#known.get(key);
+    return this.#observed.get(key);
   }
 
-  observe(key: string, known: ObservedObject | null): void {
-    if (known === null) this.#known.delete(key);
-    else this.#known.set(key, known);
+  observe(key: string, observed: ObservedObject | null): void {
+    if (observed === null) this.#observed.delete(key);
+    else this.#observed.set(key, observed);
   }
 }
 
@@ -138,23 +141,23 @@ export class RegisterClient implements WorkloadClient {
   readonly #name: string;
   readonly #deps: ClientDeps;
   readonly #random: SimRandom;
-  readonly #known: KnownVersions;
+  readonly #knownVersions: KnownVersions;
   readonly #target: V1Target;
-  #puts = 0;
+  #putCount = 0;
 
-  constructor(name: string, deps: ClientDeps, target: V1Target, random: SimRandom, known: KnownVersions) {
+  constructor(name: string, deps: ClientDeps, target: V1Target, random: SimRandom, knownVersions: KnownVersions) {
     this.#target = target;
     this.#name = name;
     this.#deps = deps;
     this.#random = random;
-    this.#known = known;
+    this.#knownVersions = knownVersions;
   }
 
-  async operate(key: string): Promise<void> {
-    const draw = this.#random.float();
-    if (draw < 0.45) await this.get(key, pick(this.#random, this.#deps.endpoints()));
-    else if (draw < 0.88) await this.put(key, this.#drawCondition(key, true));
-    else await this.remove(key, this.#drawCondition(key, false));
+  async runRandomOperation(key: string): Promise<void> {
+    const roll = this.#random.float();
+    if (roll < 0.45) await this.get(key, pick(this.#random, this.#deps.endpoints()));
+    else if (roll < 0.88) await this.put(key, this.#pickCondition(key, true));
+    else await this.remove(key, this.#pickCondition(key, false));
   }
 
   async get(key: string, endpoint: GatewayEndpoint): Promise<boolean> {
@@ -171,7 +174,7 @@ export class RegisterClient implements WorkloadClient {
         );
       history.ok(op, { kind: 'value', value, ...(value !== null && { bytes: body.length }) });
       this.#deps.onOutcome('ok', key);
-      this.#known.observe(key, value === null || etag === null ? null : { value, etag });
+      this.#knownVersions.observe(key, value === null || etag === null ? null : { value, etag });
       return true;
     }
     history.fail(op, describeAttempt(attempt));
@@ -180,14 +183,14 @@ export class RegisterClient implements WorkloadClient {
   }
 
   async put(key: string, condition: ModelCondition): Promise<void> {
-    const value = `${this.#name}.${this.#puts++}`;
-    const body = encodeWorkloadBody(value, drawBodySize(this.#random));
+    const value = `${this.#name}.${this.#putCount++}`;
+    const body = encodeWorkloadBody(value, pickBodySize(this.#random));
     const op = this.#deps.history.invoke(this.#name, key, { f: 'put', value, condition }, body.length);
     const response = await this.#write(op, key, 'PUT', condition, body);
     if (response === null) return;
     this.#deps.history.ok(op, { kind: 'stored', isCreated: response.status === 201 });
     this.#deps.onOutcome('ok', key);
-    if (response.etag !== null) this.#known.observe(key, { value, etag: response.etag });
+    if (response.etag !== null) this.#knownVersions.observe(key, { value, etag: response.etag });
   }
 
   async remove(key: string, condition: ModelCondition): Promise<void> {
@@ -208,14 +211,14 @@ export class RegisterClient implements WorkloadClient {
     body: Buffer | null,
   ): Promise<GatewayResponse | null> {
     const { history, endpoints, onOutcome } = this.#deps;
-    const isRetried = chance(this.#random, 0.5);
+    const usesRetries = chance(this.#random, 0.5);
     const headers = {
-      ...buildConditionHeaders(condition, this.#known.get(key)),
-      ...(isRetried && { 'idempotency-key': createIdempotencyKey(Date.now() as WallMs, this.#random) }),
+      ...buildConditionHeaders(condition, this.#knownVersions.get(key)),
+      ...(usesRetries && { 'idempotency-key': createIdempotencyKey(Date.now() as WallMs, this.#random) }),
     };
     let isUnknown = false;
     let reason = '';
-    for (let i = 0; i < (isRetried ? MAX_ATTEMPTS : 1); i++) {
+    for (let i = 0; i < (usesRetries ? MAX_ATTEMPTS : 1); i++) {
       const attempt = await this.#send(pick(this.#random, endpoints()), key, method, headers, body);
       reason = describeAttempt(attempt);
       if (attempt.kind === 'response') {
@@ -233,9 +236,7 @@ export class RegisterClient implements WorkloadClient {
         if (getProblemField(response, 'outcome') !== 'not-applied') isUnknown = true;
       }
       if (attempt.kind === 'broken') isUnknown = true;
-      await new Promise((resolve) => {
-        setTimeout(resolve, between(this.#random, 5, 200));
-      });
+      await sleep(between(this.#random, 5, 200));
     }
     if (isUnknown) history.unknown(op, reason);
     else history.fail(op, reason);
@@ -243,13 +244,13 @@ export class RegisterClient implements WorkloadClient {
     return null;
   }
 
-  /** Picks a condition that holds often enough to exercise both outcomes. */
-  #drawCondition(key: string, mayBeAbsent: boolean): ModelCondition {
-    const draw = this.#random.float();
-    const known = this.#known.get(key);
-    if (draw < 0.35 && known !== undefined) return { kind: 'tag', tag: known.value };
-    if (draw < 0.5 && mayBeAbsent) return { kind: 'absent' };
-    if (draw < 0.55) return { kind: 'present' };
+  /** Picks a random precondition. The mix makes conditional writes both succeed and fail regularly. */
+  #pickCondition(key: string, mayBeAbsent: boolean): ModelCondition {
+    const roll = this.#random.float();
+    const observed = this.#knownVersions.get(key);
+    if (roll < 0.35 && observed !== undefined) return { kind: 'tag', tag: observed.value };
+    if (roll < 0.5 && mayBeAbsent) return { kind: 'absent' };
+    if (roll < 0.55) return { kind: 'present' };
     return { kind: 'none' };
   }
 
@@ -267,7 +268,7 @@ export class RegisterClient implements WorkloadClient {
       body,
     };
     try {
-      const response = await sendRequest(request, drawTimeoutMs(this.#random, this.#deps));
+      const response = await sendRequest(request, pickTimeoutMs(this.#random, this.#deps));
       return { kind: 'response', response: { ...response, etag: response.headers.get('etag') ?? null } };
     } catch (error) {
       if (!(error instanceof NoResponseError)) throw error;

@@ -8,7 +8,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
-import { RealRing } from '../../support/real-ring.ts';
+import { RealCluster } from '../../support/real-cluster.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { summarizeByGroup, getLogPath, runSuite, type SuiteUser } from './suite.ts';
 
@@ -26,7 +26,7 @@ are installed in DIR/.venv. Exits with 1 if a test listed in test/e2e/s3-tests/p
 const PASSING_LIST = path.resolve(import.meta.dirname, 'passing.txt');
 const ROOT_KEY = { id: 'suite-root', secret: 'suite-root-secret' };
 const AUTHORIZATION = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-/** Length of a lifecycle day. Must match `lc_debug_interval` in the suite's configuration. */
+/** Length of one day in lifecycle rules, shortened for tests. Must match `lc_debug_interval` in the suite. */
 const DAY_SECONDS = 10;
 
 const { values } = parseToolArguments(USAGE, {
@@ -57,7 +57,7 @@ async function createUser(url: string, name: string): Promise<SuiteUser> {
   return { name, accessKey, secretKey };
 }
 
-const cluster = await RealRing.create({ flags: ['--lifecycle-day', String(DAY_SECONDS)] });
+const cluster = await RealCluster.create({ flags: ['--lifecycle-day', String(DAY_SECONDS)] });
 try {
   const flags: string[] = [];
   if (values.tls) {
@@ -91,15 +91,13 @@ try {
   };
   console.log(`Running the suite against ${url}. Log: ${getLogPath(values.suite)}`);
   const { passed, failed } = await runSuite({
-    suite: path.resolve(values.suite),
+    suiteDirectory: path.resolve(values.suite),
     directory: cluster.directory,
     url,
     users,
     jobs: Number(values.jobs),
     filter: values.only ?? null,
-    print: (line) => {
-      console.log(line);
-    },
+    print: console.log,
   });
   for (const line of summarizeByGroup(passed, failed)) console.log(line);
   console.log(`${passed.length} passed, ${failed.length} failed`);

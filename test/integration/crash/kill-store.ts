@@ -1,18 +1,17 @@
-/** Store configuration for the SIGKILL test: the real disk, with small segments and frequent checkpoints. */
-import { performance } from 'node:perf_hooks';
-import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
+/** Opens the store for the SIGKILL crash test, on the real disk, with small log segments and frequent checkpoints. */
 import { NodeDisk } from '../../../src/platform/runtime/node-disk.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { mustOpenStore } from '../../unit/storage/store-fixture.ts';
+import { openStoreOrThrow } from '../../unit/storage/store-fixture.ts';
+import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 
-export const KILL_KEYS = 300;
+export const CRASH_TEST_KEY_COUNT = 300;
 
-export function makeKillBody(n: number): Buffer {
-  return Buffer.alloc(100 + (n % 900), n & 255);
+export function createCrashTestBody(sequence: number): Buffer {
+  return Buffer.alloc(100 + (sequence % 900), sequence & 255);
 }
 
-export function openKillStore(directory: string): Promise<LocalStore> {
-  return mustOpenStore(
+export function openCrashTestStore(directory: string): Promise<LocalStore> {
+  return openStoreOrThrow(
     new NodeDisk(),
     {
       directory,
@@ -28,18 +27,7 @@ export function openKillStore(directory: string): Promise<LocalStore> {
       onCorruption: (detail) => {
         throw new Error(detail);
       },
-      clock: {
-        monotonicNow: () => performance.now() as MonotonicMs,
-        wallNow: () => Date.now() as WallMs,
-        after: (delayMs, fn) => {
-          const timer = setTimeout(fn, delayMs);
-          return {
-            cancel: () => {
-              clearTimeout(timer);
-            },
-          };
-        },
-      },
+      clock: new NodeClock(),
     },
   );
 }

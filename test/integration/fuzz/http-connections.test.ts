@@ -10,6 +10,7 @@ import * as net from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import * as tls from 'node:tls';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
@@ -23,7 +24,7 @@ import { chance, pick, SimRandom } from '../../simulation/harness/sim-random.ts'
 import { HttpFixture } from '../http-fixture.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { generateFuzzedRequest, PATHS, type Port } from '../../support/fuzz-requests.ts';
-import { until } from '../../support/real-ring.ts';
+import { waitUntil } from '../../support/real-cluster.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 
@@ -62,7 +63,7 @@ beforeAll(async () => {
       tuning: NODE_TUNING,
     },
   );
-  await until(() => Promise.resolve(node.readiness().isOk), 10_000, 'the node is ready');
+  await waitUntil(() => Promise.resolve(node.readiness().isOk), 10_000, 'the node is ready');
 }, 60_000);
 
 afterEach(() => fixture.stop());
@@ -72,7 +73,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-const EVENTS = '/v1/events';
+const EVENTS_PATH = '/v1/events';
 type CloseMode = 'half-close' | 'linger' | 'reset';
 
 interface Client {
@@ -87,15 +88,19 @@ function generateClient(seed: string): Client {
   const requests: Buffer[] = [];
   // Stop at an event stream request. The stream never ends, so later requests are not read, and a disconnect is
   // detected only at the next heartbeat.
-  for (let remaining = 1 + random.below(5); remaining > 0 && requests.at(-1)?.includes(EVENTS) !== true; remaining--)
+  for (
+    let remaining = 1 + random.intBelow(5);
+    remaining > 0 && requests.at(-1)?.includes(EVENTS_PATH) !== true;
+    remaining--
+  )
     requests.push(generateFuzzedRequest(random, port));
   let bytes = Buffer.concat(requests);
-  if (chance(random, 0.15)) bytes = bytes.subarray(0, random.below(bytes.length));
+  if (chance(random, 0.15)) bytes = bytes.subarray(0, random.intBelow(bytes.length));
   const splitPoints = chance(random, 0.8)
     ? []
-    : Array.from({ length: 1 + random.below(4) }, () => random.below(bytes.length + 1)).sort((a, b) => a - b);
+    : Array.from({ length: 1 + random.intBelow(4) }, () => random.intBelow(bytes.length + 1)).sort((a, b) => a - b);
   const chunks = [0, ...splitPoints].map((from, i) => bytes.subarray(from, splitPoints[i] ?? bytes.length));
-  const closeMode = bytes.includes(EVENTS)
+  const closeMode = bytes.includes(EVENTS_PATH)
     ? 'linger'
     : pick<CloseMode>(random, [
         'half-close',
@@ -142,10 +147,7 @@ async function runClient({ port, chunks, closeMode }: Client): Promise<string | 
   const { socket, reset, getReceived, closed } = connect(port);
   for (const chunk of chunks) {
     socket.write(chunk);
-    if (chunks.length > 1)
-      await new Promise((resolve) => {
-        setTimeout(resolve, 1);
-      });
+    if (chunks.length > 1) await sleep(1);
   }
   if (closeMode === 'half-close') socket.end();
   let isTimedOut = false;
@@ -170,7 +172,7 @@ async function sendRaw(port: Port, requests: string): Promise<string> {
 }
 
 async function expectHealthy(i: number): Promise<void> {
-  // Calls overlap, so each uses its own key.
+  // Calls to this function overlap, so each call uses a different key.
   const target = `/v1/objects/ordinary-${i}`;
   const responses = await sendRaw(
     'gateway',
@@ -193,10 +195,10 @@ async function measureCapacity(port: Port): Promise<number> {
       await Promise.race([closed, new Promise((resolve) => socket.once('data', resolve))]);
     }),
   );
-  const admitted = connections.filter(({ getReceived }) => getReceived().startsWith('HTTP/1.1 100 '));
+  const acceptedConnections = connections.filter(({ getReceived }) => getReceived().startsWith('HTTP/1.1 100 '));
   for (const { socket } of connections) socket.destroy();
   await Promise.all(connections.map(({ closed }) => closed));
-  return admitted.length;
+  return acceptedConnections.length;
 }
 
 const countSockets = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'TCPSocketWrap').length;
@@ -245,9 +247,13 @@ test.each([
       }),
     );
     await expectHealthy(CLIENT_COUNT);
-    await until(() => Promise.resolve(countSockets() <= socketsBefore), 15_000, 'all fuzzed connections are closed');
+    await waitUntil(
+      () => Promise.resolve(countSockets() <= socketsBefore),
+      15_000,
+      'all fuzzed connections are closed',
+    );
     expect([await measureCapacity('gateway'), await measureCapacity('admin')]).toEqual(capacityBefore);
-    await until(() => Promise.resolve(countSockets() <= socketsBefore), 15_000, 'all connections are closed');
+    await waitUntil(() => Promise.resolve(countSockets() <= socketsBefore), 15_000, 'all connections are closed');
     expect(await sendRaw('admin', 'GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n')).toMatch(
       /^dht_gateway_inflight_requests 0$/m,
     );

@@ -3,15 +3,15 @@
  * exit, and no committed value may be lost.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { KEY_BITS, Scenario, SYNC_MS, TRANSIT_MS } from '../../support/scenario.ts';
+import { KEY_BITS, Scenario, SYNC_MS, NETWORK_LATENCY_MS } from '../../support/scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 /** Time from the start of a put until its Paxos ACCEPT is halfway to the other replicas. */
-const ACCEPT_IN_FLIGHT_MS = 2 * TRANSIT_MS + SYNC_MS + TRANSIT_MS / 2;
+const ACCEPT_IN_FLIGHT_MS = 2 * NETWORK_LATENCY_MS + SYNC_MS + NETWORK_LATENCY_MS / 2;
 
 interface Fixture {
   readonly scenario: Scenario;
@@ -21,7 +21,7 @@ interface Fixture {
   readonly name: string;
 }
 
-/** Makes only the leaving node accept a put, and crashes it before it can retry. */
+/** Starts a put that only the leaving node accepts, then crashes that node before it can retry. */
 async function putOnLeavingNodeOnly({ scenario, leavingNode, others, name }: Fixture): Promise<void> {
   void scenario.put(leavingNode, name, 'accepted by one');
   await scenario.sleep(ACCEPT_IN_FLIGHT_MS);
@@ -29,31 +29,25 @@ async function putOnLeavingNodeOnly({ scenario, leavingNode, others, name }: Fix
   await scenario.sleep(50);
   leavingNode.crash();
   leavingNode.start();
-  await scenario.until(
-    () => leavingNode.program() !== null,
-    () => 'the leaving node is up',
-  );
+  await scenario.waitUntil(() => leavingNode.instance() !== null, 'the leaving node is up');
 }
 
-/** Keeps the leaving node down during the rebalance so that catch-up cannot read its record. */
+/** Keeps the leaving node down during the rebalance, so that the new replicas cannot stream its record. */
 async function leaveWithoutCatchUp({ scenario, leavingNode, others: [other] }: Fixture): Promise<void> {
-  const head = must(scenario.program(leavingNode).store.head(objectKey('the name', KEY_BITS)), 'the record');
-  expect(head.kind).toBe('object');
+  const indexEntry = assertDefined(
+    scenario.getInstance(leavingNode).store.getSummary(objectKey('the name', KEY_BITS)),
+    'the record',
+  );
+  expect(indexEntry.kind).toBe('object');
   for (const node of scenario.cluster.nodes()) if (node !== leavingNode) scenario.heal(leavingNode, node);
-  await scenario.until(
-    () => leavingNode.program()?.service.view().state === 'serving',
-    () => 'the leaving node is serving',
+  await scenario.waitUntil(
+    () => leavingNode.instance()?.service.view().state === 'serving',
+    'the leaving node is serving',
   );
-  await scenario.program(leavingNode).service.leave();
-  await scenario.until(
-    () => other.program()?.layout()?.phase === 'moving',
-    () => 'the rebalance starts',
-  );
+  await scenario.getInstance(leavingNode).service.leave();
+  await scenario.waitUntil(() => other.instance()?.layout()?.phase === 'moving', 'the rebalance starts');
   leavingNode.crash();
-  await scenario.until(
-    () => other.program()?.layout()?.phase === 'stable',
-    () => 'the rebalance completes',
-  );
+  await scenario.waitUntil(() => other.instance()?.layout()?.phase === 'stable', 'the rebalance completes');
   leavingNode.start();
 }
 
@@ -64,60 +58,35 @@ async function runScenario(steps: (fixture: Fixture) => Promise<void>): Promise<
     await scenario.run(async () => {
       const nodes = await scenario.bootstrap(NODE_NAMES);
       for (const node of nodes) await scenario.put(node, 'something else', 'to warm up');
-      const [first, second, last] = scenario.findReplicas(name, must(nodes[0], 'a node')).map((replica) =>
-        must(
-          nodes.find((node) => node.name === replica),
-          'a replica',
-        ),
-      );
+      const [first, second, last] = scenario
+        .findReplicas(name, assertDefined(nodes[0], 'a node'))
+        .map((replica) => scenario.getNode(replica));
       await steps({
         scenario,
         name,
-        leavingNode: must(last, 'a replica'),
-        others: [must(first, 'a replica'), must(second, 'a replica')],
+        leavingNode: assertDefined(last, 'a replica'),
+        others: [assertDefined(first, 'a replica'), assertDefined(second, 'a replica')],
       });
     }),
   ).toEqual([]);
 }
 
 describe('a leaving node that is the only replica to have accepted a write', () => {
-  test('exits after the last committed value is rewritten at a higher ballot', async () => {
+  test.each([
+    ['exits after the last committed value is rewritten at a higher ballot', 'acknowledged'],
+    ['exits if no new replica has the key, and the key remains absent', null],
+  ])('%s', async (_title, committed) => {
     await runScenario(async (fixture) => {
-      const {
-        scenario,
-        name,
-        others: [other],
-        leavingNode,
-      } = fixture;
-      await scenario.put(other, name, 'acknowledged');
-      await scenario.sleep(100);
+      const { scenario, name, others, leavingNode } = fixture;
+      if (committed !== null) {
+        await scenario.put(others[0], name, committed);
+        await scenario.sleep(100);
+      }
       await putOnLeavingNodeOnly(fixture);
       await leaveWithoutCatchUp(fixture);
-      await scenario.until(
-        () => leavingNode.isGone() && !leavingNode.isUp(),
-        () => 'the leaving node exits',
-      );
+      await scenario.waitUntil(() => leavingNode.isGone() && !leavingNode.isUp(), 'the leaving node exits');
       await scenario.waitUntilQuiescent();
-      expect(await scenario.get(other, name)).toBe('acknowledged');
-    });
-  });
-
-  test('exits when the new replicas never held the key, which stays absent', async () => {
-    await runScenario(async (fixture) => {
-      const {
-        scenario,
-        name,
-        others: [other],
-        leavingNode,
-      } = fixture;
-      await putOnLeavingNodeOnly(fixture);
-      await leaveWithoutCatchUp(fixture);
-      await scenario.until(
-        () => leavingNode.isGone() && !leavingNode.isUp(),
-        () => 'the leaving node exits',
-      );
-      await scenario.waitUntilQuiescent();
-      expect(await scenario.get(other, name)).toBe(null);
+      expect(await scenario.get(others[0], name)).toBe(committed);
     });
   });
 });

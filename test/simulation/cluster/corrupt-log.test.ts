@@ -1,4 +1,4 @@
-/** A node with a corrupt log never votes under its old ID again, and never discards data that the cluster may need. */
+/** A node with a corrupt log must never rejoin Paxos under its old ID, nor discard data that the cluster may need. */
 import { describe, expect, test } from '@jest/globals';
 import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';
@@ -21,16 +21,16 @@ async function readAll(scenario: Scenario, coordinator: SimNode): Promise<void> 
 describe('a node with a corrupt log', () => {
   test('rejoins as a new member and is repopulated if the other nodes have a quorum for every range', async () => {
     await runScenario(async (scenario, [a, b, c]) => {
-      const oldNodeId = scenario.program(c).service.view().nodeId;
+      const oldNodeId = scenario.getInstance(c).service.view().nodeId;
       c.crash();
       expect(c.corruptLog()).toBe(true);
       c.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.program(c).service.view().nodeId).not.toBe(oldNodeId);
-      expect(scenario.program(a).service.view().clusterId).toBe(scenario.program(c).service.view().clusterId);
-      await scenario.until(
-        () => scenario.program(c).store.totals().objects === OBJECT_KEYS.length,
-        () => 'all objects are replicated to the node',
+      expect(scenario.getInstance(c).service.view().nodeId).not.toBe(oldNodeId);
+      expect(scenario.getInstance(a).service.view().clusterId).toBe(scenario.getInstance(c).service.view().clusterId);
+      await scenario.waitUntil(
+        () => scenario.getInstance(c).store.totals().objects === OBJECT_KEYS.length,
+        'all objects are replicated to the node',
       );
       // Stop another node so that reads depend on the rebuilt replica.
       b.crash();
@@ -42,7 +42,7 @@ describe('a node with a corrupt log', () => {
 
   test('does not start or modify its disk while another member is down', async () => {
     await runScenario(async (scenario, [a, b, c]) => {
-      const oldNodeId = scenario.program(c).service.view().nodeId;
+      const oldNodeId = scenario.getInstance(c).service.view().nodeId;
       b.crash();
       c.crash();
       c.corruptLog();
@@ -50,16 +50,13 @@ describe('a node with a corrupt log', () => {
       c.expectExits(true);
       c.start();
       await scenario.sleep(60_000);
-      expect(c.program()).toBeNull();
+      expect(c.instance()).toBeNull();
       for (const [path, bytes] of disk) expect(c.disk.snapshot().get(path)?.equals(bytes)).toBe(true);
       b.start();
-      await scenario.until(
-        () => c.program() !== null,
-        () => 'the node starts once its peers are up',
-      );
+      await scenario.waitUntil(() => c.instance() !== null, 'the node starts once its peers are up');
       c.expectExits(false);
       await scenario.waitUntilQuiescent();
-      expect(scenario.program(c).service.view().nodeId).not.toBe(oldNodeId);
+      expect(scenario.getInstance(c).service.view().nodeId).not.toBe(oldNodeId);
       await readAll(scenario, a);
     });
   });
@@ -74,7 +71,7 @@ describe('a node with a corrupt log', () => {
       }
       await scenario.sleep(60_000);
       for (const node of [b, c]) {
-        expect(node.program()).toBeNull();
+        expect(node.instance()).toBeNull();
         node.crash();
         node.expectExits(false);
       }

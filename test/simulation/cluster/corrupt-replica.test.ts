@@ -3,10 +3,12 @@
  * a missing value.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';
 import { runOnThreeNodes } from './run-scenario.ts';
+import { buildStreamingPut } from '../../support/builders.ts';
+import { TestSource } from '../../support/large-bodies.ts';
 
 const SMALL_BODY = 'small and long enough to be found in the log '.repeat(20);
 
@@ -24,119 +26,84 @@ function injectCorruption(node: SimNode, text: string): number {
 
 // `unhealed` is the API's field name for corrupt objects not yet repaired.
 const getScrubStats = (scenario: Scenario, node: SimNode): { unhealed: number; corrupt: number } =>
-  scenario.program(node).service.view().storage.scrub;
+  scenario.getInstance(node).service.view().storage.scrub;
+
+const waitForDetection = (scenario: Scenario, node: SimNode): Promise<void> =>
+  scenario.waitUntil(() => getScrubStats(scenario, node).corrupt > 0, 'the scrub detects the corruption');
+const waitForRepair = (scenario: Scenario, node: SimNode): Promise<void> =>
+  scenario.waitUntil(() => getScrubStats(scenario, node).unhealed === 0, 'the replica is repaired');
 
 describe('corruption on one replica', () => {
-  test('an inline body is detected by the scrub and repaired by write-back', async () => {
-    await runOnThreeNodes(async (scenario, [a, b, c]) => {
-      await scenario.put(a, 'file', SMALL_BODY);
+  test('the scrub detects and repairs a corrupt small object that is stored inline in the log', async () => {
+    await runOnThreeNodes(async (scenario, [nodeA, nodeB, nodeC]) => {
+      await scenario.put(nodeA, 'file', SMALL_BODY);
       await scenario.sleep(1_000);
-      expect(injectCorruption(c, SMALL_BODY)).toBeGreaterThan(0);
-      await scenario.until(
-        () => getScrubStats(scenario, c).corrupt === 1,
-        () => 'the scrub detects the corruption',
-      );
-      await scenario.until(
-        () => getScrubStats(scenario, c).unhealed === 0,
-        () => 'the replica is repaired',
-      );
-      await scenario.checkBodies(c);
-      b.crash();
-      expect(await scenario.get(c, 'file')).toBe(SMALL_BODY);
-      b.start();
+      expect(injectCorruption(nodeC, SMALL_BODY)).toBeGreaterThan(0);
+      await scenario.waitUntil(() => getScrubStats(scenario, nodeC).corrupt === 1, 'the scrub detects the corruption');
+      await waitForRepair(scenario, nodeC);
+      await scenario.checkBodies(nodeC);
+      nodeB.crash();
+      expect(await scenario.get(nodeC, 'file')).toBe(SMALL_BODY);
+      nodeB.start();
       await scenario.waitUntilQuiescent();
     });
   });
 
-  test('a corrupt record is not served and is repaired', async () => {
-    await runOnThreeNodes(async (scenario, [a, , c]) => {
+  test('a corrupt metadata record is never served and is repaired', async () => {
+    await runOnThreeNodes(async (scenario, [nodeA, , nodeC]) => {
       const name = 'a name that is easy to find';
-      await scenario.put(a, name, SMALL_BODY);
+      await scenario.put(nodeA, name, SMALL_BODY);
       await scenario.sleep(1_000);
-      expect(injectCorruption(c, name)).toBeGreaterThan(0);
-      await scenario.until(
-        () => getScrubStats(scenario, c).corrupt > 0,
-        () => 'the scrub detects the corruption',
-      );
-      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
-      await scenario.until(
-        () => getScrubStats(scenario, c).unhealed === 0,
-        () => 'the replica is repaired',
-      );
-      a.crash();
-      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
-      a.start();
+      expect(injectCorruption(nodeC, name)).toBeGreaterThan(0);
+      await waitForDetection(scenario, nodeC);
+      expect(await scenario.get(nodeC, name)).toBe(SMALL_BODY);
+      await waitForRepair(scenario, nodeC);
+      nodeA.crash();
+      expect(await scenario.get(nodeC, name)).toBe(SMALL_BODY);
+      nodeA.start();
       await scenario.waitUntilQuiescent();
     });
   });
 
   test('a restart after repair does not replay the corrupt part of the log', async () => {
-    await runOnThreeNodes(async (scenario, [a, , c]) => {
+    await runOnThreeNodes(async (scenario, [nodeA, , nodeC]) => {
       const name = 'a name that is easy to find';
-      await scenario.put(a, name, SMALL_BODY);
+      await scenario.put(nodeA, name, SMALL_BODY);
       await scenario.sleep(1_000);
-      const nodeId = scenario.program(c).service.view().nodeId;
-      expect(injectCorruption(c, name)).toBeGreaterThan(0);
-      await scenario.until(
-        () => getScrubStats(scenario, c).corrupt > 0,
-        () => 'the scrub detects the corruption',
-      );
-      await scenario.until(
-        () => getScrubStats(scenario, c).unhealed === 0,
-        () => 'the replica is repaired',
-      );
+      const nodeId = scenario.getInstance(nodeC).service.view().nodeId;
+      expect(injectCorruption(nodeC, name)).toBeGreaterThan(0);
+      await waitForDetection(scenario, nodeC);
+      await waitForRepair(scenario, nodeC);
       await scenario.sleep(1_000);
-      c.kill();
-      c.start();
+      nodeC.kill();
+      nodeC.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.program(c).service.view().nodeId).toBe(nodeId);
-      expect(await scenario.get(c, name)).toBe(SMALL_BODY);
+      expect(scenario.getInstance(nodeC).service.view().nodeId).toBe(nodeId);
+      expect(await scenario.get(nodeC, name)).toBe(SMALL_BODY);
     });
   });
 
   test('a corrupt body file is quarantined and fetched from another replica', async () => {
-    await runOnThreeNodes(async (scenario, [a, , c]) => {
+    await runOnThreeNodes(async (scenario, [nodeA, , nodeC]) => {
       const marker = 'here is the middle of a large body';
       const body = Buffer.alloc(300 * 1024, 'x');
       body.write(marker, 200 * 1024);
-      let isRead = false;
-      const source = {
-        next: () => {
-          const chunk = isRead ? null : body;
-          isRead = true;
-          return Promise.resolve(chunk);
-        },
-      };
-      const outcome = await scenario.program(a).service.objects.putStream({
-        name: 'large',
-        source,
-        expectedSize: null,
-        verify: () => null,
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: null,
-      });
+      const source = new TestSource(body, body.length);
+      const outcome = await scenario.getInstance(nodeA).service.objects.putStream(buildStreamingPut('large', source));
       expect(outcome.kind).toBe('stored');
       await scenario.sleep(2_000);
-      expect(injectCorruption(c, marker)).toBe(1);
-      await scenario.until(
-        () => getScrubStats(scenario, c).corrupt > 0,
-        () => 'the scrub detects the corruption',
-      );
-      await scenario.until(
-        () => getScrubStats(scenario, c).unhealed === 0,
-        () => 'the replica is repaired',
-      );
-      const paths = [...c.disk.snapshot().keys()];
+      expect(injectCorruption(nodeC, marker)).toBe(1);
+      await waitForDetection(scenario, nodeC);
+      await waitForRepair(scenario, nodeC);
+      const paths = [...nodeC.disk.snapshot().keys()];
       expect(paths.filter((path) => path.includes('/quarantine/')).length).toBe(1);
       expect(
-        must(
-          [...c.disk.snapshot()].find(([path]) => path.includes('/bodies/')),
+        assertDefined(
+          [...nodeC.disk.snapshot()].find(([path]) => path.includes('/bodies/')),
           'the file',
         )[1].includes(marker),
       ).toBe(true);
-      await scenario.checkBodies(c);
+      await scenario.checkBodies(nodeC);
     });
   });
 });

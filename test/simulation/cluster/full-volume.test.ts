@@ -1,10 +1,10 @@
-/** Behavior on nearly full volumes, and automatic recovery once space is freed. */
+/** Tests cluster behavior on nearly full volumes, and automatic recovery once space is freed. */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
 import type { PutOutcome } from '../../../src/common/domain/object-operation.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';
-import { runOnNodes } from './run-scenario.ts';
+import { runOnThreeNodes } from './run-scenario.ts';
+import { buildStreamingPut } from '../../support/builders.ts';
 
 /** Time for a node to measure its disk usage and report it to its peers. */
 const PROPAGATION_MS = 6_000;
@@ -17,23 +17,13 @@ function putLarge(scenario: Scenario, coordinator: SimNode, name: string, onRead
       return Promise.resolve(remaining-- > 0 ? Buffer.alloc(128 * 1024, remaining) : null);
     },
   };
-  return scenario.program(coordinator).service.objects.putStream({
-    name,
-    source,
-    expectedSize: null,
-    verify: () => null,
-    contentType: '',
-    meta: [],
-    condition: { kind: 'none' },
-    opId: null,
-  });
+  return scenario.getInstance(coordinator).service.objects.putStream(buildStreamingPut(name, source));
 }
 
 describe('a cluster with nearly full volumes', () => {
   test('accepts writes and replicates to all nodes when one of three volumes is nearly full', async () => {
-    await runOnNodes(3, async (scenario, nodes) => {
-      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
-      // Write enough data that the size of a checkpoint is negligible in the disk usage.
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
+      // Write enough data that index checkpoints are a negligible part of the disk usage.
       for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
       c.fillVolume(0.93);
       await scenario.sleep(PROPAGATION_MS);
@@ -41,14 +31,13 @@ describe('a cluster with nearly full volumes', () => {
       expect(await scenario.put(c, 'file 2', 'content')).toBe('stored');
       await scenario.sleep(1000);
       for (const node of [a, b, c]) await scenario.checkBodies(node);
-      expect(scenario.program(c).service.view().storage.level).toBe('full');
-      expect(scenario.program(a).service.ring().warnings.join()).toContain('Nearly full: node:3');
+      expect(scenario.getInstance(c).service.view().storage.level).toBe('full');
+      expect(scenario.getInstance(a).service.ring().warnings.join()).toContain('Nearly full: node:3');
     });
   });
 
   test.each([0.86, 0.93])('repairs a previously partitioned node at volume usage %d', async (usage) => {
-    await runOnNodes(3, async (scenario, nodes) => {
-      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       for (let i = 0; i < 20; i++) await scenario.put(a, `old ${i}`, 'x'.repeat(50_000));
       c.fillVolume(usage);
       await scenario.sleep(PROPAGATION_MS);
@@ -57,15 +46,14 @@ describe('a cluster with nearly full volumes', () => {
       await scenario.sleep(20_000);
       for (const other of [a, b]) scenario.heal(other, c);
       await scenario.sleep(60_000);
-      expect(scenario.program(c).service.view().storage.level).not.toBe('ample');
-      expect(scenario.program(c).service.ring().repair.underReplicatedObjects).toBe(0);
+      expect(scenario.getInstance(c).service.view().storage.level).not.toBe('ample');
+      expect(scenario.getInstance(c).service.ring().repair.underReplicatedObjects).toBe(0);
       await scenario.waitUntilQuiescent();
     });
   });
 
-  test('rejects uploads up front but serves reads and deletes when two volumes are nearly full', async () => {
-    await runOnNodes(3, async (scenario, nodes) => {
-      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+  test('with two nearly full volumes, rejects uploads immediately but serves reads and deletes', async () => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await scenario.put(a, 'file', 'x'.repeat(50_000));
       for (const node of [b, c]) node.fillVolume(0.93);
       await scenario.sleep(PROPAGATION_MS);
@@ -77,12 +65,15 @@ describe('a cluster with nearly full volumes', () => {
         }),
       ).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_DISK_FULL' });
       expect(reads).toBe(0);
-      for (const node of nodes) expect(await scenario.put(node, 'file 2', 'content')).toBe('not-applied');
+      for (const node of [a, b, c]) expect(await scenario.put(node, 'file 2', 'content')).toBe('not-applied');
       expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(100);
       expect((await scenario.get(b, 'file'))?.length).toBe(50_000);
       expect(
-        (await scenario.program(c).service.objects.delete({ name: 'file', condition: { kind: 'none' }, opId: null }))
-          .kind,
+        (
+          await scenario
+            .getInstance(c)
+            .service.objects.delete({ name: 'file', condition: { kind: 'none' }, opId: null })
+        ).kind,
       ).toBe('deleted');
       for (const node of [b, c]) node.fillVolume(null);
       await scenario.sleep(PROPAGATION_MS + 10_000);
@@ -91,9 +82,8 @@ describe('a cluster with nearly full volumes', () => {
     });
   });
 
-  test('fails writes promptly even if the coordinator has not yet learned that two volumes are full', async () => {
-    await runOnNodes(3, async (scenario, nodes) => {
-      const [a, b, c] = nodes.map((node) => must(node, 'a node')) as [SimNode, SimNode, SimNode];
+  test('fails writes promptly even before two full volumes are reported to the coordinator', async () => {
+    await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await scenario.put(a, 'file', 'x'.repeat(50_000));
       for (const node of [b, c]) node.fillVolume(1);
       const startMs = scenario.sim.clock.nowMs();
@@ -107,8 +97,8 @@ describe('a cluster with nearly full volumes', () => {
       await scenario.sleep(PROPAGATION_MS + 10_000);
       await scenario.waitUntilQuiescent();
       expect(await scenario.put(a, 'file 2', 'content')).toBe('stored');
-      for (const node of nodes) expect(await scenario.get(node, 'file 2')).toBe('content');
-      for (const node of nodes) await scenario.checkBodies(node);
+      for (const node of [a, b, c]) expect(await scenario.get(node, 'file 2')).toBe('content');
+      for (const node of [a, b, c]) await scenario.checkBodies(node);
     });
   });
 });

@@ -1,20 +1,22 @@
 /**
- * Tests the Idempotency-Key guarantees. Replicas keep a bounded history of each object's recent writes. A retried write
- * returns its original result while it is in that history. After that, the retry returns "unknown" if its idempotency
- * key has a timestamp, and is applied again if it has none.
+ * Tests the Idempotency-Key guarantees. Replicas keep a bounded history of each object's recent writes. While a write
+ * is in that history, a retry returns the original result. After the write is evicted, a retry returns "unknown" if the
+ * idempotency key contains a timestamp. Without a timestamp, the retry is applied as a new write.
  */
 import { describe, expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { OpId } from '../../../src/common/domain/ids.ts';
 import type { DeleteOutcome, PutOutcome, WriteCondition } from '../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
+import { buildPut } from '../../support/builders.ts';
+import { runOnNodes } from './run-scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const RETRIED_OP_ID = 'a'.repeat(32) as OpId;
-/** Number of recent writes stored in each record. Replicas cache more in memory until they restart. */
+/** Number of recent writes persisted with each object. Replicas keep a longer history in memory until they restart. */
 const RECORD_HISTORY_LENGTH = 8;
 const UNCONDITIONAL: WriteCondition = { kind: 'none' };
 const IF_ABSENT: WriteCondition = { kind: 'absent' };
@@ -31,7 +33,7 @@ class Clients {
   }
 
   node(index: number): SimNode {
-    return must(this.nodes[index % this.nodes.length], 'a node');
+    return assertDefined(this.nodes[index % this.nodes.length], 'a node');
   }
 
   put(
@@ -41,20 +43,14 @@ class Clients {
     condition = UNCONDITIONAL,
     firstSentMs: number | null = null,
   ): Promise<PutOutcome> {
-    const { objects } = this.scenario.program(coordinator).service;
-    return objects.put({
-      name: 'file',
-      body: Buffer.from(text),
-      contentType: 'text/plain',
-      meta: [],
-      condition,
-      opId,
-      firstSentMs,
-    });
+    const { objects } = this.scenario.getInstance(coordinator).service;
+    return objects.put(buildPut('file', text, { contentType: 'text/plain', condition, opId, firstSentMs }));
   }
 
   remove(coordinator: SimNode, opId: OpId): Promise<DeleteOutcome> {
-    return this.scenario.program(coordinator).service.objects.delete({ name: 'file', condition: UNCONDITIONAL, opId });
+    return this.scenario
+      .getInstance(coordinator)
+      .service.objects.delete({ name: 'file', condition: UNCONDITIONAL, opId });
   }
 
   /** Performs `count` unrelated writes, rotating the coordinator. */
@@ -73,7 +69,7 @@ class Clients {
 
   async readText(): Promise<string | null> {
     const outcome = await this.scenario
-      .program(this.node(0))
+      .getInstance(this.node(0))
       .service.objects.get({ name: 'file', consistency: 'linearizable', wantBody: true });
     if (outcome.kind === 'found') return String(outcome.body);
     expect(outcome.kind).toBe('absent');
@@ -85,12 +81,7 @@ async function runScenario(
   steps: (clients: Clients) => Promise<void>,
   tuning: Partial<NodeTuning> = {},
 ): Promise<void> {
-  const scenario = new Scenario(ALL_RULES, tuning);
-  expect(
-    await scenario.run(async () => {
-      await steps(new Clients(scenario, await scenario.bootstrap(NODE_NAMES)));
-    }),
-  ).toEqual([]);
+  await runOnNodes(3, (scenario, nodes) => steps(new Clients(scenario, nodes)), new Scenario(ALL_RULES, tuning));
 }
 
 function getVersion(outcome: PutOutcome): string {
@@ -132,9 +123,7 @@ describe('a write retried with the same idempotency key', () => {
       const sentAt = scenario.sim.clock.wallNow();
       await clients.put(clients.node(0), RETRIED_OP_ID, 'original', UNCONDITIONAL, sentAt);
       await clients.writeOthers(RECORD_HISTORY_LENGTH + 1);
-      for (const node of nodes) node.crash();
-      for (const node of nodes) node.start();
-      await scenario.waitUntilQuiescent();
+      await scenario.restartAll(nodes);
       expect(await clients.put(clients.node(1), RETRIED_OP_ID, 'original', UNCONDITIONAL, sentAt)).toMatchObject({
         kind: 'unknown',
       });
@@ -150,9 +139,7 @@ describe('a write retried with the same idempotency key', () => {
       const { scenario, nodes } = clients;
       const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original');
       await clients.writeOthers(RECORD_HISTORY_LENGTH);
-      for (const node of nodes) node.crash();
-      for (const node of nodes) node.start();
-      await scenario.waitUntilQuiescent();
+      await scenario.restartAll(nodes);
       expect(getVersion(await clients.put(clients.node(1), RETRIED_OP_ID, 'original'))).not.toBe(getVersion(first));
       expect(await clients.readText()).toBe('original');
     });
@@ -203,9 +190,9 @@ describe('a write retried with the same idempotency key', () => {
         const sentAt = scenario.sim.clock.wallNow();
         await clients.put(clients.node(0), RETRIED_OP_ID, 'original', IF_ABSENT, sentAt);
         await clients.remove(clients.node(1), 'b'.repeat(32) as OpId);
-        await scenario.until(
-          () => nodes.every((node) => scenario.program(node).store.totals().tombstones === 0),
-          () => 'the tombstone is purged',
+        await scenario.waitUntil(
+          () => nodes.every((node) => scenario.getInstance(node).store.totals().tombstones === 0),
+          'the tombstone is purged',
         );
         expect(await clients.put(clients.node(2), RETRIED_OP_ID, 'original', IF_ABSENT, sentAt)).toMatchObject({
           kind: 'unknown',
@@ -221,18 +208,15 @@ describe('a write retried with the same idempotency key', () => {
       const { scenario, nodes } = clients;
       const first = await clients.put(clients.node(0), RETRIED_OP_ID, 'original', IF_ABSENT);
       await clients.writeOthers(2);
-      const newNodes = ['node:4', 'node:5', 'node:6'].map((name) => scenario.add(name, NODE_NAMES, 3));
-      await scenario.until(
-        () => newNodes.every((node) => (node.program()?.layout()?.members.length ?? 0) === 6),
-        () => 'the new nodes have joined',
+      const newNodes = ['node:4', 'node:5', 'node:6'].map((name) => scenario.addNode(name, NODE_NAMES, 3));
+      await scenario.waitUntil(
+        () => newNodes.every((node) => (node.instance()?.layout()?.members.length ?? 0) === 6),
+        'the new nodes have joined',
       );
       await scenario.waitUntilQuiescent();
       for (const node of nodes) {
-        await scenario.program(node).service.leave();
-        await scenario.until(
-          () => node.isGone() && !node.isUp(),
-          () => 'the node has left',
-        );
+        await scenario.getInstance(node).service.leave();
+        await scenario.waitUntil(() => node.isGone() && !node.isUp(), 'the node has left');
         await scenario.waitUntilQuiescent();
       }
       const newClients = new Clients(scenario, newNodes);

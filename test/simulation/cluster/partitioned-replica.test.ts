@@ -1,10 +1,11 @@
-/** Reads must not block on a partitioned replica in the window before the failure detector suspects it. */
+/** Reads must not block on a partitioned replica, even before the failure detector marks that replica as suspect. */
 import { expect, test } from '@jest/globals';
-import { must } from '../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
+import { buildStreamingPut } from '../../support/builders.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4'];
 /** Two 20 ms hedging delays and two 10 ms round trips, plus a margin. */
@@ -12,7 +13,7 @@ const MAX_READ_MS = 100;
 
 async function read(scenario: Scenario, reader: SimNode, i: number, bytes: number): Promise<void> {
   const result = await scenario
-    .program(reader)
+    .getInstance(reader)
     .service.objects.get({ name: `file ${i}`, consistency: 'linearizable', wantBody: true });
   if (result.kind !== 'found') throw new Error(`file ${i} through ${reader.name}: ${result.kind}`);
   expect([result.record.body.size, result.body?.length ?? null]).toEqual([
@@ -24,7 +25,7 @@ async function read(scenario: Scenario, reader: SimNode, i: number, bytes: numbe
 test.each([
   ['small', 100],
   ['large', MAX_INLINE_BODY_BYTES + 1],
-])('a %s object is read within the latency bound whichever replica is queried first', async (_size, bytes) => {
+])('reading a %s object stays within the latency bound when one replica is partitioned', async (_size, bytes) => {
   const scenario = new Scenario(ALL_RULES);
   const slowReads: string[] = [];
   const violations = await scenario.run(async () => {
@@ -33,16 +34,15 @@ test.each([
     for (const node of nodes) await scenario.put(node, `warm up ${node.name}`, 'x');
     for (let i = 0; i < 24; i++) {
       const chunks: (Buffer | null)[] = [Buffer.alloc(bytes, i), null];
-      const outcome = await scenario.program(must(first, 'a node')).service.objects.putStream({
-        name: `file ${i}`,
-        source: { next: () => Promise.resolve(chunks.shift() ?? null) },
-        expectedSize: bytes,
-        verify: () => null,
-        contentType: '',
-        meta: [],
-        condition: { kind: 'none' },
-        opId: null,
-      });
+      const outcome = await scenario
+        .getInstance(assertDefined(first, 'a node'))
+        .service.objects.putStream(
+          buildStreamingPut(
+            `file ${i}`,
+            { next: () => Promise.resolve(chunks.shift() ?? null) },
+            { expectedSize: bytes },
+          ),
+        );
       expect(outcome.kind).toBe('stored');
     }
     for (const node of nodes) for (let i = 0; i < 24; i++) await read(scenario, node, i, bytes);

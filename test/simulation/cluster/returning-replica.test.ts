@@ -10,18 +10,28 @@ const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 
 /** Counts the keys whose accepted ballots differ between two nodes. */
 function countDivergentKeys(scenario: Scenario, a: SimNode, b: SimNode): number {
-  const [storeA, storeB] = [scenario.program(a).store, scenario.program(b).store];
+  const [storeA, storeB] = [scenario.getInstance(a).store, scenario.getInstance(b).store];
   const keys = new Set(
     [storeA, storeB].flatMap((store) => store.scan(FULL_RING, null, 10_000).entries.map(({ key }) => key)),
   );
   return [...keys].filter(
-    (key) => !equalBallots(storeA.head(key)?.accepted ?? ZERO_BALLOT, storeB.head(key)?.accepted ?? ZERO_BALLOT),
+    (key) =>
+      !equalBallots(storeA.getSummary(key)?.accepted ?? ZERO_BALLOT, storeB.getSummary(key)?.accepted ?? ZERO_BALLOT),
   ).length;
 }
 
 function haveSameDigests(scenario: Scenario, ...nodes: readonly SimNode[]): boolean {
-  const [first, ...others] = nodes.map((node) => Buffer.from(scenario.program(node).store.digests([FULL_RING], null)));
+  const [first, ...others] = nodes.map((node) =>
+    Buffer.from(scenario.getInstance(node).store.digests([FULL_RING], null)),
+  );
   return others.every((other) => first?.equals(other) === true);
+}
+
+async function waitForConvergence(scenario: Scenario, a: SimNode, b: SimNode, c: SimNode): Promise<void> {
+  await scenario.waitUntil(
+    () => haveSameDigests(scenario, a, b, c),
+    () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
+  );
 }
 
 async function putAll(scenario: Scenario, coordinator: SimNode, count: number, body: string): Promise<void> {
@@ -34,30 +44,27 @@ async function putAll(scenario: Scenario, coordinator: SimNode, count: number, b
   }
 }
 
-/** Writes the objects while `c` is partitioned, too briefly for the failure detector to notice. */
-async function putWithout(
+/** Writes the objects while `replica` is partitioned, too briefly for the failure detector to notice. */
+async function putDuringPartition(
   scenario: Scenario,
   coordinator: SimNode,
-  c: SimNode,
+  replica: SimNode,
   names: readonly string[],
 ): Promise<void> {
-  scenario.network.block(coordinator.name, c.name);
+  scenario.network.block(coordinator.name, replica.name);
   for (const name of names) await scenario.put(coordinator, name, `new ${name}`);
-  scenario.network.resetConnections(c.name);
-  scenario.network.heal(coordinator.name, c.name);
+  scenario.network.resetConnections(replica.name);
+  scenario.network.heal(coordinator.name, replica.name);
 }
 
 describe('a replica that missed individual writes', () => {
   test('is repaired within seconds by hinted handoff', async () => {
     await runOnThreeNodes(async (scenario, [a, b, c]) => {
       await putAll(scenario, a, 20, 'before');
-      await putWithout(scenario, a, c, ['file 3', 'file 7', 'another']);
+      await putDuringPartition(scenario, a, c, ['file 3', 'file 7', 'another']);
       expect(countDivergentKeys(scenario, a, c)).toBe(3);
-      await scenario.until(
-        () => haveSameDigests(scenario, a, b, c),
-        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
-      );
-      const { repair } = scenario.program(a).service.ring();
+      await waitForConvergence(scenario, a, b, c);
+      const { repair } = scenario.getInstance(a).service.ring();
       expect(repair).toMatchObject({ underReplicatedObjects: 0, hintsQueued: 0, oldestUnrepairedSeconds: null });
     });
   });
@@ -70,16 +77,16 @@ describe('a replica that missed individual writes', () => {
       await scenario.sleep(3_000);
       await scenario.put(a, 'file 3', 'during outage');
       await scenario.sleep(3_000);
-      const status = scenario.program(a).service.ring();
+      const status = scenario.getInstance(a).service.ring();
       expect(status).toMatchObject({ isSafe: false, repair: { underReplicatedObjects: 20, hintsQueued: 1 } });
       expect(status.repair.summary).toMatch(
         /20 objects are under-replicated; the oldest repair has been pending for \d+ s/,
       );
       c.start();
       await scenario.waitUntilQuiescent();
-      await scenario.until(
-        () => scenario.program(a).service.ring().isSafe && scenario.program(c).service.ring().isSafe,
-        () => scenario.program(a).service.ring().safety,
+      await scenario.waitUntil(
+        () => scenario.getInstance(a).service.ring().isSafe && scenario.getInstance(c).service.ring().isSafe,
+        () => scenario.getInstance(a).service.ring().safety,
       );
     });
   });
@@ -94,13 +101,10 @@ describe('a replica that was unavailable', () => {
       expect(countDivergentKeys(scenario, a, b)).toBe(0);
       c.start();
       await scenario.waitUntilQuiescent();
-      const missed = countDivergentKeys(scenario, a, c);
+      const missedCount = countDivergentKeys(scenario, a, c);
       const startMs = scenario.sim.clock.nowMs();
-      await scenario.until(
-        () => haveSameDigests(scenario, a, b, c),
-        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
-      );
-      expect(missed).toBeGreaterThan(0);
+      await waitForConvergence(scenario, a, b, c);
+      expect(missedCount).toBeGreaterThan(0);
       expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(3_000);
       await scenario.checkBodies(c);
     });
@@ -116,14 +120,11 @@ describe('a replica that was unavailable', () => {
       for (const node of [a, b]) node.crash();
       for (const node of [a, b, c]) node.start();
       await scenario.waitUntilQuiescent();
-      expect(scenario.program(a).service.ring().repair.hintsQueued).toBe(0);
-      await scenario.until(
-        () => haveSameDigests(scenario, a, b, c),
-        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
-      );
-      await scenario.until(
-        () => scenario.program(c).service.ring().isSafe,
-        () => scenario.program(c).service.ring().safety,
+      expect(scenario.getInstance(a).service.ring().repair.hintsQueued).toBe(0);
+      await waitForConvergence(scenario, a, b, c);
+      await scenario.waitUntil(
+        () => scenario.getInstance(c).service.ring().isSafe,
+        () => scenario.getInstance(c).service.ring().safety,
       );
     });
   });
@@ -138,10 +139,7 @@ describe('a replica that was unavailable', () => {
       scenario.heal(a, c);
       scenario.heal(b, c);
       expect(countDivergentKeys(scenario, a, c)).toBe(60);
-      await scenario.until(
-        () => haveSameDigests(scenario, a, b, c),
-        () => `${countDivergentKeys(scenario, a, c)} divergent keys are repaired`,
-      );
+      await waitForConvergence(scenario, a, b, c);
     });
   });
 });

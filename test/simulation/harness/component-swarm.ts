@@ -1,13 +1,16 @@
 /**
- * Runs many seeds of a single-component simulation in this process. Most components omit the wire protocol and the
- * filesystem, so they run much faster than a full-node simulation.
+ * Swarm testing: runs a single-component simulation with many random seeds in this process. Most components omit the
+ * wire protocol and the filesystem, so they run much faster than a full-node simulation.
+ *
+ * `registers` is per-key Paxos and `layouts` is cluster reconfiguration. `s3-ring` is the S3 layer on a simulated
+ * cluster.
  */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';
 import { runLayouts } from './memory/layout-run.ts';
 import { runRegisters } from './memory/register-run.ts';
-import { runS3Ring } from './s3/s3-ring-run.ts';
-import { runS3 } from './s3/s3-run.ts';
+import { runS3Cluster } from './s3/s3-cluster-run.ts';
+import { runS3Simulation } from './s3/s3-run.ts';
 
 export type Component = 'registers' | 'layouts' | 'membership' | 's3' | 's3-ring';
 export const COMPONENTS: readonly Component[] = ['registers', 'layouts', 'membership', 's3', 's3-ring'];
@@ -25,9 +28,9 @@ export async function runComponent(component: Component, seed: number): Promise<
     case 'layouts':
       return runLayouts(seed, ALL_RULES);
     case 's3':
-      return runS3(seed, ALL_RULES);
+      return runS3Simulation(seed, ALL_RULES);
     case 's3-ring':
-      return runS3Ring(seed, ALL_RULES);
+      return runS3Cluster(seed, ALL_RULES);
     case 'membership': {
       const { violations, counts } = runMembershipStress(seed);
       return { violation: violations.length === 0 ? null : violations.join('; '), counts: { ...counts } };
@@ -49,16 +52,16 @@ export function addComponentTotals(a: ComponentTotals, b: ComponentTotals): Comp
 
 export const NO_COMPONENT_TOTALS: ComponentTotals = { seeds: 0, failed: 0, counts: {} };
 
-/** Runs the seeds sequentially, stopping after `failedMax` failures. */
+/** Runs the seeds sequentially, stopping after `maxFailures` failures. */
 export async function runComponentSeeds(
   component: Component,
-  from: number,
+  firstSeed: number,
   seeds: number,
-  failedMax: number,
+  maxFailures: number,
   onFailed: (seed: number, violation: string) => void,
 ): Promise<ComponentTotals> {
   let totals = NO_COMPONENT_TOTALS;
-  for (let seed = from; seed < from + seeds && totals.failed < failedMax; seed++) {
+  for (let seed = firstSeed; seed < firstSeed + seeds && totals.failed < maxFailures; seed++) {
     const { violation, counts } = await runComponent(component, seed);
     totals = addComponentTotals(totals, { seeds: 1, failed: violation === null ? 0 : 1, counts });
     if (violation !== null) onFailed(seed, violation);

@@ -5,20 +5,20 @@ import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
-import type { StartProgram } from './sim-node.ts';
+import type { StartInstance } from './sim-node.ts';
 
-export interface DhtProgramOptions {
+export interface DhtInstanceOptions {
   readonly ring: RingOptions;
   readonly tuning: NodeTuning;
   /** Virtual milliseconds before a down member is automatically removed. */
   readonly outAfterMs: number;
-  /** Returns the protocol versions for each new process of the named node, using that process's `random`. */
+  /** Returns the peer protocol versions that the named node supports. Called on each process start. */
   readonly getVersions: (name: string, random: Random) => VersionSpan;
   /** Protocol rule flags. All are enabled, except in tests that inject a bug by disabling one. */
   readonly rules: Rules;
 }
 
-export function createDhtProgram(options: DhtProgramOptions): StartProgram {
+export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
   return async (adapters, nodeConfig) => {
     const { exit, ...ports } = adapters;
     const node = await DhtNode.start(
@@ -41,11 +41,11 @@ export function createDhtProgram(options: DhtProgramOptions): StartProgram {
         tuning: options.tuning,
       },
     );
-    void node.ended.then((end) => {
-      if (end.kind === 'failed') exit(`${end.kind}: ${end.detail}`);
-      else if (end.kind === 'identity-lost')
+    void node.whenTerminated.then((termination) => {
+      if (termination.kind === 'failed') exit(`${termination.kind}: ${termination.detail}`);
+      else if (termination.kind === 'identity-lost')
         void node.stop().then(() => {
-          exit(`${end.kind}: ${end.detail}`);
+          exit(`${termination.kind}: ${termination.detail}`);
         });
     });
     return {
@@ -58,7 +58,7 @@ export function createDhtProgram(options: DhtProgramOptions): StartProgram {
         return layout?.epoch === node.summary().epoch ? layout : null;
       },
       logPosition: () => node.store.durablePosition(),
-      changes: () => node.store.appendedPosition(),
+      getChangeCount: () => node.store.appendedPosition(),
       stop: () => node.stop(),
     };
   };

@@ -1,10 +1,10 @@
 /**
- * Generates a run's fault plan from its seed. Each seed enables a random subset of faults at random rates, because
- * enabling everything hides bugs that need a mostly healthy cluster. Every seed has at least one crash and one layout
- * change. One seed in six adds a burst of joins, leaves and disk losses.
+ * Generates a simulation run's fault plan from its seed. Each seed enables a random subset of faults at random rates,
+ * because enabling everything hides bugs that need a mostly healthy cluster. Every seed has at least one crash and one
+ * membership change. One seed in six adds a burst of joins, leaves and disk losses.
  *
- * Some seeds end in liveness mode: only a core majority is healed, and it must make progress while the other nodes stay
- * faulty. Source: [SwarmTesting] "Swarm testing"; [VOPR] "Liveness"; protocol#tests.
+ * Some seeds end in liveness mode: only a majority of the nodes is healed, and that majority must make progress while
+ * the other nodes stay faulty. Source: [SwarmTesting] "Swarm testing"; [VOPR] "Liveness"; protocol#tests.
  */
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { Fault, FaultKind, FileArea, FileOperation } from './fault.ts';
@@ -30,7 +30,7 @@ export const PERMANENT_FAULTS: readonly PermanentFault[] = [
   'disk-full',
 ];
 
-/** In liveness mode, `states` are applied to consecutive nodes, starting at index `first` modulo the node count. */
+/** The permanent faults of liveness mode. They are applied to consecutive nodes, starting at index `first`. */
 export interface LivenessPlan {
   readonly first: number;
   readonly states: readonly PermanentFault[];
@@ -38,15 +38,15 @@ export interface LivenessPlan {
 
 /** Permanent loss of quorum at the end of a run, which requires operator recovery (disaster.ts). */
 export interface Disaster {
-  /** Index of the first lost machine. Subsequent ones are lost until quorum is gone. */
+  /** Index of the first machine to fail. The following machines also fail, until quorum is lost. */
   readonly first: number;
   /** Virtual milliseconds between the last writes and the failure. */
-  readonly writesMs: number;
+  readonly failureDelayMs: number;
   /** Index of the survivor that runs the recovery. */
   readonly survivorIndex: number;
-  /** That survivor also crashes and restarts. */
+  /** Whether the survivor that runs the recovery also crashes and restarts. */
   readonly isSurvivorRestarted: boolean;
-  /** The first lost machine returns with its disk after the recovery. */
+  /** Whether the first lost machine returns with its disk after the recovery. */
   readonly hasReturningNode: boolean;
 }
 
@@ -67,7 +67,7 @@ export interface FaultPlan {
 }
 
 export interface FaultPlanOptions {
-  /** Whether automatic removal happens within a run. Permanent node loss is injected only if it does. */
+  /** Whether the cluster removes lost nodes automatically within a run. If false, no node is lost permanently. */
   readonly removesLostNodes: boolean;
   readonly initialNodesMin: number;
   readonly initialNodesMax: number;
@@ -99,13 +99,13 @@ const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wi
 
 export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
   const { durationMs } = options;
-  const initialNodes = options.initialNodesMin + random.below(options.initialNodesMax - options.initialNodesMin + 1);
+  const initialNodes = options.initialNodesMin + random.intBelow(options.initialNodesMax - options.initialNodesMin + 1);
   const membersMin = Math.min(initialNodes, pick(random, [1, 2, 3, 3, 3]));
-  const possible = FAULT_KINDS.filter((kind) => kind !== 'loss' || options.removesLostNodes);
-  const enabled = shuffled(random, possible).slice(0, 1 + random.below(possible.length));
-  const extraCount = random.below(options.extraFaultsMax + 1);
+  const possibleKinds = FAULT_KINDS.filter((kind) => kind !== 'loss' || options.removesLostNodes);
+  const enabledKinds = shuffled(random, possibleKinds).slice(0, 1 + random.intBelow(possibleKinds.length));
+  const extraCount = random.intBelow(options.extraFaultsMax + 1);
   const kinds: FaultKind[] = ['crash', pick(random, ['join', 'leave'] as const)];
-  for (let i = 0; i < extraCount; i++) kinds.push(pick(random, enabled));
+  for (let i = 0; i < extraCount; i++) kinds.push(pick(random, enabledKinds));
   const faults = kinds.map((kind) => ({
     atMs: Math.floor(random.float() * durationMs),
     fault: drawFault(kind, random),
@@ -118,19 +118,19 @@ export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit
     network: drawNetworkFaults(random),
     faults: faults.sort((a, b) => a.atMs - b.atMs),
     livenessMode: chance(random, options.livenessModeShare)
-      ? { first: random.below(1000), states: [0, 1, 2].map(() => pick(random, PERMANENT_FAULTS)) }
+      ? { first: random.intBelow(1000), states: [0, 1, 2].map(() => pick(random, PERMANENT_FAULTS)) }
       : null,
     addsFallbackFaults: true,
   };
 }
 
-/** Uses a separate random stream, so it does not affect the seed's other faults. */
-export function drawDisaster(random: Random, share: number): Disaster | null {
-  if (!chance(random, share)) return null;
+/** Decides whether the run ends in a disaster. Pass a separate random stream, so that other faults are unaffected. */
+export function drawDisaster(random: Random, probability: number): Disaster | null {
+  if (!chance(random, probability)) return null;
   return {
-    first: random.below(1000),
-    writesMs: random.below(30),
-    survivorIndex: random.below(1000),
+    first: random.intBelow(1000),
+    failureDelayMs: random.intBelow(30),
+    survivorIndex: random.intBelow(1000),
     isSurvivorRestarted: chance(random, 0.3),
     hasReturningNode: chance(random, 0.5),
   };
@@ -138,25 +138,25 @@ export function drawDisaster(random: Random, share: number): Disaster | null {
 
 function drawBurst(random: Random, durationMs: number): PlannedFault[] {
   const startMs = random.float() * (durationMs - BURST_MS);
-  return Array.from({ length: 3 + random.below(5) }, () => ({
+  return Array.from({ length: 3 + random.intBelow(5) }, () => ({
     atMs: Math.floor(startMs + random.float() * BURST_MS),
     fault: drawFault(pick(random, BURST_KINDS), random),
   }));
 }
 
 /**
- * A third of runs have a healthy network; the rest draw their own loss, reset and split rates. On a slow network an
- * operation takes about half a second, so faults often hit operations in flight.
+ * A third of runs have a healthy network. The rest use random rates of packet loss, connection resets and split writes.
+ * On a slow network an operation takes about half a second, so faults often hit operations in flight.
  */
 function drawNetworkFaults(random: Random): NetworkFaults {
   if (chance(random, 0.33)) return HEALTHY_NETWORK;
-  const rate = (high: number): number => (chance(random, 0.5) ? random.float() ** 2 * high : 0);
+  const drawRate = (maxRate: number): number => (chance(random, 0.5) ? random.float() ** 2 * maxRate : 0);
   return {
     ...HEALTHY_NETWORK,
     latencyMaxMs: between(random, 0.5, pick(random, [30, 200])),
-    lossProbability: rate(0.05),
-    resetProbability: rate(0.005),
-    splitProbability: rate(0.3),
+    lossProbability: drawRate(0.05),
+    resetProbability: drawRate(0.005),
+    splitProbability: drawRate(0.3),
   };
 }
 
@@ -169,7 +169,7 @@ const drawClockError = (random: Random): number =>
   Math.floor(between(random, -1, 1) * pick(random, [100, 10_000, 3_600_000, 86_400_000]));
 
 function drawFault(kind: FaultKind, random: Random): Fault {
-  const victim = random.below(1000);
+  const victim = random.intBelow(1000);
   switch (kind) {
     case 'crash':
     case 'kill':
@@ -201,11 +201,11 @@ function drawFault(kind: FaultKind, random: Random): Fault {
     case 'reset':
       return { kind, victim };
     case 'partition':
-      return { kind, sides: 1 + random.below(0xfffe), durationMs: drawDuration(random) };
+      return { kind, sides: 1 + random.intBelow(0xfffe), durationMs: drawDuration(random) };
     case 'partial-partition':
-      return { kind, links: random.below(2 ** 30) & random.below(2 ** 30), durationMs: drawDuration(random) };
+      return { kind, links: random.intBelow(2 ** 30) & random.intBelow(2 ** 30), durationMs: drawDuration(random) };
     case 'one-way-partition':
-      return { kind, from: victim, to: random.below(1000), durationMs: drawDuration(random) };
+      return { kind, from: victim, to: random.intBelow(1000), durationMs: drawDuration(random) };
     case 'repeat':
       return { kind, victim, delayMs: drawDuration(random) };
     case 'delay-spike':
@@ -218,14 +218,14 @@ function drawFault(kind: FaultKind, random: Random): Fault {
       return { kind, victim, syncMs: Math.floor(between(random, 20, 400)), durationMs: drawDuration(random) };
     case 'disk-error':
     case 'read-error':
-      return { kind, victim, area: pick(random, AREAS), skip: random.below(6) };
+      return { kind, victim, area: pick(random, AREAS), skip: random.intBelow(6) };
     case 'staging-error':
       return {
         kind,
         victim,
         operation: pick(random, ['open', 'write', 'write'] as const),
         code: pick(random, ['EIO', 'ENOSPC'] as const),
-        skip: random.below(6),
+        skip: random.intBelow(6),
       };
     case 'no-space':
       return {
@@ -233,13 +233,13 @@ function drawFault(kind: FaultKind, random: Random): Fault {
         victim,
         operation: pick(random, FILE_OPERATIONS),
         area: pick(random, AREAS),
-        skip: random.below(6),
+        skip: random.intBelow(6),
       };
     case 'disk-full':
       return { kind, victim, freeBytes: Math.floor(random.float() ** 2 * 200_000), durationMs: drawDuration(random) };
     case 'body-corruption':
     case 'log-corruption':
-      return { kind, victim, position: random.below(2 ** 30) };
+      return { kind, victim, position: random.intBelow(2 ** 30) };
     case 'pause':
       return { kind, victim, durationMs: drawDuration(random) };
   }

@@ -10,8 +10,8 @@ export type Resource = 'timer' | 'disk operation' | 'dial' | 'open file' | 'dire
 
 export class ProcessGate {
   readonly #clock: SimClock;
-  readonly #open = new Map<Resource, number>();
-  #queued: (() => void)[] | null = null;
+  readonly #openCounts = new Map<Resource, number>();
+  #queuedEvents: (() => void)[] | null = null;
   #isDead = false;
 
   constructor(clock: SimClock) {
@@ -25,25 +25,25 @@ export class ProcessGate {
   /** Runs an external event. Deferred while the process is paused, dropped if it is dead. */
   deliver(run: () => void): void {
     if (this.#isDead) return;
-    if (this.#queued === null) run();
-    else this.#queued.push(run);
+    if (this.#queuedEvents === null) run();
+    else this.#queuedEvents.push(run);
   }
 
   /** Delivers the operation's result through the gate. The promise never settles if the process dies. */
   guard<T>(resource: Resource, operation: () => Promise<T>): Promise<T> {
     if (this.#isDead) return new Promise<T>(() => {});
-    this.count(resource, 1);
+    this.adjustOpenCount(resource, 1);
     return new Promise<T>((resolve, reject) => {
       operation().then(
         (value) => {
           this.deliver(() => {
-            this.count(resource, -1);
+            this.adjustOpenCount(resource, -1);
             resolve(value);
           });
         },
         (error: unknown) => {
           this.deliver(() => {
-            this.count(resource, -1);
+            this.adjustOpenCount(resource, -1);
             reject(error instanceof Error ? error : new Error(String(error)));
           });
         },
@@ -51,28 +51,30 @@ export class ProcessGate {
     });
   }
 
-  count(resource: Resource, change: 1 | -1): void {
-    this.#open.set(resource, (this.#open.get(resource) ?? 0) + change);
+  adjustOpenCount(resource: Resource, change: 1 | -1): void {
+    this.#openCounts.set(resource, (this.#openCounts.get(resource) ?? 0) + change);
   }
 
   /** Describes the resources that are still open. */
-  openResources(): readonly string[] {
-    return [...this.#open].filter(([, count]) => count !== 0).map(([resource, count]) => `${count} x ${resource}`);
+  listOpenResources(): readonly string[] {
+    return [...this.#openCounts]
+      .filter(([, count]) => count !== 0)
+      .map(([resource, count]) => `${count} x ${resource}`);
   }
 
   pause(): void {
-    this.#queued ??= [];
+    this.#queuedEvents ??= [];
   }
 
   /** Delivers the queued events in arrival order, each as a separate simulation event. */
   resume(): void {
-    const queued = this.#queued ?? [];
-    this.#queued = null;
+    const queued = this.#queuedEvents ?? [];
+    this.#queuedEvents = null;
     for (const run of queued) this.#clock.after(0, () => this.deliver(run));
   }
 
   kill(): void {
     this.#isDead = true;
-    this.#queued = null;
+    this.#queuedEvents = null;
   }
 }

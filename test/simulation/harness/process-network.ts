@@ -1,4 +1,7 @@
-/** Wraps a network endpoint so that events arrive only while their simulated process is running (see ProcessGate). */
+/**
+ * Wraps a network endpoint so that events are delivered only while the simulated process is running. The ProcessGate
+ * defers events while the process is paused, drops them after a crash, and counts open handles.
+ */
 import type { NodeAddress } from '../../../src/common/domain/node-address.ts';
 import type { ByteNetwork, ByteStream, ByteStreamHandlers, Listener } from '../../../src/common/ports/byte-network.ts';
 import type { ProcessGate } from './process-gate.ts';
@@ -25,12 +28,12 @@ export class ProcessNetwork implements ByteNetwork {
         else gate.deliver(() => onStream(new ProcessStream(stream, gate)));
       }),
     );
-    gate.count('listener', 1);
+    gate.adjustOpenCount('listener', 1);
     return {
       port: listener.port,
       close: async () => {
         await gate.guard('listener', () => listener.close());
-        gate.count('listener', -1);
+        gate.adjustOpenCount('listener', -1);
       },
     };
   }
@@ -45,7 +48,7 @@ class ProcessStream implements ByteStream {
     this.#stream = stream;
     this.#gate = gate;
     this.remote = stream.remote;
-    gate.count('stream', 1);
+    gate.adjustOpenCount('stream', 1);
   }
 
   start(handlers: ByteStreamHandlers): void {
@@ -55,7 +58,7 @@ class ProcessStream implements ByteStream {
       onDrain: () => gate.deliver(() => handlers.onDrain()),
       onClose: (error) => {
         gate.deliver(() => {
-          gate.count('stream', -1);
+          gate.adjustOpenCount('stream', -1);
           handlers.onClose(error);
         });
       },

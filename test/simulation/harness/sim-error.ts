@@ -1,5 +1,8 @@
-/** Creates an operating system error without a stack trace, which is ten times faster. Runs create thousands. */
-export function systemError(code: string, detail: string): Error {
+/**
+ * Creates a simulated OS error. Omits the stack trace, because a simulation creates thousands of errors and capturing
+ * traces is ten times slower.
+ */
+export function createSystemError(code: string, detail: string): Error {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
   try {

@@ -1,13 +1,8 @@
 /**
  * A simulated machine running one node. Its name, disk and wall clock persist across restarts. Each process gets its
- * own adapters (clock, disk, network, random, log), all tied to one ProcessGate.
+ * own adapters (clock, disk, network, random, log). One ProcessGate pauses or cancels all of their callbacks.
  *
- *            start                 opened
- *   down -------------> starting ----------> up <------> paused
- *    ^                      |                 |  |
- *    |    crash, exit       |                 |  | leave completed
- *    +----------------------+-----------------+  v
- *                                               gone (permanently)
+ * The states are down, starting, up, paused, and gone (permanently left the cluster or destroyed).
  */
 import { assert } from '../../../src/common/domain/assert.ts';
 import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
@@ -57,21 +52,21 @@ export interface SimNodeConfig {
 }
 
 /** A running node, as seen by the checkers. */
-export interface NodeProgram {
+export interface NodeInstance {
   readonly service: NodeService;
   readonly store: RegisterStore;
   /** The frequently polled subset of the node's view, which is cheaper to compute. */
   status(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;
-  /** The active layout, or null if there is none or it is changing. */
+  /** The active cluster layout, or null if there is none or it is changing. */
   layout(): Layout | null;
   /** Durable log position in bytes (R16). */
   logPosition(): number;
-  /** Increases with every store change, durable or not. */
-  changes(): number;
+  /** A counter that increases with every store change, durable or not. */
+  getChangeCount(): number;
   stop(): Promise<void>;
 }
 
-export type StartProgram = (adapters: NodeAdapters, nodeConfig: SimNodeConfig) => Promise<NodeProgram>;
+export type StartInstance = (adapters: NodeAdapters, nodeConfig: SimNodeConfig) => Promise<NodeInstance>;
 
 export interface NetworkAttachment {
   readonly endpoint: ByteNetwork;
@@ -90,9 +85,9 @@ export interface SimNodeDeps {
   /** Mutable; the disk reads these on every operation. */
   readonly latencies: DiskLatencies;
   readonly attachment: NetworkAttachment;
-  readonly startProgram: StartProgram;
+  readonly startInstance: StartInstance;
   /** Returns the names of all current nodes, as DNS would. */
-  readonly names: () => readonly string[];
+  readonly listNodeNames: () => readonly string[];
 }
 
 /** Delay before restarting a process that exited, as Kubernetes would. */
@@ -110,14 +105,13 @@ const AREA_PATHS: Readonly<Record<FileArea, string>> = {
 const LOG_CORRUPTION_OFFSET = 64 + 48 + 12;
 
 interface NodeProcess {
-  /** Number of disk faults before this process started. The process may exit only if a further fault occurs. */
+  /** Number of disk faults before this process started. An exit is expected only after a further fault. */
   readonly faultsBefore: number;
   readonly gate: ProcessGate;
   readonly exited: Promise<void>;
   readonly onExit: () => void;
-  program: NodeProgram | null;
-  /** Whether client requests are accepted. False during shutdown. */
-  isOpen: boolean;
+  instance: NodeInstance | null;
+  acceptsRequests: boolean;
 }
 
 export class SimNode {
@@ -126,26 +120,26 @@ export class SimNode {
   readonly skew: WallSkew = { skewMs: 0 };
   readonly #deps: SimNodeDeps;
   #config: SimNodeConfig;
-  readonly #healthy: { readonly syncLatency: LatencyRange; readonly otherLatency: LatencyRange };
+  readonly #defaultLatencies: { readonly syncLatency: LatencyRange; readonly otherLatency: LatencyRange };
   #process: NodeProcess | null = null;
   #startCount = 0;
   #isGone = false;
   #isPaused = false;
   /**
-   * The node ID whose disk was rolled back by a snapshot restore or corruption. On detecting this, the node abandons
-   * that identity and exits.
+   * The node's ID when its disk was rolled back by a snapshot restore or corruption. When the node detects the
+   * rollback, it abandons that ID and exits.
    */
   #rolledBackId: string | null = null;
   #lastNodeId: string | null = null;
   /** Durable log position when the last process ended. */
-  #durableBefore = 0;
+  #previousLogPosition = 0;
   #mayExit = false;
 
   constructor(deps: SimNodeDeps, nodeConfig: SimNodeConfig) {
     this.#deps = deps;
     this.#config = nodeConfig;
     this.disk = deps.disk;
-    this.#healthy = {
+    this.#defaultLatencies = {
       syncLatency: { ...deps.latencies.syncLatency },
       otherLatency: { ...deps.latencies.otherLatency },
     };
@@ -168,33 +162,33 @@ export class SimNode {
 
   /** Returns the node's current ID, or null if it is not running or its disk was rolled back. */
   currentId(): NodeId | null {
-    const status = this.program()?.status();
+    const status = this.instance()?.status();
     return status === undefined || this.isRolledBack() ? null : (status.nodeId as NodeId);
   }
 
   /** Whether the disk was rolled back and the node has not detected it yet. */
   isRolledBack(): boolean {
     return (
-      this.#rolledBackId !== null && (this.program()?.status().nodeId ?? this.#rolledBackId) === this.#rolledBackId
+      this.#rolledBackId !== null && (this.instance()?.status().nodeId ?? this.#rolledBackId) === this.#rolledBackId
     );
   }
 
   /** Returns null while the node is down or starting. */
-  program(): NodeProgram | null {
-    return this.#process?.program ?? null;
+  instance(): NodeInstance | null {
+    return this.#process?.instance ?? null;
   }
 
   /** Returns the highest supported protocol version, or null while the node is down or starting. */
   protocolMax(): number | null {
-    return this.program()?.service.view().protocolMax ?? null;
+    return this.instance()?.service.view().protocolMax ?? null;
   }
 
   gateway(): Gateway | null {
     const process = this.#process;
-    if (process === null || process.program === null || !process.isOpen || this.#isPaused) return null;
+    if (process === null || process.instance === null || !process.acceptsRequests || this.#isPaused) return null;
     return {
       name: this.name,
-      objects: process.program.service.objects,
+      objects: process.instance.service.objects,
       exited: process.exited,
       date: () => (this.#deps.sim.clock.wallNow() + this.skew.skewMs) as WallMs,
       deliver: (run) => {
@@ -214,8 +208,8 @@ export class SimNode {
       gate,
       exited,
       onExit,
-      program: null,
-      isOpen: true,
+      instance: null,
+      acceptsRequests: true,
     };
     this.#process = process;
     const adapters: NodeAdapters = {
@@ -230,16 +224,16 @@ export class SimNode {
       },
     };
     sim.note(this.name, 'process starts');
-    this.#deps.startProgram(adapters, this.#resolveConfig()).then(
-      (program) => {
+    this.#deps.startInstance(adapters, this.#resolveConfig()).then(
+      (instance) => {
         if (this.#process !== process) return;
-        process.program = program;
+        process.instance = instance;
         // Recovery truncates a corrupt final log batch as if it were a torn write, so only peers can detect the loss.
-        const { nodeId } = program.status();
-        const isShorter = nodeId === this.#lastNodeId && program.logPosition() < this.#durableBefore;
-        if (isShorter && this.disk.hasCorruptFile(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
+        const { nodeId } = instance.status();
+        const isLogTruncated = nodeId === this.#lastNodeId && instance.logPosition() < this.#previousLogPosition;
+        if (isLogTruncated && this.disk.hasCorruptFile(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
         this.#lastNodeId = nodeId;
-        void this.#checkBodies(process, program);
+        void this.#checkBodies(process, instance);
       },
       (error: unknown) => {
         if (this.#process !== process) return;
@@ -253,7 +247,7 @@ export class SimNode {
   #resolveConfig(): SimNodeConfig {
     const { seeds } = this.#config;
     if (seeds.length === 0) return this.#config;
-    const others = this.#deps.names().filter((name) => name !== this.name && !seeds.includes(name));
+    const others = this.#deps.listNodeNames().filter((name) => name !== this.name && !seeds.includes(name));
     return { ...this.#config, seeds: [...seeds, ...others] };
   }
 
@@ -273,11 +267,11 @@ export class SimNode {
   }
 
   /** Crashes or kills the process right after the next matching disk operation. */
-  crashAfter(operation: FileOperation, area: FileArea, end: 'crash' | 'kill'): void {
+  crashAfter(operation: FileOperation, area: FileArea, exitKind: 'crash' | 'kill'): void {
     const { sim } = this.#deps;
     const run = (): void => {
       sim.clock.after(0, () => {
-        if (end === 'crash') this.crash();
+        if (exitKind === 'crash') this.crash();
         else this.kill();
       });
     };
@@ -285,8 +279,8 @@ export class SimNode {
   }
 
   /**
-   * Crashes the node and wipes its disk. It rejoins through `seeds`, because its original settings might bootstrap a
-   * second cluster.
+   * Crashes the node and wipes its disk. The node rejoins through `seeds`, because its original settings might
+   * bootstrap a second cluster.
    */
   wipe(seeds: readonly string[]): void {
     this.crash();
@@ -296,7 +290,7 @@ export class SimNode {
   }
 
   /** Permanently removes the machine and its disk. */
-  lose(): void {
+  destroyPermanently(): void {
     this.crash();
     this.#isGone = true;
     this.#deps.sim.note(this.name, 'machine is permanently lost');
@@ -305,7 +299,7 @@ export class SimNode {
 
   /** Crashes the node and restores its disk from the snapshot. */
   restore(snapshot: DiskSnapshot, seeds: readonly string[]): void {
-    this.#rolledBackId = this.program()?.status().nodeId ?? null;
+    this.#rolledBackId = this.instance()?.status().nodeId ?? null;
     this.crash();
     this.#config = { ...this.#config, seeds, bootstrapExpect: 1 };
     this.#deps.sim.note(this.name, 'disk is restored from an old snapshot');
@@ -345,7 +339,7 @@ export class SimNode {
     this.#mayExit = areExpected;
   }
 
-  /** Resizes the volume so that this fraction is used (1 is full). Null restores the original capacity. */
+  /** Resizes the volume so that `usedFraction` of it is used (1 is full). Null restores the original capacity. */
   fillVolume(usedFraction: number | null): void {
     this.#deps.sim.note(
       this.name,
@@ -356,13 +350,16 @@ export class SimNode {
     this.disk.setUsedFraction(usedFraction);
   }
 
-  /** Sets the sync latency, and a quarter of it for other operations. Null restores the defaults. */
-  slowDisk(syncMs: number | null): void {
+  /**
+   * Sets the fsync latency to `syncMs` and the latency of other operations to a quarter of that. Null restores the
+   * defaults.
+   */
+  setDiskLatency(syncMs: number | null): void {
     const { syncLatency, otherLatency } = this.#deps.latencies;
-    Object.assign(syncLatency, syncMs === null ? this.#healthy.syncLatency : { minMs: syncMs, maxMs: syncMs });
+    Object.assign(syncLatency, syncMs === null ? this.#defaultLatencies.syncLatency : { minMs: syncMs, maxMs: syncMs });
     Object.assign(
       otherLatency,
-      syncMs === null ? this.#healthy.otherLatency : { minMs: syncMs / 4, maxMs: syncMs / 4 },
+      syncMs === null ? this.#defaultLatencies.otherLatency : { minMs: syncMs / 4, maxMs: syncMs / 4 },
     );
   }
 
@@ -370,13 +367,13 @@ export class SimNode {
   async stop(): Promise<void> {
     const process = this.#process;
     if (process === null) return;
-    assert(process.program !== null && !this.#isPaused, 'only a running node can be stopped');
-    process.isOpen = false;
-    await Promise.race([process.program.stop(), process.exited]);
+    assert(process.instance !== null && !this.#isPaused, 'only a running node can be stopped');
+    process.acceptsRequests = false;
+    await Promise.race([process.instance.stop(), process.exited]);
     // Let events due at this instant run.
     await this.#deps.sim.clock.sleep(1);
     if (this.#process !== process) return;
-    const leaks = process.gate.openResources();
+    const leaks = process.gate.listOpenResources();
     if (leaks.length > 0) this.#deps.sim.fail(`${this.name} leaked resources on shutdown: ${leaks.join(', ')}`);
     this.#deps.sim.note(this.name, 'process exits');
     this.#terminate();
@@ -384,19 +381,19 @@ export class SimNode {
 
   /** Stops the process once it has left the cluster, as `main` does. */
   async stopIfLeft(): Promise<void> {
-    if (this.#isGone || this.#isPaused || this.program()?.status().state !== 'left') return;
+    if (this.#isGone || this.#isPaused || this.instance()?.status().state !== 'left') return;
     this.#isGone = true;
     this.#deps.sim.note(this.name, 'has left');
     await this.stop();
   }
 
   /** Whether injected corruption may have destroyed this body, in its own file or inline in the log. */
-  mayHaveLost(bodyId: BodyId): boolean {
+  mayHaveLostBody(bodyId: BodyId): boolean {
     return this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
   }
 
-  async #checkBodies(process: NodeProcess, { store }: NodeProgram): Promise<void> {
-    const violations = await checkBodies(this.name, store, (bodyId) => this.mayHaveLost(bodyId));
+  async #checkBodies(process: NodeProcess, { store }: NodeInstance): Promise<void> {
+    const violations = await checkBodies(this.name, store, (bodyId) => this.mayHaveLostBody(bodyId));
     if (this.#process === process) violations.forEach((violation) => this.#deps.sim.fail(violation));
   }
 
@@ -417,7 +414,7 @@ export class SimNode {
   #terminate(): void {
     const process = this.#process;
     if (process === null) return;
-    this.#durableBefore = process.program?.logPosition() ?? this.#durableBefore;
+    this.#previousLogPosition = process.instance?.logPosition() ?? this.#previousLogPosition;
     this.#process = null;
     this.#isPaused = false;
     process.gate.kill();

@@ -13,17 +13,20 @@
  */
 import type { Clock, Timer } from '../../../src/common/ports/clock.ts';
 import type { ByteStream, ByteStreamHandlers } from '../../../src/common/ports/byte-network.ts';
-import { systemError } from './sim-error.ts';
+import { createSystemError } from './sim-error.ts';
 
 /** Network behavior that a stream depends on. */
 export interface Link {
   readonly clock: Clock;
   /** Draws the one-way latency in milliseconds, including retransmissions. */
-  transitMs(): number;
+  drawLatencyMs(): number;
   /** Whether the link currently drops all traffic. */
   isBlocked(from: string, to: string): boolean;
-  /** Draws how many bytes of a batch arrive now, and whether a reset follows. Otherwise the rest arrives later. */
-  delivery(bytes: number): { readonly bytes: number; readonly isReset: boolean };
+  /**
+   * Randomly chooses how many bytes of a batch arrive now and whether a reset follows. Without a reset, the rest
+   * arrives later.
+   */
+  drawDelivery(bytes: number): { readonly bytes: number; readonly isReset: boolean };
   /** Called on delivery. The receiver owns the buffer. */
   onDelivered(sender: SimStream, bytes: Buffer): void;
 }
@@ -95,7 +98,7 @@ export class SimStream implements ByteStream {
       this.#outbox.push(Buffer.from(chunk));
       this.#outboxBytes += chunk.length;
     }
-    this.#pump();
+    this.#flushOutbox();
     if (this.#outboxBytes <= HIGH_WATER_BYTES) return true;
     this.#isBlocked = true;
     return false;
@@ -118,11 +121,11 @@ export class SimStream implements ByteStream {
   end(): void {
     if (this.#isClosed || this.#isEnding) return;
     this.#isEnding = true;
-    this.#pump();
+    this.#flushOutbox();
   }
 
   destroy(): void {
-    this.reset(null, systemError('ECONNRESET', `${this.node} closed the connection`));
+    this.reset(null, createSystemError('ECONNRESET', `${this.node} closed the connection`));
   }
 
   /** Resets this end immediately and the remote end after the network latency. */
@@ -135,14 +138,14 @@ export class SimStream implements ByteStream {
   /** Resets the connection after a crash, without invoking local handlers. */
   crash(): void {
     this.#handlers = null;
-    this.reset(null, systemError('ECONNRESET', `${this.node} crashed`));
+    this.reset(null, createSystemError('ECONNRESET', `${this.node} crashed`));
   }
 
   #sendReset(error: Error): void {
     const peer = this.#peer;
     if (peer === null || peer.#isClosed) return;
-    this.#link.clock.after(this.#link.transitMs(), () => {
-      // If the reset packet is dropped, the peer receives another one the next time it sends.
+    this.#link.clock.after(this.#link.drawLatencyMs(), () => {
+      // If this reset is dropped, the peer's next packet triggers another reset.
       if (!this.#link.isBlocked(this.node, peer.node)) peer.#close(error);
     });
   }
@@ -177,19 +180,19 @@ export class SimStream implements ByteStream {
 
   // ----------------------------------------------------------------------------------------------------- sending
 
-  #pump(): void {
+  #flushOutbox(): void {
     if (this.#isFinSent) return;
     const now = this.#link.clock.monotonicNow();
     let batch = this.#batches.at(-1);
-    let taken = 0;
-    while (taken < this.#outbox.length && this.#inFlightBytes < WINDOW_BYTES) {
-      const chunk = this.#outbox[taken++] as Buffer;
+    let sentChunkCount = 0;
+    while (sentChunkCount < this.#outbox.length && this.#inFlightBytes < WINDOW_BYTES) {
+      const chunk = this.#outbox[sentChunkCount++] as Buffer;
       if (batch === undefined || batch.sentAtMs !== now || batch.arriveAtMs <= now) batch = this.#send(now, false);
       batch.bytes.push(chunk);
       this.#outboxBytes -= chunk.length;
       this.#inFlightBytes += chunk.length;
     }
-    if (taken > 0) this.#outbox = this.#outbox.slice(taken);
+    if (sentChunkCount > 0) this.#outbox = this.#outbox.slice(sentChunkCount);
     if (this.#isEnding && this.#outbox.length === 0) {
       this.#send(now, true);
       this.#isFinSent = true;
@@ -205,20 +208,20 @@ export class SimStream implements ByteStream {
 
   #send(now: number, isFin: boolean): Batch {
     const last = this.#batches.at(-1);
-    const arriveAtMs = Math.max(last?.arriveAtMs ?? 0, now + this.#link.transitMs());
+    const arriveAtMs = Math.max(last?.arriveAtMs ?? 0, now + this.#link.drawLatencyMs());
     const batch: Batch = { sentAtMs: now, arriveAtMs, bytes: [], isFin, retries: 0 };
     this.#batches.push(batch);
-    if (this.#batches.length === 1) this.#arm(now);
+    if (this.#batches.length === 1) this.#scheduleArrival(now);
     return batch;
   }
 
-  #arm(now: number): void {
+  #scheduleArrival(now: number): void {
     this.#timer?.cancel();
     const first = this.#batches[0];
-    if (first !== undefined) this.#timer = this.#link.clock.after(first.arriveAtMs - now, () => this.#arrive());
+    if (first !== undefined) this.#timer = this.#link.clock.after(first.arriveAtMs - now, () => this.#onArrival());
   }
 
-  #arrive(): void {
+  #onArrival(): void {
     const peer = this.#peer;
     if (peer === null) return;
     const now = this.#link.clock.monotonicNow();
@@ -234,15 +237,15 @@ export class SimStream implements ByteStream {
         if (this.#link.isBlocked(peer.node, this.node)) {
           if (this.#retransmit(batch, now)) break;
         } else {
-          this.#close(systemError('ECONNRESET', `${peer.node} has no such connection`));
+          this.#close(createSystemError('ECONNRESET', `${peer.node} has no such connection`));
         }
         return;
       }
       const payload = batch.bytes.length === 1 ? (batch.bytes[0] as Buffer) : Buffer.concat(batch.bytes);
-      const { bytes, isReset } = this.#link.delivery(payload.length);
+      const { bytes, isReset } = this.#link.drawDelivery(payload.length);
       if (bytes < payload.length) {
         batch.bytes = [payload.subarray(bytes)];
-        batch.arriveAtMs = now + this.#link.transitMs();
+        batch.arriveAtMs = now + this.#link.drawLatencyMs();
       } else {
         this.#batches.shift();
       }
@@ -252,20 +255,20 @@ export class SimStream implements ByteStream {
       }
       if (isReset) {
         this.reset(
-          systemError('ECONNRESET', 'connection reset by the network'),
-          systemError('ECONNRESET', 'connection reset by the network'),
+          createSystemError('ECONNRESET', 'connection reset by the network'),
+          createSystemError('ECONNRESET', 'connection reset by the network'),
         );
         return;
       }
       if (batch.isFin) peer.#receiveFin();
     }
-    this.#arm(now);
+    this.#scheduleArrival(now);
   }
 
   /** Schedules a retransmission. Returns false if the connection timed out instead. */
   #retransmit(batch: Batch, now: number): boolean {
     if (now - batch.sentAtMs >= TIMEOUT_MS) {
-      const error = systemError('ETIMEDOUT', `connection to ${this.remote} timed out`);
+      const error = createSystemError('ETIMEDOUT', `connection to ${this.remote} timed out`);
       if (this.#isClosed) this.#batches.length = 0;
       else this.reset(error, error);
       return false;
@@ -301,7 +304,7 @@ export class SimStream implements ByteStream {
     const peer = this.#peer;
     if (peer === null || peer.#isClosed) return;
     peer.#inFlightBytes -= length;
-    if (peer.#outbox.length > 0 || peer.#isBlocked) peer.#pump();
+    if (peer.#outbox.length > 0 || peer.#isBlocked) peer.#flushOutbox();
   }
 
   #receiveFin(): void {

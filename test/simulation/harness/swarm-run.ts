@@ -10,10 +10,10 @@ import type { RunCase } from './run-case.ts';
 import { getCaseRules } from './run-case.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
-import { createDhtProgram } from './dht-program.ts';
+import { createDhtInstance } from './dht-program.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
-import { WholeNodeRun } from './whole-node-run.ts';
+import { FullNodeRun } from './full-node-run.ts';
 
 /** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 const SIM_BODIES: BodyLimits = {
@@ -24,10 +24,10 @@ const SIM_BODIES: BodyLimits = {
   lingerMs: 1_000,
   stagingTtlMs: STAGING_TTL_MS,
 };
-/** Shorter than one Paxos round on the slowest simulated network. */
+/** Expiry time for uploaded but uncommitted bodies that is shorter than one Paxos round on the slowest network. */
 const SHORT_STAGING_TTL_MS = 400;
 
-/** Automatic removal delays. On half of the seeds, removal happens within the run. */
+/** Delays before a down node is removed automatically. On half of the seeds, removal happens within the run. */
 const SHORT_REMOVAL_DELAY_MS = 5_000;
 const REMOVAL_DELAYS_MS: readonly number[] = [500, SHORT_REMOVAL_DELAY_MS, 600_000, 600_000];
 /** Tombstone retention: minimal, moderate, or longer than the run. */
@@ -51,6 +51,7 @@ export interface SwarmRunOptions {
   readonly rules: Rules;
 }
 
+/** Builds the reproducible test case for a seed. `dropped` names the protocol rules to disable. */
 export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
   return {
     seed,
@@ -61,26 +62,26 @@ export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
   };
 }
 
-export function createCaseRun(runCase: RunCase, linesMax: number): WholeNodeRun {
+export function createCaseRun(runCase: RunCase, linesMax: number): FullNodeRun {
   return buildRun({ seed: runCase.seed, linesMax, rules: getCaseRules(runCase) }, runCase);
 }
 
-export function createSwarmRun(options: SwarmRunOptions): WholeNodeRun {
+export function createSwarmRun(options: SwarmRunOptions): FullNodeRun {
   return buildRun(options, null);
 }
 
-function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase | null): WholeNodeRun {
+function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase | null): FullNodeRun {
   const random = new SimRandom(`seed ${seed}`).fork('shape of the ring');
   const tokensPerNode = pick(random, [1, 2, 4]);
   const bodies: BodyLimits = {
     ...SIM_BODIES,
     stagingTtlMs: pick(random, [STAGING_TTL_MS, STAGING_TTL_MS, STAGING_TTL_MS, SHORT_STAGING_TTL_MS]),
   };
-  const outAfterMs = pick(random, REMOVAL_DELAYS_MS);
+  const removalDelayMs = pick(random, REMOVAL_DELAYS_MS);
   const keyBits = pick(random, [16, 48]);
   const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
   const versions = new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions'));
-  const program = createDhtProgram({
+  const instance = createDhtInstance({
     ring: { keyBits, replicas: 3, tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
     tuning: {
       ...NODE_TUNING,
@@ -102,15 +103,15 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
       hints: { entriesMax: 8, ageMaxMs: 20_000, intervalMs: 500 },
       tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...FAST_TOMBSTONE_GC, ageMs: tombstoneAgeMs },
     },
-    outAfterMs,
+    outAfterMs: removalDelayMs,
     getVersions: (_name, processRandom) => versions.drawVersions(processRandom),
     rules,
   });
-  return new WholeNodeRun(program, {
+  return new FullNodeRun(instance, {
     simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: 3_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {
-      removesLostNodes: outAfterMs <= SHORT_REMOVAL_DELAY_MS,
+      removesLostNodes: removalDelayMs <= SHORT_REMOVAL_DELAY_MS,
       initialNodesMin: 1,
       initialNodesMax: 5,
       durationMs: 20_000,
@@ -126,6 +127,6 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
     convergeMsMax: 90_000,
     runCase,
     versions,
-    tombstonesMsMax: tombstoneAgeMs <= 3_000 ? 30_000 : null,
+    tombstoneGcTimeoutMs: tombstoneAgeMs <= 3_000 ? 30_000 : null,
   });
 }

@@ -1,8 +1,8 @@
 /** Aggregates the counters of many simulation runs. A zero count for an expected event is a coverage gap. */
 import { FAULT_KINDS } from './fault.ts';
-import type { WholeNodeRunResult } from './whole-node-run.ts';
+import type { FullNodeRunResult } from './full-node-run.ts';
 
-/** Operation outcomes that must each occur at least once in a large set of runs. */
+/** Counter names ("operation outcome") that must each be nonzero after a large set of runs. */
 const EXPECTED_OUTCOMES: readonly string[] = [
   'get value',
   'put stored',
@@ -28,7 +28,7 @@ export interface SwarmTotals {
 
 export const NO_TOTALS: SwarmTotals = { seeds: 0, events: 0, virtualMs: 0, counts: {} };
 
-export function addRun(totals: SwarmTotals, run: WholeNodeRunResult): SwarmTotals {
+export function addRun(totals: SwarmTotals, run: FullNodeRunResult): SwarmTotals {
   return addTotals(totals, {
     seeds: 1,
     events: run.events,
@@ -52,6 +52,7 @@ export function formatTotals(totals: SwarmTotals): string {
   const lines = Object.entries(totals.counts)
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([name, count]) => `  ${name.padEnd(28)} ${String(count).padStart(8)}`);
-  const head = `${totals.seeds} seeds, ${totals.events} events, ${Math.round(totals.virtualMs / 1000)} virtual seconds`;
-  return [head, ...lines].join('\n');
+  const seconds = Math.round(totals.virtualMs / 1000);
+  const header = `${totals.seeds} seeds, ${totals.events} events, ${seconds} virtual seconds`;
+  return [header, ...lines].join('\n');
 }

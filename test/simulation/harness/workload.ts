@@ -1,10 +1,10 @@
 /**
- * Simulated clients. Each sends sequential operations to random nodes. On "not applied" or "unknown" it retries on
- * another node with the same operation ID, like a client using an Idempotency-Key.
+ * Simulated clients. Each client sends sequential operations to random nodes. If the outcome is "not applied" or
+ * "unknown", the client retries on another node with the same operation ID, as with an Idempotency-Key. Each put has a
+ * unique write ID, by which the checkers identify the value that it wrote.
  *
- * The history records only what a client can conclude. After an unknown outcome, a later rejection proves nothing,
- * because the first attempt may still be in flight, so the operation stays unknown. A later success counts as its
- * single application.
+ * The history records only what a client can conclude. A rejected retry does not resolve an unknown outcome, because
+ * the first attempt may still be in flight. If a retry succeeds, the operation is recorded as applied once.
  */
 import { hash } from 'node:crypto';
 import { assertNever } from '../../../src/common/domain/assert.ts';
@@ -52,7 +52,7 @@ function getBodySizes({
 }
 
 /** Fraction of operations on the hot key, in normal and in high-contention runs. */
-const HOT_SHARE = 0.3;
+const HOT_KEY_SHARE = 0.3;
 const HIGH_CONTENTION_SHARE = 0.85;
 /** Fraction of writes that retry after a long delay, so that many other writes intervene. */
 const LATE_RETRY_SHARE = 0.25;
@@ -79,7 +79,7 @@ export interface WorkloadDeps {
   readonly history: History;
   /** Returns the nodes currently accepting requests, possibly none. */
   readonly gateways: () => readonly Gateway[];
-  /** Whether the case includes this operation. */
+  /** Whether to run this operation. Shrinking a failed run omits operations. */
   readonly includes: (operation: OperationId) => boolean;
   /** Called as soon as a put is acknowledged. */
   readonly onStored: (name: string, version: string) => void;
@@ -95,7 +95,7 @@ export interface WorkloadOptions {
   readonly durationMsMax: number;
   /** Maximum virtual milliseconds between a client's operations. */
   readonly thinkMsMax: number;
-  /** Maximum attempts per operation. Writes draw a random limit up to this. */
+  /** Maximum attempts per operation. Each write picks a random limit up to this value. */
   readonly attemptsMax: number;
   readonly bodies: BodyLimits;
 }
@@ -109,25 +109,25 @@ const NO_GATEWAY = { kind: 'no-gateway' } as const;
 
 interface KnownVersion {
   readonly version: Ballot;
-  readonly tag: string;
+  readonly writeId: string;
 }
 
 /** The idempotency key of a write. */
-type WriteIdentity = { readonly opId: OpId; readonly firstSentMs: number } | { readonly opId: null };
+type IdempotencyKey = { readonly opId: OpId; readonly firstSentMs: number } | { readonly opId: null };
 
-const NO_IDENTITY: WriteIdentity = { opId: null };
-/** Metadata key that holds the write's tag, a unique ID by which the checkers identify its value. */
-const TAG = 'op';
+const NO_IDEMPOTENCY_KEY: IdempotencyKey = { opId: null };
+/** User metadata key that holds the write ID. */
+const WRITE_ID_METADATA_KEY = 'op';
 
-/** A write in progress. `entryId` is its history entry and `label` is its counter name. */
+/** A write in progress. */
 interface Write {
   readonly clientName: string;
   readonly entryId: number;
   readonly name: string;
-  readonly label: string;
+  readonly counterName: string;
   readonly random: Random;
   readonly maxAttempts: number;
-  readonly initialIdentity: WriteIdentity;
+  readonly initialKey: IdempotencyKey;
 }
 
 export class Workload {
@@ -150,12 +150,14 @@ export class Workload {
     await Promise.all(clients);
   }
 
-  /** Each operation has its own random stream, so removing one during shrinking does not affect the others. */
+  /**
+   * Each operation has its own random stream, so that omitting one to minimize a failure does not affect the others.
+   */
   async #runClient(client: number): Promise<void> {
     const clientName = `client ${client}`;
     const { clock } = this.#deps;
     const endAt = clock.nowMs() + this.#options.durationMsMax;
-    const hotShare = chance(this.#deps.random.fork('busy name'), 0.3) ? HIGH_CONTENTION_SHARE : HOT_SHARE;
+    const hotShare = chance(this.#deps.random.fork('busy name'), 0.3) ? HIGH_CONTENTION_SHARE : HOT_KEY_SHARE;
     for (let i = 0; i < this.#options.operationsPerClient && clock.nowMs() < endAt; i++) {
       const random = this.#deps.random.fork(`${clientName}, operation ${i}`);
       await clock.sleep(random.float() * this.#options.thinkMsMax);
@@ -171,10 +173,10 @@ export class Workload {
   }
 
   /**
-   * Linearizable read with retries. With `partial`, a large body may be read partially, and the read may abort
-   * if the object is replaced or a node dies.
+   * Linearizable read with retries. In `partial` mode, the client may read only part of a large body, and the read may
+   * abort if the object is replaced or a node dies.
    *
-   * @returns The value's tag, null if absent, or undefined if every attempt failed.
+   * @returns The value's write ID, null if absent, or undefined if every attempt failed.
    */
   async get(
     clientName: string,
@@ -193,12 +195,12 @@ export class Workload {
               objects.get({ name, consistency: 'linearizable', wantBody: true }),
             );
       if (outcome.kind === 'found' || outcome.kind === 'absent') {
-        const tag = outcome.kind === 'absent' ? null : this.#checkFound(name, outcome.record, outcome.body);
-        if (!hasReturned) this.#recordResult(clientName, entryId, name, 'get', { kind: 'value', tag });
+        const writeId = outcome.kind === 'absent' ? null : this.#checkFound(name, outcome.record, outcome.body);
+        if (!hasReturned) this.#recordResult(clientName, entryId, name, 'get', { kind: 'value', writeId });
         hasReturned = true;
-        if (outcome.kind === 'absent' || outcome.body !== null || gateway === null) return tag;
+        if (outcome.kind === 'absent' || outcome.body !== null || gateway === null) return writeId;
         if ((await this.#readBody(clientName, gateway, name, outcome, random, readMode)) || readMode === 'partial')
-          return tag;
+          return writeId;
       }
       await this.#backOff(random);
     }
@@ -217,23 +219,23 @@ export class Workload {
   ): Promise<boolean> {
     const { record, open } = found;
     const { size } = record.body;
-    const tag = getWriteTag(record);
+    const writeId = getWriteId(record);
     const isRange = readMode === 'partial' && chance(random, 0.5);
-    const offset = isRange ? random.below(size) : 0;
-    const range: ByteRange = { offset, length: isRange ? 1 + random.below(size - offset) : size };
-    const label = isRange ? 'read range' : 'read whole';
+    const offset = isRange ? random.intBelow(size) : 0;
+    const range: ByteRange = { offset, length: isRange ? 1 + random.intBelow(size - offset) : size };
+    const counterName = isRange ? 'read range' : 'read whole';
     const maxDelayMs = readMode === 'partial' && chance(random, 0.4) ? 1500 : 0;
     const reader = open(range);
     const chunks: Buffer[] = [];
-    const cancelOffset = readMode === 'partial' && chance(random, 0.1) ? random.below(range.length) : Infinity;
+    const cancelOffset = readMode === 'partial' && chance(random, 0.1) ? random.intBelow(range.length) : Infinity;
     for (let bytes = 0; ;) {
       const next = await this.#step(gateway, () => reader.next());
       if (next === 'disconnected') {
         this.#recordOutcome(
           clientName,
           name,
-          label,
-          `aborted after ${bytes} of ${range.length} bytes of ${tag.slice(0, 8)}`,
+          counterName,
+          `aborted after ${bytes} of ${range.length} bytes of ${writeId.slice(0, 8)}`,
           'disconnected',
         );
         return false;
@@ -245,81 +247,91 @@ export class Workload {
         gateway.deliver(() => {
           reader.cancel();
         });
-        this.#recordOutcome(clientName, name, label, 'canceled', 'canceled');
+        this.#recordOutcome(clientName, name, counterName, 'canceled', 'canceled');
         return true;
       }
       await this.#deps.clock.sleep(random.float() * maxDelayMs);
     }
-    const expected = generateBody(tag, size).subarray(range.offset, range.offset + range.length);
+    const expected = generateBody(writeId, size).subarray(range.offset, range.offset + range.length);
     if (!Buffer.concat(chunks).equals(expected)) {
       this.#deps.fail(
         `reading ${range.length} bytes at ${range.offset} of "${name}" returned different bytes than ` +
-          `${tag.slice(0, 8)} wrote (body ${formatBodyId(record.body.bodyId)})`,
+          `${writeId.slice(0, 8)} wrote ` +
+          `(body ${formatBodyId(record.body.bodyId)})`,
       );
     }
-    this.#recordOutcome(clientName, name, label, `${range.length} bytes of ${tag.slice(0, 8)}`, 'complete');
+    this.#recordOutcome(clientName, name, counterName, `${range.length} bytes of ${writeId.slice(0, 8)}`, 'complete');
     return true;
   }
 
   /** Performs a small unconditional put. Returns false if there was no definite outcome. */
   async putSmall(clientName: string, name: string, random: Random): Promise<boolean> {
-    const { tag, initialIdentity } = this.#newOperation(random);
-    const body = generateBody(tag, 100);
-    this.#deps.history.recordDigest(tag, hash('sha256', body));
-    const entryId = this.#invoke(clientName, name, { kind: 'put', tag, condition: { kind: 'none' } });
+    const { writeId, initialKey } = this.#createOperation(random);
+    const body = generateBody(writeId, 100);
+    this.#deps.history.recordDigest(writeId, hash('sha256', body));
+    const entryId = this.#invoke(clientName, name, { kind: 'put', writeId, condition: { kind: 'none' } });
     return await this.#write<PutOutcome>(
-      { clientName, entryId, name, label: 'put', random, maxAttempts: this.#options.attemptsMax, initialIdentity },
-      (identity, objects) =>
+      { clientName, entryId, name, counterName: 'put', random, maxAttempts: this.#options.attemptsMax, initialKey },
+      (idempotencyKey, objects) =>
         objects.put({
           name,
           contentType: 'text/plain',
-          meta: [[TAG, tag]],
+          meta: [[WRITE_ID_METADATA_KEY, writeId]],
           condition: { kind: 'none' },
-          ...identity,
+          ...idempotencyKey,
           body: Buffer.from(body),
         }),
     );
   }
 
   async put(clientName: string, name: string, random: Random): Promise<void> {
-    const { tag, initialIdentity } = this.#newOperation(random);
-    const body = generateBody(tag, drawSize(random, this.#options.bodies));
+    const { writeId, initialKey } = this.#createOperation(random);
+    const body = generateBody(writeId, drawSize(random, this.#options.bodies));
     const isLarge = body.length > this.#options.bodies.inlineBytesMax;
-    if (body.length > 0 && chance(random, 0.1)) return await this.#failedUpload(clientName, name, random, tag, body);
-    this.#deps.history.recordDigest(tag, hash('sha256', body));
+    if (body.length > 0 && chance(random, 0.1))
+      return await this.#performFailingUpload(clientName, name, random, writeId, body);
+    this.#deps.history.recordDigest(writeId, hash('sha256', body));
     const { condition, model } = this.#drawCondition(name, random);
-    const entryId = this.#invoke(clientName, name, { kind: 'put', tag, condition: model });
+    const entryId = this.#invoke(clientName, name, { kind: 'put', writeId, condition: model });
     const isStreamed = isLarge || chance(random, 0.3);
-    const fields = { name, contentType: 'text/plain', meta: [[TAG, tag]] as const, condition };
+    const fields = { name, contentType: 'text/plain', meta: [[WRITE_ID_METADATA_KEY, writeId]] as const, condition };
     await this.#write<PutOutcome>(
       {
         clientName,
         entryId,
         name,
-        label: isLarge ? 'put large' : 'put',
+        counterName: isLarge ? 'put large' : 'put',
         random,
         maxAttempts: this.#drawMaxAttempts(random),
-        initialIdentity,
+        initialKey,
       },
-      (identity, objects, gateway) =>
+      (idempotencyKey, objects, gateway) =>
         isStreamed
           ? objects.putStream({
               ...fields,
-              ...identity,
-              source: this.#upload(gateway, random, body, 'whole'),
+              ...idempotencyKey,
+              source: this.#createUpload(gateway, random, body, 'complete'),
               expectedSize: chance(random, 0.5) ? body.length : null,
               verify: () => null,
             })
-          : objects.put({ ...fields, ...identity, body: Buffer.from(body) }),
+          : objects.put({ ...fields, ...idempotencyKey, body: Buffer.from(body) }),
     );
   }
 
-  /** Performs an upload that must not be stored. Its tag is not in the history, so any read of it fails the run. */
-  async #failedUpload(clientName: string, name: string, random: Random, tag: string, body: Buffer): Promise<void> {
+  /**
+   * Performs an upload that must not be stored. Its write ID is not in the history, so any read of it fails the run.
+   */
+  async #performFailingUpload(
+    clientName: string,
+    name: string,
+    random: Random,
+    writeId: string,
+    body: Buffer,
+  ): Promise<void> {
     const gateway = this.#pickGateway(random);
     if (gateway === null) return;
     const kind = pick<UploadKind>(random, ['aborted', 'rejected', 'truncated']);
-    this.#deps.note(clientName, `put ${name} ${tag.slice(0, 8)}, ${kind}`);
+    this.#deps.note(clientName, `put ${name} ${writeId.slice(0, 8)}, ${kind}`);
     const outcome = await this.#call<PutOutcome>(gateway, (objects) =>
       objects.putStream({
         name,
@@ -328,7 +340,7 @@ export class Workload {
         condition: { kind: 'none' },
         opId: null,
         expectedSize: kind === 'truncated' ? body.length : null,
-        source: this.#upload(gateway, random, body, kind),
+        source: this.#createUpload(gateway, random, body, kind),
         verify: () =>
           kind === 'rejected' ? { code: 'DHT_ERR_DIGEST_MISMATCH', detail: 'injected digest mismatch' } : null,
       }),
@@ -338,7 +350,7 @@ export class Workload {
     this.#recordOutcome(clientName, name, 'upload', `${kind}: ${outcome.kind}`, kind);
   }
 
-  #upload({ deliver }: Gateway, random: Random, body: Buffer, kind: UploadKind): Upload {
+  #createUpload({ deliver }: Gateway, random: Random, body: Buffer, kind: UploadKind): Upload {
     return new Upload({ clock: this.#deps.clock, random: random.fork('upload'), deliver }, body, kind);
   }
 
@@ -347,10 +359,10 @@ export class Workload {
     const prefix = pick(random, [
       '',
       '',
-      ...this.#options.names.map((name) => name.slice(0, random.below(name.length))),
+      ...this.#options.names.map((name) => name.slice(0, random.intBelow(name.length))),
     ]);
     const delimiter = chance(random, 0.3) ? '/' : null;
-    return await this.listAll(clientName, random, prefix, delimiter, 1 + random.below(4));
+    return await this.listAll(clientName, random, prefix, delimiter, 1 + random.intBelow(4));
   }
 
   async listAll(
@@ -408,7 +420,7 @@ export class Workload {
   }
 
   async remove(clientName: string, name: string, random: Random): Promise<void> {
-    const { initialIdentity } = this.#newOperation(random);
+    const { initialKey } = this.#createOperation(random);
     const { condition, model } = this.#drawCondition(name, random);
     const entryId = this.#invoke(clientName, name, { kind: 'delete', condition: model });
     await this.#write<DeleteOutcome>(
@@ -416,70 +428,75 @@ export class Workload {
         clientName,
         entryId,
         name,
-        label: 'delete',
+        counterName: 'delete',
         random,
         maxAttempts: this.#drawMaxAttempts(random),
-        initialIdentity,
+        initialKey,
       },
-      (identity, objects) => objects.delete({ name, condition, ...identity }),
+      (idempotencyKey, objects) => objects.delete({ name, condition, ...idempotencyKey }),
     );
   }
 
-  /** Creates the idempotency key for a write and the tag that identifies its value. */
-  #newOperation(random: Random): { readonly tag: string; readonly initialIdentity: WriteIdentity } {
+  /** Creates the idempotency key for a write and the write ID that identifies its value. */
+  #createOperation(random: Random): { readonly writeId: string; readonly initialKey: IdempotencyKey } {
     const opId = random.hex(16) as OpId;
-    return { tag: getOperationPrefix(opId), initialIdentity: { opId, firstSentMs: this.#deps.clock.wallNow() } };
+    return { writeId: getOperationPrefix(opId), initialKey: { opId, firstSentMs: this.#deps.clock.wallNow() } };
   }
 
   #drawMaxAttempts(random: Random): number {
-    return 1 + random.below(this.#options.attemptsMax);
+    return 1 + random.intBelow(this.#options.attemptsMax);
   }
 
   /**
    * Performs a write, retrying with the same idempotency key. Returns false if there was no definite outcome.
    *
-   * A node may reject the timestamp in the idempotency key. If no attempt can have been applied yet, the client then
-   * retries with that node's time or without an idempotency key. A write without one is not retried after an unknown
-   * outcome.
+   * A node may reject the timestamp in the idempotency key. If all earlier attempts definitely failed, the client
+   * retries with that node's time, or without an idempotency key. A write that has no idempotency key is never retried
+   * after an unknown outcome.
    */
   async #write<T extends PutOutcome | DeleteOutcome>(
-    { clientName, entryId, name, label, random, maxAttempts, initialIdentity }: Write,
-    operation: (identity: WriteIdentity, objects: ObjectService, gateway: Gateway) => Promise<T>,
+    { clientName, entryId, name, counterName, random, maxAttempts, initialKey }: Write,
+    operation: (idempotencyKey: IdempotencyKey, objects: ObjectService, gateway: Gateway) => Promise<T>,
   ): Promise<boolean> {
     let isUncertain = false;
-    let identity = initialIdentity;
+    let idempotencyKey = initialKey;
     const maxBackoffMs = chance(random, LATE_RETRY_SHARE) ? MAX_LATE_RETRY_MS : MAX_BACKOFF_MS;
-    for (let attempt = 0; attempt < maxAttempts && !(isUncertain && identity.opId === null); attempt++) {
+    for (let attempt = 0; attempt < maxAttempts && !(isUncertain && idempotencyKey.opId === null); attempt++) {
       const gateway = this.#pickGateway(random);
       const outcome: Attempt<PutOutcome | DeleteOutcome> =
         gateway === null
           ? NO_GATEWAY
-          : await this.#call<PutOutcome | DeleteOutcome>(gateway, (objects) => operation(identity, objects, gateway));
+          : await this.#call<PutOutcome | DeleteOutcome>(gateway, (objects) =>
+              operation(idempotencyKey, objects, gateway),
+            );
       switch (outcome.kind) {
         case 'stored':
           this.#deps.onStored(name, outcome.receipt.version);
-          this.#recordResult(clientName, entryId, name, label, { kind: 'stored', isCreated: outcome.isCreated });
+          this.#recordResult(clientName, entryId, name, counterName, { kind: 'stored', isCreated: outcome.isCreated });
           return true;
         case 'deleted':
-          // After an unknown attempt, "not present" may mean that this operation itself deleted the object.
-          if (isUncertain && !outcome.wasPresent) this.#recordUnknown(clientName, name, label);
+          // If an earlier attempt had an unknown outcome, that attempt may have deleted the object.
+          if (isUncertain && !outcome.wasPresent) this.#recordUnknown(clientName, name, counterName);
           else
-            this.#recordResult(clientName, entryId, name, label, { kind: 'deleted', wasPresent: outcome.wasPresent });
+            this.#recordResult(clientName, entryId, name, counterName, {
+              kind: 'deleted',
+              wasPresent: outcome.wasPresent,
+            });
           return true;
         case 'precondition-failed':
-          if (isUncertain) this.#recordUnknown(clientName, name, label);
-          else this.#recordResult(clientName, entryId, name, label, { kind: 'precondition-failed' });
+          if (isUncertain) this.#recordUnknown(clientName, name, counterName);
+          else this.#recordResult(clientName, entryId, name, counterName, { kind: 'precondition-failed' });
           return true;
         case 'unknown':
           if (outcome.code !== 'DHT_ERR_EARLIER_TRY_UNKNOWN') isUncertain = true;
-          else if (!isUncertain) identity = NO_IDENTITY;
+          else if (!isUncertain) idempotencyKey = NO_IDEMPOTENCY_KEY;
           break;
         case 'disconnected':
           isUncertain = true;
           break;
         case 'not-applied':
           if (outcome.code === 'DHT_ERR_KEY_TIME_AHEAD' && !isUncertain && gateway !== null)
-            identity = { opId: identity.opId, firstSentMs: gateway.date() };
+            idempotencyKey = { opId: idempotencyKey.opId, firstSentMs: gateway.date() };
           break;
         case 'no-gateway':
           break;
@@ -488,8 +505,8 @@ export class Workload {
       }
       await this.#backOff(random, maxBackoffMs);
     }
-    if (isUncertain) this.#recordUnknown(clientName, name, label);
-    else this.#recordFailure(clientName, entryId, name, label);
+    if (isUncertain) this.#recordUnknown(clientName, name, counterName);
+    else this.#recordFailure(clientName, entryId, name, counterName);
     return false;
   }
 
@@ -525,56 +542,58 @@ export class Workload {
     if (lastRead !== undefined && chance(random, 0.7)) {
       return {
         condition: { kind: 'version', versions: [lastRead.version] },
-        model: { kind: 'tag', tag: lastRead.tag },
+        model: { kind: 'tag', tag: lastRead.writeId },
       };
     }
     const kind = chance(random, 0.5) ? 'absent' : 'present';
     return { condition: { kind }, model: { kind } };
   }
 
-  /** Verifies a read against what was written and returns the value's tag. */
+  /** Verifies a read against what was written and returns the value's write ID. */
   #checkFound(name: string, record: LiveRecord, body: Buffer | null): string {
-    const tag = getWriteTag(record);
-    this.#lastRead.set(name, { version: record.version, tag });
-    const expected = this.#deps.history.getDigest(tag);
-    if (expected === undefined) this.#deps.fail(`"${name}" holds a value that was never written: ${tag}`);
-    const isSame =
+    const writeId = getWriteId(record);
+    this.#lastRead.set(name, { version: record.version, writeId });
+    const expected = this.#deps.history.getDigest(writeId);
+    if (expected === undefined) this.#deps.fail(`"${name}" holds a value that was never written: ${writeId}`);
+    const isBodyValid =
       body === null
         ? record.body.size > this.#options.bodies.inlineBytesMax
         : hash('sha256', body) === record.body.sha256;
-    if (!isSame || record.body.sha256 !== expected) {
+    if (!isBodyValid || record.body.sha256 !== expected) {
       this.#deps.fail(
-        `"${name}" returned different bytes than ${tag.slice(0, 8)} wrote (body ${formatBodyId(record.body.bodyId)})`,
+        `"${name}" returned different bytes than ${writeId.slice(0, 8)} wrote ` +
+          `(body ${formatBodyId(record.body.bodyId)})`,
       );
     }
-    return tag;
+    return writeId;
   }
 
   #invoke(clientName: string, name: string, op: ModelOp): number {
-    const tag = op.kind === 'put' ? ` ${op.tag.slice(0, 8)}` : '';
+    const writeId = op.kind === 'put' ? ` ${op.writeId.slice(0, 8)}` : '';
     const condition = op.kind === 'get' || op.condition.kind === 'none' ? '' : ` if ${op.condition.kind}`;
-    this.#deps.note(clientName, `${op.kind} ${name}${tag}${condition}`);
+    this.#deps.note(clientName, `${op.kind} ${name}${writeId}${condition}`);
     return this.#deps.history.invoke(clientName, name, op);
   }
 
-  #recordResult(clientName: string, entryId: number, name: string, label: string, result: ModelResult): void {
+  #recordResult(clientName: string, entryId: number, name: string, counterName: string, result: ModelResult): void {
     this.#deps.history.recordResult(entryId, result);
-    const detail = result.kind === 'value' ? ` ${result.tag === null ? 'nothing' : result.tag.slice(0, 8)}` : '';
-    this.#recordOutcome(clientName, name, label, `${result.kind}${detail}`, result.kind);
+    const detail =
+      result.kind === 'value' ? ` ${result.writeId === null ? 'nothing' : result.writeId.slice(0, 8)}` : '';
+    this.#recordOutcome(clientName, name, counterName, `${result.kind}${detail}`, result.kind);
   }
 
-  #recordUnknown(clientName: string, name: string, label: string): void {
-    this.#recordOutcome(clientName, name, label, 'unknown', 'unknown');
+  #recordUnknown(clientName: string, name: string, counterName: string): void {
+    this.#recordOutcome(clientName, name, counterName, 'unknown', 'unknown');
   }
 
-  #recordFailure(clientName: string, entryId: number, name: string, label: string): void {
+  #recordFailure(clientName: string, entryId: number, name: string, counterName: string): void {
     this.#deps.history.drop(entryId);
-    this.#recordOutcome(clientName, name, label, 'failed', 'failed');
+    this.#recordOutcome(clientName, name, counterName, 'failed', 'failed');
   }
 
-  #recordOutcome(clientName: string, name: string, label: string, text: string, kind: string): void {
-    this.#deps.note(clientName, `${label} ${name} -> ${text}`);
-    this.#count(`${label} ${kind}`);
+  #recordOutcome(clientName: string, name: string, counterName: string, text: string, kind: string): void {
+    this.#deps.note(clientName, `${counterName} ${name} -> ${text}`);
+    this.#count(`${counterName} ${kind}`);
   }
 
   #count(counter: string): void {
@@ -586,11 +605,11 @@ export class Workload {
   }
 }
 
-/** Returns the tag of the write that created the record. */
-export function getWriteTag({ meta, ops }: LiveRecord): string {
+/** Returns the write ID of the write that created the record. */
+export function getWriteId({ meta, ops }: LiveRecord): string {
   const latest = ops.at(-1);
-  const tagField = meta.find(([field]) => field === TAG);
-  if (tagField !== undefined) return tagField[1];
+  const writeIdField = meta.find(([field]) => field === WRITE_ID_METADATA_KEY);
+  if (writeIdField !== undefined) return writeIdField[1];
   return latest === undefined ? 'no operation' : getOperationPrefix(latest.opId);
 }
 
@@ -598,7 +617,7 @@ const formatBodyId = (bodyId: BodyId): string => bodyId.slice(0, 8);
 
 function drawSize(random: Random, bodies: BodyLimits): number {
   const sizes = getBodySizes(bodies);
-  let roll = random.below(sizes.reduce((sum, [, weight]) => sum + weight, 0));
+  let roll = random.intBelow(sizes.reduce((sum, [, weight]) => sum + weight, 0));
   for (const [bytes, weight] of sizes) {
     roll -= weight;
     if (roll < 0) return bytes;

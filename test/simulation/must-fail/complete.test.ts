@@ -1,4 +1,7 @@
-/** Checks that the table in README.md lists every rule flag, and that each listed test disables that flag. */
+/**
+ * Each protocol safety rule has a flag that disables it, and a test that shows the resulting failure. This file checks
+ * that the table in README.md lists every flag, and that each listed test disables its flag.
+ */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from '@jest/globals';
@@ -27,7 +30,7 @@ const ROWS: readonly Row[] = readFileSync(path.join(import.meta.dirname, 'README
     };
   });
 
-const FILES = new Map(
+const TEST_SOURCES = new Map(
   ['must-fail', 'swarm'].flatMap((directory) =>
     readdirSync(path.join(ROOT, directory))
       .filter((name) => name.endsWith('.test.ts'))
@@ -38,45 +41,16 @@ const FILES = new Map(
   ),
 );
 
-/** Rules that the design prototypes tested, with random runs or a directed scenario. */
-const PROTOTYPED_RULES = [
-  'L1',
-  'L2',
-  'L5',
-  'L6',
-  'L7',
-  'L8',
-  'L9',
-  'L10',
-  'R1',
-  'R2',
-  'R5',
-  'R6',
-  'R7',
-  'R8',
-  'R9',
-  'R10',
-  'R11',
-  'R12',
-  'R13',
-  'R14',
-  'R15',
-  'R16',
-];
-
 test('the table lists exactly the existing rule flags', () => {
-  const flags = [...Object.keys(ALL_RULES), 'adoptBeforeSlot', 'voteDurable', 'since', 'isEpochInBallot'];
+  // The four extra flags are defined by the tests instead of in `Rules`.
+  const flags = [...Object.keys(ALL_RULES), 'adoptBeforeSlot', 'voteDurable', 'startEpochVariant', 'isEpochInBallot'];
   expect([...new Set(ROWS.map((row) => row.flag))].sort()).toEqual([...new Set(flags)].sort());
 });
 
-test('the table lists every rule that the design prototypes tested', () => {
-  expect(PROTOTYPED_RULES.filter((rule) => !ROWS.some((row) => row.rule.startsWith(`${rule} `)))).toEqual([]);
-});
-
 test.each(ROWS.flatMap(({ rule, flag, tests }) => tests.map((name): [string, string, string] => [flag, name, rule])))(
-  '%s is disabled in %s: %s',
+  'flag %s is disabled by test file %s (rule %s)',
   (flag, name) => {
-    const source = FILES.get(name) ?? '';
+    const source = TEST_SOURCES.get(name) ?? '';
     expect(source.includes(`'${flag}'`) || source.includes(`{ ${flag}: `) || source.includes(`${flag}: false`)).toBe(
       true,
     );

@@ -1,12 +1,12 @@
 import { expect, test } from '@jest/globals';
 import { SignInLinks } from '../../../src/api/console/sign-in-links.ts';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
-import { ManualClock } from '../../support/replica-ring.ts';
+import { ManualClock } from '../../support/replica-cluster.ts';
 
 const MINUTE_MS = 60_000;
 const extractToken = (path: string): string => /^\/#\/sign-in\/([0-9a-f]{64})$/.exec(path)?.[1] ?? '';
 
-test('sign-in links are single-use, expire after 10 minutes, and are limited to 10', () => {
+test('sign-in links are single-use and expire after 10 minutes, and only the newest 10 are kept', () => {
   const clock = new ManualClock();
   const links = new SignInLinks({ clock, random: new SimRandom('links') });
   const firstToken = extractToken(links.create('root'));

@@ -11,7 +11,12 @@ import { BinaryReader } from '../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { NameBlockBuilder } from '../../../src/storage/index/name-block.ts';
-import { readLogRecord, recordType, writeLogRecord, type LogRecord } from '../../../src/storage/log/log-record.ts';
+import {
+  readLogRecord,
+  getRecordTypeNumber,
+  writeLogRecord,
+  type LogRecord,
+} from '../../../src/storage/log/log-record.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore } from '../storage/store-dump.ts';
 import {
@@ -19,29 +24,29 @@ import {
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
+  buildKeyAt,
+  buildLiveRecord,
   node,
-  mustOpenStore,
+  openStoreOrThrow,
   openStore,
   tombstone,
   makeSingleNodeLayout,
 } from '../storage/store-fixture.ts';
-import { testSimDisk } from '../storage/test-disk.ts';
-import { asVersion2 } from './directory-version.ts';
+import { createTestDisk } from '../storage/test-disk.ts';
+import { convertToVersion2 } from './directory-version.ts';
 
-interface Golden {
+interface GoldenFixture {
   /** Maps relative file paths to hex contents, without trailing zeros. */
   readonly files: Readonly<Record<string, string>>;
   /** An encoded block of prefix-compressed object keys. Present since version 2. */
   readonly names?: string;
-  /** Encoded compaction records. Only in the version 1 fixture, as they have not changed. */
+  /** Encoded compaction records. Only the version 1 fixture has them, because their format has not changed. */
   readonly records: Readonly<Record<string, string>>;
 }
-const loadGolden = (version: number): Golden =>
-  JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as Golden;
+const loadGolden = (version: number): GoldenFixture =>
+  JSON.parse(readFileSync(path.join(import.meta.dirname, `checkpoint-v${version}.json`), 'utf8')) as GoldenFixture;
 const VERSION = 2;
-/** The checkpoint interval is large enough that only shutdown writes one. */
+/** The checkpoint interval is so large that a checkpoint is written only at shutdown. */
 const OPTIONS: Partial<LocalStoreOptions> = {
   recordCacheBytes: 0,
   bodyCacheBytes: 0,
@@ -50,30 +55,31 @@ const OPTIONS: Partial<LocalStoreOptions> = {
 
 const layout = makeSingleNodeLayout(3, 2, 'z1');
 
-async function writeEverything(store: LocalStore): Promise<void> {
+/** Writes every kind of state that a checkpoint stores: cluster metadata, Paxos state, objects and tombstones. */
+async function populateStore(store: LocalStore): Promise<void> {
   await store.savePromisedBootstrapNode(node(1));
   await store.adoptLayout(layout, []);
-  await store.saveSlot({ promised: ballot(3), accepted: null });
+  await store.saveLayoutPaxosState({ promised: ballot(3), accepted: null });
   await store.saveCaughtUpRanges(3, new Set([100 as Position]));
   store.recordPeerPosition(node(2), 4, 12_345);
-  await store.promise(keyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
-  await store.accept(keyAt(1), 'käse.txt', ballot(10), liveRecord(ballot(10), bodyId(1), 3));
-  await store.accept(keyAt(2 ** 40), 'gone', ballot(11, 2, 2), tombstone(ballot(11)));
-  await store.promise(keyAt(2 ** 40, 1), 'promised', ballot(12), null);
-  await store.stage(keyAt(3), bodyId(3), Buffer.from('staged'));
+  await store.promise(buildKeyAt(1), 'käse.txt', ballot(10), { bodyId: bodyId(1), bytes: Buffer.from('one') });
+  await store.accept(buildKeyAt(1), 'käse.txt', ballot(10), buildLiveRecord(ballot(10), bodyId(1), 3));
+  await store.accept(buildKeyAt(2 ** 40), 'gone', ballot(11, 2, 2), tombstone(ballot(11)));
+  await store.promise(buildKeyAt(2 ** 40, 1), 'promised', ballot(12), null);
+  await store.stage(buildKeyAt(3), bodyId(3), Buffer.from('staged'));
   await store.raiseWatermark(tokenRange(2 ** 33, 2 ** 40), ballot(9));
 }
 
-const MOVES: readonly LogRecord[] = [
+const COMPACTION_RECORDS: readonly LogRecord[] = [
   {
     kind: 'move-record',
-    key: keyAt(1),
+    key: buildKeyAt(1),
     name: 'käse.txt',
     ballot: ballot(10),
     from: 1234,
-    record: liveRecord(ballot(10), bodyId(1), 3),
+    record: buildLiveRecord(ballot(10), bodyId(1), 3),
   },
-  { kind: 'move-body', key: keyAt(1), bodyId: bodyId(1), from: 99 },
+  { kind: 'move-body', key: buildKeyAt(1), bodyId: bodyId(1), from: 99 },
   { kind: 'move-body', key: null, bodyId: bodyId(3), from: 2 ** 40 },
 ];
 
@@ -84,16 +90,16 @@ function encodeRecord(record: LogRecord): string {
 }
 
 async function createGoldenDisk(version = VERSION): Promise<SimDisk> {
-  const disk = testSimDisk('golden checkpoint');
-  const port = disk.boot();
-  await port.makeDirectory(`${DIRECTORY}/log`);
+  const disk = createTestDisk('golden checkpoint');
+  const mountedDisk = disk.boot();
+  await mountedDisk.makeDirectory(`${DIRECTORY}/log`);
   for (const [name, hex] of Object.entries(loadGolden(version).files)) {
-    const file = await port.open(`${DIRECTORY}/${name}`, 'create');
+    const file = await mountedDisk.open(`${DIRECTORY}/${name}`, 'create');
     await file.write(0, [Buffer.from(hex, 'hex')]);
     await file.sync();
   }
-  await port.syncDirectory(DIRECTORY);
-  await port.syncDirectory(`${DIRECTORY}/log`);
+  await mountedDisk.syncDirectory(DIRECTORY);
+  await mountedDisk.syncDirectory(`${DIRECTORY}/log`);
   return disk;
 }
 
@@ -101,10 +107,10 @@ const findCheckpoint = (disk: SimDisk): string =>
   [...disk.snapshot().keys()].find((file) => file.endsWith('.ckpt')) ?? '';
 
 async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> {
-  const disk = testSimDisk('golden checkpoint');
-  const store = await mustOpenStore(disk.boot(), OPTIONS);
-  await writeEverything(store);
-  const dump = await dumpStore(store, [{ key: keyAt(3), bodyId: bodyId(3) }]);
+  const disk = createTestDisk('golden checkpoint');
+  const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+  await populateStore(store);
+  const dump = await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }]);
   await store.close();
   return { disk, dump };
 }
@@ -112,8 +118,8 @@ async function createPopulatedDisk(): Promise<{ disk: SimDisk; dump: unknown }> 
 describe('checkpoint format', () => {
   test.each([1, 2])('loads a version %i checkpoint with no log left to replay', async (version) => {
     const { dump } = await createPopulatedDisk();
-    const store = await mustOpenStore((await createGoldenDisk(version)).boot(), OPTIONS);
-    expect(await dumpStore(store, [{ key: keyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
+    const store = await openStoreOrThrow((await createGoldenDisk(version)).boot(), OPTIONS);
+    expect(await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
     expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
   });
 
@@ -127,7 +133,7 @@ describe('checkpoint format', () => {
           file.endsWith('.seg') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
-    expect(files).toEqual(asVersion2(loadGolden(VERSION).files));
+    expect(files).toEqual(convertToVersion2(loadGolden(VERSION).files));
     expect(Object.keys(files).some((name) => name.endsWith('.ckpt'))).toBe(true);
   });
 
@@ -140,17 +146,19 @@ describe('checkpoint format', () => {
 
   test('encodes compaction records as in the golden file and decodes them', () => {
     expect(
-      Object.fromEntries(MOVES.map((record, i) => [`${i} ${recordType(record.kind)}`, encodeRecord(record)])),
+      Object.fromEntries(
+        COMPACTION_RECORDS.map((record, i) => [`${i} ${getRecordTypeNumber(record.kind)}`, encodeRecord(record)]),
+      ),
     ).toEqual(loadGolden(1).records);
-    for (const record of MOVES)
+    for (const record of COMPACTION_RECORDS)
       expect(
-        readLogRecord(recordType(record.kind), new BinaryReader(Buffer.from(encodeRecord(record), 'hex'))),
+        readLogRecord(getRecordTypeNumber(record.kind), new BinaryReader(Buffer.from(encodeRecord(record), 'hex'))),
       ).toEqual(record);
   });
 
   test('rejects a newer version even if the log alone could be replayed', async () => {
     const disk = await createGoldenDisk();
-    const port = disk.boot();
+    const mountedDisk = disk.boot();
     const salt = Buffer.from(
       (
         JSON.parse(
@@ -159,12 +167,12 @@ describe('checkpoint format', () => {
       ).logSalt,
       'hex',
     );
-    const file = await port.open(findCheckpoint(disk), 'update');
+    const file = await mountedDisk.open(findCheckpoint(disk), 'update');
     const header = await file.read(0, 64);
     header.writeUInt32BE(VERSION + 1, 12);
     header.writeUInt32BE(crc32(header.subarray(12), crc32(salt)), 8);
     await file.write(0, [header]);
     await file.close();
-    expect(await openStore(port, OPTIONS)).toEqual({ kind: 'newer', version: VERSION + 1 });
+    expect(await openStore(mountedDisk, OPTIONS)).toEqual({ kind: 'unsupported-version', version: VERSION + 1 });
   });
 });

@@ -12,12 +12,12 @@ import type { PeerMessage } from '../../../src/rpc/protocol/message.ts';
 import { fc } from '../../support/property-testing.ts';
 import { messageByKind } from '../rpc/protocol/arbitrary-messages.ts';
 
-/** Maps each message kind, and the two handshake frames, to sample frames in hex. */
+/** Maps each message kind to sample frames in hex. `hello` and `refusal` are the handshake and its rejection. */
 const golden = JSON.parse(readFileSync(path.join(import.meta.dirname, 'wire-v1.json'), 'utf8')) as Readonly<
   Record<string, readonly string[]>
 >;
 
-const ENVELOPE = { reqId: 5, epoch: 9, deadlineMs: 1234 };
+const ENVELOPE = { reqId: 5, epoch: 9, timeoutMs: 1234 };
 
 function parseFrame(hex: string): Frame {
   const decoder = new FrameDecoder(FRAME_LIMITS);

@@ -1,42 +1,40 @@
 /**
- * Model-based crash tests, at every operation of short workloads and at random points of long ones. Acknowledged
- * changes must survive, and a crash must never be reported as corruption. The corruption tests flip bits in
- * acknowledged data, which must be reported or truncated with the last batch, and never served.
+ * Model-based crash tests. A crash is injected at every disk operation of short workloads and at random points of long
+ * workloads. Acknowledged changes must survive, and a crash must never be reported as corruption.
+ *
+ * The corruption tests flip bits in acknowledged data. Corrupt data must never be served: the store must report it or,
+ * if it is in the last batch, truncate that batch.
  */
 import { describe, expect, test } from '@jest/globals';
 import { compareBallots, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
-import { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import {
   BATCH_HEADER_BYTES,
   BODY_PREFIX_BYTES,
-  recordCrc,
+  computeRecordCrc,
   SEGMENT_HEADER_BYTES,
 } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import {
+  createSmallLogOptions,
   tokenRange,
   ballot,
   bodyId,
   DIRECTORY,
-  keyAt,
-  liveRecord,
+  buildKeyAt,
+  buildLiveRecord,
   node,
-  mustOpenStore,
+  openStoreOrThrow,
   openStore,
   tombstone,
 } from './store-fixture.ts';
-import { testClock, testRandom } from './test-disk.ts';
+import { createTestDisk, createTestRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
 
-const SMALL: Partial<LocalStoreOptions> = {
-  segmentBytes: 4096,
-  recordCacheBytes: 0,
-  bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 5000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
-};
+const SMALL_LOG_OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(5000);
 
 interface RegisterModel {
   promised: Ballot;
@@ -48,10 +46,10 @@ interface RegisterModel {
 class Model {
   readonly registers = new Map<ObjectKey, RegisterModel>();
   readonly staged = new Map<ObjectKey, Set<BodyId>>();
-  peerBoot = 0;
+  peerBootCount = 0;
   watermark = ZERO_BALLOT;
   position = 0;
-  boots = 0;
+  bootCount = 0;
 
   register(key: ObjectKey): RegisterModel {
     const register = this.registers.get(key) ?? { promised: ZERO_BALLOT, accepted: ZERO_BALLOT, bodyId: null };
@@ -61,16 +59,16 @@ class Model {
 }
 
 const makeBody = (n: number): Buffer => Buffer.alloc(1 + ((n * 977) % 3000), n & 255);
-const makeKey = (n: number): ObjectKey => keyAt((n * 0x100000001) % 2 ** 48, n);
+const makeKey = (n: number): ObjectKey => buildKeyAt((n * 0x100000001) % 2 ** 48, n);
 
 /** Runs a few concurrent changes on different keys. */
 async function step(store: LocalStore, model: Model, n: number, random: Random): Promise<void> {
-  const changes = Array.from({ length: 1 + random.below(3) }, async (_, i) => {
+  const changes = Array.from({ length: 1 + random.intBelow(3) }, async (_, i) => {
     const id = n * 10 + i;
-    const key = makeKey(random.below(4) * 3 + i);
+    const key = makeKey(random.intBelow(4) * 3 + i);
     const version = ballot(id);
     const register = model.register(key);
-    switch (random.below(6)) {
+    switch (random.intBelow(6)) {
       case 0:
         await store.promise(key, 'n', version, null);
         break;
@@ -81,14 +79,14 @@ async function step(store: LocalStore, model: Model, n: number, random: Random):
       case 2:
         store.recordPeerPosition(node(2), id, id);
         await store.accept(key, 'n', version, tombstone(version));
-        model.peerBoot = Math.max(model.peerBoot, id);
+        model.peerBootCount = Math.max(model.peerBootCount, id);
         if (compareBallots(version, register.accepted) > 0)
           Object.assign(register, { accepted: version, bodyId: null });
         break;
       default: {
         const bytes = makeBody(id);
         await store.promise(key, 'n', version, { bodyId: bodyId(id), bytes });
-        await store.accept(key, 'n', version, liveRecord(version, bodyId(id), bytes.length));
+        await store.accept(key, 'n', version, buildLiveRecord(version, bodyId(id), bytes.length));
         if (compareBallots(version, register.accepted) > 0)
           Object.assign(register, { accepted: version, bodyId: bodyId(id) });
       }
@@ -100,35 +98,29 @@ async function step(store: LocalStore, model: Model, n: number, random: Random):
 }
 
 /** Checks that the store contains everything in the model. It may also contain later, unacknowledged changes. */
-async function check(store: LocalStore, model: Model): Promise<void> {
+async function checkAgainstModel(store: LocalStore, model: Model): Promise<void> {
   expect(store.recoveredPosition).toBeGreaterThanOrEqual(model.position);
-  expect(store.incarnation).toBeGreaterThan(model.boots);
-  model.boots = store.incarnation;
+  expect(store.bootCount).toBeGreaterThan(model.bootCount);
+  model.bootCount = store.bootCount;
   for (const [key, expected] of model.registers) {
-    const head = store.head(key);
-    expect(compareBallots(head?.promised ?? ZERO_BALLOT, expected.promised)).toBeGreaterThanOrEqual(0);
-    expect(compareBallots(head?.accepted ?? ZERO_BALLOT, expected.accepted)).toBeGreaterThanOrEqual(0);
-    if (head === null || head.kind === 'none') continue;
-    const loaded = await store.load(key, head);
-    expect(loaded?.record.version).toEqual(head.accepted);
-    if (head.bodyId !== null) {
-      const read = await store.readBody(key, head.bodyId, 0, 1e6);
-      expect(read?.bytes.equals(makeBody(Number(`0x${head.bodyId}`)))).toBe(true);
+    const summary = store.getSummary(key);
+    expect(compareBallots(summary?.promised ?? ZERO_BALLOT, expected.promised)).toBeGreaterThanOrEqual(0);
+    expect(compareBallots(summary?.accepted ?? ZERO_BALLOT, expected.accepted)).toBeGreaterThanOrEqual(0);
+    if (summary === null || summary.kind === 'none') continue;
+    const loaded = await store.load(key, summary);
+    expect(loaded?.record.version).toEqual(summary.accepted);
+    if (summary.bodyId !== null) {
+      const read = await store.readBody(key, summary.bodyId, 0, 1e6);
+      expect(read?.bytes.equals(makeBody(Number(`0x${summary.bodyId}`)))).toBe(true);
     }
   }
   expect(compareBallots(store.watermark(makeKey(0)), model.watermark)).toBeGreaterThanOrEqual(0);
-  expect(store.getPeerPosition(node(2))?.boot ?? 0).toBeGreaterThanOrEqual(model.peerBoot);
+  expect(store.getPeerPosition(node(2))?.bootCount ?? 0).toBeGreaterThanOrEqual(model.peerBootCount);
 }
 
-function createSimDisk(seed: string, onOperation?: (count: number) => void): SimDisk {
-  const none = { minMs: 0, maxMs: 0 };
-  return new SimDisk(
-    { clock: testClock(), random: testRandom(seed), onOperation: (_operation, count) => onOperation?.(count) },
-    { capacityBytes: 2 ** 30, syncLatency: none, otherLatency: none },
-  );
-}
-
-/** Runs one process lifetime, until it finishes or crashes. After a crash its promises never settle. */
+/**
+ * Runs the store from boot until the workload finishes or the disk crashes. After a crash, pending calls never settle.
+ */
 async function runLifetime(
   disk: SimDisk,
   model: Model,
@@ -139,8 +131,8 @@ async function runLifetime(
 ): Promise<void> {
   let isFinished = false;
   const lifetime = (async () => {
-    const store = await mustOpenStore(disk.boot(), SMALL);
-    await check(store, model);
+    const store = await openStoreOrThrow(disk.boot(), SMALL_LOG_OPTIONS);
+    await checkAgainstModel(store, model);
     for (let n = firstStep; n < firstStep + steps; n++) await step(store, model, n, random);
   })().finally(() => {
     isFinished = true;
@@ -153,18 +145,18 @@ async function runLifetime(
 async function runWithCrash(seed: string, crashAt: number, steps: number): Promise<number> {
   let operations = 0;
   let hasCrashed = false;
-  const disk = createSimDisk(seed, (count) => {
+  const disk = createTestDisk(seed, (_operation, count) => {
     operations = count;
     if (count !== crashAt) return;
     hasCrashed = true;
     disk.crash();
   });
   const model = new Model();
-  await runLifetime(disk, model, testRandom(`${seed} workload`), 1, steps, () => hasCrashed);
+  await runLifetime(disk, model, createTestRandom(`${seed} workload`), 1, steps, () => hasCrashed);
   if (crashAt === Infinity) return operations;
   hasCrashed = false;
-  await runLifetime(disk, model, testRandom(`${seed} second`), 1000, 2, () => false);
-  await runLifetime(disk, model, testRandom(`${seed} third`), 2000, 0, () => false);
+  await runLifetime(disk, model, createTestRandom(`${seed} second`), 1000, 2, () => false);
+  await runLifetime(disk, model, createTestRandom(`${seed} third`), 2000, 0, () => false);
   return operations;
 }
 
@@ -182,30 +174,30 @@ describe('crashes', () => {
     for (let seed = 0; seed < 20; seed++) {
       let crashAt = Infinity;
       let hasCrashed = false;
-      const disk = createSimDisk(`long ${seed}`, (count) => {
+      const disk = createTestDisk(`long ${seed}`, (_operation, count) => {
         if (count < crashAt) return;
         crashAt = Infinity;
         hasCrashed = true;
         disk.crash();
       });
       let operations = 0;
-      const random = testRandom(`long ${seed} workload`);
+      const random = createTestRandom(`long ${seed} workload`);
       const model = new Model();
       for (let lifetime = 0; lifetime < 12; lifetime++) {
         hasCrashed = false;
         operations += 200;
-        crashAt = random.below(2) === 0 ? operations + random.below(150) : Infinity;
+        crashAt = random.intBelow(2) === 0 ? operations + random.intBelow(150) : Infinity;
         await runLifetime(disk, model, random, lifetime * 1000, 25, () => hasCrashed);
       }
     }
   });
 
-  test('torn writes occur and are truncated once', async () => {
+  test('a torn write is truncated on the first restart and not reported on the next', async () => {
     const warnings: string[] = [];
     for (let seed = 0; seed < 250; seed++) {
       let crashAt = Infinity;
       let hasCrashed = false;
-      const disk = createSimDisk(`torn ${seed}`, (count) => {
+      const disk = createTestDisk(`torn ${seed}`, (_operation, count) => {
         if (count < crashAt) return;
         crashAt = Infinity;
         hasCrashed = true;
@@ -213,15 +205,17 @@ describe('crashes', () => {
       });
       const model = new Model();
       crashAt = 25 + (seed % 50);
-      await runLifetime(disk, model, testRandom(`torn ${seed}`), 1, 50, () => hasCrashed);
-      const store = await mustOpenStore(disk.boot(), SMALL, {
+      await runLifetime(disk, model, createTestRandom(`torn ${seed}`), 1, 50, () => hasCrashed);
+      const store = await openStoreOrThrow(disk.boot(), SMALL_LOG_OPTIONS, {
         log: { ...silentLog, warn: (message) => warnings.push(message) },
       });
-      await check(store, model);
+      await checkAgainstModel(store, model);
       await store.close();
       const truncationCount = warnings.length;
       await (
-        await mustOpenStore(disk.boot(), SMALL, { log: { ...silentLog, warn: (message) => warnings.push(message) } })
+        await openStoreOrThrow(disk.boot(), SMALL_LOG_OPTIONS, {
+          log: { ...silentLog, warn: (message) => warnings.push(message) },
+        })
       ).close();
       expect(warnings.length).toBe(truncationCount);
     }
@@ -234,8 +228,8 @@ describe('corruption', () => {
 
   /** Writes three batches with one object each. */
   async function writeThreeBatches(): Promise<{ disk: SimDisk; ends: number[] }> {
-    const disk = createSimDisk('corruption');
-    const store = await mustOpenStore(disk.boot());
+    const disk = createTestDisk('corruption');
+    const store = await openStoreOrThrow(disk.boot());
     const ends: number[] = [];
     for (const n of [1, 2, 3]) {
       await store.promise(makeKey(n), 'n', ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
@@ -245,7 +239,7 @@ describe('corruption', () => {
     return { disk, ends };
   }
 
-  test('of any non-body byte before the last batch fails startup without modifying the disk', async () => {
+  test('corrupt metadata before the last batch fails startup without modifying the disk', async () => {
     const { disk: intact, ends } = await writeThreeBatches();
     const log = intact.snapshot().get(LOG) ?? Buffer.alloc(0);
     const bodies = [1, 2].map((n) => {
@@ -263,26 +257,26 @@ describe('corruption', () => {
     }
   });
 
-  test('of a body before the last batch loses only that body', async () => {
+  test('a corrupt body before the last batch loses only that body', async () => {
     const { disk: intact } = await writeThreeBatches();
     const offset = intact.snapshot().get(LOG)?.indexOf(makeBody(1)) ?? 0;
     for (const position of [offset, offset + 500, offset + makeBody(1).length - 1]) {
       const { disk } = await writeThreeBatches();
       disk.flipBit(LOG, position, 2);
-      const store = await mustOpenStore(disk.boot());
+      const store = await openStoreOrThrow(disk.boot());
       expect([1, 2, 3].map((n) => store.hasBody(makeKey(n), bodyId(n)))).toEqual([false, true, true]);
-      expect(store.head(makeKey(1))?.promised).toEqual(ballot(1));
+      expect(store.getSummary(makeKey(1))?.promised).toEqual(ballot(1));
       await store.close();
     }
   });
 
-  test('of the last batch is truncated as a torn write, lowering the recovered position', async () => {
+  test('a corrupt last batch is truncated as a torn write, which lowers the recovered log position', async () => {
     const { ends } = await writeThreeBatches();
     for (const position of [ends[1] ?? 0, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, (ends[2] ?? 0) - 1]) {
       const { disk } = await writeThreeBatches();
       disk.flipBit(LOG, position, 3);
-      const store = await mustOpenStore(disk.boot());
-      expect([1, 2, 3].map((n) => store.head(makeKey(n)) !== null)).toEqual([true, true, false]);
+      const store = await openStoreOrThrow(disk.boot());
+      expect([1, 2, 3].map((n) => store.getSummary(makeKey(n)) !== null)).toEqual([true, true, false]);
       expect(store.recoveredPosition + SEGMENT_HEADER_BYTES).toBe(ends[1]);
     }
   });
@@ -290,17 +284,20 @@ describe('corruption', () => {
   test.each([
     ['intact', false],
     ['corrupt', true],
-  ])('is distinguished from a torn write if a headerless segment follows (last batch %s)', async (_, isCorrupt) => {
-    const { disk, ends } = await writeThreeBatches();
-    if (isCorrupt) disk.flipBit(LOG, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, 3);
-    const port = disk.boot();
-    await (await port.open(`${DIRECTORY}/log/000002.seg`, 'create')).close();
-    await port.syncDirectory(`${DIRECTORY}/log`);
-    // A segment is created only after the previous one is durable, so this cannot be a torn write.
-    expect((await openStore(disk.boot())).kind).toBe(isCorrupt ? 'corrupt' : 'opened');
-  });
+  ])(
+    'if a new, empty segment follows the last batch, startup fails only if that batch is corrupt (%s)',
+    async (_, isCorrupt) => {
+      const { disk, ends } = await writeThreeBatches();
+      if (isCorrupt) disk.flipBit(LOG, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, 3);
+      const mountedDisk = disk.boot();
+      await (await mountedDisk.open(`${DIRECTORY}/log/000002.seg`, 'create')).close();
+      await mountedDisk.syncDirectory(`${DIRECTORY}/log`);
+      // A segment is created only after the previous one is durable, so this cannot be a torn write.
+      expect((await openStore(disk.boot())).kind).toBe(isCorrupt ? 'corrupt' : 'opened');
+    },
+  );
 
-  test('of the identity file fails startup', async () => {
+  test('a corrupt identity file fails startup', async () => {
     for (const position of [2, 30, 60, 100, 140]) {
       const { disk } = await writeThreeBatches();
       disk.flipBit(`${DIRECTORY}/node.json`, position, 0);
@@ -308,45 +305,47 @@ describe('corruption', () => {
     }
   });
 
-  test('at runtime is never served: a body is dropped and a record fails the read', async () => {
+  test('at runtime, a corrupt body is dropped and a corrupt record fails the read', async () => {
     const corruptions: string[] = [];
-    const disk = createSimDisk('running');
-    const store = await mustOpenStore(disk.boot(), SMALL, { onCorruption: (detail) => corruptions.push(detail) });
+    const disk = createTestDisk('running');
+    const store = await openStoreOrThrow(disk.boot(), SMALL_LOG_OPTIONS, {
+      onCorruption: (detail) => corruptions.push(detail),
+    });
     const bytes = makeBody(1);
     await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes });
     const bodyEnd = store.durablePosition() + SEGMENT_HEADER_BYTES;
-    await store.accept(makeKey(1), 'n', ballot(1), liveRecord(ballot(1), bodyId(1), bytes.length));
+    await store.accept(makeKey(1), 'n', ballot(1), buildLiveRecord(ballot(1), bodyId(1), bytes.length));
     disk.flipBit(LOG, bodyEnd - 5, 1);
     expect(await store.readBody(makeKey(1), bodyId(1), 0, 10)).toBeNull();
     expect(store.hasBody(makeKey(1), bodyId(1))).toBe(false);
     disk.flipBit(LOG, store.durablePosition() + SEGMENT_HEADER_BYTES - 5, 1);
-    const head = store.head(makeKey(1));
-    await expect(head === null ? null : store.load(makeKey(1), head)).rejects.toMatchObject({
+    const summary = store.getSummary(makeKey(1));
+    await expect(summary === null ? null : store.load(makeKey(1), summary)).rejects.toMatchObject({
       code: 'DHT_ERR_DATA_DAMAGED',
     });
     expect(corruptions.length).toBe(2);
   });
 
-  test('is not reported for a torn tail whose body contains batches from another log', async () => {
+  test('a torn write is not reported as corruption, even if it contains batches from another log', async () => {
     const { disk, ends } = await writeThreeBatches();
     const copied = disk.snapshot().get(LOG)?.subarray(SEGMENT_HEADER_BYTES, ends[2]) ?? Buffer.alloc(0);
-    const other = createSimDisk('other');
-    const store = await mustOpenStore(other.boot(), {}, { random: testRandom('another salt') });
+    const other = createTestDisk('other');
+    const store = await openStoreOrThrow(other.boot(), {}, { random: createTestRandom('another salt') });
     await store.promise(makeKey(1), 'n', ballot(1), { bodyId: bodyId(1), bytes: copied });
     await store.close();
     other.flipBit(LOG, SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES + 20, 1);
-    expect((await openStore(other.boot(), {}, { random: testRandom('another salt') })).kind).toBe('opened');
+    expect((await openStore(other.boot(), {}, { random: createTestRandom('another salt') })).kind).toBe('opened');
   });
 
-  test('is reported for an unknown record type instead of skipping it', async () => {
+  test('an unknown record type is reported as corruption instead of being skipped', async () => {
     const { disk } = await writeThreeBatches();
-    const port = disk.boot();
-    const file = await port.open(LOG, 'update');
+    const mountedDisk = disk.boot();
+    const file = await mountedDisk.open(LOG, 'update');
     const offset = SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES;
     const metaBytes = (await file.read(offset + 6, 4)).readUInt32BE(0);
     const record = await file.read(offset, 10 + metaBytes);
     record[4] = 99;
-    record.writeUInt32BE(recordCrc(record), 0);
+    record.writeUInt32BE(computeRecordCrc(record), 0);
     await file.write(offset, [record]);
     await file.sync();
     expect(await openStore(disk.boot())).toMatchObject({

@@ -1,12 +1,15 @@
-/** Waiting for a batch boundary must not depend on a later commit by another caller. */
+/**
+ * A caller that waits for the end of a log batch (`runAtBatchBoundary`) must not depend on another caller to commit it.
+ */
+import { setImmediate as nextTick } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
 import { WriteAheadLog } from '../../../src/storage/log/write-ahead-log.ts';
 import { LogSegments } from '../../../src/storage/log/log-segments.ts';
-import { DIRECTORY, ballot, keyAt, node } from './store-fixture.ts';
-import { testSimDisk } from './test-disk.ts';
+import { DIRECTORY, ballot, buildKeyAt, node } from './store-fixture.ts';
+import { createTestDisk } from './test-disk.ts';
 
-test('atBoundary commits deferred records to reach a boundary', async () => {
-  const disk = testSimDisk('boundary').boot();
+test('runAtBatchBoundary commits the open batch if it contains uncommitted records', async () => {
+  const disk = createTestDisk('boundary').boot();
   await disk.makeDirectory(DIRECTORY);
   const log = new WriteAheadLog(
     {
@@ -14,7 +17,7 @@ test('atBoundary commits deferred records to reach a boundary', async () => {
       onSeal: () => undefined,
       onDurable: () => undefined,
       retryUntilSpace: (write) => write(),
-      confirmOwner: () => Promise.resolve(),
+      verifyOwnership: () => Promise.resolve(),
       onFailure: (error) => {
         throw error as Error;
       },
@@ -23,15 +26,12 @@ test('atBoundary commits deferred records to reach a boundary', async () => {
     new LogSegments([]),
     { position: 0, sequence: 1, fileBytes: 0 },
   );
-  log.append({ kind: 'promise', key: keyAt(1), name: 'n', ballot: ballot(1), staged: null }, null, 'none');
+  log.append({ kind: 'promise', key: buildKeyAt(1), name: 'n', ballot: ballot(1), staged: null }, null, 'none');
   let position: number | null = null;
-  log.atBoundary((boundary) => {
+  log.runAtBatchBoundary((boundary) => {
     position = boundary?.position ?? null;
   });
-  for (let tick = 0; tick < 50; tick++)
-    await new Promise((resolve) => {
-      setImmediate(resolve);
-    });
+  for (let tick = 0; tick < 50; tick++) await nextTick();
   expect(position).toBeGreaterThan(0);
   expect(log.durablePosition).toBe(position);
 });

@@ -1,6 +1,6 @@
 /**
- * Recovery from the older checkpoint when the newest is corrupt or missing. It must tolerate bodies that were
- * corrupted, removed, expired, moved or replaced between the two.
+ * Tests recovery from the older checkpoint when the newest checkpoint is corrupt or missing. Recovery must tolerate
+ * object bodies that were corrupted, removed, expired, moved or replaced between the two checkpoints.
  */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
@@ -9,23 +9,27 @@ import type { Random } from '../../../src/common/ports/random.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { dumpStore } from './store-dump.ts';
-import { ballot, bodyId, DIRECTORY, keyAt, liveRecord, mustOpenStore, tombstone } from './store-fixture.ts';
-import { testRandom, testSimDisk, waitTicks } from './test-disk.ts';
+import {
+  createSmallLogOptions,
+  ballot,
+  bodyId,
+  DIRECTORY,
+  buildKeyAt,
+  buildLiveRecord,
+  openStoreOrThrow,
+  tombstone,
+} from './store-fixture.ts';
+import { createTestRandom, createTestDisk, waitTicks } from './test-disk.ts';
 
-const SIZE = 300;
-const OPTIONS: Partial<LocalStoreOptions> = {
-  segmentBytes: 4096,
-  recordCacheBytes: 0,
-  bodyCacheBytes: 0,
-  maintenance: { checkpointBytes: 10_000, minLiveFraction: 0.5, bytesPerSecond: Infinity },
-};
+const BODY_BYTES = 300;
+const OPTIONS: Partial<LocalStoreOptions> = createSmallLogOptions(10_000);
 
 const NO_MAINTENANCE: Partial<LocalStoreOptions> = {
   maintenance: { checkpointBytes: Infinity, minLiveFraction: -1, bytesPerSecond: Infinity },
 };
 
-const makeKey = (n: number): ObjectKey => keyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
-const makeBody = (n: number): Buffer => Buffer.from(`body ${n} `.repeat(SIZE)).subarray(0, SIZE);
+const makeKey = (n: number): ObjectKey => buildKeyAt((n * 0x1234_5678_9ab) % 2 ** 48, n);
+const makeBody = (n: number): Buffer => Buffer.from(`body ${n} `.repeat(BODY_BYTES)).subarray(0, BODY_BYTES);
 const listFiles = (disk: SimDisk, suffix: string): string[] =>
   [...disk.snapshot().keys()].filter((path) => path.endsWith(suffix)).sort();
 
@@ -35,15 +39,15 @@ const FAULTS = {
     return Promise.resolve();
   },
   missing: async (disk: SimDisk, newest: string) => {
-    const port = disk.boot();
-    await port.remove(newest);
-    await port.syncDirectory(`${DIRECTORY}/log`);
+    const mountedDisk = disk.boot();
+    await mountedDisk.remove(newest);
+    await mountedDisk.syncDirectory(`${DIRECTORY}/log`);
   },
 };
 
 /** Copies the disk and corrupts or deletes its newest checkpoint. Returns null if there is no checkpoint. */
 async function copyWithFault(disk: SimDisk, fault: keyof typeof FAULTS): Promise<SimDisk | null> {
-  const copy = testSimDisk('copy');
+  const copy = createTestDisk('copy');
   copy.restore(disk.takeSnapshot());
   const newest = listFiles(copy, '.ckpt').at(-1);
   if (newest === undefined) return null;
@@ -53,7 +57,7 @@ async function copyWithFault(disk: SimDisk, fault: keyof typeof FAULTS): Promise
 
 async function put(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   void store.promise(key, `name of ${key}`, ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
-  const record = liveRecord(ballot(n), bodyId(n), SIZE);
+  const record = buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES);
   const sha256 = hash('sha256', makeBody(n), 'hex');
   await store.accept(key, `name of ${key}`, ballot(n), { ...record, body: { ...record.body, sha256 } });
 }
@@ -64,30 +68,30 @@ async function putLarge(store: LocalStore, key: ObjectKey, n: number): Promise<v
   if (typeof writer === 'string') throw new Error(writer);
   const sha256 = hash('sha256', makeBody(n), 'hex');
   await writer.append(makeBody(n));
-  await writer.finish({ size: SIZE, sha256 });
-  const record = liveRecord(ballot(n), bodyId(n), SIZE);
+  await writer.finish({ size: BODY_BYTES, sha256 });
+  const record = buildLiveRecord(ballot(n), bodyId(n), BODY_BYTES);
   const body = { ...record.body, sha256, where: 'file' } as const;
   await store.accept(key, `name of ${key}`, ballot(n), { ...record, body });
 }
 
 /** Flips a bit in every on-disk copy of the body, then reads it so that the store detects the corruption. */
 async function corruptBody(disk: SimDisk, store: LocalStore, key: ObjectKey): Promise<void> {
-  const head = store.head(key);
-  if (head?.kind !== 'object' || head.bodyId === null || !store.hasBody(key, head.bodyId)) return;
+  const summary = store.getSummary(key);
+  if (summary?.kind !== 'object' || summary.bodyId === null || !store.hasBody(key, summary.bodyId)) return;
   for (const [path, content] of disk.snapshot()) {
-    const offset = content.indexOf(makeBody(parseInt(head.bodyId, 16)));
+    const offset = content.indexOf(makeBody(parseInt(summary.bodyId, 16)));
     if (offset >= 0) disk.flipBit(path, offset + 17, 1);
   }
-  expect(await store.readBody(key, head.bodyId, 0, SIZE)).toBeNull();
+  expect(await store.readBody(key, summary.bodyId, 0, BODY_BYTES)).toBeNull();
 }
 
 async function applyRandomChange(disk: SimDisk, store: LocalStore, random: Random, n: number): Promise<void> {
-  const key = makeKey(random.below(60));
-  switch (random.below(12)) {
+  const key = makeKey(random.intBelow(60));
+  switch (random.intBelow(12)) {
     case 0:
       return store.accept(key, `name of ${key}`, ballot(n), tombstone(ballot(n)));
     case 1:
-      return store.release([{ key, accepted: store.head(key)?.accepted ?? ballot(n) }]);
+      return store.dropRegisters([{ key, accepted: store.getSummary(key)?.accepted ?? ballot(n) }]);
     case 2:
       return store.promise(key, `name of ${key}`, ballot(n), null);
     case 3:
@@ -100,7 +104,7 @@ async function applyRandomChange(disk: SimDisk, store: LocalStore, random: Rando
 }
 
 /** Appends `count` segments of records that leave no live data. */
-async function fill(store: LocalStore, from: number, count: number): Promise<void> {
+async function appendDeadSegments(store: LocalStore, from: number, count: number): Promise<void> {
   const end = store.durablePosition() + count * 4096;
   const name = 'x'.repeat(500);
   for (let n = from; store.durablePosition() < end; n++) await store.promise(makeKey(99), name, ballot(n), null);
@@ -117,9 +121,9 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
   test('reproduces the state after bodies were corrupted, replaced or cleaned up', async () => {
     let recoveries = 0;
     for (let seed = 0; seed < 4; seed++) {
-      const disk = testSimDisk(`harm ${seed}`);
-      const random = testRandom(`harm ${seed}`);
-      const store = await mustOpenStore(disk.boot(), OPTIONS);
+      const disk = createTestDisk(`harm ${seed}`);
+      const random = createTestRandom(`harm ${seed}`);
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS);
       for (let n = 1; n <= 400; n++) {
         await applyRandomChange(disk, store, random, n);
         await waitTicks(1);
@@ -127,7 +131,7 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
         const copy = await copyWithFault(disk, fault);
         if (copy === null) continue;
         recoveries++;
-        const reopened = await mustOpenStore(copy.boot(), OPTIONS);
+        const reopened = await openStoreOrThrow(copy.boot(), OPTIONS);
         expect({ seed, n, dump: await dumpStore(reopened) }).toEqual({ seed, n, dump: await dumpStore(store) });
         await reopened.close();
       }
@@ -143,26 +147,28 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
     ['was found corrupt', (store, disk) => corruptBody(disk, store, KEY), true],
     ['was replaced', (store) => put(store, KEY, 5000), false],
     ['was deleted', (store) => store.accept(KEY, `name of ${KEY}`, ballot(5000), tombstone(ballot(5000))), false],
-    ['was cleaned up', (store) => store.release([{ key: KEY, accepted: ballot(2) }]), false],
-  ])('tolerates a segment that was removed because its last body %s', async (_, end, isLost) => {
-    const disk = testSimDisk('alone');
+    ['was cleaned up', (store) => store.dropRegisters([{ key: KEY, accepted: ballot(2) }]), false],
+  ])('tolerates a segment that was removed because its last body %s', async (_, discardBody, isLost) => {
+    const disk = createTestDisk('alone');
     // Disable compaction, which would move the body.
     const options = { ...OPTIONS, ...NO_MAINTENANCE };
-    const store = await mustOpenStore(disk.boot(), options);
+    const store = await openStoreOrThrow(disk.boot(), options);
     await store.stage(KEY, bodyId(1), makeBody(1));
-    await fill(store, 10, 2);
-    const record = liveRecord(ballot(2), bodyId(1), SIZE);
+    await appendDeadSegments(store, 10, 2);
+    const record = buildLiveRecord(ballot(2), bodyId(1), BODY_BYTES);
     await store.accept(KEY, `name of ${KEY}`, ballot(2), record);
-    await fill(store, 100, 2);
+    await appendDeadSegments(store, 100, 2);
     await checkpoint(store);
-    await end(store, disk);
-    await fill(store, 200, 2);
+    await discardBody(store, disk);
+    await appendDeadSegments(store, 200, 2);
     await checkpoint(store);
     expect(listFiles(disk, '.seg')).not.toContain(`${DIRECTORY}/log/000001.seg`);
     const copy = await copyWithFault(disk, fault);
     if (copy === null) throw new Error('there is no checkpoint');
     const corruptions: string[] = [];
-    const reopened = await mustOpenStore(copy.boot(), options, { onCorruption: (detail) => corruptions.push(detail) });
+    const reopened = await openStoreOrThrow(copy.boot(), options, {
+      onCorruption: (detail) => corruptions.push(detail),
+    });
     expect(await dumpStore(reopened)).toEqual(await dumpStore(store));
     expect(reopened.hasBody(KEY, bodyId(1))).toBe(false);
     expect(corruptions).toEqual(isLost ? ['corrupt or missing bodies in the log: 1'] : []);
@@ -171,14 +177,14 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
 
   test.each<readonly [string, Partial<LocalStoreOptions>, (store: LocalStore, disk: SimDisk) => Promise<void>]>([
     [
-      'requested',
+      'explicit request',
       NO_MAINTENANCE,
       async (store) => {
         for (let i = 0; i < 3; i++) await checkpoint(store);
       },
     ],
     [
-      'replaced',
+      'corrupt checkpoint',
       NO_MAINTENANCE,
       async (store, disk) => {
         await checkpoint(store);
@@ -190,27 +196,27 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
       },
     ],
     // The segments have no live data, so compaction writes nothing either.
-    ['due', OPTIONS, () => waitTicks(50)],
+    ['log size', OPTIONS, () => waitTicks(50)],
   ])(
-    'reproduces the state if nothing was written between checkpoints that were %s',
+    'reproduces the state if nothing was written between two checkpoints (trigger: %s)',
     async (_, options, runMaintenance) => {
-      const disk = testSimDisk('idle');
-      const store = await mustOpenStore(disk.boot(), { ...OPTIONS, ...NO_MAINTENANCE });
+      const disk = createTestDisk('idle');
+      const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, ...NO_MAINTENANCE });
       await put(store, KEY, 1);
-      await fill(store, 10, 5);
+      await appendDeadSegments(store, 10, 5);
       await store.close();
-      const idle = await mustOpenStore(disk.boot(), { ...OPTIONS, ...options });
-      await put(idle, KEY, 1000);
-      await runMaintenance(idle, disk);
-      const { checkpoints, removedSegments } = idle.maintenanceStats();
+      const idleStore = await openStoreOrThrow(disk.boot(), { ...OPTIONS, ...options });
+      await put(idleStore, KEY, 1000);
+      await runMaintenance(idleStore, disk);
+      const { checkpoints, removedSegments } = idleStore.maintenanceStats();
       expect(removedSegments).toBeGreaterThan(3);
       await waitTicks(50);
-      expect(idle.maintenanceStats().checkpoints).toBe(checkpoints);
+      expect(idleStore.maintenanceStats().checkpoints).toBe(checkpoints);
       const copy = await copyWithFault(disk, fault);
       if (copy === null) throw new Error('there is no checkpoint');
-      const reopened = await mustOpenStore(copy.boot(), options);
-      expect(await dumpStore(reopened)).toEqual(await dumpStore(idle));
-      await Promise.all([reopened.close(), idle.close()]);
+      const reopened = await openStoreOrThrow(copy.boot(), options);
+      expect(await dumpStore(reopened)).toEqual(await dumpStore(idleStore));
+      await Promise.all([reopened.close(), idleStore.close()]);
     },
   );
 });

@@ -1,9 +1,13 @@
-/** Two processes share a data directory without a working lock, as on a network volume. */
+/**
+ * Tests detection of two processes that share a data directory because file locking does not work, as on some network
+ * volumes.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, test } from '@jest/globals';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import { ballot, keyAt, mustOpenStore } from './store-fixture.ts';
-import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
+import { ballot, buildKeyAt, openStoreOrThrow } from './store-fixture.ts';
+import { createTestClock, createTestDisk, type TestClock } from './test-disk.ts';
 
 const CHECK_INTERVAL_MS = 5_000;
 let disk: Disk;
@@ -11,27 +15,25 @@ let clock: TestClock;
 let failures: unknown[];
 
 beforeEach(() => {
-  disk = testSimDisk('owner').boot();
+  disk = createTestDisk('owner').boot();
   disk.lock = () => Promise.resolve({ release: () => Promise.resolve() });
-  clock = testClock();
+  clock = createTestClock();
   failures = [];
 });
 
-const start = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
-  mustOpenStore(disk, options, { clock, onFailure: (error) => void failures.push(error) });
+const startStore = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
+  openStoreOrThrow(disk, options, { clock, onFailure: (error) => void failures.push(error) });
 const waitForCheck = async (): Promise<void> => {
   clock.advance(CHECK_INTERVAL_MS);
-  await new Promise((resolve) => {
-    setTimeout(resolve, 20);
-  });
+  await sleep(20);
 };
 const IN_USE_ERROR = { code: 'DHT_ERR_DATA_DIR_IN_USE' };
 
 test('the first process fails when a second one starts, and the second keeps running', async () => {
-  const first = await start();
+  const first = await startStore();
   await waitForCheck();
   expect(failures).toEqual([]);
-  const second = await start();
+  const second = await startStore();
   await waitForCheck();
   expect(failures).toMatchObject([IN_USE_ERROR]);
   await waitForCheck();
@@ -40,12 +42,12 @@ test('the first process fails when a second one starts, and the second keeps run
   await first.close();
 });
 
-test('a process creates no segment after another has taken over the directory', async () => {
-  const first = await start({ segmentBytes: 200 });
-  await first.promise(keyAt(1), 'a', ballot(1), null);
-  await start();
+test('a process creates no log segment after another process has taken over the directory', async () => {
+  const first = await startStore({ segmentBytes: 200 });
+  await first.promise(buildKeyAt(1), 'a', ballot(1), null);
+  await startStore();
   const writes = [2, 3, 4, 5].map(async (n) => {
-    for (let hlc = 1; hlc < 5; hlc++) await first.promise(keyAt(n), 'a', ballot(hlc), null);
+    for (let hlc = 1; hlc < 5; hlc++) await first.promise(buildKeyAt(n), 'a', ballot(hlc), null);
   });
   await expect(Promise.all(writes)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED', cause: IN_USE_ERROR });
   expect(failures).toMatchObject([IN_USE_ERROR]);

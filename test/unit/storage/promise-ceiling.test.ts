@@ -1,6 +1,7 @@
 /**
- * A node may acknowledge a Paxos promise before it is durable, if its ballot is below a "ceiling" that was logged in
- * advance. After a crash, the logged ceiling becomes the "floor", and every ballot up to it counts as promised (R1).
+ * A node may acknowledge a Paxos promise before the promise is durable, if its ballot is below an upper bound (the
+ * "ceiling") that was logged in advance. After a crash, every ballot up to the recovered
+ * ceiling counts as promised, so no acknowledged promise is lost (rule R1).
  */
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { compareBallots, HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../src/common/domain/ballot.ts';
@@ -9,23 +10,23 @@ import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { CEILING_LEAD_MS } from '../../../src/storage/promise-ceiling.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
-import { createSingleRangeLayout } from '../../support/replica-ring.ts';
-import { keyAt, node, mustOpenStore, tombstone } from './store-fixture.ts';
-import { testClock, testSimDisk, type TestClock } from './test-disk.ts';
+import { createSingleRangeLayout } from '../../support/replica-cluster.ts';
+import { buildKeyAt, node, openStoreOrThrow, tombstone } from './store-fixture.ts';
+import { createTestClock, createTestDisk, type TestClock } from './test-disk.ts';
 
-const KEY = keyAt(1000);
-const OTHER = keyAt(2 ** 47);
+const KEY = buildKeyAt(1000);
+const OTHER_KEY = buildKeyAt(2 ** 47);
 
 let clock: TestClock;
 let disk: SimDisk;
 
 beforeEach(() => {
-  clock = testClock();
-  disk = testSimDisk('promises');
+  clock = createTestClock();
+  disk = createTestDisk('promises');
 });
 
 const open = (options: Partial<LocalStoreOptions> = {}): Promise<LocalStore> =>
-  mustOpenStore(disk.boot(), options, { clock });
+  openStoreOrThrow(disk.boot(), options, { clock });
 
 /** Returns a ballot timestamped `aheadMs` from now. */
 const ballotAt = (aheadMs = 0, epoch = 1): Ballot => ({
@@ -55,10 +56,10 @@ describe('a promise', () => {
   test('below the ceiling is acknowledged immediately and persisted with the next batch', async () => {
     const store = await openReplica();
     expect(await waitsForLog(store, KEY, ballotAt())).toBe(false);
-    expect(store.head(KEY)?.promised).toEqual(ballotAt());
-    await store.accept(OTHER, 'm', ballotAt(), tombstone(ballotAt()));
+    expect(store.getSummary(KEY)?.promised).toEqual(ballotAt());
+    await store.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
     disk.crash();
-    expect((await open()).head(KEY)?.promised).toEqual(ballotAt());
+    expect((await open()).getSummary(KEY)?.promised).toEqual(ballotAt());
   });
 
   test('waits for the log after an idle period, above the ceiling, in a new epoch, and on a non-member', async () => {
@@ -69,10 +70,10 @@ describe('a promise', () => {
     expect(await waitsForLog(store, KEY, ballotAt(CEILING_LEAD_MS + 1))).toBe(true);
     expect(await waitsForLog(store, KEY, ballotAt(0, 2))).toBe(true);
     await store.adoptLayout(createSingleRangeLayout(2, [node(1)], [node(1)]), []);
-    expect(await waitsForLog(store, OTHER, ballotAt(0, 2))).toBe(true);
+    expect(await waitsForLog(store, OTHER_KEY, ballotAt(0, 2))).toBe(true);
   });
 
-  test("waits until the key's accepted record is durable, because the reply includes it", async () => {
+  test("waits until the key's accepted record is durable, because the reply includes that record", async () => {
     const store = await openReplica();
     void store.accept(KEY, 'n', ballotAt(), tombstone(ballotAt()));
     expect(await waitsForLog(store, KEY, ballotAt(1))).toBe(true);
@@ -82,16 +83,16 @@ describe('a promise', () => {
     const store = await openReplica();
     const before = ballotAt(1000);
     clock.advance(-3_600_000);
-    await store.accept(OTHER, 'm', ballotAt(), tombstone(ballotAt()));
+    await store.accept(OTHER_KEY, 'm', ballotAt(), tombstone(ballotAt()));
     expect(await waitsForLog(store, KEY, before)).toBe(true);
-    expect(await waitsForLog(store, OTHER, ballotAt(1))).toBe(false);
+    expect(await waitsForLog(store, OTHER_KEY, ballotAt(1))).toBe(false);
   });
 });
 
 describe('after a crash', () => {
-  const isAbove = (floor: Ballot, promised: Ballot): boolean => compareBallots(floor, promised) > 0;
+  const isAbove = (ceiling: Ballot, promised: Ballot): boolean => compareBallots(ceiling, promised) > 0;
 
-  test('the promise floor covers every acknowledged promise', async () => {
+  test('the recovered ceiling covers every acknowledged promise', async () => {
     const store = await openReplica();
     const promised = ballotAt(CEILING_LEAD_MS);
     await store.promise(KEY, 'n', promised, null);
@@ -99,7 +100,7 @@ describe('after a crash', () => {
     expect(isAbove((await open()).recoveredPromiseCeiling, promised)).toBe(true);
   });
 
-  test('the floor survives a second crash, a backward clock step and a checkpoint', async () => {
+  test('the recovered ceiling survives a second crash, a backward clock step and a checkpoint', async () => {
     const store = await openReplica({
       maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity },
     });
@@ -108,32 +109,35 @@ describe('after a crash', () => {
     disk.crash();
     clock.advance(-3_600_000);
     for (let start = 0; start < 2; start++) {
-      const next = await open({
+      const reopenedStore = await open({
         maintenance: { checkpointBytes: 100, minLiveFraction: 0.5, bytesPerSecond: Infinity },
       });
-      expect(isAbove(next.recoveredPromiseCeiling, promised)).toBe(true);
-      for (let n = 0; n < 5; n++) await next.accept(OTHER, 'm', ballotAt(n), tombstone(ballotAt(n)));
-      next.requestCheckpoint();
-      await next.flushed();
+      expect(isAbove(reopenedStore.recoveredPromiseCeiling, promised)).toBe(true);
+      for (let n = 0; n < 5; n++) await reopenedStore.accept(OTHER_KEY, 'm', ballotAt(n), tombstone(ballotAt(n)));
+      reopenedStore.requestCheckpoint();
+      await reopenedStore.waitForFlush();
       if (start === 0) disk.crash();
-      else await next.close();
+      else await reopenedStore.close();
     }
     expect(isAbove((await open()).recoveredPromiseCeiling, promised)).toBe(true);
   });
 
-  test('abandoning the cluster resets the floor', async () => {
+  test('abandoning the cluster resets the recovered ceiling', async () => {
     const store = await openReplica();
     disk.crash();
-    const next = await open();
-    await next.abandonLayout(singleNodeLayout(store).clusterId);
-    expect(next.recoveredPromiseCeiling).toEqual(ZERO_BALLOT);
+    const reopenedStore = await open();
+    await reopenedStore.abandonLayout(singleNodeLayout(store).clusterId);
+    expect(reopenedStore.recoveredPromiseCeiling).toEqual(ZERO_BALLOT);
   });
 });
 
-test('a clean shutdown persists all promises and leaves no floor', async () => {
+test('a clean shutdown persists all promises and leaves no ceiling to recover', async () => {
   const store = await openReplica();
   await store.promise(KEY, 'n', ballotAt(), null);
   await store.close();
-  const next = await open();
-  expect([next.head(KEY)?.promised, next.recoveredPromiseCeiling]).toEqual([ballotAt(), ZERO_BALLOT]);
+  const reopenedStore = await open();
+  expect([reopenedStore.getSummary(KEY)?.promised, reopenedStore.recoveredPromiseCeiling]).toEqual([
+    ballotAt(),
+    ZERO_BALLOT,
+  ]);
 });

@@ -18,8 +18,9 @@ import {
   type LocalStoreOptions,
   type OpenOutcome,
 } from '../../../src/storage/local-store.ts';
-import { testClock, testRandom } from './test-disk.ts';
+import { createTestClock, createTestRandom } from './test-disk.ts';
 import { silentLog } from '../../support/silent-log.ts';
+import { buildLayout, buildMember } from '../../support/builders.ts';
 
 export const DIRECTORY = '/data/127.0.0.1_7001';
 
@@ -34,6 +35,7 @@ export const storeOptions: LocalStoreOptions = {
   indexBytesMax: Infinity,
   maintenance: { checkpointBytes: Infinity, minLiveFraction: 0.5, bytesPerSecond: Infinity },
   bodies: BODY_LIMITS,
+  // The ballast is a reserve file that is deleted to free space when the disk fills up.
   space: {
     sampleMs: 1000,
     ballastBytes: 0,
@@ -42,17 +44,18 @@ export const storeOptions: LocalStoreOptions = {
     ballastDelayMs: 1000,
     retryMs: 100,
   },
+  // These flags inject bugs.
   resolveBeforeSync: false,
   unlinkBeforeSync: false,
   reuseIdAfterWipe: false,
 };
 
-export function storeDeps(disk: Disk, deps: Partial<LocalStoreDeps> = {}): LocalStoreDeps {
+export function createStoreDeps(disk: Disk, deps: Partial<LocalStoreDeps> = {}): LocalStoreDeps {
   return {
     disk,
-    clock: testClock(),
+    clock: createTestClock(),
     log: silentLog,
-    random: testRandom('store'),
+    random: createTestRandom('store'),
     onFailure: () => undefined,
     onCorruption: () => undefined,
     ...deps,
@@ -64,10 +67,10 @@ export function openStore(
   options: Partial<LocalStoreOptions> = {},
   deps: Partial<LocalStoreDeps> = {},
 ): Promise<OpenOutcome> {
-  return LocalStore.open(storeDeps(disk, deps), { ...storeOptions, ...options });
+  return LocalStore.open(createStoreDeps(disk, deps), { ...storeOptions, ...options });
 }
 
-export async function mustOpenStore(
+export async function openStoreOrThrow(
   disk: Disk,
   options: Partial<LocalStoreOptions> = {},
   deps: Partial<LocalStoreDeps> = {},
@@ -77,23 +80,23 @@ export async function mustOpenStore(
   return outcome.store;
 }
 
-const hex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
+const toHex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
 
-export const node = (n: number): NodeId => hex(n, 32) as NodeId;
-export const bodyId = (n: number): BodyId => hex(n, 32) as BodyId;
+export const node = (n: number): NodeId => toHex(n, 32) as NodeId;
+export const bodyId = (n: number): BodyId => toHex(n, 32) as BodyId;
 export const ballot = (hlc: number, epoch = 1, nodeNumber = 1): Ballot => ({ epoch, hlc, nodeId: node(nodeNumber) });
-/** Builds a key at a ring position. `tail` distinguishes keys at the same position. */
-export const keyAt = (position: number, tail = 0, keyBits = 48): ObjectKey =>
-  (hex(alignPosition(position, keyBits), 12) + hex(tail, 28)) as ObjectKey;
+/** Builds a key at a hash ring position. `suffix` distinguishes keys at the same position. */
+export const buildKeyAt = (position: number, suffix = 0, keyBits = 48): ObjectKey =>
+  (toHex(alignPosition(position, keyBits), 12) + toHex(suffix, 28)) as ObjectKey;
 export const tokenRange = (from: number, to: number): TokenRange => ({ from: from as Position, to: to as Position });
 
-export function liveRecord(version: Ballot, id: BodyId, size: number): LiveRecord {
+export function buildLiveRecord(version: Ballot, id: BodyId, size: number): LiveRecord {
   return {
     kind: 'object',
     version,
     historyWatermark: ZERO_BALLOT,
-    ops: [{ opId: hex(version.hlc, 32) as OpId, version, kind: 'created' }],
-    body: { bodyId: id, size, sha256: hex(size, 64), where: 'inline', chunkCrcs: [] },
+    ops: [{ opId: toHex(version.hlc, 32) as OpId, version, kind: 'created' }],
+    body: { bodyId: id, size, sha256: toHex(size, 64), where: 'inline', chunkCrcs: [] },
     contentType: 'text/plain',
     meta: [['colour', 'blue']],
     createdMs: 1_700_000_000_000,
@@ -104,22 +107,29 @@ export function tombstone(version: Ballot): TombstoneRecord {
   return { kind: 'tombstone', version, historyWatermark: ZERO_BALLOT, ops: [] };
 }
 
-/** Builds a stable layout with node 1 as its only member. `since` is the epoch from which that node holds its range. */
-export function makeSingleNodeLayout(epoch: number, since: number | null = epoch, zone = ''): Layout {
+/**
+ * Builds a stable cluster layout with node 1 as its only member. `ownedSinceEpoch` is the epoch in which the node
+ * gained its token range.
+ */
+export function makeSingleNodeLayout(epoch: number, ownedSinceEpoch: number | null = epoch, zone = ''): Layout {
   const [nodeId, end] = [node(1), 100 as Position];
-  return {
-    clusterId: nodeId as string as ClusterId,
-    epoch,
-    keyBits: 48,
-    replicas: 3,
-    tokensPerNode: 1,
-    candidatesPerToken: 1,
-    members: [
-      { nodeId, name: '127.0.0.1:7001', advertise: 'a.example:7001', tokens: [end], zone, weight: 1, state: 'member' },
+  return buildLayout(
+    [buildMember(nodeId, '127.0.0.1:7001', [end], { advertise: 'a.example:7001', zone })],
+    [nodeId],
+    [
+      {
+        end,
+        old: [],
+        new: [nodeId],
+        replicaStartEpochs: new Map(ownedSinceEpoch === null ? [] : [[nodeId, ownedSinceEpoch]]),
+      },
     ],
-    voters: [nodeId],
-    recoveries: [],
-    phase: 'stable',
-    ranges: [{ end, old: [], new: [nodeId], since: new Map(since === null ? [] : [[nodeId, since]]) }],
-  };
+    { clusterId: nodeId as string as ClusterId, epoch },
+  );
+}
+
+/** Small segments and no caches, so that short tests exercise checkpoints, compaction and disk reads. */
+export function createSmallLogOptions(checkpointBytes: number, segmentBytes = 4096): Partial<LocalStoreOptions> {
+  const maintenance = { ...storeOptions.maintenance, checkpointBytes };
+  return { segmentBytes, recordCacheBytes: 0, bodyCacheBytes: 0, maintenance };
 }

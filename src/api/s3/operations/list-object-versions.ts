@@ -1,5 +1,5 @@
 import type { Authorization } from '../../../model/access/decision.ts';
-import { modifiedMs } from '../../../model/objects/attributes.ts';
+import { getLastModifiedMs } from '../../../model/objects/attributes.ts';
 import type { Bucket } from '../../../model/objects/bucket.ts';
 import { listVersions, listWithoutUserMeta } from '../../../model/objects/listing.ts';
 import { S3Error } from '../../../model/objects/s3-error.ts';
@@ -21,7 +21,7 @@ export async function listObjectVersions(request: S3Request, _authz: Authorizati
     throw new S3Error('InvalidArgument', 'Invalid version id specified');
   const after = keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker };
   const options = { bucket: bucket.name, prefix, delimiter, limit, after };
-  // Holds one page each of current and noncurrent versions in memory.
+  // Reserve memory for two pages: one of current versions and one of noncurrent versions.
   const page = await request.exchange.runListing(2 * limit, () =>
     listVersions({ list: (listRequest) => listWithoutUserMeta(store.registers, listRequest) }, options),
   );
@@ -39,7 +39,7 @@ export async function listObjectVersions(request: S3Request, _authz: Authorizati
       ['Key', encode(key)],
       ['VersionId', versionId],
       ['IsLatest', isLatest],
-      ...(isMarker ? [['LastModified', formatIsoDate(modifiedMs(record))] as const] : buildObjectNodes(record)),
+      ...(isMarker ? [['LastModified', formatIsoDate(getLastModifiedMs(record))] as const] : buildObjectNodes(record)),
       buildObjectOwnerNode(record, bucket),
     ],
   ]);

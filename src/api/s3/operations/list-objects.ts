@@ -80,13 +80,14 @@ async function respondWithKeys(
   request.respondXml(['ListBucketResult', buildPageNodes(bucket, listing, page, extraNodes(page), contents)]);
 }
 
+/** Encodes a continuation token. The first character marks the last entry as a key (k) or a common prefix (g). */
 function encodeToken({ kind, text }: ListPosition): string {
   return Buffer.from(`${kind === 'key' ? 'k' : 'g'}${text}`).toString('base64url');
 }
 
 function parseToken(token: string): ListPosition {
   const text = Buffer.from(token, 'base64url').toString('utf8');
-  const kind = text.startsWith('k') ? 'key' : text.startsWith('g') ? 'group' : null;
+  const kind = text.startsWith('k') ? 'key' : text.startsWith('g') ? 'common-prefix' : null;
   if (kind === null) throw new S3Error('InvalidArgument', 'The continuation token provided is incorrect');
   return { kind, text: text.slice(1) };
 }

@@ -1,12 +1,11 @@
 /**
- * Detects lost state after a restart. Before the node serves replica requests, a majority of the members must confirm
- * that the log position it recovered from disk is not below the last position that it reported to them. A single
- * rejection proves that state was lost, and the node must rejoin under a new identity. A new node has nothing to
- * confirm.
+ * Detects data loss after a restart. Each node reports its durable log position to its peers. Before a restarted node
+ * serves replica requests, a majority of the members must confirm that its recovered log reaches the position they last
+ * recorded. A single rejection proves that data was lost, and the node must rejoin under a new identity. A new node
+ * skips this check.
  *
  * The node counts toward its own majority. Otherwise, in a three-node cluster with one node down, no other node could
- * be restarted.
- * Source: protocol R16.
+ * be restarted. Source: protocol R16.
  */
 import type { NodeId } from '../../../common/domain/ids.ts';
 import type { Layout } from '../../../common/domain/layout.ts';
@@ -18,10 +17,10 @@ export interface BootConfirmationDeps {
   readonly caller: PeerCaller;
   readonly clock: Clock;
   readonly self: NodeId;
-  readonly recovered: BootPosition;
+  readonly recoveredPosition: BootPosition;
   readonly layout: () => Layout | null;
   readonly onConfirmed: () => void;
-  readonly onLost: (lastSeen: BootPosition, reportedBy: NodeId) => void;
+  readonly onStateLost: (lastSeen: BootPosition, reportedBy: NodeId) => void;
 }
 
 export interface BootConfirmationOptions {
@@ -87,17 +86,17 @@ export class BootConfirmation {
   }
 
   async #requestConfirmation(nodeId: NodeId, advertise: string): Promise<void> {
-    const { self, recovered, caller } = this.#deps;
+    const { self, recoveredPosition: recovered, caller } = this.#deps;
     const outcome = await caller.call<'position-check'>(
       { nodeId, advertise },
-      { kind: 'position-check', nodeId: self, boot: recovered },
+      { kind: 'position-check', nodeId: self, bootPosition: recovered },
       this.#options.callTimeoutMs,
     );
     if (this.#state !== 'pending' || outcome.kind !== 'reply' || outcome.reply.kind !== 'position-check-reply') return;
     if (!outcome.reply.isConfirmed) {
       this.#state = 'lost';
       this.#retryTimer?.cancel();
-      this.#deps.onLost(outcome.reply.remembered, nodeId);
+      this.#deps.onStateLost(outcome.reply.lastReportedPosition, nodeId);
       return;
     }
     this.#confirmedBy.add(nodeId);

@@ -1,6 +1,9 @@
 /**
- * Entry point of the membership subsystem. Wires together the state machine, its driver, peer position tracking, boot
- * confirmation and metrics, and routes membership requests.
+ * Entry point of the membership subsystem. Assembles the state machine, its driver and its metrics, and routes
+ * membership requests.
+ *
+ * Nodes also record each other's boot count and write-ahead log position. After a restart,
+ * `BootConfirmation` compares the local log with those records to detect lost writes.
  */
 import type { Epoch, NodeId } from '../../../common/domain/ids.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
@@ -19,7 +22,7 @@ import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
 import { BootConfirmation } from './boot-confirmation.ts';
 import { registerFailureDetectorMetrics } from './failure-detector-metrics.ts';
-import { MembershipDriver, type RingMemberEvents } from './membership-driver.ts';
+import { MembershipDriver, type MembershipDriverEvents } from './membership-driver.ts';
 import { PeerPositions } from './peer-positions.ts';
 
 export interface RingMemberDeps {
@@ -32,10 +35,11 @@ export interface RingMemberDeps {
   readonly caller: PeerCaller;
   /** Called with this node's ID before it bootstraps a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
-  readonly events: RingMemberEvents;
+  readonly events: MembershipDriverEvents;
 }
 
 export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'weight' | 'ring'> {
+  /** How long a member may be down before it is removed automatically. Null disables removal. */
   readonly outAfterMs: number | null;
   readonly metricsPerPeer: boolean;
   readonly tuning: {
@@ -52,7 +56,7 @@ export type RingMemberRequest = MembershipRequest | RequestOf<'position-check'>;
 
 export class RingMember {
   readonly #store: NodeStateStore;
-  readonly #positions: PeerPositions;
+  readonly #peerLogPositions: PeerPositions;
   readonly membership: Membership;
   readonly driver: MembershipDriver;
   readonly confirmation: BootConfirmation;
@@ -60,14 +64,15 @@ export class RingMember {
   constructor(deps: RingMemberDeps, options: RingMemberOptions, names: Pick<PeerIdentity, 'name' | 'advertise'>) {
     const { clock, store, rules } = deps;
     this.#store = store;
-    this.#positions = new PeerPositions(
+    this.#peerLogPositions = new PeerPositions(
       { clock, state: store },
       { saveIntervalMs: options.tuning.peerPositionSaveIntervalMs },
     );
     this.membership = this.#buildMembership(deps, options, names);
     this.driver = this.#buildDriver(deps, options);
     this.confirmation = this.#buildConfirmation(deps, options);
-    if (!rules.amnesiaCheck) this.driver.confirm();
+    // `amnesiaCheck` is the lost-write check described above. Only tests disable it.
+    if (!rules.amnesiaCheck) this.driver.confirmLogPosition();
   }
 
   #buildMembership(
@@ -75,8 +80,8 @@ export class RingMember {
     { zone, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
     names: Pick<PeerIdentity, 'name' | 'advertise'>,
   ): Membership {
-    const detector = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
-      awareness: this.membership.awareness,
+    const detectorMetrics = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
+      localHealthScore: this.membership.localHealthScore,
       gossipQueueLength: this.membership.gossipQueueLength,
       suspicions: this.membership.suspicions,
       toWallTime: (lastContactAt) => clock.wallNow() - elapsedMs(lastContactAt, clock.monotonicNow()),
@@ -85,17 +90,17 @@ export class RingMember {
       {
         random: random.fork('membership'),
         now: clock.monotonicNow(),
-        metrics: { ...detector, recordJoinAttempt: events.onJoinAttempted },
+        metrics: { ...detectorMetrics, recordJoinAttempt: events.onJoinAttempted },
         durable: {
           layout: store.layout(),
-          slot: store.slot(),
-          caughtUp: store.caughtUpRanges(),
+          layoutAcceptorState: store.getLayoutSlot(),
+          caughtUpRanges: store.caughtUpRanges(),
           promisedBootstrapNode: store.promisedBootstrapNode(),
         },
       },
       {
         self: { ...names, nodeId: store.nodeId },
-        boot: store.incarnation,
+        bootCount: store.bootCount,
         zone,
         weight,
         ring,
@@ -116,10 +121,10 @@ export class RingMember {
         state: store,
         membership: this.membership,
         rules,
-        position: () => this.position(),
+        getLogPosition: () => this.position(),
         isEmpty: () => store.totals().registers === 0,
-        recordPeerPosition: (peer, boot, position) => {
-          this.#positions.record(peer, { boot, position });
+        recordPeerPosition: (peer, bootCount, position) => {
+          this.#peerLogPositions.record(peer, { bootCount, position });
         },
         authorizeBootstrap: authorizeBootstrap === null ? null : () => authorizeBootstrap(store.nodeId),
         events,
@@ -133,22 +138,23 @@ export class RingMember {
     { clock, caller, store, events }: RingMemberDeps,
     { tuning }: RingMemberOptions,
   ): BootConfirmation {
-    const recovered = { boot: store.incarnation, position: store.recoveredPosition };
+    const recovered = { bootCount: store.bootCount, position: store.recoveredPosition };
     return new BootConfirmation(
       {
         caller,
         clock,
         self: store.nodeId,
-        recovered,
+        recoveredPosition: recovered,
         layout: () => this.driver.current()?.layout ?? null,
         onConfirmed: () => {
-          this.driver.confirm();
+          this.driver.confirmLogPosition();
           events.onView();
         },
-        onLost: (lastSeen, reportedBy) => {
+        onStateLost: (lastSeen, reportedBy) => {
           events.onIdentityLost(
-            `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.boot}, log position ` +
-              `${lastSeen.position}, but the disk has boot ${recovered.boot}, position ${recovered.position}`,
+            `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.bootCount}, ` +
+              `log position ${lastSeen.position}, but the disk has boot ${recovered.bootCount}, ` +
+              `position ${recovered.position}`,
           );
         },
       },
@@ -157,7 +163,7 @@ export class RingMember {
   }
 
   /**
-   * Returns the write-ahead log position to report to peers. After a restart, it does not advance until a majority has
+   * Returns the log position to report to peers. After a restart, the position does not advance until a majority has
    * confirmed that no log entries were lost.
    */
   position(): number {
@@ -165,14 +171,18 @@ export class RingMember {
   }
 
   /** Records the layout epoch and log position that a peer reported in a frame or handshake. */
-  onPeerSeen(peer: PeerIdentity, epoch: Epoch, reported: { readonly boot: number; readonly position: number }): void {
-    this.#positions.record(peer.nodeId, reported);
+  onPeerSeen(
+    peer: PeerIdentity,
+    epoch: Epoch,
+    reported: { readonly bootCount: number; readonly position: number },
+  ): void {
+    this.#peerLogPositions.record(peer.nodeId, reported);
     this.driver.onPeerSeen(peer, epoch);
   }
 
   handle(from: PeerIdentity, request: RingMemberRequest, epoch: Epoch): PeerReply | Promise<PeerReply> {
     return request.kind === 'position-check'
-      ? this.#positions.check(request)
+      ? this.#peerLogPositions.check(request)
       : this.driver.handle(from, request, epoch);
   }
 

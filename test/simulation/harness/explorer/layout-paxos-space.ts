@@ -1,7 +1,7 @@
 /**
- * State space of layout Paxos, which decides the cluster layout of each epoch. It covers every message order for a few
- * voters and concurrent proposals, using the production acceptor and proposer. A `slot` is an acceptor's Paxos state
- * for the next epoch.
+ * Model checker state space for layout Paxos, which decides the cluster layout of each epoch. It covers every message
+ * order for a few voters and concurrent proposals, using the production acceptor and proposer. A `slot` is an
+ * acceptor's Paxos state for the next epoch, and a probe is a proposal that only completes an unfinished round.
  *
  * A request and its reply form one action, and an ACCEPT reply may also be lost. A crashed proposer takes no further
  * steps. Nodes may learn layouts from each other at any time.
@@ -9,7 +9,7 @@
  * Checks that at most one layout is chosen per epoch, that nodes adopt only chosen layouts (I1), and that a majority of
  * the newest layout's voters is still running.
  */
-import { AssertionFailure, must } from '../../../../src/common/domain/assert.ts';
+import { AssertionFailure, assertDefined } from '../../../../src/common/domain/assert.ts';
 import { equalBallots } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -32,12 +32,12 @@ import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { planScopeLayout, type LayoutPaxosScope } from './layout-paxos-scope.ts';
 import { Interner } from './interner.ts';
 import { formatLayoutLabel, serializeLayout } from './layout-format.ts';
-import { formatBallotLabel } from './acceptor-cells.ts';
+import { formatBallotLabel } from './acceptor-model.ts';
 import type { StateSpace } from './search.ts';
 
 type Visit = (next: string, action: () => string) => void;
 
-interface NodeCell {
+interface NodeState {
   readonly layout: Layout | null;
   readonly slot: LayoutSlot;
   /** The node has left and its state is gone. */
@@ -52,8 +52,8 @@ interface Outcome {
 }
 
 /** Mutable state while an action is applied. */
-interface Draft {
-  readonly nodes: NodeCell[];
+interface MutableState {
+  readonly nodes: NodeState[];
   readonly proposals: (ProposerState | null)[];
   outcome: Outcome;
 }
@@ -62,14 +62,14 @@ export class LayoutPaxosSpace implements StateSpace {
   readonly #scope: LayoutPaxosScope;
   readonly #layouts = new Interner<Layout>(serializeLayout);
   readonly #layoutIds = new WeakMap<Layout, number>();
-  readonly #nodes: Interner<NodeCell>;
+  readonly #nodes: Interner<NodeState>;
   readonly #proposals: Interner<ProposerState | null>;
   readonly #outcomes: Interner<Outcome>;
   readonly initial: string;
 
   constructor(scope: LayoutPaxosScope) {
     this.#scope = scope;
-    const layoutId = (layout: Layout | null): string => (layout === null ? '-' : String(this.#layoutId(layout)));
+    const layoutId = (layout: Layout | null): string => (layout === null ? '-' : String(this.#getLayoutId(layout)));
     const formatVote = (
       vote: { readonly ballot: Parameters<typeof formatBallotLabel>[0]; readonly value: Layout } | null,
     ): string => (vote === null ? '-' : `${formatBallotLabel(vote.ballot)}=${layoutId(vote.value)}`);
@@ -104,7 +104,7 @@ export class LayoutPaxosSpace implements StateSpace {
     );
     this.initial = this.#pack({
       nodes: scope.nodes.map((_, i) => ({
-        layout: scope.holders.includes(i) ? scope.first : null,
+        layout: scope.initialNodeIndexes.includes(i) ? scope.first : null,
         slot: EMPTY_SLOT,
         hasLeft: false,
       })),
@@ -115,16 +115,16 @@ export class LayoutPaxosSpace implements StateSpace {
 
   // ------------------------------------------------------------------------------------------------------- actions
 
-  successors(packed: string, visit: Visit): void {
+  forEachSuccessor(packed: string, visit: Visit): void {
     const state = this.#unpack(packed);
     this.#scope.proposals.forEach((_, proposalIndex) => {
-      this.#start(packed, state, proposalIndex, visit);
+      this.#startProposal(packed, state, proposalIndex, visit);
       this.#deliver(packed, state, proposalIndex, visit);
     });
-    state.nodes.forEach((cell, node) => {
-      if (cell.hasLeft) return;
+    state.nodes.forEach((nodeState, node) => {
+      if (nodeState.hasLeft) return;
       state.nodes.forEach(({ layout, hasLeft }, other) => {
-        if (hasLeft || layout === null || !isNewerLayout(layout, cell.layout)) return;
+        if (hasLeft || layout === null || !isNewerLayout(layout, nodeState.layout)) return;
         this.#applyAction(
           packed,
           visit,
@@ -134,12 +134,12 @@ export class LayoutPaxosSpace implements StateSpace {
           () => `${this.#formatNode(node)} learns ${formatLayoutLabel(layout)} from ${this.#formatNode(other)}`,
         );
       });
-      if (!this.#scope.rules.voteDurable && state.outcome.votesLost < 1 && cell.slot !== EMPTY_SLOT) {
+      if (!this.#scope.rules.voteDurable && state.outcome.votesLost < 1 && nodeState.slot !== EMPTY_SLOT) {
         this.#applyAction(
           packed,
           visit,
           (draft) => {
-            draft.nodes[node] = { ...cell, slot: EMPTY_SLOT };
+            draft.nodes[node] = { ...nodeState, slot: EMPTY_SLOT };
             draft.outcome = { ...draft.outcome, votesLost: 1 };
           },
           () => `${this.#formatNode(node)} crashes and loses its unsynced vote`,
@@ -159,14 +159,14 @@ export class LayoutPaxosSpace implements StateSpace {
     });
   }
 
-  /** L9: the node is no longer a member, and a majority of voters have adopted its layout. */
-  #mayLeave(state: Draft, node: number): boolean {
+  /** A node may exit once its layout no longer lists it and a majority of the voters have adopted that layout (L9). */
+  #mayLeave(state: MutableState, node: number): boolean {
     const layout = state.nodes[node]?.layout ?? null;
     const { nodes, rules } = this.#scope;
     if (
       layout === null ||
       !this.#scope.leavingNodes.includes(node) ||
-      findMember(layout, must(nodes[node], 'a node')) !== undefined
+      findMember(layout, assertDefined(nodes[node], 'a node')) !== undefined
     )
       return false;
     return (
@@ -175,10 +175,10 @@ export class LayoutPaxosSpace implements StateSpace {
     );
   }
 
-  #start(packed: string, state: Draft, proposalIndex: number, visit: Visit): void {
-    const { node, hlc, change: plannedChange } = must(this.#scope.proposals[proposalIndex], 'a proposal');
-    const self = must(this.#scope.nodes[node], 'a node');
-    const { layout } = must(state.nodes[node], 'a node');
+  #startProposal(packed: string, state: MutableState, proposalIndex: number, visit: Visit): void {
+    const { node, hlc, change: plannedChange } = assertDefined(this.#scope.proposals[proposalIndex], 'a proposal');
+    const self = assertDefined(this.#scope.nodes[node], 'a node');
+    const { layout } = assertDefined(state.nodes[node], 'a node');
     if (
       state.proposals[proposalIndex] !== null ||
       layout === null ||
@@ -187,7 +187,7 @@ export class LayoutPaxosSpace implements StateSpace {
     )
       return;
     const epochs = new Map(
-      state.nodes.map((cell, i) => [must(this.#scope.nodes[i], 'a node'), cell.layout?.epoch ?? 0]),
+      state.nodes.map((nodeState, i) => [assertDefined(this.#scope.nodes[i], 'a node'), nodeState.layout?.epoch ?? 0]),
     );
     const change = planScopeLayout(this.#scope, layout, plannedChange, epochs);
     if (change === null && plannedChange !== 'probe') return;
@@ -203,7 +203,7 @@ export class LayoutPaxosSpace implements StateSpace {
     );
   }
 
-  #deliver(packed: string, state: Draft, proposalIndex: number, visit: Visit): void {
+  #deliver(packed: string, state: MutableState, proposalIndex: number, visit: Visit): void {
     const proposal = state.proposals[proposalIndex] ?? null;
     if (proposal === null) return;
     const { layout, ballot, phase, value } = proposal;
@@ -256,24 +256,24 @@ export class LayoutPaxosSpace implements StateSpace {
     );
   }
 
-  #vote(draft: Draft, node: number, request: LayoutPaxosRequest): LayoutPaxosReply {
-    const self = must(this.#scope.nodes[node], 'a node');
+  #vote(draft: MutableState, node: number, request: LayoutPaxosRequest): LayoutPaxosReply {
+    const self = assertDefined(this.#scope.nodes[node], 'a node');
     const { rules } = this.#scope;
-    const current = must(draft.nodes[node], 'a node');
+    const current = assertDefined(draft.nodes[node], 'a node');
     if (!rules.adoptBeforeSlot && request.layout.epoch > (current.layout?.epoch ?? 0)) {
       const step = stepLayoutAcceptor({ self, layout: request.layout, slot: current.slot }, request);
       this.#adopt(draft, node, request.layout);
       if (step.kind !== 'adopt') return step.reply;
     }
     for (;;) {
-      const cell = must(draft.nodes[node], 'a node');
-      const step = stepLayoutAcceptor({ self, layout: cell.layout, slot: cell.slot }, request);
+      const nodeState = assertDefined(draft.nodes[node], 'a node');
+      const step = stepLayoutAcceptor({ self, layout: nodeState.layout, slot: nodeState.slot }, request);
       if (step.kind === 'adopt') {
         this.#adopt(draft, node, step.layout);
         continue;
       }
       if (step.kind === 'vote') {
-        draft.nodes[node] = { ...cell, slot: step.slot };
+        draft.nodes[node] = { ...nodeState, slot: step.slot };
         if (request.kind === 'accept') this.#chooseIfMajority(draft, request);
       }
       if (!rules.acceptedIsNotDecided && step.reply.kind === 'accepted' && request.kind === 'accept')
@@ -282,14 +282,14 @@ export class LayoutPaxosSpace implements StateSpace {
     }
   }
 
-  #handleReply(draft: Draft, proposalIndex: number, node: number, reply: LayoutPaxosReply): void {
+  #handleReply(draft: MutableState, proposalIndex: number, node: number, reply: LayoutPaxosReply): void {
     const received =
       reply.kind === 'promised' && !this.#scope.rules.adoptHighest ? { ...reply, accepted: null } : reply;
     const proposal = draft.proposals[proposalIndex] ?? null;
     if (proposal === null) return;
-    const { state, effects } = stepLayoutProposer(proposal, must(this.#scope.nodes[node], 'a node'), received);
+    const { state, effects } = stepLayoutProposer(proposal, assertDefined(this.#scope.nodes[node], 'a node'), received);
     draft.proposals[proposalIndex] = state;
-    const proposer = must(this.#scope.proposals[proposalIndex], 'a proposal').node;
+    const proposer = assertDefined(this.#scope.proposals[proposalIndex], 'a proposal').node;
     for (const effect of effects) {
       if (effect.kind === 'decided') this.#choose(draft, effect.layout);
       if (effect.kind === 'decided' || effect.kind === 'superseded') this.#adopt(draft, proposer, effect.layout);
@@ -297,10 +297,10 @@ export class LayoutPaxosSpace implements StateSpace {
   }
 
   /** Adopting a newer layout clears the slot and ends the node's proposals. */
-  #adopt(draft: Draft, node: number, layout: Layout): void {
-    const cell = must(draft.nodes[node], 'a node');
-    if (cell.hasLeft || !isNewerLayout(layout, cell.layout)) return;
-    draft.nodes[node] = { ...cell, layout, slot: EMPTY_SLOT };
+  #adopt(draft: MutableState, node: number, layout: Layout): void {
+    const nodeState = assertDefined(draft.nodes[node], 'a node');
+    if (nodeState.hasLeft || !isNewerLayout(layout, nodeState.layout)) return;
+    draft.nodes[node] = { ...nodeState, layout, slot: EMPTY_SLOT };
     this.#endProposals(draft, node);
     const chosen = draft.outcome.chosen.find(({ epoch }) => epoch === layout.epoch);
     if (chosen === undefined)
@@ -308,7 +308,7 @@ export class LayoutPaxosSpace implements StateSpace {
         draft,
         `${this.#formatNode(node)} adopts ${formatLayoutLabel(layout)}, which was never chosen`,
       );
-    else if (this.#layoutId(chosen) !== this.#layoutId(layout))
+    else if (this.#getLayoutId(chosen) !== this.#getLayoutId(layout))
       this.#recordViolation(
         draft,
         `I1: ${this.#formatNode(node)} adopts ${formatLayoutLabel(layout)}, ` +
@@ -316,42 +316,45 @@ export class LayoutPaxosSpace implements StateSpace {
       );
   }
 
-  #endProposals(draft: Draft, node: number): void {
+  #endProposals(draft: MutableState, node: number): void {
     draft.proposals.forEach((proposal, proposalIndex) => {
       if (proposal !== null && this.#scope.proposals[proposalIndex]?.node === node)
         draft.proposals[proposalIndex] = { ...proposal, phase: 'ended' };
     });
   }
 
-  #chooseIfMajority(draft: Draft, { layout, ballot, value }: LayoutPaxosRequest & { readonly kind: 'accept' }): void {
+  #chooseIfMajority(
+    draft: MutableState,
+    { layout, ballot, value }: LayoutPaxosRequest & { readonly kind: 'accept' },
+  ): void {
     const isAccepted = (voter: NodeId): boolean => {
-      const cell = must(draft.nodes[this.#scope.nodes.indexOf(voter)], 'a voter');
+      const nodeState = assertDefined(draft.nodes[this.#scope.nodes.indexOf(voter)], 'a voter');
       return (
-        cell.layout?.epoch === layout.epoch &&
-        cell.slot.accepted !== null &&
-        equalBallots(cell.slot.accepted.ballot, ballot)
+        nodeState.layout?.epoch === layout.epoch &&
+        nodeState.slot.accepted !== null &&
+        equalBallots(nodeState.slot.accepted.ballot, ballot)
       );
     };
     if (isMajority(layout.voters, isAccepted)) this.#choose(draft, value);
   }
 
-  #choose(draft: Draft, layout: Layout): void {
+  #choose(draft: MutableState, layout: Layout): void {
     const { outcome } = draft;
     const before = outcome.chosen.find(({ epoch }) => epoch === layout.epoch);
     if (before === undefined)
       draft.outcome = { ...outcome, chosen: [...outcome.chosen, layout].sort((a, b) => a.epoch - b.epoch) };
-    else if (this.#layoutId(before) !== this.#layoutId(layout))
+    else if (this.#getLayoutId(before) !== this.#getLayoutId(layout))
       this.#recordViolation(
         draft,
         `I1: fork, both ${formatLayoutLabel(before)} and ${formatLayoutLabel(layout)} are chosen`,
       );
   }
 
-  #recordViolation(draft: Draft, description: string): void {
+  #recordViolation(draft: MutableState, description: string): void {
     draft.outcome = { ...draft.outcome, violation: draft.outcome.violation ?? description };
   }
 
-  #applyAction(packed: string, visit: Visit, run: (draft: Draft) => void, action: () => string): void {
+  #applyAction(packed: string, visit: Visit, run: (draft: MutableState) => void, action: () => string): void {
     const draft = this.#unpack(packed);
     try {
       run(draft);
@@ -365,7 +368,7 @@ export class LayoutPaxosSpace implements StateSpace {
 
   // -------------------------------------------------------------------------------------------------------- checks
 
-  violation(packed: string): string | null {
+  findViolation(packed: string): string | null {
     const { nodes, outcome } = this.#unpack(packed);
     if (outcome.violation !== null) return outcome.violation;
     let newest: Layout | null = null;
@@ -378,48 +381,48 @@ export class LayoutPaxosSpace implements StateSpace {
   }
 
   /** Nodes have distinct roles, so there is no symmetry to reduce. */
-  canonical(packed: string): string {
+  canonicalize(packed: string): string {
     return packed;
   }
 
-  #pack({ nodes, proposals, outcome }: Draft): string {
+  #pack({ nodes, proposals, outcome }: MutableState): string {
     return String.fromCharCode(
-      ...nodes.map((cell) => this.#nodes.id(cell)),
-      ...proposals.map((state) => this.#proposals.id(state)),
-      this.#outcomes.id(outcome),
+      ...nodes.map((nodeState) => this.#nodes.intern(nodeState)),
+      ...proposals.map((state) => this.#proposals.intern(state)),
+      this.#outcomes.intern(outcome),
     );
   }
 
   /** Interns only the components that the action replaced. */
-  #repack(before: string, { nodes, proposals, outcome }: Draft): string {
+  #repack(before: string, { nodes, proposals, outcome }: MutableState): string {
     const codes: number[] = [];
-    nodes.forEach((cell, i) => {
+    nodes.forEach((nodeState, i) => {
       const code = before.charCodeAt(i);
-      codes.push(this.#nodes.value(code) === cell ? code : this.#nodes.id(cell));
+      codes.push(this.#nodes.lookup(code) === nodeState ? code : this.#nodes.intern(nodeState));
     });
     proposals.forEach((state, proposalIndex) => {
       const code = before.charCodeAt(nodes.length + proposalIndex);
-      codes.push(this.#proposals.value(code) === state ? code : this.#proposals.id(state));
+      codes.push(this.#proposals.lookup(code) === state ? code : this.#proposals.intern(state));
     });
     const code = before.charCodeAt(before.length - 1);
-    codes.push(this.#outcomes.value(code) === outcome ? code : this.#outcomes.id(outcome));
+    codes.push(this.#outcomes.lookup(code) === outcome ? code : this.#outcomes.intern(outcome));
     return String.fromCharCode(...codes);
   }
 
-  #unpack(packed: string): Draft {
+  #unpack(packed: string): MutableState {
     const count = this.#scope.nodes.length;
-    const nodes = Array.from({ length: count }, (_, i) => this.#nodes.value(packed.charCodeAt(i)));
+    const nodes = Array.from({ length: count }, (_, i) => this.#nodes.lookup(packed.charCodeAt(i)));
     const proposals = this.#scope.proposals.map((_, proposalIndex) =>
-      this.#proposals.value(packed.charCodeAt(count + proposalIndex)),
+      this.#proposals.lookup(packed.charCodeAt(count + proposalIndex)),
     );
-    return { nodes, proposals, outcome: this.#outcomes.value(packed.charCodeAt(packed.length - 1)) };
+    return { nodes, proposals, outcome: this.#outcomes.lookup(packed.charCodeAt(packed.length - 1)) };
   }
 
   /** Cached per object, because serializing a layout is expensive. */
-  #layoutId(layout: Layout): number {
+  #getLayoutId(layout: Layout): number {
     const cached = this.#layoutIds.get(layout);
     if (cached !== undefined) return cached;
-    const id = this.#layouts.id(layout);
+    const id = this.#layouts.intern(layout);
     this.#layoutIds.set(layout, id);
     return id;
   }

@@ -1,18 +1,19 @@
 /**
- * Tracks linearizability as part of the search state. Instead of a history, it stores every configuration consistent
- * with the history so far: a value, plus the results of the pending operations that have already taken effect. When an
- * operation returns, configurations that cannot produce its result are removed; an empty set is a violation. An
- * operation with an unknown outcome stays pending and may take effect at any time, or never.
+ * Tracks linearizability as part of the model checker's search state. Instead of a history, the monitor stores every
+ * configuration consistent with the history so far: an object value, plus the results of the pending operations that
+ * have already taken effect. When an operation returns, configurations that cannot produce its result are removed; an
+ * empty set is a violation. An operation with an unknown outcome stays pending and may take effect at any time, or
+ * never.
  *
  * Sets are interned and transitions are memoized. Source: [WGL] "Testing for Linearizability" (just-in-time
  * linearization). The sequential model is shared with the simulator's checker.
  */
-import { must } from '../../../../src/common/domain/assert.ts';
-import { OBJECT_MODEL, type ModelOp, type ModelResult, type ObjectCell } from '../checkers/object-model.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { OBJECT_MODEL, type ModelOp, type ModelResult, type ObjectModelState } from '../checkers/object-model.ts';
 import { Memo } from './interner.ts';
 
 interface Configuration {
-  readonly cell: ObjectCell;
+  readonly object: ObjectModelState;
   /** Result of each pending operation by index, or null if it has not taken effect. */
   readonly effects: readonly (string | null)[];
 }
@@ -24,7 +25,7 @@ interface MonitorState {
 }
 
 /** The state with no remaining configuration. */
-export const VIOLATED = 0;
+export const VIOLATION_STATE = 0;
 
 const RESULTS: readonly ModelResult[] = [
   { kind: 'stored', isCreated: true },
@@ -37,18 +38,20 @@ const RESULTS: readonly ModelResult[] = [
 export class LinearizabilityMonitor {
   readonly #ops: readonly ModelOp[];
   readonly #states: MonitorState[] = [{ pending: [], configurations: [] }];
-  readonly #ids = new Map<string, number>([['', VIOLATED]]);
-  readonly #invoked = new Memo<number>();
-  readonly #returned = new Map<string, number>();
-  readonly #readable = new Map<number, ReadonlySet<string | null>>();
+  readonly #stateIds = new Map<string, number>([['', VIOLATION_STATE]]);
+  readonly #invokeTransitions = new Memo<number>();
+  readonly #returnTransitions = new Map<string, number>();
+  readonly #readableWriteIdsByState = new Map<number, ReadonlySet<string | null>>();
   readonly initial: number;
 
-  /** @param initial - Tag of the initial value. */
+  /**
+   * @param initial - Write ID of the initial value, or null if the object does not exist.
+   */
   constructor(ops: readonly ModelOp[], initial: string | null) {
     this.#ops = ops;
     this.initial = this.#intern({
       pending: [],
-      configurations: [{ cell: { tag: initial }, effects: ops.map(() => null) }],
+      configurations: [{ object: { writeId: initial }, effects: ops.map(() => null) }],
     });
   }
 
@@ -57,7 +60,7 @@ export class LinearizabilityMonitor {
   }
 
   invoke(state: number, op: number): number {
-    return this.#invoked.get(state, op, () => {
+    return this.#invokeTransitions.get(state, op, () => {
       const { pending, configurations } = this.#getState(state);
       return this.#intern({ pending: [...pending, op].sort((a, b) => a - b), configurations });
     });
@@ -66,28 +69,28 @@ export class LinearizabilityMonitor {
   return(state: number, op: number, result: ModelResult): number {
     const text = formatResult(result);
     const key = `${state} ${op} ${text}`;
-    const cached = this.#returned.get(key);
+    const cached = this.#returnTransitions.get(key);
     if (cached !== undefined) return cached;
     const { pending } = this.#getState(state);
-    const kept = this.#findReachable(state)
+    const matchingConfigurations = this.#findReachable(state)
       .filter(({ effects }) => effects[op] === text)
-      .map(({ cell, effects }) => ({ cell, effects: effects.with(op, null) }));
+      .map(({ object, effects }) => ({ object, effects: effects.with(op, null) }));
     const next =
-      kept.length === 0
-        ? VIOLATED
-        : this.#intern({ pending: pending.filter((other) => other !== op), configurations: kept });
-    this.#returned.set(key, next);
+      matchingConfigurations.length === 0
+        ? VIOLATION_STATE
+        : this.#intern({ pending: pending.filter((other) => other !== op), configurations: matchingConfigurations });
+    this.#returnTransitions.set(key, next);
     return next;
   }
 
   /** Whether an instantaneous read in this state may return the value. */
-  mayRead(state: number, tag: string | null): boolean {
-    let tags = this.#readable.get(state);
-    if (tags === undefined) {
-      tags = new Set(this.#findReachable(state).map(({ cell }) => cell.tag));
-      this.#readable.set(state, tags);
+  mayRead(state: number, writeId: string | null): boolean {
+    let writeIds = this.#readableWriteIdsByState.get(state);
+    if (writeIds === undefined) {
+      writeIds = new Set(this.#findReachable(state).map(({ object }) => object.writeId));
+      this.#readableWriteIdsByState.set(state, writeIds);
     }
-    return tags.has(tag);
+    return writeIds.has(writeId);
   }
 
   /** Returns all configurations reachable by applying pending operations in any order. */
@@ -96,29 +99,32 @@ export class LinearizabilityMonitor {
     const reachable = new Map(
       configurations.map((configuration) => [formatConfiguration(configuration), configuration]),
     );
-    for (const { cell, effects } of reachable.values()) {
+    for (const { object, effects } of reachable.values()) {
       for (const op of pending) {
         if (effects[op] !== null) continue;
-        const after = this.#applyOperation(cell, op);
-        const next = { cell: after.cell, effects: effects.with(op, formatResult(after.result)) };
+        const after = this.#applyOperation(object, op);
+        const next = { object: after.object, effects: effects.with(op, formatResult(after.result)) };
         reachable.set(formatConfiguration(next), reachable.get(formatConfiguration(next)) ?? next);
       }
     }
     return [...reachable.values()];
   }
 
-  #applyOperation(cell: ObjectCell, index: number): { readonly cell: ObjectCell; readonly result: ModelResult } {
-    const op = must(this.#ops[index], 'the operation');
-    if (op.kind === 'get') return { cell, result: { kind: 'value', tag: cell.tag } };
+  #applyOperation(
+    object: ObjectModelState,
+    index: number,
+  ): { readonly object: ObjectModelState; readonly result: ModelResult } {
+    const op = assertDefined(this.#ops[index], 'the operation');
+    if (op.kind === 'get') return { object, result: { kind: 'value', writeId: object.writeId } };
     for (const result of RESULTS) {
-      const next = OBJECT_MODEL.step(cell, op, result);
-      if (next !== null) return { cell: next, result };
+      const next = OBJECT_MODEL.step(object, op, result);
+      if (next !== null) return { object: next, result };
     }
     throw new Error('every operation has a result in every state');
   }
 
   #getState(id: number): MonitorState {
-    return must(this.#states[id], 'the monitor state');
+    return assertDefined(this.#states[id], 'the monitor state');
   }
 
   #intern(state: MonitorState): number {
@@ -126,17 +132,17 @@ export class LinearizabilityMonitor {
       state.configurations.map((configuration) => [formatConfiguration(configuration), configuration]),
     );
     const text = `${state.pending.join(',')}:${[...unique.keys()].sort().join(';')}`;
-    const cached = this.#ids.get(text);
+    const cached = this.#stateIds.get(text);
     if (cached !== undefined) return cached;
     const id = this.#states.length;
-    this.#ids.set(text, id);
+    this.#stateIds.set(text, id);
     this.#states.push({ pending: state.pending, configurations: [...unique.values()] });
     return id;
   }
 }
 
-function formatConfiguration({ cell, effects }: Configuration): string {
-  return `${OBJECT_MODEL.serialize(cell)} ${effects.map((effect) => effect ?? '.').join(' ')}`;
+function formatConfiguration({ object, effects }: Configuration): string {
+  return `${OBJECT_MODEL.serialize(object)} ${effects.map((effect) => effect ?? '.').join(' ')}`;
 }
 
 export function formatResult(result: ModelResult): string {
@@ -148,6 +154,6 @@ export function formatResult(result: ModelResult): string {
     case 'precondition-failed':
       return 'precondition-failed';
     case 'value':
-      return `value=${result.tag ?? '-'}`;
+      return `value=${result.writeId ?? '-'}`;
   }
 }

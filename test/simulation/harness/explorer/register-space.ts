@@ -1,36 +1,38 @@
 /**
- * State space of one key's Paxos register. It covers every order of client operations (actors), anti-entropy, tombstone
- * GC and rebalancing. A cell is the state of one replica, actor or background task.
+ * Model-checking state space of one key's Paxos register. It covers every interleaving of client operations (actors),
+ * anti-entropy, tombstone GC and rebalancing. A layout is
+ * one version of the replica assignment.
  *
  * Messages may be lost, delayed or reordered. A request and its reply form one action, because a reply changes only the
  * requester. A lost reply is modeled separately only for the ACCEPT of an operation that can retry. A crashed
  * coordinator takes no further steps, but its messages stay in flight.
  *
  * In every state, the checker computes what each quorum would return to a new read, which detects lost and resurrected
- * values (I17). It also checks that each ballot has one value (I9) and that the history is linearizable (I7, I13).
+ * values. It also checks that each ballot has one value and that the history is linearizable. Source: protocol I7, I9,
+ * I13, I17.
  */
-import { must } from '../../../../src/common/domain/assert.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { JointQuorum, majoritySize, listAllReplicas, getVotingSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { AcceptedValue } from '../../../../src/kv/register/read-decision.ts';
 import type { ModelOp } from '../checkers/object-model.ts';
 import {
-  AcceptorCells,
+  AcceptorModel,
   formatBallotLabel,
   formatReplyState,
   formatValue,
-  type AcceptorCell,
-} from './acceptor-cells.ts';
-import { ActorCells, getVisibleTag, type ActorCell, type ActorStep } from './actor-cells.ts';
+  type AcceptorSnapshot,
+} from './acceptor-model.ts';
+import { ActorModel, getVisibleWriteId, type ActorSnapshot, type ActorStep } from './actor-model.ts';
 import { Memo } from './interner.ts';
-import { LinearizabilityMonitor, formatResult, VIOLATED } from './linearizability-monitor.ts';
+import { LinearizabilityMonitor, formatResult, VIOLATION_STATE } from './linearizability-monitor.ts';
 import {
   FIRST_BALLOT,
-  FIRST_TAG,
+  FIRST_WRITE_ID,
   toReplicaIndex,
   createInitialRecord,
   replicaId,
-  toActorTag,
+  toActorWriteId,
   type PlannedLayout,
   type RegisterScope,
 } from './register-scope.ts';
@@ -38,42 +40,42 @@ import type { StateSpace } from './search.ts';
 import { findSymmetries } from './symmetry.ts';
 import {
   sortByReplica,
-  createCatchUpCells,
-  createRepairCells,
-  createTombstoneGcCells,
+  createCatchUpSnapshots,
+  createRepairSnapshots,
+  createTombstoneGcSnapshots,
   applyTombstoneGcReply,
   mergeCatchUpPages,
   IDLE_TOMBSTONE_GC,
   NOT_CAUGHT_UP,
   permuteBits,
   permuteReplies,
-  type CatchUpCell,
-} from './maintenance-cells.ts';
+  type CatchUpSnapshot,
+} from './maintenance-model.ts';
 
 type Visit = (next: string, action: () => string) => void;
 
-/** A state as interned cell IDs: replicas, actors, catch-ups, then the remaining components. */
-type Packed = number[];
+/** A state as an array of interned snapshot IDs, in the order given by `#offsets`. */
+type StateVector = number[];
 
-/** Sentinel cell ID for a rejected request. */
-const NONE = -1;
+/** Sentinel snapshot ID for a rejected request. */
+const REJECTED = -1;
 
 export class RegisterSpace implements StateSpace {
   readonly #scope: RegisterScope;
-  readonly #acceptors: AcceptorCells;
-  readonly #actors: ActorCells;
-  readonly #repairs = createRepairCells();
-  readonly #gcStates = createTombstoneGcCells();
-  readonly #catchUpStates = createCatchUpCells();
+  readonly #acceptors: AcceptorModel;
+  readonly #actors: ActorModel;
+  readonly #repairs = createRepairSnapshots();
+  readonly #gcStates = createTombstoneGcSnapshots();
+  readonly #catchUpStates = createCatchUpSnapshots();
   readonly #monitor: LinearizabilityMonitor;
   readonly #permutations: readonly (readonly number[])[];
   readonly #inversePermutations: readonly (readonly number[])[];
   readonly #permutedActors: readonly Memo<number>[];
   readonly #permutedOthers: readonly Memo<number>[];
-  readonly #steps = new Memo<{ readonly cell: number; readonly step: ActorStep }>();
-  readonly #begun = new Memo<number>();
-  readonly #prepared = new Memo<number>();
-  readonly #accepted = new Memo<number>();
+  readonly #stepCache = new Memo<{ readonly snapshot: number; readonly step: ActorStep }>();
+  readonly #beginCache = new Memo<number>();
+  readonly #prepareCache = new Memo<number>();
+  readonly #acceptCache = new Memo<number>();
   /** Replica indexes per layout. */
   readonly #members: readonly (readonly number[])[];
   readonly #quorums: readonly (readonly (readonly number[])[])[];
@@ -89,9 +91,9 @@ export class RegisterSpace implements StateSpace {
 
   constructor(scope: RegisterScope) {
     this.#scope = scope;
-    this.#acceptors = new AcceptorCells(scope.rules);
-    this.#actors = new ActorCells(scope);
-    this.#monitor = new LinearizabilityMonitor(toModelOps(scope), scope.initial === 'value' ? FIRST_TAG : null);
+    this.#acceptors = new AcceptorModel(scope.rules);
+    this.#actors = new ActorModel(scope);
+    this.#monitor = new LinearizabilityMonitor(toModelOps(scope), scope.initial === 'value' ? FIRST_WRITE_ID : null);
     this.#permutations = findSymmetries(scope);
     this.#inversePermutations = this.#permutations.map((to) => to.map((_, index) => to.indexOf(index)));
     this.#permutedActors = this.#permutations.map(() => new Memo());
@@ -112,10 +114,10 @@ export class RegisterSpace implements StateSpace {
     this.initial = this.#pack(this.#createInitialState());
   }
 
-  #createInitialState(): Packed {
+  #createInitialState(): StateVector {
     const { replicas, layouts, initial, staleNodes, actors } = this.#scope;
-    const members = must(layouts[0], 'a layout').old;
-    const state: Packed = [];
+    const members = assertDefined(layouts[0], 'a layout').old;
+    const state: StateVector = [];
     for (let i = 0; i < replicas; i++) {
       const id = replicaId(i);
       const isStale = staleNodes.includes(id);
@@ -128,139 +130,141 @@ export class RegisterSpace implements StateSpace {
       const accepted = record === null ? null : { ballot: record.version, record };
       const watermark = initial === 'purged' && members.includes(id) ? FIRST_BALLOT : ZERO_BALLOT;
       state.push(
-        this.#acceptors.cells.id({
+        this.#acceptors.snapshots.intern({
           layout: 0,
           promised: accepted?.ballot ?? ZERO_BALLOT,
           accepted,
           watermark,
-          floor: ZERO_BALLOT,
+          recoveredPromiseCeiling: ZERO_BALLOT,
         }),
       );
     }
-    actors.forEach((_plan, actor) => state.push(this.#actors.cells.id(this.#actors.createInitial(actor))));
-    if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchUpStates.id(NOT_CAUGHT_UP));
+    actors.forEach((_plan, actor) => state.push(this.#actors.snapshots.intern(this.#actors.createInitial(actor))));
+    if (layouts.length > 1) for (let i = 0; i < replicas; i++) state.push(this.#catchUpStates.intern(NOT_CAUGHT_UP));
     state.push(
-      this.#repairs.id({ transferCount: 0, inFlight: null }),
-      this.#gcStates.id(IDLE_TOMBSTONE_GC),
+      this.#repairs.intern({ transferCount: 0, inFlight: null }),
+      this.#gcStates.intern(IDLE_TOMBSTONE_GC),
       0,
       this.#monitor.initial,
     );
     return state;
   }
 
-  // ------------------------------------------------------------------------------------------------------- actions
-
-  successors(packed: string, visit: Visit): void {
+  forEachSuccessor(packed: string, visit: Visit): void {
     const state = this.#unpack(packed);
-    this.#actorActions(state, visit);
-    if (this.#scope.hasCrashes) this.#crashActions(state, visit);
-    if (this.#scope.maxRepairs > 0) this.#repairActions(state, visit);
-    if (this.#scope.hasTombstoneGc) this.#tombstoneGcActions(state, visit);
-    if (this.#scope.layouts.length > 1) this.#layoutActions(state, visit);
+    this.#visitActorActions(state, visit);
+    if (this.#scope.hasCrashes) this.#visitCrashActions(state, visit);
+    if (this.#scope.maxRepairs > 0) this.#visitRepairActions(state, visit);
+    if (this.#scope.hasTombstoneGc) this.#visitTombstoneGcActions(state, visit);
+    if (this.#scope.layouts.length > 1) this.#visitLayoutActions(state, visit);
   }
 
-  #actorActions(state: Packed, visit: Visit): void {
-    const decided = state[this.#offsets.layout] as number;
+  #visitActorActions(state: StateVector, visit: Visit): void {
+    const latestLayout = state[this.#offsets.layout] as number;
     for (let actor = 0; actor < this.#scope.actors.length; actor++) {
       const id = state[this.#offsets.actor + actor] as number;
-      const cell = this.#actors.cells.value(id);
-      const isNew = cell.phase === 'idle';
-      const after = isNew ? this.#invoke(state, actor) : state;
-      if (this.#actors.canStartRound(cell)) {
-        for (let layout = cell.layout; layout <= decided; layout++) {
-          this.#prepareEverywhere(
-            after,
-            this.#begun.get(id, layout, () => this.#actors.cells.id(this.#actors.begin(cell, layout))),
+      const snapshot = this.#actors.snapshots.lookup(id);
+      const isNew = snapshot.phase === 'idle';
+      const nextState = isNew ? this.#invoke(state, actor) : state;
+      if (this.#actors.canStartRound(snapshot)) {
+        for (let layout = snapshot.layout; layout <= latestLayout; layout++) {
+          this.#visitPrepares(
+            nextState,
+            this.#beginCache.get(id, layout, () => this.#actors.snapshots.intern(this.#actors.begin(snapshot, layout))),
             visit,
           );
         }
       }
-      if (isNew && this.#actors.plan(cell).kind === 'get') {
-        for (let layout = 0; layout <= decided; layout++) {
-          this.#readEverywhere(
-            after,
-            this.#begun.get(id, 16 + layout, () => this.#actors.cells.id(this.#actors.beginRead(cell, layout))),
+      if (isNew && this.#actors.getPlan(snapshot).kind === 'get') {
+        for (let layout = 0; layout <= latestLayout; layout++) {
+          this.#visitReads(
+            nextState,
+            this.#beginCache.get(id, 16 + layout, () =>
+              this.#actors.snapshots.intern(this.#actors.beginRead(snapshot, layout)),
+            ),
             visit,
           );
         }
       }
-      if (cell.phase === 'preparing') this.#prepareEverywhere(state, id, visit);
-      if (cell.phase === 'reading') this.#readEverywhere(state, id, visit);
-      if (cell.sent.length > 0) this.#acceptEverywhere(state, id, cell, visit);
+      if (snapshot.phase === 'preparing') this.#visitPrepares(state, id, visit);
+      if (snapshot.phase === 'reading') this.#visitReads(state, id, visit);
+      if (snapshot.sentAccepts.length > 0) this.#visitAccepts(state, id, snapshot, visit);
     }
   }
 
-  #invoke(state: Packed, actor: number): Packed {
+  #invoke(state: StateVector, actor: number): StateVector {
     const { monitor } = this.#offsets;
     return state.with(monitor, this.#monitor.invoke(state[monitor] as number, actor));
   }
 
-  /** Calls `run` for each replica that accepts messages of this layout. */
-  #forEachReachable(state: Packed, layout: number, run: (replica: number, id: number) => void): void {
+  /**
+   * Calls `run` for each replica that accepts messages for this layout. The `epochFence` rule rejects other layouts.
+   */
+  #forEachReachable(state: StateVector, layout: number, run: (replica: number, id: number) => void): void {
     for (const replica of this.#members[layout] as readonly number[]) {
       const id = state[replica] as number;
-      if (!this.#scope.rules.epochFence || this.#acceptors.cells.value(id).layout === layout) run(replica, id);
+      if (!this.#scope.rules.epochFence || this.#acceptors.snapshots.lookup(id).layout === layout) run(replica, id);
     }
   }
 
-  #prepareEverywhere(state: Packed, id: number, visit: Visit): void {
-    const cell = this.#actors.cells.value(id);
-    this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
-      if ((cell.repliedMask & (1 << replica)) !== 0) return;
-      const observed = this.#prepared.get(id, acceptor, () => {
-        const ballot = this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout);
-        return this.#acceptors.idOrNone(this.#acceptors.prepare(this.#acceptors.cells.value(acceptor), ballot));
+  #visitPrepares(state: StateVector, id: number, visit: Visit): void {
+    const snapshot = this.#actors.snapshots.lookup(id);
+    this.#forEachReachable(state, snapshot.layout, (replica, acceptor) => {
+      if ((snapshot.repliedMask & (1 << replica)) !== 0) return;
+      const observed = this.#prepareCache.get(id, acceptor, () => {
+        const ballot = this.#actors.ballotAt(snapshot.actor, snapshot.round - 1, snapshot.layout);
+        return this.#acceptors.idOrNone(this.#acceptors.prepare(this.#acceptors.snapshots.lookup(acceptor), ballot));
       });
-      if (observed === NONE) return;
-      const { cell: next, step } = this.#step('promise', id, replica, observed);
-      const after = this.#withActor(state, cell.actor, next, step);
-      after[replica] = observed;
-      visit(this.#pack(after), () => {
-        const ballot = formatBallotLabel(this.#actors.ballotAt(cell.actor, cell.round - 1, cell.layout));
+      if (observed === REJECTED) return;
+      const { snapshot: next, step } = this.#step('promise', id, replica, observed);
+      const nextState = this.#withActor(state, snapshot.actor, next, step);
+      nextState[replica] = observed;
+      visit(this.#pack(nextState), () => {
+        const ballot = formatBallotLabel(this.#actors.ballotAt(snapshot.actor, snapshot.round - 1, snapshot.layout));
         return (
-          `PREPARE ${ballot} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}, which replies ` +
+          `PREPARE ${ballot} of ${this.#formatActor(snapshot.actor)} reaches ${toLetter(replica)}, which replies ` +
           `${this.#formatReply(observed)}${this.#formatOutcome(step)}`
         );
       });
     });
   }
 
-  #readEverywhere(state: Packed, id: number, visit: Visit): void {
-    const cell = this.#actors.cells.value(id);
-    this.#forEachReachable(state, cell.layout, (replica, acceptor) => {
-      if ((cell.repliedMask & (1 << replica)) !== 0) return;
-      const { cell: next, step } = this.#step('read', id, replica, acceptor);
+  #visitReads(state: StateVector, id: number, visit: Visit): void {
+    const snapshot = this.#actors.snapshots.lookup(id);
+    this.#forEachReachable(state, snapshot.layout, (replica, acceptor) => {
+      if ((snapshot.repliedMask & (1 << replica)) !== 0) return;
+      const { snapshot: next, step } = this.#step('read', id, replica, acceptor);
       visit(
-        this.#pack(this.#withActor(state, cell.actor, next, step)),
+        this.#pack(this.#withActor(state, snapshot.actor, next, step)),
         () =>
-          `READ of ${this.#formatActor(cell.actor)} at ${toLetter(replica)} returns ` +
+          `READ of ${this.#formatActor(snapshot.actor)} at ${toLetter(replica)} returns ` +
           `${this.#formatReply(acceptor)}${this.#formatOutcome(step)}`,
       );
     });
   }
 
-  #acceptEverywhere(state: Packed, id: number, cell: ActorCell, visit: Visit): void {
-    const mayRetry = cell.round < this.#actors.plan(cell).rounds.length;
-    cell.sent.forEach(({ layout, value }, index) => {
-      const isCurrent = cell.phase === 'accepting' && index === cell.sent.length - 1;
+  #visitAccepts(state: StateVector, id: number, snapshot: ActorSnapshot, visit: Visit): void {
+    const mayRetry = snapshot.round < this.#actors.getPlan(snapshot).rounds.length;
+    snapshot.sentAccepts.forEach(({ layout, value }, index) => {
+      const isCurrent = snapshot.phase === 'accepting' && index === snapshot.sentAccepts.length - 1;
       this.#forEachReachable(state, layout, (replica, acceptor) => {
-        const isCounted = isCurrent && (cell.repliedMask & (1 << replica)) === 0;
-        const accepted = this.#accepted.get(id * 4 + index, acceptor, () =>
-          this.#acceptors.idOrNone(this.#acceptors.accept(this.#acceptors.cells.value(acceptor), value)),
+        const isCounted = isCurrent && (snapshot.repliedMask & (1 << replica)) === 0;
+        const accepted = this.#acceptCache.get(id * 4 + index, acceptor, () =>
+          this.#acceptors.idOrNone(this.#acceptors.accept(this.#acceptors.snapshots.lookup(acceptor), value)),
         );
-        if (accepted === NONE || (accepted === acceptor && !isCounted)) return;
-        const after = state.with(replica, accepted);
+        if (accepted === REJECTED || (accepted === acceptor && !isCounted)) return;
+        const nextState = state.with(replica, accepted);
         const label = (): string =>
-          `ACCEPT ${formatValue(value)} of ${this.#formatActor(cell.actor)} reaches ${toLetter(replica)}`;
+          `ACCEPT ${formatValue(value)} of ${this.#formatActor(snapshot.actor)} reaches ${toLetter(replica)}`;
         if (isCounted) {
-          const { cell: next, step } = this.#step('accepted', id, replica, 0);
+          const { snapshot: next, step } = this.#step('accepted', id, replica, 0);
           visit(
-            this.#pack(this.#withActor(after, cell.actor, next, step)),
+            this.#pack(this.#withActor(nextState, snapshot.actor, next, step)),
             () => `${label()}${this.#formatOutcome(step)}`,
           );
         }
         if ((!isCounted || mayRetry) && accepted !== acceptor)
-          visit(this.#pack(after), () => `${label()}${isCurrent ? ', the reply is lost' : ''}`);
+          visit(this.#pack(nextState), () => `${label()}${isCurrent ? ', the reply is lost' : ''}`);
       });
     });
   }
@@ -270,43 +274,53 @@ export class RegisterSpace implements StateSpace {
     id: number,
     replica: number,
     observed: number,
-  ): { readonly cell: number; readonly step: ActorStep } {
+  ): { readonly snapshot: number; readonly step: ActorStep } {
     const event = (kind === 'promise' ? 0 : kind === 'read' ? 1 : 2) * 8 + replica;
-    return this.#steps.get(id * 32 + event, observed, () => {
-      const cell = this.#actors.cells.value(id);
-      const acceptor = this.#acceptors.cells.value(observed);
+    return this.#stepCache.get(id * 32 + event, observed, () => {
+      const snapshot = this.#actors.snapshots.lookup(id);
+      const acceptor = this.#acceptors.snapshots.lookup(observed);
       const step =
         kind === 'promise'
-          ? this.#actors.onPromise(cell, replica, acceptor)
+          ? this.#actors.onPromise(snapshot, replica, acceptor)
           : kind === 'read'
-            ? this.#actors.read(cell, replica, acceptor)
-            : this.#actors.onAccepted(cell, replica);
-      return { cell: this.#actors.cells.id(step.cell), step };
+            ? this.#actors.read(snapshot, replica, acceptor)
+            : this.#actors.onAccepted(snapshot, replica);
+      return { snapshot: this.#actors.snapshots.intern(step.snapshot), step };
     });
   }
 
-  #withActor(state: Packed, actor: number, cell: number, step: ActorStep): Packed {
-    const after = [...state];
-    after[this.#offsets.actor + actor] = cell;
+  #withActor(state: StateVector, actor: number, snapshot: number, step: ActorStep): StateVector {
+    const nextState = [...state];
+    nextState[this.#offsets.actor + actor] = snapshot;
     if (step.result !== null)
-      after[this.#offsets.monitor] = this.#monitor.return(after[this.#offsets.monitor] as number, actor, step.result);
-    return after;
+      nextState[this.#offsets.monitor] = this.#monitor.return(
+        nextState[this.#offsets.monitor] as number,
+        actor,
+        step.result,
+      );
+    return nextState;
   }
 
-  #repairActions(state: Packed, visit: Visit): void {
-    const { transferCount, inFlight } = this.#repairs.value(state[this.#offsets.repair] as number);
+  #visitRepairActions(state: StateVector, visit: Visit): void {
+    const { transferCount, inFlight } = this.#repairs.lookup(state[this.#offsets.repair] as number);
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
-      const cell = this.#acceptors.cells.value(state[replica] as number);
+      const snapshot = this.#acceptors.snapshots.lookup(state[replica] as number);
       if (inFlight !== null) {
-        if (cell.layout !== inFlight.layout && this.#scope.rules.epochFence) continue;
-        const next = this.#acceptors.applyRepair(cell, inFlight.value);
+        if (snapshot.layout !== inFlight.layout && this.#scope.rules.epochFence) continue;
+        const next = this.#acceptors.applyRepair(snapshot, inFlight.value);
         if (next === null) continue;
-        const after = state.with(this.#offsets.repair, this.#repairs.id({ transferCount, inFlight: null }));
-        after[replica] = this.#acceptors.cells.id(next);
-        visit(this.#pack(after), () => `anti-entropy writes ${formatValue(inFlight.value)} to ${toLetter(replica)}`);
-      } else if (transferCount < this.#scope.maxRepairs && cell.accepted !== null) {
-        const value = cell.accepted;
-        const repair = this.#repairs.id({ transferCount: transferCount + 1, inFlight: { layout: cell.layout, value } });
+        const nextState = state.with(this.#offsets.repair, this.#repairs.intern({ transferCount, inFlight: null }));
+        nextState[replica] = this.#acceptors.snapshots.intern(next);
+        visit(
+          this.#pack(nextState),
+          () => `anti-entropy writes ${formatValue(inFlight.value)} to ${toLetter(replica)}`,
+        );
+      } else if (transferCount < this.#scope.maxRepairs && snapshot.accepted !== null) {
+        const value = snapshot.accepted;
+        const repair = this.#repairs.intern({
+          transferCount: transferCount + 1,
+          inFlight: { layout: snapshot.layout, value },
+        });
         visit(
           this.#pack(state.with(this.#offsets.repair, repair)),
           () => `anti-entropy reads ${formatValue(value)} at ${toLetter(replica)}`,
@@ -316,156 +330,165 @@ export class RegisterSpace implements StateSpace {
   }
 
   /** Each replica crashes at most once. */
-  #crashActions(state: Packed, visit: Visit): void {
+  #visitCrashActions(state: StateVector, visit: Visit): void {
     for (let replica = 0; replica < this.#scope.replicas; replica++) {
-      const cell = this.#acceptors.cells.value(state[replica] as number);
-      const after = isZeroBallot(cell.floor) ? this.#acceptors.crash(cell) : null;
-      if (after !== null)
+      const snapshot = this.#acceptors.snapshots.lookup(state[replica] as number);
+      const nextState = isZeroBallot(snapshot.recoveredPromiseCeiling) ? this.#acceptors.crash(snapshot) : null;
+      if (nextState !== null)
         visit(
-          this.#pack(state.with(replica, this.#acceptors.cells.id(after))),
-          () => `${toLetter(replica)} crashes and loses its promise ${formatBallotLabel(cell.promised)}`,
+          this.#pack(state.with(replica, this.#acceptors.snapshots.intern(nextState))),
+          () => `${toLetter(replica)} crashes and loses its promise ${formatBallotLabel(snapshot.promised)}`,
         );
     }
   }
 
-  #tombstoneGcActions(state: Packed, visit: Visit): void {
-    const gcState = this.#gcStates.value(state[this.#offsets.tombstoneGc] as number);
+  #visitTombstoneGcActions(state: StateVector, visit: Visit): void {
+    const gcState = this.#gcStates.lookup(state[this.#offsets.tombstoneGc] as number);
     const { rules, layouts } = this.#scope;
     const { ballot } = gcState;
     if (ballot !== null && gcState.isPurging) {
       this.#forEachReachable(state, gcState.layout, (replica, id) => {
-        const purgedCell = this.#acceptors.purge(this.#acceptors.cells.value(id), ballot);
-        if (purgedCell !== null)
+        const purgedSnapshot = this.#acceptors.purge(this.#acceptors.snapshots.lookup(id), ballot);
+        if (purgedSnapshot !== null)
           visit(
-            this.#pack(state.with(replica, this.#acceptors.cells.id(purgedCell))),
+            this.#pack(state.with(replica, this.#acceptors.snapshots.intern(purgedSnapshot))),
             () => `PURGE ${formatBallotLabel(ballot)} reaches ${toLetter(replica)}`,
           );
       });
       return;
     }
     for (let layout = 0; layout <= (state[this.#offsets.layout] as number); layout++) {
-      const sets = must(layouts[layout], 'the layout');
+      const sets = assertDefined(layouts[layout], 'the layout');
       if (sets.isMoving || (ballot !== null && layout !== gcState.layout)) continue;
       this.#forEachReachable(state, layout, (replica, id) => {
-        const cell = this.#acceptors.cells.value(id);
-        const tombstoneBallot = ballot ?? (cell.accepted?.record.kind === 'tombstone' ? cell.accepted.ballot : null);
+        const snapshot = this.#acceptors.snapshots.lookup(id);
+        const tombstoneBallot =
+          ballot ?? (snapshot.accepted?.record.kind === 'tombstone' ? snapshot.accepted.ballot : null);
         if (tombstoneBallot === null || (gcState.matchingMask & (1 << replica)) !== 0) return;
         const next = applyTombstoneGcReply(
           { ...gcState, layout, ballot: tombstoneBallot },
-          { replica, cell },
+          { replica, snapshot },
           sets,
           rules,
         );
         if (next === null) return;
-        const after = state.with(this.#offsets.tombstoneGc, this.#gcStates.id(next));
+        const nextState = state.with(this.#offsets.tombstoneGc, this.#gcStates.intern(next));
         visit(
-          this.#pack(after),
+          this.#pack(nextState),
           () =>
-            `tombstone GC of ${formatBallotLabel(tombstoneBallot)} reads ${formatReplyState(cell)} at ` +
+            `tombstone GC of ${formatBallotLabel(tombstoneBallot)} reads ${formatReplyState(snapshot)} at ` +
             `${toLetter(replica)}${next.isPurging ? ' and sends PURGE' : ''}`,
         );
       });
     }
   }
 
-  #layoutActions(state: Packed, visit: Visit): void {
+  #visitLayoutActions(state: StateVector, visit: Visit): void {
     const { layouts, replicas, rules } = this.#scope;
-    const decided = state[this.#offsets.layout] as number;
-    const newest = must(layouts[decided], 'the layout');
-    if (decided + 1 < layouts.length && (!newest.isMoving || this.#isCaughtUp(state, decided, newest))) {
-      visit(this.#pack(state.with(this.#offsets.layout, decided + 1)), () => `layout ${decided + 2} is decided`);
+    const latestLayout = state[this.#offsets.layout] as number;
+    const newest = assertDefined(layouts[latestLayout], 'the layout');
+    if (latestLayout + 1 < layouts.length && (!newest.isMoving || this.#isCaughtUp(state, latestLayout, newest))) {
+      visit(
+        this.#pack(state.with(this.#offsets.layout, latestLayout + 1)),
+        () => `layout ${latestLayout + 2} is decided`,
+      );
     }
     for (let replica = 0; replica < replicas; replica++) {
-      const cell = this.#acceptors.cells.value(state[replica] as number);
-      for (let layout = cell.layout + 1; layout <= decided; layout++) {
+      const snapshot = this.#acceptors.snapshots.lookup(state[replica] as number);
+      for (let layout = snapshot.layout + 1; layout <= latestLayout; layout++) {
         const hadLostRange = layouts
-          .slice(cell.layout + 1, layout + 1)
+          .slice(snapshot.layout + 1, layout + 1)
           .some(({ joiningNodes }) => joiningNodes.includes(replicaId(replica)));
-        const adopted = this.#acceptors.adopt(cell, layout, hadLostRange && rules.discardsStaleRanges);
-        const after = state.with(replica, this.#acceptors.cells.id(adopted));
-        after[this.#offsets.catchUp + replica] = this.#catchUpStates.id(NOT_CAUGHT_UP);
-        visit(this.#pack(after), () => `${toLetter(replica)} adopts layout ${layout + 1}`);
+        const adoptedSnapshot = this.#acceptors.adoptLayout(
+          snapshot,
+          layout,
+          hadLostRange && rules.discardsStaleRanges,
+        );
+        const nextState = state.with(replica, this.#acceptors.snapshots.intern(adoptedSnapshot));
+        nextState[this.#offsets.catchUp + replica] = this.#catchUpStates.intern(NOT_CAUGHT_UP);
+        visit(this.#pack(nextState), () => `${toLetter(replica)} adopts layout ${layout + 1}`);
       }
-      this.#catchUp(state, replica, cell, visit);
+      this.#visitCatchUpActions(state, replica, snapshot, visit);
     }
   }
 
-  #isCaughtUp(state: Packed, decided: number, sets: PlannedLayout): boolean {
+  #isCaughtUp(state: StateVector, latestLayout: number, sets: PlannedLayout): boolean {
     const caughtUpNodes = sets.new.filter((id) => {
       const replica = toReplicaIndex(id);
-      if (this.#acceptors.cells.value(state[replica] as number).layout !== decided) return false;
+      if (this.#acceptors.snapshots.lookup(state[replica] as number).layout !== latestLayout) return false;
       if (!this.#scope.rules.retainedCatchUp && sets.old.includes(id)) return true;
-      return this.#catchUpStates.value(state[this.#offsets.catchUp + replica] as number).isCaughtUp;
+      return this.#catchUpStates.lookup(state[this.#offsets.catchUp + replica] as number).isCaughtUp;
     });
     return caughtUpNodes.length >= majoritySize(sets.new.length);
   }
 
-  #catchUp(state: Packed, replica: number, cell: AcceptorCell, visit: Visit): void {
-    const sets = must(this.#scope.layouts[cell.layout], 'the layout');
+  #visitCatchUpActions(state: StateVector, replica: number, snapshot: AcceptorSnapshot, visit: Visit): void {
+    const sets = assertDefined(this.#scope.layouts[snapshot.layout], 'the layout');
     if (!sets.isMoving || !sets.new.includes(replicaId(replica))) return;
-    const catchUpState = this.#catchUpStates.value(state[this.#offsets.catchUp + replica] as number);
+    const catchUpState = this.#catchUpStates.lookup(state[this.#offsets.catchUp + replica] as number);
     if (catchUpState.isCaughtUp) return;
-    const localPages = sets.old.includes(replicaId(replica)) ? [{ replica, cell }] : [];
-    const packCatchUp = (next: CatchUpCell, acceptor: AcceptorCell): string => {
-      const after = state.with(this.#offsets.catchUp + replica, this.#catchUpStates.id(next));
-      after[replica] = this.#acceptors.cells.id(acceptor);
-      return this.#pack(after);
+    const localPages = sets.old.includes(replicaId(replica)) ? [{ replica, snapshot }] : [];
+    const packCatchUp = (next: CatchUpSnapshot, acceptor: AcceptorSnapshot): string => {
+      const nextState = state.with(this.#offsets.catchUp + replica, this.#catchUpStates.intern(next));
+      nextState[replica] = this.#acceptors.snapshots.intern(acceptor);
+      return this.#pack(nextState);
     };
     for (const id of sets.old) {
       const source = toReplicaIndex(id);
-      const observed = this.#acceptors.cells.value(state[source] as number);
+      const observed = this.#acceptors.snapshots.lookup(state[source] as number);
       const hasPage = source === replica || catchUpState.pages.some((page) => page.replica === source);
-      if (hasPage || (observed.layout !== cell.layout && this.#scope.rules.epochFence)) continue;
-      const pages = sortByReplica([...catchUpState.pages, { replica: source, cell: observed }]);
+      if (hasPage || (observed.layout !== snapshot.layout && this.#scope.rules.epochFence)) continue;
+      const pages = sortByReplica([...catchUpState.pages, { replica: source, snapshot: observed }]);
       const merged = mergeCatchUpPages([...pages, ...localPages], sets);
       const label = `${toLetter(replica)} streams ${formatReplyState(observed)} from ${toLetter(source)}`;
       if (merged === null) {
-        visit(packCatchUp({ pages, isCaughtUp: false }, cell), () => label);
+        visit(packCatchUp({ pages, isCaughtUp: false }, snapshot), () => label);
         continue;
       }
-      const after = this.#acceptors.merge(cell, merged, cell.layout + 1);
-      if (after !== null)
+      const nextState = this.#acceptors.merge(snapshot, merged, snapshot.layout + 1);
+      if (nextState !== null)
         visit(
-          packCatchUp({ pages: [], isCaughtUp: true }, after),
-          () => `${label} and has caught up: ${formatReplyState(after)}`,
+          packCatchUp({ pages: [], isCaughtUp: true }, nextState),
+          () => `${label} and has caught up: ${formatReplyState(nextState)}`,
         );
     }
   }
 
-  // -------------------------------------------------------------------------------------------------------- checks
-
-  violation(packed: string): string | null {
+  findViolation(packed: string): string | null {
     const state = this.#unpack(packed);
     const monitor = state[this.#offsets.monitor] as number;
-    if (monitor === VIOLATED) return 'the operation results are not linearizable';
-    const cells = state.slice(0, this.#scope.replicas).map((id) => this.#acceptors.cells.value(id));
-    const conflict = this.#findConflict(cells);
+    if (monitor === VIOLATION_STATE) return 'the operation results are not linearizable';
+    const snapshots = state.slice(0, this.#scope.replicas).map((id) => this.#acceptors.snapshots.lookup(id));
+    const conflict = this.#findConflict(snapshots);
     if (conflict !== null) return `I9: two values at one ballot, ${conflict}`;
     for (let layout = 0; layout < this.#scope.layouts.length; layout++) {
       for (const quorum of this.#quorums[layout] ?? []) {
         let highest: AcceptedValue | null = null;
-        let isPresent = true;
+        let isInLayout = true;
         for (const replica of quorum) {
-          const cell = cells[replica] as AcceptorCell;
-          if (cell.layout !== layout) isPresent = false;
-          if (cell.accepted !== null && (highest === null || compareBallots(cell.accepted.ballot, highest.ballot) > 0))
-            highest = cell.accepted;
+          const snapshot = snapshots[replica] as AcceptorSnapshot;
+          if (snapshot.layout !== layout) isInLayout = false;
+          if (
+            snapshot.accepted !== null &&
+            (highest === null || compareBallots(snapshot.accepted.ballot, highest.ballot) > 0)
+          )
+            highest = snapshot.accepted;
         }
-        if (!isPresent || this.#monitor.mayRead(monitor, getVisibleTag(highest))) continue;
+        if (!isInLayout || this.#monitor.mayRead(monitor, getVisibleWriteId(highest))) continue;
         return (
-          `a read from ${quorum.map(toLetter).join(' and ')} would return ${getVisibleTag(highest) ?? 'nothing'}, ` +
-          'which is not linearizable'
+          `a read from ${quorum.map(toLetter).join(' and ')} would return ` +
+          `${getVisibleWriteId(highest) ?? 'nothing'}, which is not linearizable`
         );
       }
     }
     return null;
   }
 
-  #findConflict(cells: readonly AcceptorCell[]): string | null {
-    for (let i = 0; i < cells.length; i++) {
-      const a = cells[i]?.accepted ?? null;
+  #findConflict(snapshots: readonly AcceptorSnapshot[]): string | null {
+    for (let i = 0; i < snapshots.length; i++) {
+      const a = snapshots[i]?.accepted ?? null;
       for (let j = 0; a !== null && j < i; j++) {
-        const b = cells[j]?.accepted ?? null;
+        const b = snapshots[j]?.accepted ?? null;
         if (
           b !== null &&
           a.record !== b.record &&
@@ -478,22 +501,24 @@ export class RegisterSpace implements StateSpace {
     return null;
   }
 
-  // ------------------------------------------------------------------------------------------------------- packing
-
   /** Returns the smallest packed state over all replica permutations. */
-  canonical(packed: string): string {
+  canonicalize(packed: string): string {
     let best = packed;
-    let state: Packed | null = null;
-    for (let r = 1; r < this.#permutations.length; r++) {
-      if (!this.#mayBeLess(packed, this.#inversePermutations[r] as readonly number[], best)) continue;
+    let state: StateVector | null = null;
+    for (let permutationIndex = 1; permutationIndex < this.#permutations.length; permutationIndex++) {
+      if (!this.#mayBeLess(packed, this.#inversePermutations[permutationIndex] as readonly number[], best)) continue;
       state ??= this.#unpack(packed);
-      const renamed = this.#permute(state, this.#permutations[r] as readonly number[], r);
-      if (renamed < best) best = renamed;
+      const permutedState = this.#permute(
+        state,
+        this.#permutations[permutationIndex] as readonly number[],
+        permutationIndex,
+      );
+      if (permutedState < best) best = permutedState;
     }
     return best;
   }
 
-  /** Returns false if the replica cells alone show that the permuted state sorts after `best`. */
+  /** Returns false if the replica snapshots alone show that the permuted state sorts after `best`. */
   #mayBeLess(packed: string, from: readonly number[], best: string): boolean {
     for (let i = 0; i < from.length; i++) {
       const order = packed.charCodeAt(from[i] as number) - best.charCodeAt(i);
@@ -502,35 +527,35 @@ export class RegisterSpace implements StateSpace {
     return true;
   }
 
-  #permute(state: Packed, to: readonly number[], r: number): string {
-    const after = [...state];
+  #permute(state: StateVector, to: readonly number[], permutationIndex: number): string {
+    const nextState = [...state];
     const { replicas } = this.#scope;
-    for (let i = 0; i < replicas; i++) after[to[i] as number] = state[i] as number;
+    for (let i = 0; i < replicas; i++) nextState[to[i] as number] = state[i] as number;
     for (let i = this.#offsets.actor; i < this.#offsets.catchUp; i++) {
       const id = state[i] as number;
-      after[i] = (this.#permutedActors[r] as Memo<number>).get(id, 0, () =>
-        this.#actors.cells.id(this.#actors.permute(this.#actors.cells.value(id), to)),
+      nextState[i] = (this.#permutedActors[permutationIndex] as Memo<number>).get(id, 0, () =>
+        this.#actors.snapshots.intern(this.#actors.permute(this.#actors.snapshots.lookup(id), to)),
       );
     }
-    const others = this.#permutedOthers[r] as Memo<number>;
+    const others = this.#permutedOthers[permutationIndex] as Memo<number>;
     if (this.#offsets.repair > this.#offsets.catchUp) {
       for (let i = 0; i < replicas; i++) {
         const id = state[this.#offsets.catchUp + i] as number;
-        after[this.#offsets.catchUp + (to[i] as number)] = others.get(id, 0, () => {
-          const { pages, isCaughtUp } = this.#catchUpStates.value(id);
-          return this.#catchUpStates.id({ pages: permuteReplies(pages, to), isCaughtUp });
+        nextState[this.#offsets.catchUp + (to[i] as number)] = others.get(id, 0, () => {
+          const { pages, isCaughtUp } = this.#catchUpStates.lookup(id);
+          return this.#catchUpStates.intern({ pages: permuteReplies(pages, to), isCaughtUp });
         });
       }
     }
     const gcState = state[this.#offsets.tombstoneGc] as number;
-    after[this.#offsets.tombstoneGc] = others.get(gcState, 1, () => {
-      const cell = this.#gcStates.value(gcState);
-      return this.#gcStates.id({ ...cell, matchingMask: permuteBits(cell.matchingMask, to) });
+    nextState[this.#offsets.tombstoneGc] = others.get(gcState, 1, () => {
+      const snapshot = this.#gcStates.lookup(gcState);
+      return this.#gcStates.intern({ ...snapshot, matchingMask: permuteBits(snapshot.matchingMask, to) });
     });
-    return this.#pack(after);
+    return this.#pack(nextState);
   }
 
-  #pack(state: Packed): string {
+  #pack(state: StateVector): string {
     const monitor = state[this.#offsets.monitor] as number;
     state[this.#offsets.monitor] = monitor & 0xffff;
     const packed = String.fromCharCode(...state, monitor >>> 16);
@@ -538,8 +563,8 @@ export class RegisterSpace implements StateSpace {
     return packed;
   }
 
-  #unpack(packed: string): Packed {
-    const state: Packed = [];
+  #unpack(packed: string): StateVector {
+    const state: StateVector = [];
     for (let i = 0; i <= this.#offsets.monitor; i++) state.push(packed.charCodeAt(i));
     state[this.#offsets.monitor] =
       (state[this.#offsets.monitor] as number) + packed.charCodeAt(this.#offsets.monitor + 1) * 0x1_0000;
@@ -547,24 +572,24 @@ export class RegisterSpace implements StateSpace {
   }
 
   #formatActor(actor: number): string {
-    const plan = must(this.#scope.actors[actor], 'the plan');
-    const { condition: planned } = plan;
+    const plan = assertDefined(this.#scope.actors[actor], 'the plan');
+    const { condition: plannedCondition } = plan;
     const condition =
-      planned === 'none'
+      plannedCondition === 'none'
         ? ''
-        : planned === 'absent'
+        : plannedCondition === 'absent'
           ? ' if absent'
-          : ` if match ${planned === 'first' ? FIRST_TAG : toActorTag(planned)}`;
-    return `${plan.kind} ${plan.kind === 'put' ? toActorTag(actor) : `#${actor}`}${condition}`;
+          : ` if match ${plannedCondition === 'first' ? FIRST_WRITE_ID : toActorWriteId(plannedCondition)}`;
+    return `${plan.kind} ${plan.kind === 'put' ? toActorWriteId(actor) : `#${actor}`}${condition}`;
   }
 
   #formatReply(acceptor: number): string {
-    return formatReplyState(this.#acceptors.cells.value(acceptor));
+    return formatReplyState(this.#acceptors.snapshots.lookup(acceptor));
   }
 
-  #formatOutcome({ cell, result }: ActorStep): string {
+  #formatOutcome({ snapshot, result }: ActorStep): string {
     if (result !== null) return `; the operation returns ${formatResult(result)}`;
-    return cell.phase === 'done' ? '; its outcome is unknown' : '';
+    return snapshot.phase === 'done' ? '; its outcome is unknown' : '';
   }
 }
 
@@ -577,8 +602,8 @@ function findMinimalQuorums(layout: PlannedLayout, scope: RegisterScope): readon
   for (let bits = 1; bits < 1 << scope.replicas; bits++) {
     const replicas = Array.from({ length: scope.replicas }, (_, i) => i).filter((i) => (bits & (1 << i)) !== 0);
     const quorum = new JointQuorum(getVotingSets(layout, scope.rules));
-    for (const replica of replicas) quorum.add(replicaId(replica));
-    if (quorum.isMet) quorums.push(replicas);
+    for (const replica of replicas) quorum.recordVote(replicaId(replica));
+    if (quorum.isReached) quorums.push(replicas);
   }
   return quorums.filter(
     (quorum) =>
@@ -592,7 +617,9 @@ function toModelOps(scope: RegisterScope): readonly ModelOp[] {
     const condition =
       plan.condition === 'none' || plan.condition === 'absent'
         ? { kind: plan.condition }
-        : ({ kind: 'tag', tag: plan.condition === 'first' ? FIRST_TAG : toActorTag(plan.condition) } as const);
-    return plan.kind === 'put' ? { kind: 'put', tag: toActorTag(actor), condition } : { kind: 'delete', condition };
+        : ({ kind: 'tag', tag: plan.condition === 'first' ? FIRST_WRITE_ID : toActorWriteId(plan.condition) } as const);
+    return plan.kind === 'put'
+      ? { kind: 'put', writeId: toActorWriteId(actor), condition }
+      : { kind: 'delete', condition };
   });
 }

@@ -1,6 +1,6 @@
 /**
- * One node of a MembershipRing: a persistent disk, plus a Membership state machine while running. Writes become durable
- * in order after a delay. As in a log, a crash keeps a random prefix of the pending writes.
+ * One node of the membership simulation: a persistent disk, plus a Membership state machine while the node is running.
+ * Writes become durable in order after a delay. As in a log, a crash keeps a random prefix of the pending writes.
  */
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
@@ -15,9 +15,10 @@ import type { MembershipTimes } from '../../../../src/cluster/membership/members
 import type { TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 import type { SimRandom } from '../sim-random.ts';
 
+/** Durable state. `slot` is the Paxos acceptor state for the next layout. */
 export interface MembershipDisk {
   readonly nodeId: NodeId;
-  boot: number;
+  bootCount: number;
   layout: Layout | null;
   slot: LayoutSlot;
   caughtUpRanges: ReadonlySet<Position>;
@@ -26,7 +27,7 @@ export interface MembershipDisk {
 
 export type WriteEffect = Extract<
   MembershipEffect,
-  { kind: 'adopt' | 'save-slot' | 'save-bootstrap-node' | 'abandon' }
+  { kind: 'adopt' | 'save-acceptor-state' | 'save-bootstrap-node' | 'abandon' }
 >;
 
 export interface MembershipOutcome {
@@ -40,53 +41,53 @@ export interface MembershipOutcome {
 export class MembershipNode {
   readonly name: string;
   readonly #random: SimRandom;
-  readonly #ring: TokenAllocationOptions;
+  readonly #tokenOptions: TokenAllocationOptions;
   readonly #times: MembershipTimes;
   readonly #needsBootstrapAuthorization: boolean;
-  #wipes = 0;
+  #wipeCount = 0;
   disk: MembershipDisk;
   machine: Membership | null = null;
   /** Incremented on each crash, so that events for an earlier process are dropped. */
-  generation = 0;
-  writes: WriteEffect[] = [];
+  crashCount = 0;
+  pendingWrites: WriteEffect[] = [];
   writeDoneAtMs = 0;
   outcome: MembershipOutcome = { joined: false, joinFailure: null, left: false, recovery: null };
 
   constructor(
     name: string,
     random: SimRandom,
-    ring: TokenAllocationOptions,
+    tokenOptions: TokenAllocationOptions,
     times: MembershipTimes,
     needsBootstrapAuthorization: boolean,
   ) {
     this.name = name;
     this.#random = random;
-    this.#ring = ring;
+    this.#tokenOptions = tokenOptions;
     this.#times = times;
     this.#needsBootstrapAuthorization = needsBootstrapAuthorization;
-    this.disk = this.#newDisk();
+    this.disk = this.#createDisk();
   }
 
   get identity(): PeerIdentity {
-    return { nodeId: this.disk.nodeId, name: this.name, advertise: this.name, incarnation: this.disk.boot };
+    return { nodeId: this.disk.nodeId, name: this.name, advertise: this.name, bootCount: this.disk.bootCount };
   }
 
   start(now: MonotonicMs): void {
-    this.disk.boot += 1;
+    this.disk.bootCount += 1;
     this.outcome = { joined: false, joinFailure: null, left: false, recovery: null };
-    const { nodeId, boot, layout, slot, caughtUpRanges, promisedBootstrapNode } = this.disk;
+    const { nodeId, bootCount, layout, slot, caughtUpRanges, promisedBootstrapNode } = this.disk;
     this.machine = new Membership(
       {
-        random: this.#random.fork(`boot-${this.#wipes}-${boot}`),
+        random: this.#random.fork(`boot-${this.#wipeCount}-${bootCount}`),
         now,
-        durable: { layout, slot, caughtUp: caughtUpRanges, promisedBootstrapNode },
+        durable: { layout, layoutAcceptorState: slot, caughtUpRanges, promisedBootstrapNode },
       },
       {
         self: { nodeId, name: this.name, advertise: this.name },
-        boot,
+        bootCount,
         zone: '',
         weight: 1,
-        ring: this.#ring,
+        ring: this.#tokenOptions,
         needsBootstrapAuthorization: this.#needsBootstrapAuthorization,
         times: this.#times,
         rules: ALL_RULES,
@@ -96,16 +97,16 @@ export class MembershipNode {
 
   crash(): void {
     this.machine = null;
-    this.generation += 1;
-    const kept = this.#random.below(this.writes.length + 1);
-    for (const write of this.writes.slice(0, kept)) this.apply(write);
-    this.writes = [];
+    this.crashCount += 1;
+    const survivingWriteCount = this.#random.intBelow(this.pendingWrites.length + 1);
+    for (const write of this.pendingWrites.slice(0, survivingWriteCount)) this.apply(write);
+    this.pendingWrites = [];
     this.writeDoneAtMs = 0;
   }
 
   wipe(): void {
-    this.#wipes += 1;
-    this.disk = this.#newDisk();
+    this.#wipeCount += 1;
+    this.disk = this.#createDisk();
   }
 
   apply(write: WriteEffect): void {
@@ -116,7 +117,7 @@ export class MembershipNode {
         disk.slot = EMPTY_SLOT;
         disk.caughtUpRanges = new Set();
         return;
-      case 'save-slot':
+      case 'save-acceptor-state':
         disk.slot = write.slot;
         return;
       case 'save-bootstrap-node':
@@ -129,8 +130,15 @@ export class MembershipNode {
     }
   }
 
-  #newDisk(): MembershipDisk {
-    const nodeId = this.#random.fork(`disk-${this.#wipes}`).hex(16) as NodeId;
-    return { nodeId, boot: 0, layout: null, slot: EMPTY_SLOT, caughtUpRanges: new Set(), promisedBootstrapNode: null };
+  #createDisk(): MembershipDisk {
+    const nodeId = this.#random.fork(`disk-${this.#wipeCount}`).hex(16) as NodeId;
+    return {
+      nodeId,
+      bootCount: 0,
+      layout: null,
+      slot: EMPTY_SLOT,
+      caughtUpRanges: new Set(),
+      promisedBootstrapNode: null,
+    };
   }
 }

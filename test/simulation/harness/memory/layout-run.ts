@@ -1,6 +1,7 @@
 /**
- * Randomized simulation of layout consensus, which decides membership and replica placement. Up to six in-memory nodes
- * serve clients under joins, leaves, crashes, disk and node loss, partitions and unreliable messaging.
+ * Randomized simulation of the consensus on layouts. A layout is the cluster map (members and replica placement) for
+ * one epoch, and the voters are its Paxos acceptors. Up to six in-memory nodes serve clients under joins, leaves,
+ * crashes, disk and node loss, partitions and unreliable messaging.
  *
  * Checks that each epoch has one layout and that the history is linearizable. After faults stop, all nodes must
  * converge on one stable layout with the expected members, and every key must be readable. The cluster tolerates only
@@ -24,9 +25,9 @@ import { MemoryLog } from './memory-store.ts';
 import { drawTuning, type SeedReport } from './register-run.ts';
 
 const ADDRESSES: readonly string[] = Array.from({ length: 6 }, (_, i) => `node:${i + 1}`);
-const NAMES = ['k0', 'k1', 'k2', 'k3'];
-const CLIENTS = 4;
-const MAX_THINK_MS = 120;
+const OBJECT_KEYS = ['k0', 'k1', 'k2', 'k3'];
+const CLIENT_COUNT = 4;
+const MAX_THINK_TIME_MS = 120;
 /** Duration of the fault phase, in virtual milliseconds. */
 const FAULT_PHASE_MS = 5_000;
 const QUIESCE_TIMEOUT_MS = 30_000;
@@ -42,8 +43,8 @@ const TIMES: typeof MEMBERSHIP_TIMES = {
   restartGraceMs: 6_000,
   minObservedDownMs: 1_000,
   recoveryTimeoutMs: 400,
-  recoverFenceMs: 1_000,
-  forkPollMs: 1_000,
+  recoveryVoteBlockMs: 1_000,
+  splitBrainPollMs: 1_000,
   retryMs: 50,
   requestTimeoutMs: 100,
   pendingChangeTtlMs: 300,
@@ -59,7 +60,7 @@ const TIMES: typeof MEMBERSHIP_TIMES = {
 /** An address at which a node may run. */
 interface Host {
   readonly node: MemoryNode;
-  /** The host has a disk and a node that is running or will restart. */
+  /** Whether a node is assigned to this address. The node is either running or about to restart. */
   isOccupied: boolean;
   isLeaving: boolean;
 }
@@ -70,9 +71,9 @@ class LayoutRun {
   readonly #network: MemoryNetwork;
   readonly #hosts: readonly Host[];
   readonly #clients: MemoryClients;
-  /** Zero on some seeds, because layouts change faster in an empty cluster. */
+  /** Zero for some seeds, because layouts change faster in a cluster without data. */
   readonly #clientCount: number;
-  readonly #decided = new Map<number, { readonly layout: Layout; readonly text: string }>();
+  readonly #layoutsByEpoch = new Map<number, { readonly layout: Layout; readonly text: string }>();
   readonly #counts = { epochs: 0, crashes: 0, wipes: 0, losses: 0, removals: 0, joins: 0, leaves: 0, partitions: 0 };
   #isFaultPhase = true;
 
@@ -89,7 +90,7 @@ class LayoutRun {
     this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
       lossRate: chance(random, 0.5) ? between(random, 0, 0.2) : 0,
       duplicateRate: chance(random, 0.5) ? 0.1 : 0,
-      delayMsMax: 2 + random.below(10),
+      delayMsMax: 2 + random.intBelow(10),
       slowRate: chance(random, 0.5) ? 0.1 : 0,
     });
     const options: MemoryNodeOptions = {
@@ -124,7 +125,13 @@ class LayoutRun {
             onStart: ({ member }) => {
               member.start();
               const seeds = ADDRESSES.filter((other) => other !== name);
-              member.driver.dispatch({ kind: 'join', seeds, initialNames: [], whenMember: 'stay', timeoutMs: null });
+              member.driver.dispatch({
+                kind: 'join',
+                seeds,
+                initialNames: [],
+                ifAlreadyMember: 'keep-cluster',
+                timeoutMs: null,
+              });
               if (host.isLeaving) member.driver.dispatch({ kind: 'leave' });
             },
           },
@@ -134,8 +141,8 @@ class LayoutRun {
       };
       return host;
     });
-    this.#clients = new MemoryClients(sim, this.#nodes, NAMES);
-    this.#clientCount = chance(random, 0.6) ? CLIENTS : 0;
+    this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS);
+    this.#clientCount = chance(random, 0.6) ? CLIENT_COUNT : 0;
   }
 
   get #nodes(): readonly MemoryNode[] {
@@ -144,13 +151,13 @@ class LayoutRun {
 
   async run(seed: number): Promise<SeedReport> {
     const { violations } = await this.#sim.run(async () => {
-      this.#bootstrap(1 + this.#random.below(4));
+      this.#bootstrap(1 + this.#random.intBelow(4));
       this.#scheduleFaults();
       this.#stopDepartedNodes();
-      this.#clients.start(this.#clientCount, MAX_THINK_MS);
+      this.#clients.start(this.#clientCount, MAX_THINK_TIME_MS);
       await this.#sim.clock.sleep(FAULT_PHASE_MS);
       this.#stopFaults();
-      await this.#checkEnd();
+      await this.#checkFinalState();
     });
     return { seed, violation: violations[0] ?? null, counts: { ...this.#counts, ...this.#clients.counts } };
   }
@@ -174,7 +181,7 @@ class LayoutRun {
     this.#recordLayout(layout);
     for (const host of initialHosts) {
       const { log } = host.node;
-      log.durable = log.records.push({ record: { kind: 'adopt-layout', layout, discards: [] }, body: null });
+      log.durableCount = log.records.push({ record: { kind: 'adopt-layout', layout, discards: [] }, body: null });
       host.isOccupied = true;
       host.node.start();
     }
@@ -195,7 +202,7 @@ class LayoutRun {
         this.#wipe();
       },
       () => {
-        this.#lose();
+        this.#destroyNode();
       },
       () => {
         this.#leave();
@@ -230,7 +237,7 @@ class LayoutRun {
     this.#startLater(host);
   }
 
-  /** The node restarts with an empty disk and a new identity. */
+  /** Wipes a node's disk. The node restarts with a new identity. */
   #wipe(): void {
     const host = this.#pickDiskLossVictim(3);
     if (host === null) return;
@@ -240,8 +247,8 @@ class LayoutRun {
     this.#startLater(host);
   }
 
-  /** Permanently loses a node and its disk, which requires automatic removal. */
-  #lose(): void {
+  /** Permanently destroys a node and its disk. The cluster must remove the member automatically. */
+  #destroyNode(): void {
     const host = this.#pickDiskLossVictim(4 + this.#hosts.filter(({ isLeaving }) => isLeaving).length);
     if (host === null) return;
     this.#clearHost(host);
@@ -257,7 +264,7 @@ class LayoutRun {
 
   /** Picks a member whose disk can safely be lost. The cluster tolerates one such loss at a time. */
   #pickDiskLossVictim(membersMin: number): Host | null {
-    const { phase, members, voters, epoch } = this.#newest();
+    const { phase, members, voters, epoch } = this.#getNewestLayout();
     if (
       phase !== 'stable' ||
       members.length < membersMin ||
@@ -286,19 +293,19 @@ class LayoutRun {
   }
 
   #leave(): void {
-    const { members } = this.#newest();
-    const staying = members
+    const { members } = this.#getNewestLayout();
+    const remainingHosts = members
       .filter(({ state }) => state === 'member')
       .flatMap(({ nodeId }) => this.#findHost(nodeId) ?? [])
       .filter(({ isLeaving }) => !isLeaving);
-    // Keep enough members to take over the replicas of a lost one.
+    // Keep enough members to take over the replicas of a lost node.
     const areAllPresent = members.every(({ nodeId }) => this.#findHost(nodeId) !== null);
-    if (staying.length < 2 || (staying.length <= 3 && !areAllPresent)) return;
-    const host = pick(this.#random, staying);
+    if (remainingHosts.length < 2 || (remainingHosts.length <= 3 && !areAllPresent)) return;
+    const host = pick(this.#random, remainingHosts);
     host.isLeaving = true;
     host.node.process?.core.member.driver.dispatch({ kind: 'leave' });
     this.#counts.leaves++;
-    // Wipe a node now, so that the rebalance starts before the failure detector notices the loss.
+    // Sometimes also wipe a node, so that the rebalance starts before the failure detector reports the loss.
     if (chance(this.#random, 0.3))
       this.#sim.clock.after(between(this.#random, 0, 100), () => {
         this.#wipe();
@@ -319,7 +326,7 @@ class LayoutRun {
 
   #partition(): void {
     const { blockedLinks } = this.#network;
-    const side = shuffled(this.#random, ADDRESSES).slice(0, 1 + this.#random.below(3));
+    const side = shuffled(this.#random, ADDRESSES).slice(0, 1 + this.#random.intBelow(3));
     const isOneWay = chance(this.#random, 0.3);
     const links = ADDRESSES.filter((name) => !side.includes(name)).flatMap((name) =>
       side.flatMap((other) => (isOneWay ? [`${other}>${name}`] : [`${other}>${name}`, `${name}>${other}`])),
@@ -334,17 +341,17 @@ class LayoutRun {
   // -------------------------------------------------------------------------------------------------------- checks
 
   #recordLayout(layout: Layout): void {
-    const existing = this.#decided.get(layout.epoch);
+    const existing = this.#layoutsByEpoch.get(layout.epoch);
     if (existing?.layout === layout) return;
     const text = JSON.stringify(layout, (_key, value: unknown) => (value instanceof Map ? [...value] : value));
     if (existing !== undefined && existing.text !== text) this.#sim.abort(`fork at epoch ${layout.epoch}`);
-    this.#decided.set(layout.epoch, { layout, text });
+    this.#layoutsByEpoch.set(layout.epoch, { layout, text });
     if (layout.members.some(({ state }) => state === 'lost')) this.#counts.removals++;
     this.#counts.epochs = Math.max(this.#counts.epochs, layout.epoch);
   }
 
-  #newest(): Layout {
-    return (this.#decided.get(this.#counts.epochs) as { readonly layout: Layout }).layout;
+  #getNewestLayout(): Layout {
+    return (this.#layoutsByEpoch.get(this.#counts.epochs) as { readonly layout: Layout }).layout;
   }
 
   #stopFaults(): void {
@@ -355,14 +362,14 @@ class LayoutRun {
     for (const { isOccupied, node } of this.#hosts) if (isOccupied) node.start();
   }
 
-  async #checkEnd(): Promise<void> {
+  async #checkFinalState(): Promise<void> {
     if (!(await this.#sim.waitUntil(() => this.#isConverged(), QUIESCE_TIMEOUT_MS, 50))) {
       this.#sim.fail(`stuck: ${this.#formatStates()}`);
       return;
     }
-    for (const name of NAMES)
+    for (const name of OBJECT_KEYS)
       if (!(await this.#isReadable(name))) this.#sim.fail(`${name} can't be read after the faults`);
-    const violation = this.#clients.violation();
+    const violation = this.#clients.findViolation();
     if (violation !== null) this.#sim.fail(violation);
   }
 
@@ -381,15 +388,15 @@ class LayoutRun {
   }
 
   #isConverged(): boolean {
-    const newest = this.#newest();
+    const newest = this.#getNewestLayout();
     const activeHosts = this.#hosts.filter((host) => host.isOccupied && !this.#isOrphaned(host));
     const lostCount = newest.members.filter(({ nodeId }) => this.#findHost(nodeId) === null).length;
     // A lost node stays a member if too few nodes remain to replace it.
-    const mayStay = newest.members.length - lostCount < newest.replicas;
+    const mayKeepLostMembers = newest.members.length - lostCount < newest.replicas;
     return (
       newest.phase === 'stable' &&
       newest.members.length - lostCount === activeHosts.length &&
-      (lostCount === 0 || mayStay) &&
+      (lostCount === 0 || mayKeepLostMembers) &&
       activeHosts.every(
         ({ isLeaving, node }) =>
           !isLeaving &&
@@ -399,16 +406,16 @@ class LayoutRun {
     );
   }
 
-  /** Whether the node was removed but cannot discover it, because every peer in its layout is gone. */
+  /** Whether the node was removed from the cluster but cannot detect that, because all peers in its layout are gone. */
   #isOrphaned({ isLeaving, node }: Host): boolean {
     const { nodeId: ownId } = node.log;
     const others = node.process?.store.layout()?.members.filter(({ nodeId }) => nodeId !== ownId) ?? [];
-    const isRemoved = isLeaving || (others.length > 0 && findMember(this.#newest(), ownId) === undefined);
+    const isRemoved = isLeaving || (others.length > 0 && findMember(this.#getNewestLayout(), ownId) === undefined);
     return isRemoved && others.every(({ nodeId }) => this.#findHost(nodeId) === null);
   }
 
   #formatStates(): string {
-    const { phase, epoch, members } = this.#newest();
+    const { phase, epoch, members } = this.#getNewestLayout();
     const hosts = this.#hosts
       .filter(({ isOccupied }) => isOccupied)
       .map(({ node: { name, process }, isLeaving }) => {

@@ -1,6 +1,6 @@
 /**
- * Clients of an in-memory cluster. Each issues sequential puts, gets and deletes, some conditional, through random
- * running nodes. An operation that times out or whose coordinator crashes has an unknown outcome.
+ * Clients of an in-memory cluster. Each client issues sequential puts, gets and deletes, some conditional, through
+ * random running nodes. An operation that times out or whose coordinator crashes has an unknown outcome.
  */
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { GetOutcome, WriteCondition, WriteFailure } from '../../../../src/common/domain/object-operation.ts';
@@ -13,7 +13,7 @@ import type { Simulation } from '../simulation.ts';
 import type { MemoryNode } from './memory-node.ts';
 
 const CLIENT_TIMEOUT_MS = 1_500;
-/** Step limit per key. About one history in 80,000 needs more than 200,000 steps. */
+/** Step limit of the linearizability search per key. About one history in 80,000 needs more than 200,000 steps. */
 const MAX_SEARCH_STEPS = 2_000_000;
 
 type WriteResult = { readonly kind: 'done'; readonly result: ModelResult } | WriteFailure;
@@ -22,13 +22,13 @@ export class MemoryClients {
   readonly #sim: Simulation;
   readonly #random: SimRandom;
   readonly #nodes: readonly MemoryNode[];
-  readonly #names: readonly string[];
+  readonly #keys: readonly string[];
   /** Fraction of operations that are deletes. */
   readonly #deleteShare: number;
   readonly #history = new History();
   /** The last value read for each key, used for conditional writes. */
-  readonly #lastRead = new Map<string, { readonly tag: string; readonly version: Ballot }>();
-  #writes = 0;
+  readonly #lastRead = new Map<string, { readonly writeId: string; readonly version: Ballot }>();
+  #writeCount = 0;
   #isRunning = true;
   readonly counts = { operations: 0, unknown: 0 };
 
@@ -36,7 +36,7 @@ export class MemoryClients {
     this.#sim = sim;
     this.#random = sim.random.fork('clients');
     this.#nodes = nodes;
-    this.#names = names;
+    this.#keys = names;
     this.#deleteShare = pick(this.#random, [0.15, 0.4]);
   }
 
@@ -51,10 +51,10 @@ export class MemoryClients {
   async #runClient(client: string, thinkMsMax: number): Promise<void> {
     const { clock } = this.#sim;
     for (;;) {
-      await clock.sleep(1 + this.#random.below(thinkMsMax));
+      await clock.sleep(1 + this.#random.intBelow(thinkMsMax));
       if (!this.#isRunning) return;
       const coordinator = pick(this.#random, this.#nodes).process?.core.replication.coordinator;
-      const name = pick(this.#random, this.#names);
+      const name = pick(this.#random, this.#keys);
       if (coordinator === undefined) continue;
       this.counts.operations++;
       const roll = this.#random.float();
@@ -74,7 +74,7 @@ export class MemoryClients {
   }
 
   /** Returns the linearizability violation in the history, or null. */
-  violation(): string | null {
+  findViolation(): string | null {
     const check = checkLinearizability(this.#history.entries(), OBJECT_MODEL, MAX_SEARCH_STEPS);
     if (check.kind === 'linearizable') return null;
     if (check.kind === 'undecided') return `the linearizability check of ${check.key} exceeded its step limit`;
@@ -88,26 +88,27 @@ export class MemoryClients {
     const outcome = await coordinator.get({ name, consistency: 'linearizable', wantBody: true });
     if (outcome.kind === 'unavailable') this.#history.drop(entryId);
     else {
-      const tag = outcome.kind === 'found' ? String(outcome.body) : null;
-      this.#history.recordResult(entryId, { kind: 'value', tag });
-      if (outcome.kind === 'found' && tag !== null) this.#lastRead.set(name, { tag, version: outcome.record.version });
+      const writeId = outcome.kind === 'found' ? String(outcome.body) : null;
+      this.#history.recordResult(entryId, { kind: 'value', writeId });
+      if (outcome.kind === 'found' && writeId !== null)
+        this.#lastRead.set(name, { writeId, version: outcome.record.version });
     }
     return outcome;
   }
 
-  #drawCondition(name: string): { readonly wire: WriteCondition; readonly model: ModelCondition } {
+  #pickCondition(name: string): { readonly wire: WriteCondition; readonly model: ModelCondition } {
     const lastRead = this.#lastRead.get(name);
     if (lastRead !== undefined && chance(this.#random, 0.3))
-      return { wire: { kind: 'version', versions: [lastRead.version] }, model: { kind: 'tag', tag: lastRead.tag } };
+      return { wire: { kind: 'version', versions: [lastRead.version] }, model: { kind: 'tag', tag: lastRead.writeId } };
     const kind = chance(this.#random, 0.15) ? 'absent' : 'none';
     return { wire: { kind }, model: { kind } };
   }
 
   #put(client: string, name: string, coordinator: Coordinator): Promise<void> {
-    const tag = `v${this.#writes++}`;
-    const { wire: condition, model } = this.#drawCondition(name);
-    return this.#write(client, name, { kind: 'put', tag, condition: model }, async () => {
-      const body = Buffer.from(tag);
+    const writeId = `v${this.#writeCount++}`;
+    const { wire: condition, model } = this.#pickCondition(name);
+    return this.#write(client, name, { kind: 'put', writeId, condition: model }, async () => {
+      const body = Buffer.from(writeId);
       const outcome = await coordinator.put({ name, body, condition, opId: null, contentType: '', meta: [] });
       return outcome.kind === 'stored'
         ? { kind: 'done', result: { kind: 'stored', isCreated: outcome.isCreated } }
@@ -116,7 +117,7 @@ export class MemoryClients {
   }
 
   #delete(client: string, name: string, coordinator: Coordinator): Promise<void> {
-    const { wire: condition, model } = this.#drawCondition(name);
+    const { wire: condition, model } = this.#pickCondition(name);
     return this.#write(client, name, { kind: 'delete', condition: model }, async () => {
       const outcome = await coordinator.delete({ name, condition, opId: null });
       return outcome.kind === 'deleted'

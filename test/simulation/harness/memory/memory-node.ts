@@ -6,7 +6,7 @@ import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { buildCore, type NodeCore, type NodeCoreOptions } from '../../../../src/node/lifecycle/node-core.ts';
-import { StoreOperations } from '../../../../src/storage/store-operations.ts';
+import { StoreOperationMetrics } from '../../../../src/storage/store-operations.ts';
 import { ProcessGate } from '../process-gate.ts';
 import { ProcessClock } from '../process-clock.ts';
 import { SimLog } from '../sim-log.ts';
@@ -60,15 +60,15 @@ export class MemoryNode {
     const gate = new ProcessGate(sim.clock);
     const clock = new ProcessClock(sim.clock, gate, this.skew);
     const random = sim.random.fork(`${this.name}, life ${this.#startCount++}`);
-    const syncs = random.fork('syncs');
+    const syncRandom = random.fork('syncs');
     const store = new MemoryStore(this.log, clock, {
       keyBits: ring.keyBits,
       bodies: tuning.bodies,
-      syncMs: () => 1 + syncs.below(syncMsMax),
+      syncMs: () => 1 + syncRandom.intBelow(syncMsMax),
     });
     const { nodeId } = store;
     const names = { name: this.name, advertise: this.name };
-    const epochs = new Map<NodeId, Epoch>();
+    const peerEpochs = new Map<NodeId, Epoch>();
     const ignore = (): void => {};
     const core: NodeCore = buildCore(
       {
@@ -79,7 +79,7 @@ export class MemoryNode {
         authorizeBootstrap: null,
         log: new SimLog(ignore, {}),
         meter: SIM_METER,
-        operations: new StoreOperations(SIM_METER, clock),
+        operations: new StoreOperationMetrics(SIM_METER, clock),
         caller: network.createCaller(() => peer),
         events: {
           onLayout: (layout) => {
@@ -109,14 +109,14 @@ export class MemoryNode {
       names,
     );
     const peer: Peer = {
-      identity: { ...names, nodeId, incarnation: store.incarnation },
+      identity: { ...names, nodeId, bootCount: store.bootCount },
       gate,
       handler: core.router,
       clusterId: () => store.layout()?.clusterId ?? null,
       epoch: () => core.member.driver.current()?.layout.epoch ?? 0,
       onPeerSeen: (other, epoch) => {
-        if (epochs.get(other.nodeId) === epoch) return;
-        epochs.set(other.nodeId, epoch);
+        if (peerEpochs.get(other.nodeId) === epoch) return;
+        peerEpochs.set(other.nodeId, epoch);
         core.member.driver.onPeerSeen(other, epoch);
       },
     };
@@ -134,6 +134,6 @@ export class MemoryNode {
     this.process = null;
     this.#deps.network.peers.delete(this.name);
     const random = this.#deps.sim.random.fork(`${this.name}, crash ${this.#startCount}`);
-    this.log.crash((unsynced) => random.below(unsynced + 1));
+    this.log.crash((unsynced) => random.intBelow(unsynced + 1));
   }
 }

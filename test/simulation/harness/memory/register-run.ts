@@ -3,9 +3,9 @@
  * crashes, disk wipes, expiring uploads, tombstone GC, clock skew and network faults. Every history is checked for
  * linearizability. After faults stop, every key must be readable and every tombstone purged.
  *
- * The wire protocol, log files and layout consensus are omitted for speed. Each seed enables its own subset of faults,
- * because enabling all of them hid some injected bugs for tens of thousands of seeds. Source: protocol#registers,
- * protocol#tests.
+ * The wire protocol, log files and layout consensus are omitted for speed. Each seed enables its own subset of faults.
+ * With all faults enabled at once, some injected bugs went undetected for tens of thousands of seeds. Source:
+ * protocol#registers, protocol#tests.
  */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -23,9 +23,9 @@ import { MemoryNode, type MemoryNodeDeps } from './memory-node.ts';
 import { MemoryLog } from './memory-store.ts';
 
 const NODES = Array.from({ length: 5 }, (_, i) => `node:${i + 1}`);
-const NAMES = ['k0', 'k1', 'k2'];
-const CLIENTS = 5;
-const MAX_THINK_MS = 120;
+const OBJECT_KEYS = ['k0', 'k1', 'k2'];
+const CLIENT_COUNT = 5;
+const MAX_THINK_TIME_MS = 120;
 const GOSSIP_MS = 1_000;
 /** Duration of the fault phase, in virtual milliseconds. */
 const FAULT_PHASE_MS = 6_000;
@@ -43,7 +43,7 @@ interface FaultRates {
   readonly crash: number;
   readonly wipe: number;
   readonly partition: number;
-  readonly move: number;
+  readonly rebalance: number;
   /** Probability that a new layout is pushed to a node. Otherwise the node learns it later from a peer. */
   readonly announce: number;
   /** Maximum downtime after a crash. */
@@ -54,7 +54,10 @@ interface FaultRates {
 export function drawTuning(random: SimRandom): NodeTuning {
   return {
     ...NODE_TUNING,
-    bodies: { ...BODY_LIMITS, stagingTtlMs: chance(random, 0.4) ? 20 + random.below(400) : BODY_LIMITS.stagingTtlMs },
+    bodies: {
+      ...BODY_LIMITS,
+      stagingTtlMs: chance(random, 0.4) ? 20 + random.intBelow(400) : BODY_LIMITS.stagingTtlMs,
+    },
     operations: {
       ...NODE_TUNING.operations,
       callTimeoutMs: 90,
@@ -66,13 +69,13 @@ export function drawTuning(random: SimRandom): NodeTuning {
     antiEntropy: { intervalMs: 600_000, retryMs: 50, retryMaxMs: 500 },
     hints: { ...NODE_TUNING.hints, intervalMs: 50 },
     tombstoneGc: {
-      ageMs: 1 + random.below(100),
+      ageMs: 1 + random.intBelow(100),
       minSinceAcceptMs: 1,
       staggerMs: 20,
       passDurationMs: 40,
       stepMs: 1,
       scanBatchSize: 10,
-      reconciledPerPass: 10,
+      maxWriteBacksPerPass: 10,
     },
     transferTimeoutMs: 90,
     repairRetryMs: 50,
@@ -107,14 +110,14 @@ class RegisterRun {
     this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
       lossRate: drawRate(0.5, 0.2),
       duplicateRate: drawRate(0.3, 0.1),
-      delayMsMax: 2 + random.below(30),
+      delayMsMax: 2 + random.intBelow(30),
       slowRate: 0,
     });
     this.#rates = {
       crash: drawRate(0.6, 0.012),
       wipe: drawRate(0.4, 0.003),
       partition: drawRate(0.4, 0.01),
-      move: drawRate(0.7, 0.1),
+      rebalance: drawRate(0.7, 0.1),
       announce: pick(random, [0.5, 1]),
       downMsMax: pick(random, [100, 400, 2_000]),
     };
@@ -125,70 +128,70 @@ class RegisterRun {
       outAfterMs: null,
       metricsPerPeer: false,
       tuning: drawTuning(random),
-      syncMsMax: 1 + random.below(30),
+      syncMsMax: 1 + random.intBelow(30),
     };
     const onLayout: LayoutOracle['onAdopted'] = (nodeId, layout) => {
       this.#oracle.onAdopted(nodeId, layout);
     };
     const onStart: MemoryNodeDeps['onStart'] = ({ member }) => {
-      member.driver.confirm();
+      member.driver.confirmLogPosition();
     };
-    this.#nodes = NODES.slice(0, 4 + random.below(2)).map(
+    this.#nodes = NODES.slice(0, 4 + random.intBelow(2)).map(
       (name) => new MemoryNode({ sim, network: this.#network, rules, onLayout, onStart }, options, name),
     );
-    const skewMsMax = chance(random, 0.5) ? random.below(300) : 0;
-    for (const node of this.#nodes) node.skew.skewMs = random.below(2 * skewMsMax + 1) - skewMsMax;
-    this.#oracle = new LayoutOracle(sim.random.fork('layouts'), this.#nodes, NAMES);
-    this.#clients = new MemoryClients(sim, this.#nodes, NAMES);
+    const skewMsMax = chance(random, 0.5) ? random.intBelow(300) : 0;
+    for (const node of this.#nodes) node.skew.skewMs = random.intBelow(2 * skewMsMax + 1) - skewMsMax;
+    this.#oracle = new LayoutOracle(sim.random.fork('layouts'), this.#nodes, OBJECT_KEYS);
+    this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS);
   }
 
   async run(seed: number): Promise<SeedReport> {
     const { violations } = await this.#sim.run(async () => {
-      for (const node of this.#nodes) this.#startJoined(node);
-      this.#every(20, () => {
+      for (const node of this.#nodes) this.#startAsMember(node);
+      this.#runPeriodically(20, () => {
         if (this.#isFaultPhase) this.#injectFaults();
       });
-      this.#every(15, () => {
-        const shouldMove = this.#isFaultPhase && chance(this.#random, this.#rates.move);
-        if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldMove)) this.#announce();
+      this.#runPeriodically(15, () => {
+        const shouldRebalance = this.#isFaultPhase && chance(this.#random, this.#rates.rebalance);
+        if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldRebalance)) this.#announceLayout();
       });
-      this.#every(GOSSIP_MS, () => {
-        this.#announce();
+      this.#runPeriodically(GOSSIP_MS, () => {
+        this.#announceLayout();
       });
-      this.#clients.start(CLIENTS, MAX_THINK_MS);
+      this.#clients.start(CLIENT_COUNT, MAX_THINK_TIME_MS);
       await this.#sim.clock.sleep(FAULT_PHASE_MS);
       this.#stopFaults();
-      await this.#checkEnd();
+      await this.#checkFinalState();
     });
     const purges = this.#nodes.flatMap(({ log }) => log.records.filter(({ record }) => record.kind === 'purge'));
     const counts = {
       ...this.#clients.counts,
       ...this.#counts,
-      moves: this.#oracle.moves,
+      rebalances: this.#oracle.rebalanceCount,
       purges: purges.length,
-      bodyFetches: this.#network.requests.get('body-fetch') ?? 0,
+      bodyFetches: this.#network.requestCounts.get('body-fetch') ?? 0,
     };
     return { seed, violation: violations[0] ?? null, counts };
   }
 
   /** Starts a node with the newest layout on disk, as if it had joined. */
-  #startJoined(node: MemoryNode): void {
-    const record = { kind: 'adopt-layout', layout: this.#oracle.newest, discards: [] } as const;
-    node.log.durable = node.log.records.push({ record, body: null });
-    this.#oracle.onAdopted(node.log.nodeId, this.#oracle.newest);
+  #startAsMember(node: MemoryNode): void {
+    const record = { kind: 'adopt-layout', layout: this.#oracle.newestLayout, discards: [] } as const;
+    node.log.durableCount = node.log.records.push({ record, body: null });
+    this.#oracle.onAdopted(node.log.nodeId, this.#oracle.newestLayout);
     node.start();
   }
 
-  #every(periodMs: number, run: () => void): void {
+  #runPeriodically(periodMs: number, run: () => void): void {
     this.#sim.clock.after(periodMs, () => {
       run();
-      this.#every(periodMs, run);
+      this.#runPeriodically(periodMs, run);
     });
   }
 
   /** Sends the newest layout to nodes that lack it. */
-  #announce(): void {
-    const { newest } = this.#oracle;
+  #announceLayout(): void {
+    const { newestLayout: newest } = this.#oracle;
     for (const node of this.#nodes)
       if (node.process?.store.layout()?.epoch !== newest.epoch && chance(this.#random, this.#rates.announce))
         this.#network.transmit(
@@ -198,17 +201,15 @@ class RegisterRun {
         );
   }
 
-  // ------------------------------------------------------------------------------------------------------- faults
-
   #injectFaults(): void {
     const { blockedLinks } = this.#network;
     const rates = this.#rates;
     const random = this.#random;
-    const isBlackout = rates.crash > 0 && chance(random, 0.002);
+    const shouldCrashAllNodes = rates.crash > 0 && chance(random, 0.002);
     for (const node of this.#nodes) {
       if (node.process === null) continue;
       if (chance(random, rates.wipe) && this.#oracle.isIntact) this.#wipe(node);
-      else if (isBlackout || chance(random, rates.crash)) this.#crash(node);
+      else if (shouldCrashAllNodes || chance(random, rates.crash)) this.#crash(node);
     }
     if (!chance(random, rates.partition)) return;
     const isolatedNode = pick(random, NODES);
@@ -216,7 +217,7 @@ class RegisterRun {
       if (chance(random, 0.8)) blockedLinks.add(`${isolatedNode}>${other}`);
       if (chance(random, 0.8)) blockedLinks.add(`${other}>${isolatedNode}`);
     }
-    this.#sim.clock.after(100 + random.below(900), () => {
+    this.#sim.clock.after(100 + random.intBelow(900), () => {
       blockedLinks.clear();
     });
   }
@@ -224,7 +225,7 @@ class RegisterRun {
   #crash(node: MemoryNode): void {
     node.crash();
     this.#counts.crashes++;
-    this.#sim.clock.after(20 + this.#random.below(this.#rates.downMsMax), () => {
+    this.#sim.clock.after(20 + this.#random.intBelow(this.#rates.downMsMax), () => {
       node.start();
     });
   }
@@ -233,16 +234,14 @@ class RegisterRun {
   #wipe(node: MemoryNode): void {
     node.crash();
     this.#counts.wipes++;
-    const { nodeId, boots } = node.log;
+    const { nodeId, bootCount } = node.log;
     node.log = new MemoryLog(this.#rules.emptyDiskGetsNewId ? (this.#random.hex(16) as NodeId) : nodeId);
-    // Keep the boot count, or peers would detect the regressed incarnation.
-    if (!this.#rules.emptyDiskGetsNewId) node.log.boots = boots;
-    this.#sim.clock.after(20 + this.#random.below(this.#rates.downMsMax), () => {
-      this.#startJoined(node);
+    // Keep the boot count, or peers would detect a disk rollback.
+    if (!this.#rules.emptyDiskGetsNewId) node.log.bootCount = bootCount;
+    this.#sim.clock.after(20 + this.#random.intBelow(this.#rates.downMsMax), () => {
+      this.#startAsMember(node);
     });
   }
-
-  // -------------------------------------------------------------------------------------------------------- checks
 
   #stopFaults(): void {
     this.#isFaultPhase = false;
@@ -251,7 +250,7 @@ class RegisterRun {
     this.#network.blockedLinks.clear();
   }
 
-  async #checkEnd(): Promise<void> {
+  async #checkFinalState(): Promise<void> {
     const isUp = (): boolean => this.#nodes.every(({ process }) => process !== null);
     await this.#sim.waitUntil(isUp, 3_000, 10);
     for (const { name, process } of this.#nodes)
@@ -259,12 +258,12 @@ class RegisterRun {
         (await checkBodies(name, process.store, () => false)).forEach((violation) => {
           this.#sim.fail(violation);
         });
-    for (const name of NAMES) {
+    for (const name of OBJECT_KEYS) {
       const coordinator = pick(this.#random, this.#nodes).process?.core.replication.coordinator;
       if (coordinator === undefined || !(await this.#clients.read(name, coordinator)))
         this.#sim.fail(`${name} can't be read after the faults`);
     }
-    const violation = this.#clients.violation();
+    const violation = this.#clients.findViolation();
     if (violation !== null) this.#sim.fail(violation);
     if (!(await this.#sim.waitUntil(() => this.#findTombstones().length === 0, QUIESCE_TIMEOUT_MS / 2, 20)))
       this.#sim.fail(`tombstones are never purged: ${this.#findTombstones().join(', ')}`);
@@ -272,11 +271,11 @@ class RegisterRun {
 
   /** Returns the keys that still have a tombstone on some replica. */
   #findTombstones(): readonly string[] {
-    return NAMES.filter((name) => {
-      const replicas = findReplicaSets(this.#oracle.newest, hasher(name, KEY_BITS)).old;
+    return OBJECT_KEYS.filter((name) => {
+      const replicas = findReplicaSets(this.#oracle.newestLayout, hasher(name, KEY_BITS)).old;
       return this.#nodes.some(
         ({ process, log }) =>
-          replicas.includes(log.nodeId) && process?.store.head(objectKey(name, KEY_BITS))?.kind === 'tombstone',
+          replicas.includes(log.nodeId) && process?.store.getSummary(objectKey(name, KEY_BITS))?.kind === 'tombstone',
       );
     });
   }

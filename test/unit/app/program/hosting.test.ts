@@ -1,16 +1,19 @@
 /** Tests the commands that the console displays for adding and removing nodes. */
 import { expect, test } from '@jest/globals';
 import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
-import type { Hosting } from '../../../../src/api/admin/membership-changes.ts';
-import { createHosting } from '../../../../src/app/program/hosting.ts';
+import type { DeploymentPlatform } from '../../../../src/api/admin/membership-changes.ts';
+import { createDeploymentPlatform } from '../../../../src/app/program/hosting.ts';
 
-function createFromArgs(args: readonly string[], environment: Readonly<Record<string, string>> = {}): Hosting {
+function createFromArgs(
+  args: readonly string[],
+  environment: Readonly<Record<string, string>> = {},
+): DeploymentPlatform {
   const outcome = parseSettings(args, environment);
   if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
-  return createHosting(outcome.settings, ['dht'], () => 7400);
+  return createDeploymentPlatform(outcome.settings, ['dht'], () => 7400);
 }
 
-test('a local node gets the next port and the path of the secret file', () => {
+test('the command for a local node uses the next free port and the same secret file', () => {
   const { describeNextNode, describeRemoval } = createFromArgs([
     '--data-dir',
     '/my data',
@@ -53,6 +56,7 @@ test('pods are added and removed by scaling, highest ordinal first', () => {
     isElsewhere: false,
   });
   expect(describeRemoval('dht-2:7400', members)).toEqual({ command: `${scaleCommand}2` });
+  // `refusal` (the rejection reason) and `isElsewhere` (on another machine) are admin API field names.
   expect(describeRemoval('dht-0:7400', members)).toMatchObject({
     refusal: expect.stringContaining('highest ordinal, dht-2,'),
   });

@@ -8,7 +8,7 @@ import type {
   FoundFile,
   OpenFile,
   OutputStream,
-  PartFile,
+  PartialFile,
   SkippedFile,
 } from '../../../../src/common/ports/local-files.ts';
 import type { BusyPort } from '../../../../src/common/ports/local-ports.ts';
@@ -18,7 +18,7 @@ import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 export interface FakeChild {
   readonly options: ChildProcessOptions;
   readonly signals: string[];
-  end(status: ChildExitStatus): void;
+  exit(status: ChildExitStatus): void;
 }
 
 /** If `failAfterBytes` is set, the download fails after that many bytes of the body. */
@@ -31,7 +31,7 @@ export class FakeAdapters {
   stderr = '';
   readonly inputFiles = new Map<string, Buffer>();
   readonly outputFiles = new Map<string, Buffer>();
-  /** Partial downloads, keyed by "PATH TAG". */
+  /** Partial downloads, keyed by "PATH ETAG". */
   readonly partialFiles = new Map<string, Buffer>();
   /** Data written to pipes, by path. */
   readonly streams = new Map<string, Buffer>();
@@ -50,12 +50,12 @@ export class FakeAdapters {
 
   readonly http: HttpClient = {
     send: async (request) => await this.#respond(request),
-    upload: async ({ source, size, ...head }) => {
+    upload: async ({ source, size, ...request }) => {
       const chunks: Buffer[] = [];
       for (let chunk = await source.next(); chunk !== null; chunk = await source.next()) chunks.push(chunk);
       const body = Buffer.concat(chunks);
       return size === null || body.length === size
-        ? await this.#respond({ ...head, body })
+        ? await this.#respond({ ...request, body })
         : await Promise.reject(new Error(`${body.length} of ${size} bytes`));
     },
     download: async (request) => {
@@ -94,15 +94,15 @@ export class FakeAdapters {
   }
 
   #createFileTarget(path: string): FileTarget {
-    const parseTag = (key: string): string | null => (key.startsWith(`${path} `) ? key.slice(path.length + 1) : null);
+    const parseEtag = (key: string): string | null => (key.startsWith(`${path} `) ? key.slice(path.length + 1) : null);
     return {
       path,
-      findPartialTag: () =>
-        Promise.resolve([...this.partialFiles.keys()].map(parseTag).find((tag) => tag !== null) ?? null),
-      begin: (tag): Promise<PartFile> => {
+      findPartialEtag: () =>
+        Promise.resolve([...this.partialFiles.keys()].map(parseEtag).find((etag) => etag !== null) ?? null),
+      openPartial: (etag): Promise<PartialFile> => {
         for (const key of this.partialFiles.keys())
-          if (parseTag(key) !== null && parseTag(key) !== tag) this.partialFiles.delete(key);
-        const key = `${path} ${tag}`;
+          if (parseEtag(key) !== null && parseEtag(key) !== etag) this.partialFiles.delete(key);
+        const key = `${path} ${etag}`;
         let bytes = this.partialFiles.get(key) ?? Buffer.alloc(0);
         const size = bytes.length;
         return Promise.resolve({
@@ -135,8 +135,8 @@ export class FakeAdapters {
   async *#walk(directory: string): AsyncGenerator<FoundFile | SkippedFile> {
     for (const [path, bytes] of this.inputFiles) {
       if (!path.startsWith(`${directory}/`)) continue;
-      if (bytes.toString() === 'pipe') yield { path, skipped: 'not a regular file', isMissing: true };
-      else if (bytes.toString() === 'node data') yield { path, skipped: 'node data', isMissing: false };
+      if (bytes.toString() === 'pipe') yield { path, skipReason: 'not a regular file', isError: true };
+      else if (bytes.toString() === 'node data') yield { path, skipReason: 'node data', isError: false };
       else yield { path, segments: path.slice(directory.length + 1).split('/'), size: bytes.length };
     }
   }
@@ -155,7 +155,7 @@ export class FakeAdapters {
       terminal: {
         print: (content) => void (this.stdout += content),
         writeChunk: (bytes) => Promise.resolve(void (this.stdout += Buffer.from(bytes).toString())),
-        note: (text) => void (this.stderr += text),
+        printToStderr: (text) => void (this.stderr += text),
         isInteractive: this.isInteractive,
         columns: 100,
         onStop: (fn) => void (this.stop = fn),
@@ -173,7 +173,7 @@ export class FakeAdapters {
         open: (path) => this.#open(path),
         isDirectory: (path) => Promise.resolve([...this.inputFiles.keys()].some((file) => file.startsWith(`${path}/`))),
         walk: (directory) => this.#walk(directory),
-        destination: (path) =>
+        resolveDestination: (path) =>
           Promise.resolve(
             this.streams.has(path)
               ? { kind: 'stream', open: () => Promise.resolve(this.#createStream(path)) }
@@ -186,12 +186,12 @@ export class FakeAdapters {
         makeDirectory: () => Promise.resolve(),
         createSecret: (path, text) => Promise.resolve(void this.outputFiles.set(path, Buffer.from(text))),
       },
-      ports: { busy: () => Promise.resolve(this.busyPorts) },
+      ports: { findBusyPorts: () => Promise.resolve(this.busyPorts) },
       processes: {
         start: (options) => {
           let end: (status: ChildExitStatus) => void = () => undefined;
           const exited = new Promise<ChildExitStatus>((resolve) => (end = resolve));
-          const child: FakeChild = { options, signals: [], end };
+          const child: FakeChild = { options, signals: [], exit: end };
           this.children.push(child);
           return { pid: 100 + this.children.length, exited, signal: (name) => void child.signals.push(name) };
         },
@@ -242,3 +242,5 @@ function openFile(bytes: Buffer): OpenFile {
 export function jsonResponse(status: number, value: unknown, headers: Record<string, string> = {}): HttpResponse {
   return { status, headers: new Map(Object.entries(headers)), body: Buffer.from(JSON.stringify(value)) };
 }
+
+export const PROGRAM_OPTIONS = { environment: {}, program: ['dht'], version: '1', nodeFlags: [] };

@@ -1,18 +1,12 @@
 import { describe, expect, test } from '@jest/globals';
-import type { ClusterId } from '../../../../src/common/domain/ids.ts';
-import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
-import { nodeKey } from '../../../../src/common/domain/hasher.ts';
-import { buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
+import { computeNodeKey } from '../../../../src/common/domain/hasher.ts';
+import { buildInitialLayout, buildJoiningNode } from '../ring/ring-fixture.ts';
 
 const bootstrapLayout = (names: readonly string[], tokensPerNode = 16) =>
-  createInitialLayout({
-    clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
-    keyBits: 16,
-    replicas: 3,
-    tokensPerNode,
-    candidatesPerToken: 8,
-    members: names.map((name) => buildJoiningNode(name)),
-  });
+  buildInitialLayout(
+    names.map((name) => buildJoiningNode(name)),
+    { tokensPerNode, candidatesPerToken: 8 },
+  );
 
 describe('initial layout', () => {
   test('a single node gets one token range in a stable layout at epoch 1', () => {
@@ -36,7 +30,7 @@ describe('initial layout', () => {
 
   test('with one token per node, each range ends at the hash of a node address (its Chord key)', () => {
     const layout = bootstrapLayout(['localhost:1', 'localhost:2', 'localhost:3', 'localhost:4'], 1);
-    const keys = [1, 2, 3, 4].map((port) => nodeKey({ host: 'localhost', port }, 16)).sort((a, b) => a - b);
+    const keys = [1, 2, 3, 4].map((port) => computeNodeKey({ host: 'localhost', port }, 16)).sort((a, b) => a - b);
     expect(layout.ranges.map((range) => range.end)).toEqual(keys);
   });
 });

@@ -1,4 +1,7 @@
-/** Drives one membership state machine by hand to cover event orderings that randomized runs rarely reach. */
+/**
+ * Drives one membership state machine directly to cover event orderings that randomized runs rarely reach. A layout is
+ * the agreed membership and replica placement; its voters choose the next layout with Paxos.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
@@ -14,11 +17,17 @@ import type { MembershipEvent, MembershipRequest } from '../../../../src/cluster
 import { MEMBERSHIP_TIMES, type DurableState } from '../../../../src/cluster/membership/membership-options.ts';
 import type { PeerReply, WhoAreYouReply } from '../../../../src/rpc/protocol/message.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
+import { steadyState, buildJoiningNode, toSortableNodeId } from '../ring/ring-fixture.ts';
+import { buildJoinEvent } from './membership-fixture.ts';
 
 const RING = { keyBits: 16, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 };
 const NAMES = ['a:1', 'b:1', 'c:1'] as const;
-const NEW_DISK: DurableState = { layout: null, slot: EMPTY_SLOT, caughtUp: new Set(), promisedBootstrapNode: null };
+const NEW_DISK: DurableState = {
+  layout: null,
+  layoutAcceptorState: EMPTY_SLOT,
+  caughtUpRanges: new Set(),
+  promisedBootstrapNode: null,
+};
 
 const toNodeId = (name: string): NodeId => toSortableNodeId(`disk of ${name}`);
 const toNodeRef = (name: string) => ({ nodeId: toNodeId(name), name, advertise: name });
@@ -29,10 +38,15 @@ const bootstrapLayout = (bootstrapNode: string): Layout =>
     members: NAMES.map((name) => buildJoiningNode(name, '', toNodeId(name))),
   });
 
-class Machine {
+function buildEmptyNodeReply(name: string, promisedBootstrapNode: NodeId | null): WhoAreYouReply {
+  const node = { from: toNodeRef(name), zone: '', weight: 1, keyBits: RING.keyBits };
+  return { ...node, kind: 'who-are-you-reply', state: 'empty', clusterId: null, promisedBootstrapNode };
+}
+
+class MachineDriver {
   readonly #membership: Membership;
   #now = 0;
-  #requests = 0;
+  #lastRequestId = 0;
   /** Emitted effects, oldest first. */
   effects: MembershipEffect[] = [];
 
@@ -41,7 +55,7 @@ class Machine {
       { random: new SimRandom('one machine'), durable, now: 0 as MonotonicMs },
       {
         self: toNodeRef(name),
-        boot: 1,
+        bootCount: 1,
         zone: '',
         weight: 1,
         ring: RING,
@@ -63,8 +77,8 @@ class Machine {
 
   /** Delivers a request from a peer and returns the request ID. */
   request(from: string, request: MembershipRequest, epoch = 0): number {
-    const id = ++this.#requests;
-    this.step({ kind: 'request', id, from: { ...toNodeRef(from), incarnation: 1 }, epoch, request });
+    const id = ++this.#lastRequestId;
+    this.step({ kind: 'request', id, from: { ...toNodeRef(from), bootCount: 1 }, epoch, request });
     return id;
   }
 
@@ -75,38 +89,33 @@ class Machine {
   }
 
   writes(
-    kind: 'save-slot' | 'save-bootstrap-node' | 'adopt',
-  ): readonly Extract<MembershipEffect, { kind: 'save-slot' | 'save-bootstrap-node' | 'adopt' }>[] {
+    kind: 'save-acceptor-state' | 'save-bootstrap-node' | 'adopt',
+  ): readonly Extract<MembershipEffect, { kind: 'save-acceptor-state' | 'save-bootstrap-node' | 'adopt' }>[] {
     return this.effects.flatMap((effect) => (effect.kind === kind ? [effect] : []));
   }
 
   /** Completes all pending writes. */
   persist(): void {
-    const writes = [...this.writes('save-slot'), ...this.writes('save-bootstrap-node'), ...this.writes('adopt')].sort(
-      (x, y) => x.tag - y.tag,
-    );
+    const writes = [
+      ...this.writes('save-acceptor-state'),
+      ...this.writes('save-bootstrap-node'),
+      ...this.writes('adopt'),
+    ].sort((x, y) => x.effectId - y.effectId);
     this.effects = this.effects.filter((effect) => !writes.some((write) => write === effect));
-    for (const { tag } of writes) this.step({ kind: 'persisted', tag });
+    for (const { effectId } of writes) this.step({ kind: 'persisted', effectId });
   }
 
-  /** Replies to every pending who-are-you request as an empty node with the given bootstrap promise. */
+  /**
+   * Replies to every pending discovery request as an empty node that has promised to follow bootstrap node `promised`.
+   */
   replyToDiscovery(promised: NodeId | null): void {
     const requests = this.effects.filter((effect) => effect.kind === 'send' && effect.request.kind === 'who-are-you');
     this.effects = this.effects.filter((effect) => !requests.includes(effect));
     for (const effect of requests) {
       if (effect.kind !== 'send') continue;
       const name = effect.target.advertise;
-      const reply: WhoAreYouReply = {
-        kind: 'who-are-you-reply',
-        from: toNodeRef(name),
-        state: 'empty',
-        clusterId: null,
-        promisedBootstrapNode: promised,
-        zone: '',
-        weight: 1,
-        keyBits: RING.keyBits,
-      };
-      this.step({ kind: 'reply', tag: effect.tag, from: toNodeId(name), reply });
+      const reply = buildEmptyNodeReply(name, promised);
+      this.step({ kind: 'reply', effectId: effect.effectId, from: toNodeId(name), reply });
     }
   }
 
@@ -119,18 +128,12 @@ class Machine {
   }
 }
 
-const BOOTSTRAP_JOIN: MembershipEvent = {
-  kind: 'join',
-  seeds: NAMES,
-  initialNames: NAMES,
-  whenMember: 'stay',
-  timeoutMs: null,
-};
+const BOOTSTRAP_JOIN: MembershipEvent = buildJoinEvent(NAMES, { initialNames: NAMES });
 
 test('retries a failed layout fetch, rotating through the peers that reported the epoch', () => {
   const layout = bootstrapLayout('a:1');
-  const machine = new Machine('b:1', { ...NEW_DISK, layout });
-  const fetches = (): readonly Extract<MembershipEffect, { kind: 'send' }>[] =>
+  const machine = new MachineDriver('b:1', { ...NEW_DISK, layout });
+  const listFetches = (): readonly Extract<MembershipEffect, { kind: 'send' }>[] =>
     machine.effects.flatMap((effect) =>
       effect.kind === 'send' && effect.request.kind === 'layout-fetch' ? [effect] : [],
     );
@@ -138,21 +141,21 @@ test('retries a failed layout fetch, rotating through the peers that reported th
   for (const name of ['a:1', 'c:1'])
     machine.step({
       kind: 'peer-seen',
-      peer: { ...toNodeRef(name), incarnation: 1 },
+      peer: { ...toNodeRef(name), bootCount: 1 },
       clusterId: layout.clusterId,
       epoch: 2,
     });
   for (const failure of ['no-reply', 'not-sent', 'no-reply'] as const) {
     machine.tick(100);
-    machine.step({ kind: 'no-reply', tag: fetches().at(-1)?.tag ?? 0, failure, detail: '' });
+    machine.step({ kind: 'no-reply', effectId: listFetches().at(-1)?.effectId ?? 0, failure, detail: '' });
   }
-  expect(fetches().map(({ target }) => target.advertise)).toEqual(['a:1', 'c:1', 'a:1']);
+  expect(listFetches().map(({ target }) => target.advertise)).toEqual(['a:1', 'c:1', 'a:1']);
 });
 
 test('a node readmitted by a stale join request gossips that it is alive', () => {
   const current = bootstrapLayout('a:1');
   const remaining = current.members.filter(({ name }) => name !== 'b:1');
-  const machine = new Machine('b:1', { ...NEW_DISK, layout: current });
+  const machine = new MachineDriver('b:1', { ...NEW_DISK, layout: current });
   const adopt = (layout: Layout): void => {
     machine.step({ kind: 'layout-seen', layout });
     machine.persist();
@@ -166,7 +169,7 @@ test('a node readmitted by a stale join request gossips that it is alive', () =>
   for (const name of ['a:1', 'c:1'])
     machine.step({
       kind: 'peer-seen',
-      peer: { ...toNodeRef(name), incarnation: 1 },
+      peer: { ...toNodeRef(name), bootCount: 1 },
       clusterId: current.clusterId,
       epoch: 2,
     });
@@ -182,21 +185,16 @@ test('a node readmitted by a stale join request gossips that it is alive', () =>
 
 describe('a voter', () => {
   const layout = bootstrapLayout('a:1');
-  const voter = (): Machine => new Machine('b:1', { ...NEW_DISK, layout });
+  const voter = (): MachineDriver => new MachineDriver('b:1', { ...NEW_DISK, layout });
   // In layout ballots, the `hlc` field holds a round counter, not a timestamp.
   const ballot = { epoch: 2, hlc: 7, nodeId: toNodeId('a:1') };
   const value = planNextLayout(
     layout,
-    {
+    steadyState(layout, {
       joins: [buildJoiningNode('d:1', '', toNodeId('d:1'))],
-      leaves: new Set(),
-      removals: new Set(),
       live: new Set([...NAMES, 'd:1'].map(toNodeId)),
-      seen: new Map(),
-      caughtUp: new Map(),
-      layoutAgeMs: 0,
-      caughtUpForMs: 0,
-    },
+      reportedEpochs: new Map(),
+    }),
     { abortAfterMs: 1, catchUpWaitMs: 1 },
   ) as Layout;
 
@@ -206,7 +204,7 @@ describe('a voter', () => {
       'a:1',
       kind === 'layout-prepare' ? { kind, layout, ballot } : { kind, layout, ballot, value },
     );
-    expect(machine.writes('save-slot')).toHaveLength(1);
+    expect(machine.writes('save-acceptor-state')).toHaveLength(1);
     machine.tick();
     expect(machine.findReply(id)).toBeNull();
     machine.persist();
@@ -222,7 +220,7 @@ describe('a voter', () => {
     expect(machine.findReply(id)).toMatchObject({ kind: 'layout-prepare-reply', state: 'rejected' });
   });
 
-  test('does not vote for the duration of recoverFenceMs after agreeing to a forced recovery', () => {
+  test('suspends normal voting for recoveryVoteBlockMs after agreeing to a forced recovery', () => {
     const machine = voter();
     expect(
       machine.findReply(machine.request('a:1', { kind: 'recover-prepare', layout, ballot, lost: [] })),
@@ -230,13 +228,13 @@ describe('a voter', () => {
     expect(
       machine.findReply(machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 9 } })),
     ).toMatchObject({ kind: 'fault' });
-    machine.tick(MEMBERSHIP_TIMES.recoverFenceMs);
+    machine.tick(MEMBERSHIP_TIMES.recoveryVoteBlockMs);
     const id = machine.request('c:1', { kind: 'layout-prepare', layout, ballot: { ...ballot, hlc: 10 } });
     machine.persist();
     expect(machine.findReply(id)).toMatchObject({ state: 'promised' });
   });
 
-  test('rejects a recovery whose ballot is not its latest promise', () => {
+  test('rejects a forced recovery whose ballot differs from the latest promised ballot', () => {
     const machine = voter();
     const recoveredLayout = {
       ...layout,
@@ -261,7 +259,7 @@ describe('a voter', () => {
 
 describe('bootstrap', () => {
   test('the bootstrap node waits for a promise from every initial node', () => {
-    const machine = new Machine('a:1');
+    const machine = new MachineDriver('a:1');
     machine.step(BOOTSTRAP_JOIN);
     for (const promised of [null, toNodeId('x:1'), null]) {
       machine.replyToDiscovery(promised);
@@ -275,8 +273,8 @@ describe('bootstrap', () => {
     expect(machine.epoch).toBe(1);
   });
 
-  test('a node reveals its promise only once it is durable', () => {
-    const machine = new Machine('b:1');
+  test('a node reports its promise only after the promise is durable', () => {
+    const machine = new MachineDriver('b:1');
     machine.step(BOOTSTRAP_JOIN);
     machine.replyToDiscovery(null);
     expect(machine.writes('save-bootstrap-node')).toHaveLength(1);
@@ -287,7 +285,7 @@ describe('bootstrap', () => {
   });
 
   test("after promising, a node accepts its first layout only from the bootstrap node's cluster", () => {
-    const machine = new Machine('b:1', { ...NEW_DISK, promisedBootstrapNode: toNodeId('a:1') });
+    const machine = new MachineDriver('b:1', { ...NEW_DISK, promisedBootstrapNode: toNodeId('a:1') });
     machine.step(BOOTSTRAP_JOIN);
     machine.request('c:1', { kind: 'layout-announce', layout: bootstrapLayout('c:1') });
     machine.request('c:1', {
@@ -304,40 +302,34 @@ describe('bootstrap', () => {
 });
 
 describe('a node that finds no cluster', () => {
-  const joinEvent = (seeds: readonly string[]): MembershipEvent => ({
-    kind: 'join',
-    seeds,
-    initialNames: seeds,
-    whenMember: 'stay',
-    timeoutMs: null,
-  });
-  const warnings = (machine: Machine) =>
+  const joinEvent = (seeds: readonly string[]): MembershipEvent => buildJoinEvent(seeds, { initialNames: seeds });
+  const listWarnings = (machine: MachineDriver) =>
     machine.effects.flatMap((effect) => (effect.kind === 'log' && effect.level === 'warn' ? [effect.fields] : []));
 
   test('does not bootstrap unless it is an initial node, and warns once about --join', () => {
-    const machine = new Machine('a:1');
+    const machine = new MachineDriver('a:1');
     machine.step(joinEvent(['b:1']));
     for (let i = 0; i < 40; i++) {
       machine.replyToDiscovery(null);
       machine.tick();
     }
     expect(machine.epoch).toBe(0);
-    expect(warnings(machine)).toEqual([
+    expect(listWarnings(machine)).toEqual([
       { detail: 'searching for a cluster through b:1', advice: expect.stringContaining('--bootstrap-expect') },
     ]);
   });
 
   test('logs the unreachable seed and the likely cause', () => {
-    const machine = new Machine('a:1');
+    const machine = new MachineDriver('a:1');
     machine.step(joinEvent(['b:1']));
     for (let i = 0; i < 40; i++) {
       const sent = machine.effects.filter((effect) => effect.kind === 'send');
       machine.effects = machine.effects.filter((effect) => effect.kind !== 'send');
-      for (const { tag } of sent)
-        machine.step({ kind: 'no-reply', tag, failure: 'not-sent', detail: 'the secrets differ' });
+      for (const { effectId } of sent)
+        machine.step({ kind: 'no-reply', effectId, failure: 'not-sent', detail: 'the secrets differ' });
       machine.tick();
     }
-    expect(warnings(machine)).toEqual([
+    expect(listWarnings(machine)).toEqual([
       {
         detail: 'searching for a cluster through b:1; no response from b:1: the secrets differ',
         advice: expect.stringContaining('--cluster-secret-file'),
@@ -346,27 +338,18 @@ describe('a node that finds no cluster', () => {
   });
 
   test('warns if a seed address is an alias for the node itself', () => {
-    const machine = new Machine('a:1');
+    const machine = new MachineDriver('a:1');
     machine.step(joinEvent(['10.0.0.1:1', 'b:1']));
     const [sendEffect] = machine.effects.filter((effect) => effect.kind === 'send');
-    const reply: WhoAreYouReply = {
-      kind: 'who-are-you-reply',
-      from: toNodeRef('a:1'),
-      state: 'empty',
-      clusterId: null,
-      promisedBootstrapNode: null,
-      zone: '',
-      weight: 1,
-      keyBits: RING.keyBits,
-    };
+    const reply = buildEmptyNodeReply('a:1', null);
     machine.step({
       kind: 'reply',
-      tag: sendEffect?.kind === 'send' ? sendEffect.tag : 0,
+      effectId: sendEffect?.kind === 'send' ? sendEffect.effectId : 0,
       from: toNodeId('a:1'),
       reply,
     });
     for (let i = 0; i < 20; i++) machine.tick();
-    expect(warnings(machine)).toMatchObject([
+    expect(listWarnings(machine)).toMatchObject([
       { detail: expect.stringContaining('10.0.0.1:1 is this node, which --join must list as a:1') },
     ]);
   });
@@ -374,7 +357,7 @@ describe('a node that finds no cluster', () => {
 
 describe('a node whose name is taken by another node', () => {
   const [self, voter] = ['c:1', 'a:1'];
-  const stable = (epoch: number, nodeId: NodeId): Layout => {
+  const buildLayout = (epoch: number, nodeId: NodeId): Layout => {
     const layout = bootstrapLayout(voter);
     return {
       ...layout,
@@ -383,18 +366,18 @@ describe('a node whose name is taken by another node', () => {
     };
   };
   const other = toNodeId('another disk of c:1');
-  const announce = (machine: Machine, layout: Layout): void => {
+  const announce = (machine: MachineDriver, layout: Layout): void => {
     machine.request(voter, { kind: 'layout-announce', layout });
     machine.persist();
   };
 
   test('reclaims the name only once per start, so two live nodes cannot keep replacing each other', () => {
-    const machine = new Machine(self, { ...NEW_DISK, layout: stable(1, toNodeId(self)) });
-    announce(machine, stable(3, other));
+    const machine = new MachineDriver(self, { ...NEW_DISK, layout: buildLayout(1, toNodeId(self)) });
+    announce(machine, buildLayout(3, other));
     expect(machine.state).toBe('joining');
-    announce(machine, stable(5, toNodeId(self)));
+    announce(machine, buildLayout(5, toNodeId(self)));
     expect(machine.state).toBe('member');
-    announce(machine, stable(7, other));
+    announce(machine, buildLayout(7, other));
     expect(machine.state).toBe('replaced');
   });
 });

@@ -4,10 +4,10 @@ import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 
 test.each([0, 2])(
-  'a stalled reader buffers at most one chunk more than its read-ahead budget of %i chunks',
+  'if the consumer stalls, the reader fetches at most one chunk beyond its read-ahead budget of %i chunks',
   async (budgetChunks) => {
     const [chunkBytes, size] = [4, 40];
-    const reply = { kind: 'body-fetch-reply', isHeld: true, size, body: Buffer.alloc(chunkBytes) };
+    const reply = { kind: 'body-fetch-reply', hasBody: true, size, body: Buffer.alloc(chunkBytes) };
     const call = jest.fn(() => Promise.resolve({ kind: 'reply', reply }));
     const deps = {
       caller: { call },
@@ -23,7 +23,7 @@ test.each([0, 2])(
         size,
         range: { offset: 0, length: size },
         isInFile: false,
-        holders: () => [{ nodeId: null } as PeerTarget],
+        getReplicas: () => [{ nodeId: null } as PeerTarget],
       },
     );
     await reader.next();

@@ -3,16 +3,16 @@ import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { AntiEntropy } from '../../../../src/kv/repair/anti-entropy.ts';
-import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
 import { DigestSource } from '../../../../src/kv/repair/digest-source.ts';
-import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { silentLog } from '../../../support/silent-log.ts';
+import { buildPut } from '../../../support/builders.ts';
+import { buildSyncDeps, createSyncSource } from './repair-fixture.ts';
 
 interface Fixture {
-  readonly cluster: ReplicaRing;
+  readonly cluster: ReplicaCluster;
   readonly antiEntropy: AntiEntropy;
   readonly requestKinds: PeerRequest['kind'][];
   readonly results: string[];
@@ -21,44 +21,28 @@ interface Fixture {
   passes: number;
 }
 
-/** Runs anti-entropy on node c, calling the other two nodes' handlers directly. */
+/** Runs anti-entropy on the last of three nodes. Its requests call the other two nodes' handlers directly. */
 function createFixture(): Fixture {
-  const cluster = new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
+  const cluster = new ReplicaCluster(3, (ids) => createSingleRangeLayout(1, ids, ids));
   const node = cluster.node(2);
   const call = async (target: { readonly nodeId: never }, request: PeerRequest): Promise<unknown> => {
     const peer = cluster.nodes.find(({ id }) => id === target.nodeId);
     fixture.requestKinds.push(request.kind);
     if (peer === undefined || fixture.isPartitioned) return { kind: 'not-sent', detail: 'partitioned' };
-    const syncSource = new SyncSource(
-      {
-        store: peer.store,
-        views: peer.views,
-        rules: ALL_RULES,
-        throttle: () => Promise.resolve(),
-        onSent: () => undefined,
-      },
-      { pageEntriesMax: 100 },
-    );
+    const syncSource = createSyncSource(peer, 100);
     const reply =
       request.kind === 'digests'
-        ? await new DigestSource({ ...peer, rules: ALL_RULES }).digests(node.id, request)
+        ? await new DigestSource({ ...peer, rules: ALL_RULES }).serveDigests(node.id, request)
         : request.kind === 'page'
-          ? await syncSource.page(request)
-          : await syncSource.records(request as never);
+          ? await syncSource.servePage(request)
+          : await syncSource.serveRecords(request as never);
     return { kind: 'reply', from: target.nodeId, reply };
   };
   const antiEntropy = new AntiEntropy(
     {
-      caller: { call: call as unknown as PeerCaller['call'] },
-      store: node.store,
-      views: node.views,
-      rules: ALL_RULES,
-      downloads: node.downloads,
+      ...buildSyncDeps(node, call),
       clock: cluster.clock,
-      writeBack: (name, above) => node.coordinator.writeBack(name, above),
-      onBytes: () => undefined,
-      onRecordsStreamed: () => undefined,
-      throttle: () => Promise.resolve(),
+      writeBack: (name, minBallot) => node.coordinator.writeBack(name, minBallot),
       random: new SimRandom('anti-entropy'),
       log: silentLog,
       hasSpaceForRepair: () => fixture.hasSpace,
@@ -91,16 +75,9 @@ function createFixture(): Fixture {
   return fixture;
 }
 
-async function put(cluster: ReplicaRing, name: string): Promise<void> {
-  const outcome = cluster.node(0).coordinator.put({
-    name,
-    body: Buffer.from(name),
-    contentType: 'text/plain',
-    meta: [],
-    condition: { kind: 'none' },
-    opId: null,
-  });
-  expect((await cluster.clock.until(outcome)).kind).toBe('stored');
+async function put(cluster: ReplicaCluster, name: string): Promise<void> {
+  const outcome = cluster.node(0).coordinator.put(buildPut(name, name, { contentType: 'text/plain' }));
+  expect((await cluster.clock.runUntilSettled(outcome)).kind).toBe('stored');
   await flushMicrotasks();
 }
 
@@ -125,7 +102,7 @@ describe('anti-entropy after an outage', () => {
   test('pulls only the missing record', async () => {
     const fixture = createFixture();
     await put(fixture.cluster, 'one');
-    fixture.cluster.interfere = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
+    fixture.cluster.injectFault = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
     await put(fixture.cluster, 'two');
     fixture.antiEntropy.startAfterOutage();
     await runToCompletion(fixture);
@@ -138,17 +115,17 @@ describe('anti-entropy after an outage', () => {
   test('does not accept a record whose body does not fit on disk, and repairs it once there is space', async () => {
     const fixture = createFixture();
     const { store } = fixture.cluster.node(2);
-    fixture.cluster.interfere = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
+    fixture.cluster.injectFault = (_from, to) => (to === fixture.cluster.node(2).id ? 'lose-request' : undefined);
     await put(fixture.cluster, 'one');
-    const stage = jest
+    const stageSpy = jest
       .spyOn(store, 'stage')
       .mockImplementation(() => Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'out of space')));
     fixture.antiEntropy.startAfterOutage();
     await flushMicrotasks();
-    expect(stage).toHaveBeenCalled();
+    expect(stageSpy).toHaveBeenCalled();
     const { entries } = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10);
     expect(entries.filter(({ kind }) => kind === 'object')).toEqual([]);
-    stage.mockRestore();
+    stageSpy.mockRestore();
     await runToCompletion(fixture);
     expect(store.digests([], null)).toEqual(fixture.cluster.node(0).store.digests([], null));
     const repairedEntries = store.scan({ from: 0 as Position, to: 0 as Position }, null, 10).entries;
@@ -156,24 +133,24 @@ describe('anti-entropy after an outage', () => {
     fixture.antiEntropy.stop();
   });
 
-  test('updates existing keys while the index is too full for new ones', async () => {
+  test('still updates existing keys when the index has no space for new keys', async () => {
     const fixture = createFixture();
-    const [{ store: sourceStore }, c] = [fixture.cluster.node(0), fixture.cluster.node(2)];
+    const [{ store: sourceStore }, laggingNode] = [fixture.cluster.node(0), fixture.cluster.node(2)];
     await put(fixture.cluster, 'old');
-    fixture.cluster.interfere = (_from, to) => (to === c.id ? 'lose-request' : undefined);
+    fixture.cluster.injectFault = (_from, to) => (to === laggingNode.id ? 'lose-request' : undefined);
     for (let n = 0; n < 30; n++) await put(fixture.cluster, `new ${n}`);
     await put(fixture.cluster, 'old');
-    c.store.isIndexFull = true;
+    laggingNode.store.isIndexFull = true;
     fixture.antiEntropy.startAfterOutage();
     await flushMicrotasks();
-    const wholeRing = { from: 0 as Position, to: 0 as Position };
-    const [localEntry] = c.store.scan(wholeRing, null, 100).entries;
-    expect(c.store.scan(wholeRing, null, 100).entries).toHaveLength(1);
-    expect(localEntry?.accepted).toEqual(sourceStore.head(localEntry?.key ?? ('' as never))?.accepted);
+    const fullRing = { from: 0 as Position, to: 0 as Position };
+    const [localEntry] = laggingNode.store.scan(fullRing, null, 100).entries;
+    expect(laggingNode.store.scan(fullRing, null, 100).entries).toHaveLength(1);
+    expect(localEntry?.accepted).toEqual(sourceStore.getSummary(localEntry?.key ?? ('' as never))?.accepted);
     expect([fixture.antiEntropy.progress(), fixture.passes]).toEqual([{ peersLeft: 2 }, 0]);
-    c.store.isIndexFull = false;
+    laggingNode.store.isIndexFull = false;
     await runToCompletion(fixture);
-    expect(c.store.digests([], null)).toEqual(sourceStore.digests([], null));
+    expect(laggingNode.store.digests([], null)).toEqual(sourceStore.digests([], null));
     fixture.antiEntropy.stop();
   });
 

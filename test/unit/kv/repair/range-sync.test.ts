@@ -1,85 +1,63 @@
 import { describe, expect, test } from '@jest/globals';
-import { toCeilingBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import { toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { ObjectKey, Position } from '../../../../src/common/domain/ring-position.ts';
-import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
 import { RangeSync, type RangeSyncOptions, type SyncOutcome } from '../../../../src/kv/repair/range-sync.ts';
-import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
-import { ballot, tombstone } from '../../../support/register-replica.ts';
-import { createSingleRangeLayout, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import { ballot, createTombstone } from '../../../support/register-replica.ts';
+import type { ReplicaCluster, ReplicaNode } from '../../../support/replica-cluster.ts';
+import { buildSyncDeps, createRebalancingRing, createSyncSource } from './repair-fixture.ts';
 
 const KEY = 'ab'.repeat(20) as ObjectKey;
 
 interface SyncResult {
-  readonly cluster: ReplicaRing;
+  readonly cluster: ReplicaCluster;
   readonly outcome: SyncOutcome;
   /** Kinds of the requests sent to the sources, in order. */
   readonly requests: readonly string[];
-  /** The write-backs that the sync requested. */
+  /** The records that the sync re-proposed through Paxos (write-backs), each with the ballot to exceed. */
   readonly writeBacks: readonly { readonly name: string; readonly above: Ballot }[];
 }
 
-type Prepare = (cluster: ReplicaRing, requests: readonly string[]) => Promise<void>;
+type PopulateStores = (cluster: ReplicaCluster, requests: readonly string[]) => Promise<void>;
 
-/** Sets up a rebalance in which node d replaces node b. After `prepare` fills the stores, d syncs from a and b. */
-const syncToD = (prepare: Prepare, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
-  syncTo(3, [0, 1], prepare, options);
+/** Sets up a rebalance in which node d replaces node b. After `populateStores` has run, d syncs from a and b. */
+const syncNewReplica = (populateStores: PopulateStores, options?: Partial<RangeSyncOptions>): Promise<SyncResult> =>
+  syncTo(3, [0, 1], populateStores, options);
 
-/** Syncs the node at index `self` from the nodes at the `from` indexes. */
+/** Syncs the node at `localIndex` from the nodes at `sourceIndexes`. */
 async function syncTo(
-  self: number,
-  from: readonly number[],
-  prepare: Prepare,
+  localIndex: number,
+  sourceIndexes: readonly number[],
+  populateStores: PopulateStores,
   { pageEntriesMax = 10, recordKeysMax = 4 }: Partial<RangeSyncOptions> = {},
 ): Promise<SyncResult> {
-  const cluster = new ReplicaRing(4, (ids) =>
-    createSingleRangeLayout(
-      2,
-      ids,
-      ids.slice(0, 3),
-      ids.filter((_, i) => i !== 1),
-    ),
-  );
+  const cluster = createRebalancingRing();
   const requests: string[] = [];
-  await prepare(cluster, requests);
-  const localNode = cluster.node(self);
-  const others = from.map((index) => cluster.node(index));
-  const sources = new Map(
-    others.map(({ id, store, views }) => [
-      id,
-      new SyncSource(
-        { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined },
-        { pageEntriesMax },
-      ),
-    ]),
-  );
+  await populateStores(cluster, requests);
+  const localNode = cluster.node(localIndex);
+  const others = sourceIndexes.map((index) => cluster.node(index));
+  const sources = new Map(others.map((source) => [source.id, createSyncSource(source, pageEntriesMax)]));
   const writeBacks: { readonly name: string; readonly above: Ballot }[] = [];
   const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => {
     const source = sources.get(target.nodeId);
     requests.push(request.kind);
     const reply =
-      request.kind === 'page' ? await source?.page(request as never) : await source?.records(request as never);
+      request.kind === 'page'
+        ? await source?.servePage(request as never)
+        : await source?.serveRecords(request as never);
     return { kind: 'reply', from: target.nodeId, reply };
   };
   const sync = new RangeSync(
     {
-      caller: { call: call as unknown as PeerCaller['call'] },
-      store: localNode.store,
-      views: localNode.views,
-      rules: ALL_RULES,
-      downloads: localNode.downloads,
+      ...buildSyncDeps(localNode, call),
       writeBack: (name, above) => {
         writeBacks.push({ name, above });
         return Promise.resolve(true);
       },
-      throttle: () => Promise.resolve(),
-      onRecordsStreamed: () => undefined,
-      onBytes: () => undefined,
     },
     { pageEntriesMax, recordKeysMax, callTimeoutMs: 500 },
     {
       epoch: 2,
-      isMoving: true,
+      isRebalancing: true,
       range: { from: 0 as Position, to: 0 as Position },
       sources: others.map(({ id }) => ({ nodeId: id, advertise: '' })),
       requiredReplies: others.length,
@@ -89,66 +67,66 @@ async function syncTo(
 }
 
 test('copies a record if no source promised a higher ballot', async () => {
-  const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
-    for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
+  const { cluster, outcome, writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
+    for (const node of [a, b]) await node?.store.accept(KEY, 'n', ballot(5), createTombstone(ballot(5)));
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
-  expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
+  expect(cluster.node(3).store.getSummary(KEY)?.accepted).toEqual(ballot(5));
 });
 
 test('re-proposes a record instead of copying it if another source promised a higher ballot', async () => {
-  const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
-    await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
-    await b?.store.accept(KEY, 'n', ballot(3), tombstone(ballot(3)));
+  const { cluster, outcome, writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
+    await a?.store.accept(KEY, 'n', ballot(5), createTombstone(ballot(5)));
+    await b?.store.accept(KEY, 'n', ballot(3), createTombstone(ballot(3)));
     await b?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, writeBacks]).toEqual(['done', [{ name: 'n', above: ballot(6) }]]);
-  expect(cluster.node(3).store.head(KEY)).toBe(null);
+  expect(cluster.node(3).store.getSummary(KEY)).toBe(null);
 });
 
 test('copies a promise if no source has a record', async () => {
-  const { cluster, outcome, writeBacks } = await syncToD(async ({ nodes: [a] }) => {
+  const { cluster, outcome, writeBacks } = await syncNewReplica(async ({ nodes: [a] }) => {
     await a?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
-  expect(cluster.node(3).store.head(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
+  expect(cluster.node(3).store.getSummary(KEY)).toMatchObject({ promised: ballot(6), accepted: ZERO_BALLOT });
 });
 
 test('updates existing keys and reports a partial sync if the index is full', async () => {
   const existingKey = 'ff'.repeat(20) as ObjectKey;
-  const { cluster, outcome } = await syncToD(async ({ nodes: [a, b, , d] }) => {
+  const { cluster, outcome } = await syncNewReplica(async ({ nodes: [a, b, , d] }) => {
     for (const node of [a, b])
-      for (const key of [KEY, existingKey]) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
-    await d?.store.accept(existingKey, 'n', ballot(3), tombstone(ballot(3)));
+      for (const key of [KEY, existingKey]) await node?.store.accept(key, 'n', ballot(5), createTombstone(ballot(5)));
+    await d?.store.accept(existingKey, 'n', ballot(3), createTombstone(ballot(3)));
     if (d !== undefined) d.store.isIndexFull = true;
   });
   expect(outcome).toBe('partial');
-  expect(cluster.node(3).store.head(KEY)).toBe(null);
-  expect(cluster.node(3).store.head(existingKey)?.accepted).toEqual(ballot(5));
+  expect(cluster.node(3).store.getSummary(KEY)).toBe(null);
+  expect(cluster.node(3).store.getSummary(existingKey)?.accepted).toEqual(ballot(5));
 });
 
 test('batches small records and reads them concurrently on the source', async () => {
   const keys = Array.from({ length: 100 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
   let activeReads = 0;
   let peakReads = 0;
-  const { cluster, outcome, requests } = await syncToD(
+  const { cluster, outcome, requests } = await syncNewReplica(
     async ({ nodes: [a, b] }) => {
       for (const node of [a, b]) {
         if (node === undefined) continue;
-        for (const key of keys) await node.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
+        for (const key of keys) await node.store.accept(key, 'n', ballot(5), createTombstone(ballot(5)));
         const load = node.store.load.bind(node.store);
-        node.store.load = async (key, head) => {
+        node.store.load = async (key, summary) => {
           peakReads = Math.max(peakReads, ++activeReads);
           await Promise.resolve();
           activeReads--;
-          return load(key, head);
+          return load(key, summary);
         };
       }
     },
     { pageEntriesMax: 100, recordKeysMax: 50 },
   );
   expect(outcome).toBe('done');
-  expect(keys.every((key) => cluster.node(3).store.head(key) !== null)).toBe(true);
+  expect(keys.every((key) => cluster.node(3).store.getSummary(key) !== null)).toBe(true);
   expect(requests).toEqual(['page', 'page', 'records', 'records']);
   expect(peakReads).toBeGreaterThan(10);
 });
@@ -156,9 +134,9 @@ test('batches small records and reads them concurrently on the source', async ()
 test('fetches the next batch while the previous one is being written', async () => {
   const keys = Array.from({ length: 8 }, (_, i) => i.toString(16).padStart(40, '0') as ObjectKey);
   const requestsAtWrite: number[] = [];
-  await syncToD(async ({ nodes: [a, b, , d] }, requests) => {
+  await syncNewReplica(async ({ nodes: [a, b, , d] }, requests) => {
     for (const node of [a, b])
-      for (const key of keys) await node?.store.accept(key, 'n', ballot(5), tombstone(ballot(5)));
+      for (const key of keys) await node?.store.accept(key, 'n', ballot(5), createTombstone(ballot(5)));
     if (d === undefined) return;
     const accept = d.store.accept.bind(d.store);
     d.store.accept = async (...record) => {
@@ -171,54 +149,54 @@ test('fetches the next batch while the previous one is being written', async () 
 });
 
 describe('with a source that may have lost promises in a crash', () => {
-  const CEILING = toCeilingBallot(ballot(8));
-  const accept = (node: RingNode | undefined, hlc: number): Promise<void> | undefined =>
-    node?.store.accept(KEY, 'n', ballot(hlc), tombstone(ballot(hlc)));
-  const simulateCrash = (node: RingNode | undefined): void => {
-    if (node !== undefined) node.store.recoveredPromiseCeiling = CEILING;
+  const PROMISE_UPPER_BOUND = toUpperBoundBallot(ballot(8));
+  const accept = (node: ReplicaNode | undefined, hlc: number): Promise<void> | undefined =>
+    node?.store.accept(KEY, 'n', ballot(hlc), createTombstone(ballot(hlc)));
+  const simulateCrash = (node: ReplicaNode | undefined): void => {
+    if (node !== undefined) node.store.recoveredPromiseCeiling = PROMISE_UPPER_BOUND;
   };
 
   test.each([['nothing', null] as const, ['an older record', 3] as const])(
-    're-proposes above every ballot that the source may have promised, if it holds %s',
+    're-proposes above any ballot the source may have promised, if the source stores %s',
     async (_title, olderHlc) => {
-      const { writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
+      const { writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
         simulateCrash(b);
         await accept(a, 5);
         if (olderHlc !== null) await accept(b, olderHlc);
       });
-      expect(writeBacks).toEqual([{ name: 'n', above: CEILING }]);
+      expect(writeBacks).toEqual([{ name: 'n', above: PROMISE_UPPER_BOUND }]);
     },
   );
 
-  test('copies a record that a majority, including that source, holds', async () => {
-    const { cluster, writeBacks } = await syncToD(async ({ nodes: [a, b] }) => {
+  test('copies a record that is stored on a majority that includes the crashed source', async () => {
+    const { cluster, writeBacks } = await syncNewReplica(async ({ nodes: [a, b] }) => {
       simulateCrash(b);
       for (const node of [a, b]) await accept(node, 5);
     });
     expect(writeBacks).toEqual([]);
-    expect(cluster.node(3).store.head(KEY)?.accepted).toEqual(ballot(5));
+    expect(cluster.node(3).store.getSummary(KEY)?.accepted).toEqual(ballot(5));
   });
 
-  test('writes back a record that only the local replica holds', async () => {
+  test('re-proposes a record that only the local replica stores', async () => {
     const { writeBacks } = await syncTo(0, [1], async ({ nodes: [a, b] }) => {
       simulateCrash(b);
       await accept(a, 5);
     });
-    expect(writeBacks).toEqual([{ name: 'n', above: CEILING }]);
+    expect(writeBacks).toEqual([{ name: 'n', above: PROMISE_UPPER_BOUND }]);
   });
 
-  test("passes a crashed source's promise ceiling to the new replica as its watermark", async () => {
-    const { cluster } = await syncToD(({ nodes: [a] }) => {
+  test('makes the new replica reject every ballot that the crashed source may have promised', async () => {
+    const { cluster } = await syncNewReplica(({ nodes: [a] }) => {
       simulateCrash(a);
       return Promise.resolve();
     });
-    expect(cluster.node(3).store.watermark(KEY)).toEqual(CEILING);
+    expect(cluster.node(3).store.watermark(KEY)).toEqual(PROMISE_UPPER_BOUND);
   });
 });
 
 test('re-proposes a local record if a source promised a higher ballot', async () => {
   const { writeBacks } = await syncTo(0, [1], async ({ nodes: [a, b] }) => {
-    await a?.store.accept(KEY, 'n', ballot(5), tombstone(ballot(5)));
+    await a?.store.accept(KEY, 'n', ballot(5), createTombstone(ballot(5)));
     await b?.store.promise(KEY, 'n', ballot(6), null);
   });
   expect(writeBacks).toEqual([{ name: 'n', above: ballot(6) }]);

@@ -1,16 +1,24 @@
-/** A previous replica deletes a record only after all current replicas acknowledge it within the same layout. */
-import { describe, expect, test } from '@jest/globals';
+/**
+ * Tests cleanup after a rebalance. A node that is no longer a replica may delete a record only after all current
+ * replicas have acknowledged the record in the same layout epoch.
+ */
+import { beforeEach, describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { PeerCaller } from '../../../../src/rpc/peer/peer-caller.ts';
-import type { ReceiptsReply } from '../../../../src/rpc/protocol/message.ts';
-import { SyncSource } from '../../../../src/kv/repair/sync-source.ts';
+import type { AcknowledgmentsReply } from '../../../../src/rpc/protocol/message.ts';
 import { ReplicaCleanup } from '../../../../src/kv/repair/replica-cleanup.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
-import { bodyId, liveRecord, tombstone } from '../../storage/store-fixture.ts';
+import { bodyId, buildLiveRecord, tombstone } from '../../storage/store-fixture.ts';
 import { silentLog } from '../../../support/silent-log.ts';
-import { flushMicrotasks, createSingleRangeLayout, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import {
+  flushMicrotasks,
+  createSingleRangeLayout,
+  ReplicaCluster,
+  type ReplicaNode,
+} from '../../../support/replica-cluster.ts';
+import { createSyncSource } from './repair-fixture.ts';
 
 const NAME = 'n';
 const KEY = objectKey(NAME, 48);
@@ -22,7 +30,7 @@ type RecordKind = 'object' | 'tombstone';
 
 /** Nodes a, b and c are the current replicas. Node d is a previous replica that still holds one record. */
 class Fixture {
-  readonly cluster = new ReplicaRing(4, (ids) => createSingleRangeLayout(EPOCH, ids, ids.slice(0, 3)));
+  readonly cluster = new ReplicaCluster(4, (ids) => createSingleRangeLayout(EPOCH, ids, ids.slice(0, 3)));
   readonly previousReplica = this.cluster.node(3);
   readonly replicas = this.cluster.nodes.slice(0, 3);
   readonly ballot: Ballot = { epoch: EPOCH - 1, hlc: 7, nodeId: this.previousReplica.id };
@@ -30,8 +38,8 @@ class Fixture {
   /** Called after all acknowledgments have been produced but before they are delivered. */
   beforeAcks: () => void = () => undefined;
   replyEpoch = EPOCH;
-  unreachableNode: RingNode | null = null;
-  settleResult: 'chosen' | 'absent' | 'failed' = 'failed';
+  unreachableNode: ReplicaNode | null = null;
+  writeBackResult: 'chosen' | 'absent' | 'failed' = 'failed';
   doneCount = 0;
 
   constructor(kind: RecordKind = 'object') {
@@ -39,10 +47,8 @@ class Fixture {
     const call = async (target: { readonly nodeId: never }, request: never): Promise<unknown> => {
       const replica = cluster.nodes.find(({ id }) => id === target.nodeId);
       if (replica === undefined || replica === this.unreachableNode) return { kind: 'not-sent', detail: 'unreachable' };
-      const { store, views } = replica;
-      const deps = { store, views, rules: ALL_RULES, throttle: () => Promise.resolve(), onSent: () => undefined };
-      const source = new SyncSource(deps, { pageEntriesMax: 9 });
-      const reply = (await source.confirm(request)) as ReceiptsReply;
+      const source = createSyncSource(replica, 9);
+      const reply = (await source.serveAcknowledgments(request)) as AcknowledgmentsReply;
       if (replica === this.replicas.at(-1)) this.beforeAcks();
       return { kind: 'reply', from: replica.id, reply: { ...reply, epoch: this.replyEpoch } };
     };
@@ -54,45 +60,51 @@ class Fixture {
         store: previousReplica.store,
         views: previousReplica.views,
         rules: ALL_RULES,
-        settle: () => Promise.resolve(this.settleResult),
+        writeBackKey: () => Promise.resolve(this.writeBackResult),
         onDone: () => {
           this.doneCount++;
         },
       },
-      { pageEntriesMax: 10, callTimeoutMs: 500, minorityRecordsMax: 5, retryMs: RETRY_MS },
+      { pageEntriesMax: 10, callTimeoutMs: 500, maxWriteBacksPerPass: 5, retryMs: RETRY_MS },
     );
     for (const node of cluster.nodes) this.storeRecord(node, kind);
   }
 
-  storeRecord({ store }: RingNode, kind: RecordKind): void {
+  storeRecord({ store }: ReplicaNode, kind: RecordKind): void {
     const { ballot } = this;
     if (kind === 'object') void store.stage(KEY, bodyId(1), BODY);
-    const record = kind === 'object' ? liveRecord(ballot, bodyId(1), BODY.length) : tombstone(ballot);
+    const record = kind === 'object' ? buildLiveRecord(ballot, bodyId(1), BODY.length) : tombstone(ballot);
     void store.accept(KEY, NAME, ballot, record);
   }
 
-  /** Leaves the replica with no value and a raised watermark, as after a tombstone purge. */
-  async purge({ store }: RingNode): Promise<void> {
-    await store.release([{ key: KEY }]);
+  /**
+   * Simulates a tombstone purge: deletes the key and raises the watermark, the ballot up to which keys may be purged.
+   */
+  async purge({ store }: ReplicaNode): Promise<void> {
+    await store.dropRegisters([{ key: KEY }]);
     await store.raiseWatermark({ from: 0 as never, to: 0 as never }, this.ballot);
   }
 
   async runPass(layout: Layout = this.previousReplica.views.view.layout): Promise<'kept' | 'deleted'> {
     this.cleanup.onLayout(layout);
     await flushMicrotasks();
-    return this.previousReplica.store.head(KEY) === null ? 'deleted' : 'kept';
+    return this.previousReplica.store.getSummary(KEY) === null ? 'deleted' : 'kept';
   }
 }
 
+let fixture: Fixture;
+
+beforeEach(() => {
+  fixture = new Fixture();
+});
+
 describe('cleanup on a previous replica', () => {
   test('deletes a record that every current replica holds', async () => {
-    const fixture = new Fixture();
     expect(await fixture.runPass()).toBe('deleted');
     expect([fixture.cleanup.isDone, fixture.doneCount]).toEqual([true, 1]);
   });
 
   test('keeps a record if the layout changes after the acknowledgments', async () => {
-    const fixture = new Fixture();
     const { cluster, previousReplica, cleanup } = fixture;
     const ids = cluster.nodes.map(({ id }) => id);
     const next = createSingleRangeLayout(EPOCH + 1, ids, ids.slice(0, 3), ids.slice(1));
@@ -104,47 +116,41 @@ describe('cleanup on a previous replica', () => {
     expect(cleanup.isDone).toBe(false);
   });
 
-  test('keeps a record until a replica that lacks it has received it', async () => {
-    const fixture = new Fixture();
+  test('keeps a record until the last current replica has received it', async () => {
     const [replica] = fixture.replicas;
     if (replica === undefined) throw new Error('no replica');
-    await replica.store.release([{ key: KEY }]);
+    await replica.store.dropRegisters([{ key: KEY }]);
     expect(await fixture.runPass()).toBe('kept');
     expect(fixture.cleanup.isDone).toBe(false);
     expect(fixture.cleanup.progress()).not.toBeNull();
     fixture.storeRecord(replica, 'object');
     fixture.cluster.clock.step();
     await flushMicrotasks();
-    expect(fixture.previousReplica.store.head(KEY)).toBeNull();
+    expect(fixture.previousReplica.store.getSummary(KEY)).toBeNull();
   });
 
   test('keeps a record while a replica has an older version', async () => {
-    const fixture = new Fixture();
     const older = { ...fixture.ballot, hlc: fixture.ballot.hlc - 1 };
-    await fixture.replicas[1]?.store.accept(KEY, NAME, older, liveRecord(older, bodyId(1), BODY.length));
+    await fixture.replicas[1]?.store.accept(KEY, NAME, older, buildLiveRecord(older, bodyId(1), BODY.length));
     expect(await fixture.runPass()).toBe('kept');
   });
 
-  test('keeps a record while a replica is missing its body', async () => {
-    const fixture = new Fixture();
+  test('keeps a record while a replica has the metadata but not the body', async () => {
     fixture.replicas[1]?.store.corruptBody(bodyId(1), null);
     expect(await fixture.runPass()).toBe('kept');
   });
 
   test('keeps a record if the replicas reply from another epoch', async () => {
-    const fixture = new Fixture();
     fixture.replyEpoch = EPOCH + 1;
     expect(await fixture.runPass()).toBe('kept');
   });
 
   test('keeps a record while a replica does not reply', async () => {
-    const fixture = new Fixture();
     fixture.unreachableNode = fixture.replicas[1] ?? null;
     expect(await fixture.runPass()).toBe('kept');
   });
 
   test('keeps a record during a rebalance', async () => {
-    const fixture = new Fixture();
     const ids = fixture.cluster.nodes.map(({ id }) => id);
     expect(await fixture.runPass(createSingleRangeLayout(EPOCH, ids, ids.slice(0, 3), [...ids.slice(0, 3)]))).toBe(
       'kept',
@@ -161,21 +167,23 @@ describe('cleanup on a previous replica', () => {
     expect(await fixture.runPass()).toBe(expected);
   });
 
-  test('deletes a key that has only a promise without requesting acknowledgments', async () => {
-    const fixture = new Fixture();
-    await fixture.previousReplica.store.release([{ key: KEY }]);
+  test('deletes a key that has a Paxos promise but no value, without requesting acknowledgments', async () => {
+    await fixture.previousReplica.store.dropRegisters([{ key: KEY }]);
     await fixture.previousReplica.store.promise(KEY, NAME, fixture.ballot, null);
-    for (const { store } of fixture.replicas) await store.release([{ key: KEY }]);
-    expect(fixture.previousReplica.store.head(KEY)?.accepted).toEqual(ZERO_BALLOT);
+    for (const { store } of fixture.replicas) await store.dropRegisters([{ key: KEY }]);
+    expect(fixture.previousReplica.store.getSummary(KEY)?.accepted).toEqual(ZERO_BALLOT);
     expect(await fixture.runPass()).toBe('deleted');
   });
 });
 
 describe('a record that only a previous replica holds', () => {
-  const createMinorityFixture = async (settleResult: Fixture['settleResult'], missingCount = 3): Promise<Fixture> => {
+  const createMinorityFixture = async (
+    writeBackResult: Fixture['writeBackResult'],
+    missingCount = 3,
+  ): Promise<Fixture> => {
     const fixture = new Fixture();
-    fixture.settleResult = settleResult;
-    for (const { store } of fixture.replicas.slice(0, missingCount)) await store.release([{ key: KEY }]);
+    fixture.writeBackResult = writeBackResult;
+    for (const { store } of fixture.replicas.slice(0, missingCount)) await store.dropRegisters([{ key: KEY }]);
     return fixture;
   };
 
@@ -183,8 +191,8 @@ describe('a record that only a previous replica holds', () => {
     ['absent', 'deleted'],
     ['chosen', 'kept'],
     ['failed', 'kept'],
-  ] as const)('after a write-back with result %s is %s', async (settleResult, expected) => {
-    expect(await (await createMinorityFixture(settleResult)).runPass()).toBe(expected);
+  ] as const)('if the Paxos write-back returns %s, the record is %s', async (writeBackResult, expected) => {
+    expect(await (await createMinorityFixture(writeBackResult)).runPass()).toBe(expected);
   });
 
   test('is kept after a forced recovery but does not block cleanup', async () => {

@@ -1,12 +1,12 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import { flushMicrotasks } from '../../../support/replica-ring.ts';
+import { type ReplicaCluster, flushMicrotasks } from '../../../support/replica-cluster.ts';
 import {
   getBodyId,
   generateBytes,
   getExisting,
   KEY,
-  createLargeBodyRing,
+  createLargeBodyCluster,
   putBytes,
   readAll,
   SMALL_BODY_LIMITS,
@@ -15,10 +15,15 @@ import {
 const BYTES = generateBytes(330);
 const FULL_RANGE = { offset: 0, length: 330 };
 
-describe('a large get', () => {
+async function createClusterWithObject(bytes: Buffer): Promise<ReplicaCluster> {
+  const cluster = createLargeBodyCluster();
+  await putBytes(cluster, cluster.node(0), bytes);
+  return cluster;
+}
+
+describe('reading a large object', () => {
   test('returns the same bytes through every node', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     for (const node of cluster.nodes) {
       const outcome = await getExisting(cluster, node);
       expect([outcome.body, outcome.record.body.where]).toEqual([null, 'file']);
@@ -36,8 +41,7 @@ describe('a large get', () => {
     [330, 5],
     [0, 0],
   ])('returns the range at offset %i with length %i', async (offset, length) => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     const { open } = await getExisting(cluster, cluster.node(1));
     expect((await readAll(cluster, open({ offset, length }))).equals(BYTES.subarray(offset, offset + length))).toBe(
       true,
@@ -45,8 +49,7 @@ describe('a large get', () => {
   });
 
   test('serves ranges of a small body without another RPC', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(16));
+    const cluster = await createClusterWithObject(generateBytes(16));
     const { open } = await getExisting(cluster, cluster.node(3));
     const calls = cluster.calls.length;
     expect((await readAll(cluster, open({ offset: 3, length: 5 }))).equals(generateBytes(16).subarray(3, 8))).toBe(
@@ -56,8 +59,7 @@ describe('a large get', () => {
   });
 
   test('reads locally if this node is a replica', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     const initialCount = cluster.calls.length;
     await readAll(cluster, (await getExisting(cluster, cluster.node(2))).open(FULL_RANGE));
     const fetches = cluster.calls.slice(initialCount).filter(({ request }) => request.kind === 'body-fetch');
@@ -65,8 +67,7 @@ describe('a large get', () => {
   });
 
   test('fetches lazily and limits read-ahead', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const cluster = await createClusterWithObject(generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
     await flushMicrotasks();
     const initialCount = cluster.countSent('body-fetch');
@@ -79,11 +80,10 @@ describe('a large get', () => {
   });
 
   test('streams from the nearest replica with consistency=one', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     await flushMicrotasks();
-    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
-    const outcome = await cluster.clock.until(
+    cluster.injectFault = (from, to) => (from !== to ? 'lose-request' : undefined);
+    const outcome = await cluster.clock.runUntilSettled(
       cluster.node(2).coordinator.get({ name: 'n', consistency: 'one', wantBody: true }),
     );
     if (outcome.kind !== 'found') throw new Error(outcome.kind);
@@ -100,44 +100,40 @@ describe('replica failure during a read', () => {
 
   test.each(OFFSETS)('fails over to another replica at byte %i', async (offset) => {
     for (const fault of ['lose-reply', 'hang'] as const) {
-      const cluster = createLargeBodyRing();
-      await putBytes(cluster, cluster.node(0), BYTES);
+      const cluster = await createClusterWithObject(BYTES);
       await flushMicrotasks();
       const { open } = await getExisting(cluster, cluster.node(0));
-      cluster.interfere = (_from, to, request) =>
+      cluster.injectFault = (_from, to, request) =>
         to === cluster.node(0).id && request.kind === 'body-fetch' && request.offset >= offset ? fault : undefined;
       expect((await readAll(cluster, open(FULL_RANGE))).equals(BYTES)).toBe(true);
     }
   });
 
   test('waits if all replicas are temporarily unreachable', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+    const cluster = await createClusterWithObject(BYTES);
     const { open } = await getExisting(cluster, cluster.node(3));
     const reader = open(FULL_RANGE);
-    const first = await cluster.clock.until(reader.next());
+    const first = await cluster.clock.runUntilSettled(reader.next());
     const startedAt = cluster.clock.nowMs;
-    cluster.interfere = (_from, _to, request) =>
+    cluster.injectFault = (_from, _to, request) =>
       request.kind === 'body-fetch' && cluster.clock.nowMs < startedAt + 10_000 ? 'lose-request' : undefined;
     expect(Buffer.concat([first ?? Buffer.alloc(0), await readAll(cluster, reader)]).equals(BYTES)).toBe(true);
   });
 
   test('rejects instead of truncating the body if all replicas stay unreachable', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+    const cluster = await createClusterWithObject(generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
-    await cluster.clock.until(reader.next());
-    cluster.interfere = () => 'lose-request';
+    await cluster.clock.runUntilSettled(reader.next());
+    cluster.injectFault = () => 'lose-request';
     await expect(readAll(cluster, reader)).rejects.toThrow('no replica that holds the object data responded');
   });
 });
 
-describe('replacing an object', () => {
-  test('during a read fails that read immediately instead of mixing versions', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(3_000));
+describe('overwriting an object', () => {
+  test('fails a read in progress immediately, instead of mixing versions', async () => {
+    const cluster = await createClusterWithObject(generateBytes(3_000));
     const reader = (await getExisting(cluster, cluster.node(3))).open({ offset: 0, length: 3_000 });
-    await cluster.clock.until(reader.next());
+    await cluster.clock.runUntilSettled(reader.next());
     await putBytes(cluster, cluster.node(0), BYTES);
     await flushMicrotasks();
     const startedAt = cluster.clock.nowMs;
@@ -145,13 +141,12 @@ describe('replacing an object', () => {
     expect(cluster.clock.nowMs).toBe(startedAt);
   });
 
-  test('before the first byte is sent restarts the read on the new record', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), generateBytes(200, 3));
+  test('restarts a read on the new version if no bytes have been sent yet', async () => {
+    const cluster = await createClusterWithObject(generateBytes(200, 3));
     await flushMicrotasks();
     const oldBodyId = getBodyId(cluster.node(0));
     let isReplaced = false;
-    cluster.interfere = (_from, _to, request) => {
+    cluster.injectFault = (_from, _to, request) => {
       if (request.kind !== 'body-fetch' || request.bodyId !== oldBodyId || isReplaced) return undefined;
       isReplaced = true;
       for (const { store } of cluster.nodes) store.corruptBody(oldBodyId, null);
@@ -166,9 +161,8 @@ describe('replacing an object', () => {
 describe('a corrupt body', () => {
   const corruptBytes = Buffer.from(BYTES).fill(0, 100, 101);
 
-  test('is visible in the digest that inspect reports', async () => {
-    const cluster = createLargeBodyRing();
-    await putBytes(cluster, cluster.node(0), BYTES);
+  test('changes the SHA-256 that the inspect RPC reports', async () => {
+    const cluster = await createClusterWithObject(BYTES);
     await flushMicrotasks();
     const { replica, store } = cluster.node(1);
     const intactReply = await replica.inspect({ kind: 'inspect', name: 'n' }, 1_000);
@@ -181,9 +175,8 @@ describe('a corrupt body', () => {
   });
 });
 
-test('a replica that cannot fetch a large body does not accept its record and queues a repair', async () => {
-  const cluster = createLargeBodyRing();
-  await putBytes(cluster, cluster.node(0), BYTES);
+test('a replica that cannot fetch a large body rejects the Paxos ACCEPT and queues a repair', async () => {
+  const cluster = await createClusterWithObject(BYTES);
   await flushMicrotasks();
   const acceptRequest = cluster.calls.find(({ request }) => request.kind === 'accept')?.request;
   if (acceptRequest?.kind !== 'accept') throw new Error('expected an ACCEPT');
@@ -198,9 +191,9 @@ test('a replica that cannot fetch a large body does not accept its record and qu
     record,
     holders: [a, b, c],
   };
-  const reply = await cluster.clock.until(cluster.node(2).replica.accept(request, 2_000));
+  const reply = await cluster.clock.runUntilSettled(cluster.node(2).replica.accept(request, 2_000));
   expect(reply).toMatchObject({ kind: 'accept-reply', state: 'body-missing' });
-  expect(cluster.node(2).store.head(KEY)?.accepted).toEqual(acceptRequest.ballot);
+  expect(cluster.node(2).store.getSummary(KEY)?.accepted).toEqual(acceptRequest.ballot);
   await flushMicrotasks();
   expect(cluster.node(2).queuedRepairs).toEqual(['n']);
 });

@@ -1,45 +1,60 @@
 import { hash } from 'node:crypto';
-import { describe, expect, test } from '@jest/globals';
-import { countLiveChunks } from '../../../../src/common/domain/body-memory.ts';
+import { beforeEach, describe, expect, test } from '@jest/globals';
+import { countAllocatedChunks } from '../../../../src/common/domain/body-memory.ts';
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import { createSingleRangeLayout, flushMicrotasks, ReplicaRing, type RingNode } from '../../../support/replica-ring.ts';
+import {
+  createSingleRangeLayout,
+  flushMicrotasks,
+  ReplicaCluster,
+  type ReplicaNode,
+} from '../../../support/replica-cluster.ts';
 import {
   generateBytes,
   getBodyId,
   getExisting,
   KEY,
-  createLargeBodyRing,
+  createLargeBodyCluster,
   putBytes,
   readAll,
   SMALL_BODY_LIMITS,
   startPut,
   TestSource,
-  until,
+  advanceUntil,
 } from '../../../support/large-bodies.ts';
+import { buildPut } from '../../../support/builders.ts';
 
 const BYTES = generateBytes(330);
-const CHUNKS = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);
+const CHUNK_COUNT = Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes);
 
-/** Returns whether the node holds the record and a body equal to `bytes`. */
-async function hasObject(node: RingNode, bytes: Buffer): Promise<boolean> {
-  if (node.store.head(KEY)?.kind !== 'object') return false;
+/** Returns whether the node stores the object with a body equal to `bytes`. */
+async function hasObject(node: ReplicaNode, bytes: Buffer): Promise<boolean> {
+  if (node.store.getSummary(KEY)?.kind !== 'object') return false;
   const body = await node.store.readBody(KEY, getBodyId(node), 0, bytes.length + 1);
   return body?.bytes.equals(bytes) === true;
 }
 
-async function expectReplicated(cluster: ReplicaRing, nodes: readonly RingNode[], bytes: Buffer): Promise<void> {
-  await until(cluster, () => nodes.every((node) => node.store.head(KEY)?.kind === 'object'));
+async function expectReplicated(cluster: ReplicaCluster, nodes: readonly ReplicaNode[], bytes: Buffer): Promise<void> {
+  await advanceUntil(cluster, () => nodes.every((node) => node.store.getSummary(KEY)?.kind === 'object'));
   for (const node of nodes) expect(await hasObject(node, bytes)).toBe(true);
 }
+
+const sleep = (cluster: ReplicaCluster, ms: number): Promise<void> =>
+  new Promise((resolve) => void cluster.clock.after(ms, resolve));
+
+let cluster: ReplicaCluster;
+
+beforeEach(() => {
+  cluster = createLargeBodyCluster();
+});
 
 describe('a large put', () => {
   test.each([1, 20, 32, 33, 1000])(
     'reaches every replica in full chunks when the client sends %i bytes at a time',
     async (writeSize) => {
-      const cluster = createLargeBodyRing();
-      const outcome = await cluster.clock.until(startPut(cluster.node(3), new TestSource(BYTES, writeSize)));
+      const cluster = createLargeBodyCluster();
+      const outcome = await cluster.clock.runUntilSettled(startPut(cluster.node(3), new TestSource(BYTES, writeSize)));
       expect(outcome).toMatchObject({
         kind: 'stored',
         isCreated: true,
@@ -51,21 +66,19 @@ describe('a large put', () => {
         cluster.countSent('stage-end'),
         cluster.countSent('prepare'),
         cluster.countSent('accept'),
-      ]).toEqual([3 * CHUNKS, 3, 3, 3]);
+      ]).toEqual([3 * CHUNK_COUNT, 3, 3, 3]);
       expect(cluster.calls.every(({ request }) => request.kind !== 'prepare' || request.body === null)).toBe(true);
-      expect(cluster.node(3).store.head(KEY)).toBe(null);
+      expect(cluster.node(3).store.getSummary(KEY)).toBe(null);
     },
   );
 
   test('falls back to an inline put if the body is small', async () => {
-    const cluster = createLargeBodyRing();
     expect((await putBytes(cluster, cluster.node(0), generateBytes(16))).kind).toBe('stored');
     expect([cluster.countSent('stage'), cluster.countSent('prepare')]).toEqual([0, 3]);
     expect((await getExisting(cluster, cluster.node(1))).body).toEqual(generateBytes(16));
   });
 
   test('sends no empty chunk if the size is a multiple of the chunk size', async () => {
-    const cluster = createLargeBodyRing();
     expect(await putBytes(cluster, cluster.node(0), generateBytes(64))).toMatchObject({
       kind: 'stored',
       receipt: { size: 64 },
@@ -75,7 +88,6 @@ describe('a large put', () => {
   });
 
   test('leaves no open writer or staging file', async () => {
-    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), BYTES);
     await flushMicrotasks();
     for (const { store } of cluster.nodes) expect([store.writerCount, store.staging.size]).toEqual([0, 0]);
@@ -83,12 +95,12 @@ describe('a large put', () => {
 });
 
 describe('replica failure during an upload', () => {
-  test.each(Array.from({ length: CHUNKS }, (_, i) => i))(
+  test.each(Array.from({ length: CHUNK_COUNT }, (_, i) => i))(
     'a replica that fails permanently at chunk %i is dropped and downloads the rest from its peers',
     async (chunk) => {
-      const cluster = createLargeBodyRing();
+      const cluster = createLargeBodyCluster();
       const victim = cluster.node(2).id;
-      cluster.interfere = (_from, to, request) =>
+      cluster.injectFault = (_from, to, request) =>
         to === victim && request.kind === 'stage' && request.offset >= chunk * SMALL_BODY_LIMITS.chunkBytes
           ? 'lose-request'
           : undefined;
@@ -99,13 +111,13 @@ describe('replica failure during an upload', () => {
     },
   );
 
-  test.each(Array.from({ length: CHUNKS }, (_, i) => i))(
+  test.each(Array.from({ length: CHUNK_COUNT }, (_, i) => i))(
     'chunk %i is resent after a transient failure',
     async (chunk) => {
-      const cluster = createLargeBodyRing();
+      const cluster = createLargeBodyCluster();
       const victims = [cluster.node(1).id, cluster.node(2).id];
       let failuresLeft = 2;
-      cluster.interfere = (_from, to, request) =>
+      cluster.injectFault = (_from, to, request) =>
         victims.includes(to) &&
         request.kind === 'stage' &&
         request.offset === chunk * SMALL_BODY_LIMITS.chunkBytes &&
@@ -118,18 +130,16 @@ describe('replica failure during an upload', () => {
     },
   );
 
-  test('stage-end is resent if its reply is lost', async () => {
-    const cluster = createLargeBodyRing();
+  test('the final message of the upload (stage-end) is resent if its reply is lost', async () => {
     let failuresLeft = 3;
-    cluster.interfere = (_from, _to, request) =>
+    cluster.injectFault = (_from, _to, request) =>
       request.kind === 'stage-end' && failuresLeft-- > 0 ? 'lose-reply' : undefined;
     expect((await putBytes(cluster, cluster.node(0), BYTES)).kind).toBe('stored');
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), BYTES);
   });
 
   test('fails early without proposing if two of three replicas are unreachable', async () => {
-    const cluster = createLargeBodyRing();
-    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
+    cluster.injectFault = (from, to) => (from !== to ? 'lose-request' : undefined);
     expect(await putBytes(cluster, cluster.node(0), BYTES)).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_NO_QUORUM',
@@ -141,7 +151,6 @@ describe('replica failure during an upload', () => {
   });
 
   test('tolerates one full replica but rejects the put if two are full', async () => {
-    const cluster = createLargeBodyRing();
     cluster.node(2).store.isFull = true;
     expect(await putBytes(cluster, cluster.node(0), BYTES)).toMatchObject({
       kind: 'stored',
@@ -156,8 +165,7 @@ describe('replica failure during an upload', () => {
 });
 
 describe('upload flow control', () => {
-  test('matches the second fastest replica, and drops and later repairs one that lags too far', async () => {
-    const cluster = createLargeBodyRing();
+  test('proceeds at the speed of the quorum; a replica that lags too far is dropped and repaired later', async () => {
     const disk = Promise.withResolvers<undefined>();
     cluster.node(2).store.beforeAppend = () => disk.promise;
     const largeBody = generateBytes(2_000);
@@ -178,40 +186,16 @@ describe('upload flow control', () => {
   });
 
   test('waits for a slightly slower replica', async () => {
-    const cluster = createLargeBodyRing();
-    cluster.node(2).store.beforeAppend = () =>
-      new Promise((resolve) => {
-        cluster.clock.after(2, () => {
-          resolve();
-        });
-      });
-    for (const i of [0, 1])
-      cluster.node(i).store.beforeAppend = () =>
-        new Promise((resolve) => {
-          cluster.clock.after(1, () => {
-            resolve();
-          });
-        });
+    cluster.node(2).store.beforeAppend = () => sleep(cluster, 2);
+    for (const i of [0, 1]) cluster.node(i).store.beforeAppend = () => sleep(cluster, 1);
     expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(3_000));
     expect(cluster.downloadedBytes).toBe(0);
   });
 
   test('does not wait for a much slower replica', async () => {
-    const cluster = createLargeBodyRing();
-    cluster.node(2).store.beforeAppend = () =>
-      new Promise((resolve) => {
-        cluster.clock.after(100, () => {
-          resolve();
-        });
-      });
-    for (const i of [0, 1])
-      cluster.node(i).store.beforeAppend = () =>
-        new Promise((resolve) => {
-          cluster.clock.after(1, () => {
-            resolve();
-          });
-        });
+    cluster.node(2).store.beforeAppend = () => sleep(cluster, 100);
+    for (const i of [0, 1]) cluster.node(i).store.beforeAppend = () => sleep(cluster, 1);
     expect((await putBytes(cluster, cluster.node(0), generateBytes(3_000))).kind).toBe('stored');
     expect(cluster.clock.nowMs).toBeLessThan(500);
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), generateBytes(3_000));
@@ -219,7 +203,6 @@ describe('upload flow control', () => {
   });
 
   test('applies backpressure to the source when the quorum is slow', async () => {
-    const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     for (const i of [1, 2]) cluster.node(i).store.beforeAppend = () => disk.promise;
     const source = new TestSource(generateBytes(2_000), 20);
@@ -227,12 +210,11 @@ describe('upload flow control', () => {
     for (let i = 0; i < 20; i++) await flushMicrotasks();
     expect(source.consumedBytes).toBeLessThanOrEqual(SMALL_BODY_LIMITS.lagBytesMax);
     disk.resolve(undefined);
-    expect((await cluster.clock.until(outcome)).kind).toBe('stored');
+    expect((await cluster.clock.runUntilSettled(outcome)).kind).toBe('stored');
     expect(cluster.downloadedBytes).toBe(0);
   });
 
   test('rejects uploads above the concurrency limit without reading their bodies', async () => {
-    const cluster = createLargeBodyRing();
     const disk = Promise.withResolvers<undefined>();
     for (const { store } of cluster.nodes) store.beforeAppend = () => disk.promise;
     const sources = [1, 2, 3].map((salt) => new TestSource(generateBytes(2_000, salt), 20));
@@ -240,7 +222,7 @@ describe('upload flow control', () => {
     expect(await outcomes[2]).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_OVERLOADED' });
     expect(sources[2]?.consumedBytes).toBe(20);
     disk.resolve(undefined);
-    expect((await cluster.clock.until(Promise.all(outcomes.slice(0, 2)))).map(({ kind }) => kind)).toEqual([
+    expect((await cluster.clock.runUntilSettled(Promise.all(outcomes.slice(0, 2)))).map(({ kind }) => kind)).toEqual([
       'stored',
       'stored',
     ]);
@@ -248,13 +230,13 @@ describe('upload flow control', () => {
 });
 
 describe('a failed upload leaves no object or staged data', () => {
-  const expectNoTrace = async (cluster: ReplicaRing): Promise<void> => {
+  const expectNothingStored = async (cluster: ReplicaCluster): Promise<void> => {
     await flushMicrotasks();
     expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([0, 0]);
     for (const { store } of cluster.nodes) expect([store.staging.size, store.writerCount]).toEqual([0, 0]);
     expect(
       (
-        await cluster.clock.until(
+        await cluster.clock.runUntilSettled(
           cluster.node(1).coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
         )
       ).kind,
@@ -262,18 +244,16 @@ describe('a failed upload leaves no object or staged data', () => {
   };
 
   test.each([0, 10, 20, 40, 100, 320])('when the client aborts after %i bytes', async (abortOffset) => {
-    const cluster = createLargeBodyRing();
     const source = new TestSource(BYTES, 20);
     source.failAfterBytes = abortOffset;
-    expect(await cluster.clock.until(startPut(cluster.node(0), source))).toMatchObject({
+    expect(await cluster.clock.runUntilSettled(startPut(cluster.node(0), source))).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_REQUEST_INVALID',
     });
-    await expectNoTrace(cluster);
+    await expectNothingStored(cluster);
   });
 
   test.each([10, 330])('when the digest does not match (%i-byte body)', async (size) => {
-    const cluster = createLargeBodyRing();
     const verify = (): { code: 'DHT_ERR_DIGEST_MISMATCH'; detail: string } => ({
       code: 'DHT_ERR_DIGEST_MISMATCH',
       detail: 'no',
@@ -282,21 +262,19 @@ describe('a failed upload leaves no object or staged data', () => {
       kind: 'not-applied',
       code: 'DHT_ERR_DIGEST_MISMATCH',
     });
-    await expectNoTrace(cluster);
+    await expectNothingStored(cluster);
   });
 
   test.each([329, 331, 5])('when the length differs from the declared %i bytes', async (expectedSize) => {
-    const cluster = createLargeBodyRing();
     expect(await putBytes(cluster, cluster.node(0), BYTES, { expectedSize })).toMatchObject({
       kind: 'not-applied',
       code: 'DHT_ERR_REQUEST_INVALID',
     });
-    await expectNoTrace(cluster);
+    await expectNothingStored(cluster);
   });
 
-  test('when the node shuts down mid-upload, and leaves no timers', async () => {
-    const cluster = createLargeBodyRing();
-    cluster.interfere = (from, to) => (from !== to ? 'lose-request' : undefined);
+  test('when the node shuts down mid-upload (no timers remain either)', async () => {
+    cluster.injectFault = (from, to) => (from !== to ? 'lose-request' : undefined);
     const outcome = startPut(cluster.node(0), new TestSource(BYTES, 20));
     await flushMicrotasks();
     cluster.node(0).coordinator.stop();
@@ -310,10 +288,10 @@ describe('a failed upload leaves no object or staged data', () => {
   });
 });
 
-describe('a body that is lost between staging and ACCEPT', () => {
-  /** Deletes the body from every node on each ACCEPT, and optionally partitions one node from then on. */
-  const loseBodies = (cluster: ReplicaRing, partitionedNode: NodeId | null): void => {
-    cluster.interfere = (from, to, request) => {
+describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
+  /** On each ACCEPT, deletes the body from every node. Optionally partitions one node after the first ACCEPT. */
+  const loseBodies = (cluster: ReplicaCluster, partitionedNode: NodeId | null): void => {
+    cluster.injectFault = (from, to, request) => {
       if (request.kind === 'accept' && request.record.kind === 'object') {
         for (const { store } of cluster.nodes) store.corruptBody(request.record.body.bodyId, null);
       }
@@ -326,8 +304,7 @@ describe('a body that is lost between staging and ACCEPT', () => {
     };
   };
 
-  test('ends the put immediately as unknown if all replicas report it missing', async () => {
-    const cluster = createLargeBodyRing();
+  test('makes the put return "unknown" immediately if all replicas report the body missing', async () => {
     loseBodies(cluster, null);
     expect(await putBytes(cluster, cluster.node(3), BYTES)).toMatchObject({
       kind: 'unknown',
@@ -336,13 +313,12 @@ describe('a body that is lost between staging and ACCEPT', () => {
     expect(cluster.clock.nowMs).toBeLessThan(100);
   });
 
-  test('times out as unknown if one replica hangs, and does not block the next write', async () => {
-    const cluster = createLargeBodyRing();
+  test('makes the put time out as "unknown" if one replica hangs, and does not block the next write', async () => {
     loseBodies(cluster, cluster.node(2).id);
     const first = startPut(cluster.node(0), new TestSource(BYTES, 20));
-    expect((await cluster.clock.until(first)).kind).toBe('unknown');
+    expect((await cluster.clock.runUntilSettled(first)).kind).toBe('unknown');
     expect(cluster.clock.nowMs).toBeLessThan(32_000);
-    cluster.interfere = () => undefined;
+    cluster.injectFault = () => undefined;
     const nextStartedAt = cluster.clock.nowMs;
     expect((await putBytes(cluster, cluster.node(0), generateBytes(3))).kind).toBe('stored');
     expect(cluster.clock.nowMs - nextStartedAt).toBeLessThan(1_000);
@@ -351,7 +327,6 @@ describe('a body that is lost between staging and ACCEPT', () => {
 
 describe('conditions and retries', () => {
   test('a precondition that already fails is reported before the body is uploaded', async () => {
-    const cluster = createLargeBodyRing();
     await putBytes(cluster, cluster.node(0), generateBytes(3));
     const outcome = await putBytes(cluster, cluster.node(1), BYTES, { condition: { kind: 'absent' } });
     expect(outcome.kind).toBe('precondition-failed');
@@ -359,33 +334,26 @@ describe('conditions and retries', () => {
   });
 
   test('the precondition is evaluated again in the Paxos round', async () => {
-    const cluster = createLargeBodyRing();
     const source = new TestSource(BYTES, 20);
     const next = source.next.bind(source);
-    let wasOvertaken = false;
+    let wasOverwritten = false;
     source.next = async () => {
-      if (source.consumedBytes > 100 && !wasOvertaken) {
-        wasOvertaken = true;
-        await cluster.node(1).coordinator.put({
-          name: 'n',
-          body: generateBytes(3),
-          contentType: '',
-          meta: [],
-          condition: { kind: 'none' },
-          opId: null,
-        });
+      if (source.consumedBytes > 100 && !wasOverwritten) {
+        wasOverwritten = true;
+        await cluster.node(1).coordinator.put(buildPut('n', generateBytes(3)));
       }
       return next();
     };
-    const outcome = await cluster.clock.until(startPut(cluster.node(0), source, { condition: { kind: 'absent' } }));
-    expect([wasOvertaken, outcome.kind]).toEqual([true, 'precondition-failed']);
+    const outcome = await cluster.clock.runUntilSettled(
+      startPut(cluster.node(0), source, { condition: { kind: 'absent' } }),
+    );
+    expect([wasOverwritten, outcome.kind]).toEqual([true, 'precondition-failed']);
     expect((await getExisting(cluster, cluster.node(2))).body).toEqual(generateBytes(3));
   });
 });
 
 describe('a layout change during an upload', () => {
   test('a new replica downloads the body when it receives the ACCEPT', async () => {
-    const cluster = createLargeBodyRing();
     const [a, b, c, d] = cluster.nodes.map(({ id }) => id) as [NodeId, NodeId, NodeId, NodeId];
     const source = new TestSource(BYTES, 20);
     const next = source.next.bind(source);
@@ -395,8 +363,8 @@ describe('a layout change during an upload', () => {
           void views.adopt(createSingleRangeLayout(2, [a, b, c, d], [a, b, c], [d, b, c]));
       return next();
     };
-    cluster.interfere = (_from, to, request) => (to === b && request.kind === 'accept' ? 'lose-request' : undefined);
-    const outcome = await cluster.clock.until(startPut(cluster.node(0), source));
+    cluster.injectFault = (_from, to, request) => (to === b && request.kind === 'accept' ? 'lose-request' : undefined);
+    const outcome = await cluster.clock.runUntilSettled(startPut(cluster.node(0), source));
     expect(outcome.kind).toBe('stored');
     expect(await hasObject(cluster.node(3), BYTES)).toBe(true);
     expect(cluster.downloadedBytes).toBe(330);
@@ -406,15 +374,17 @@ describe('a layout change during an upload', () => {
 
 describe('the chunk buffers of a large put', () => {
   /** Returns the number of pooled chunks still in use after all replicas have stored the object. */
-  const countChunksInUse = async (cluster: ReplicaRing): Promise<number> => {
-    const before = countLiveChunks();
+  const countChunksInUse = async (cluster: ReplicaCluster): Promise<number> => {
+    const before = countAllocatedChunks();
     const bytes = generateBytes(3 * BODY_LIMITS.chunkBytes);
-    expect((await cluster.clock.until(startPut(cluster.node(3), new TestSource(bytes, 50_000)))).kind).toBe('stored');
+    expect((await cluster.clock.runUntilSettled(startPut(cluster.node(3), new TestSource(bytes, 50_000)))).kind).toBe(
+      'stored',
+    );
     await expectReplicated(cluster, cluster.nodes.slice(0, 3), bytes);
-    return countLiveChunks() - before;
+    return countAllocatedChunks() - before;
   };
-  const createFullSizeCluster = (): ReplicaRing =>
-    new ReplicaRing(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, BODY_LIMITS);
+  const createFullSizeCluster = (): ReplicaCluster =>
+    new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)), ALL_RULES, BODY_LIMITS);
 
   test('return to the pool once every replica has written them', async () => {
     expect(await countChunksInUse(createFullSizeCluster())).toBe(0);
@@ -423,7 +393,7 @@ describe('the chunk buffers of a large put', () => {
   test('are not reused after a chunk was resent', async () => {
     const cluster = createFullSizeCluster();
     let isLost = false;
-    cluster.interfere = (_from, _to, request) => {
+    cluster.injectFault = (_from, _to, request) => {
       if (isLost || request.kind !== 'stage') return undefined;
       isLost = true;
       return 'lose-request';
@@ -434,21 +404,20 @@ describe('the chunk buffers of a large put', () => {
 
 describe('a read during an upload', () => {
   test('returns either the complete old object or the complete new one', async () => {
-    const cluster = createLargeBodyRing();
     const first = generateBytes(200, 5);
     await putBytes(cluster, cluster.node(0), first);
     const source = new TestSource(BYTES, 20);
-    const gate = Promise.withResolvers<undefined>();
+    const resumeUpload = Promise.withResolvers<undefined>();
     const next = source.next.bind(source);
     source.next = async () => {
-      if (source.consumedBytes === 200) await gate.promise;
+      if (source.consumedBytes === 200) await resumeUpload.promise;
       return next();
     };
     const outcome = startPut(cluster.node(1), source);
     const before = await getExisting(cluster, cluster.node(3));
     expect((await readAll(cluster, before.open({ offset: 0, length: 200 }))).equals(first)).toBe(true);
-    gate.resolve(undefined);
-    expect((await cluster.clock.until(outcome)).kind).toBe('stored');
+    resumeUpload.resolve(undefined);
+    expect((await cluster.clock.runUntilSettled(outcome)).kind).toBe('stored');
     const after = await getExisting(cluster, cluster.node(3));
     expect((await readAll(cluster, after.open({ offset: 0, length: 330 }))).equals(BYTES)).toBe(true);
   });

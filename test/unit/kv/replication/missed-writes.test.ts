@@ -1,30 +1,24 @@
-/** Reads and writes report replicas that missed a write to the repair subsystem. */
+/** Tests that reads and writes store a repair hint for each replica that missed a write. */
 import { describe, expect, test } from '@jest/globals';
 import { isZeroBallot } from '../../../../src/common/domain/ballot.ts';
 import type { PeerRequest } from '../../../../src/rpc/protocol/message.ts';
-import { flushMicrotasks, createSingleRangeLayout, ReplicaRing } from '../../../support/replica-ring.ts';
+import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
+import { buildPut } from '../../../support/builders.ts';
 
 const NAME = 'n';
 
-async function put(cluster: ReplicaRing, body: string): Promise<string> {
-  const outcome = await cluster.clock.until(
-    cluster.node(0).coordinator.put({
-      name: NAME,
-      body: Buffer.from(body),
-      contentType: 'text/plain',
-      meta: [],
-      condition: { kind: 'none' },
-      opId: null,
-    }),
+async function put(cluster: ReplicaCluster, body: string): Promise<string> {
+  const outcome = await cluster.clock.runUntilSettled(
+    cluster.node(0).coordinator.put(buildPut(NAME, body, { contentType: 'text/plain' })),
   );
   await flushMicrotasks();
   return outcome.kind;
 }
 
-const createCluster = (): ReplicaRing => new ReplicaRing(3, (ids) => createSingleRangeLayout(1, ids, ids));
+const createCluster = (): ReplicaCluster => new ReplicaCluster(3, (ids) => createSingleRangeLayout(1, ids, ids));
 
-function dropRequests(cluster: ReplicaRing, kinds: readonly PeerRequest['kind'][]): void {
-  cluster.interfere = (_from, to, request) =>
+function dropRequests(cluster: ReplicaCluster, kinds: readonly PeerRequest['kind'][]): void {
+  cluster.injectFault = (_from, to, request) =>
     to === cluster.node(2).id && kinds.includes(request.kind) ? 'lose-request' : undefined;
 }
 
@@ -41,7 +35,7 @@ describe('hinted handoff', () => {
 
   test('stores a hint when the ACCEPT times out after the write has completed', async () => {
     const cluster = createCluster();
-    cluster.interfere = (_from, to, request) =>
+    cluster.injectFault = (_from, to, request) =>
       to === cluster.node(2).id && request.kind === 'accept' ? 'hang' : undefined;
     expect(await put(cluster, 'x')).toBe('stored');
     expect(cluster.missed).toEqual([]);
@@ -50,29 +44,31 @@ describe('hinted handoff', () => {
     expect(cluster.missed).toMatchObject([{ missedBy: cluster.node(2).id, cause: 'write' }]);
   });
 
-  test('stores a hint for a replica with a newer layout, however late it replies', async () => {
+  test('stores a hint if a replica with a newer layout rejects the write, however late it replies', async () => {
     for (const delayTicks of [0, 1, 4, 16, 64]) {
       const cluster = createCluster();
       const ids = cluster.nodes.map(({ id }) => id);
       const newer = createSingleRangeLayout(2, ids, ids);
-      cluster.interfere = (_from, to, request) => {
+      cluster.injectFault = (_from, to, request) => {
         if (to !== cluster.node(2).id || request.kind !== 'accept' || request.epoch === newer.epoch) return undefined;
         cluster.node(2).views.view = { ...cluster.node(2).views.view, layout: newer };
         return 'late';
       };
       cluster.replyDelayTicks = delayTicks;
       expect(await put(cluster, 'x')).toBe('stored');
-      const isHeld = cluster
+      const hasAccepted = cluster
         .node(2)
         .store.scan({ from: 0, to: 0 } as never, null, 10)
         .entries.some(({ accepted }) => !isZeroBallot(accepted));
-      expect({ replyDelayTicks: delayTicks, isHeld, missedBy: cluster.missed.map(({ missedBy }) => missedBy) }).toEqual(
-        {
-          replyDelayTicks: delayTicks,
-          isHeld,
-          missedBy: isHeld ? [] : [cluster.node(2).id],
-        },
-      );
+      expect({
+        replyDelayTicks: delayTicks,
+        hasAccepted,
+        missedBy: cluster.missed.map(({ missedBy }) => missedBy),
+      }).toEqual({
+        replyDelayTicks: delayTicks,
+        hasAccepted,
+        missedBy: hasAccepted ? [] : [cluster.node(2).id],
+      });
     }
   });
 
@@ -90,9 +86,9 @@ describe('hinted handoff', () => {
     expect(cluster.missed).toEqual([]);
   });
 
-  test('stores no hint for a write that was not chosen', async () => {
+  test('stores no hint for a write that did not reach a quorum', async () => {
     const cluster = createCluster();
-    cluster.interfere = (_from, to, request) =>
+    cluster.injectFault = (_from, to, request) =>
       to !== cluster.node(0).id && request.kind === 'accept' ? 'lose-request' : undefined;
     void put(cluster, 'x');
     await flushMicrotasks();
@@ -106,9 +102,9 @@ describe('read repair', () => {
     dropRequests(cluster, ['prepare', 'accept']);
     await put(cluster, 'x');
     cluster.missed.length = 0;
-    cluster.interfere = () => undefined;
-    // Node c first queries itself and one peer. They differ, so it queries the third replica too.
-    const outcome = await cluster.clock.until(
+    cluster.injectFault = () => undefined;
+    // Node 2 first reads from itself and one peer. The two replies differ, so it also reads from the third replica.
+    const outcome = await cluster.clock.runUntilSettled(
       cluster.node(2).coordinator.get({ name: NAME, consistency: 'linearizable', wantBody: true }),
     );
     expect(outcome.kind).toBe('found');

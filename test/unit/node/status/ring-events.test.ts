@@ -1,4 +1,7 @@
-/** Tests the derivation, buffering and delivery of cluster events. */
+/**
+ * Tests the derivation, buffering and delivery of cluster events. In the public event names, "moved" means that a
+ * rebalance finished and "returned" means that a member is up again.
+ */
 import { describe, expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { EventLog } from '../../../../src/node/status/event-log.ts';
@@ -9,14 +12,14 @@ import { Scenario } from '../../../support/scenario.ts';
 const NAMES = ['a:1', 'b:1', 'c:1'];
 const buildChange = (message: string) => ({ kind: 'down', member: 'a:1', epoch: 1, count: null, message }) as const;
 
-/** Returns the events of a simulation in which node d joins and then node b is killed and restarted. */
+/** Returns the events of a simulation in which node D joins, and then node B is killed and restarted. */
 async function collectEvents(): Promise<readonly RingEvent[]> {
   const scenario = new Scenario(ALL_RULES);
   let events: readonly RingEvent[] = [];
   const violations = await scenario.run(async () => {
     const [a, b] = await scenario.bootstrap(NAMES);
     if (a === undefined || b === undefined) throw new Error('Expected at least two nodes.');
-    scenario.add('d:1', NAMES, 3);
+    scenario.addNode('d:1', NAMES, 3);
     await scenario.waitUntilQuiescent();
     await scenario.put(a, 'x', 'one');
     b.kill();
@@ -25,7 +28,7 @@ async function collectEvents(): Promise<readonly RingEvent[]> {
     b.start();
     await scenario.waitUntilQuiescent();
     await scenario.sleep(5_000);
-    events = scenario.program(a).service.events.after(null);
+    events = scenario.getInstance(a).service.events.listEventsAfter(null);
   });
   expect(violations).toEqual([]);
   return events;
@@ -61,19 +64,19 @@ describe('EventLog', () => {
   test('returns the events after an ID, or all events for an unknown ID', () => {
     const log = new EventLog(7);
     for (const message of ['one', 'two', 'three']) log.add(buildChange(message), 0);
-    const [first] = log.after(null);
+    const [first] = log.listEventsAfter(null);
     expect(first).toMatchObject({ id: '7-1', at: '1970-01-01T00:00:00.000Z', message: 'one' });
-    expect(log.after('7-2').map(({ message }) => message)).toEqual(['three']);
-    expect(log.after('7-3')).toEqual([]);
-    expect(log.after('6-2')).toHaveLength(3);
+    expect(log.listEventsAfter('7-2').map(({ message }) => message)).toEqual(['three']);
+    expect(log.listEventsAfter('7-3')).toEqual([]);
+    expect(log.listEventsAfter('6-2')).toHaveLength(3);
   });
 
   test('keeps the last 256 events', () => {
     const log = new EventLog(1);
     for (let i = 0; i < 300; i++) log.add(buildChange(String(i)), 0);
-    expect(log.after(null)).toHaveLength(256);
-    expect(log.after(null)[0]?.message).toBe('44');
-    expect(log.after('1-299').map(({ message }) => message)).toEqual(['299']);
+    expect(log.listEventsAfter(null)).toHaveLength(256);
+    expect(log.listEventsAfter(null)[0]?.message).toBe('44');
+    expect(log.listEventsAfter('1-299').map(({ message }) => message)).toEqual(['299']);
   });
 
   test('notifies listeners of new events until they unsubscribe', () => {

@@ -1,17 +1,17 @@
-/** Tests log formatting, and that a full or stalled output only drops lines. */
+/** Tests log formatting, and that a full or stalled output drops lines instead of blocking or throwing. */
 import { describe, expect, test } from '@jest/globals';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { createLogger } from '../../../../src/platform/runtime/logger.ts';
 import { createLineWriter, createBufferedLineWriter } from '../../../../src/platform/runtime/log-output.ts';
 
-const logTo = (lines: string[], format: 'json' | 'text'): Log =>
+const createTestLogger = (lines: string[], format: 'json' | 'text'): Log =>
   createLogger((line) => lines.push(line), { level: 'info', format, fields: { node: 'a:1' } });
 
 test('writes one JSON or text line per entry, escapes control characters and filters by level', () => {
   const lines: string[] = [];
-  logTo(lines, 'json').child({ peer: 'b' }).info('Event', { name: 'x\ny' });
-  logTo(lines, 'text').error('Event', { name: 'x\ny\x1b', count: 2 });
-  logTo(lines, 'json').debug('Filtered');
+  createTestLogger(lines, 'json').child({ peer: 'b' }).info('Event', { name: 'x\ny' });
+  createTestLogger(lines, 'text').error('Event', { name: 'x\ny\x1b', count: 2 });
+  createTestLogger(lines, 'json').debug('Filtered');
   expect(JSON.parse(lines[0] ?? '')).toMatchObject({
     level: 'info',
     message: 'Event',
@@ -28,7 +28,7 @@ describe('a field with a reserved name', () => {
 
   test('is prefixed in JSON format', () => {
     const lines: string[] = [];
-    logTo(lines, 'json').error('Event', fields);
+    createTestLogger(lines, 'json').error('Event', fields);
     const { time, ...line } = JSON.parse(lines[0] ?? '') as Record<string, unknown>;
     expect(Date.parse(String(time))).toBeGreaterThan(0);
     expect(line).toEqual({
@@ -45,13 +45,13 @@ describe('a field with a reserved name', () => {
 
   test('is prefixed in text format', () => {
     const lines: string[] = [];
-    logTo(lines, 'text').error('Event', { level: 'low' });
+    createTestLogger(lines, 'text').error('Event', { level: 'low' });
     expect(lines[0]).toMatch(/^\S+ ERROR Event node=a:1 fields\.level=low\n$/);
   });
 
   test("does not override a child logger's fields", () => {
     const lines: string[] = [];
-    logTo(lines, 'json').child({ level: 'one', peer: 'c' }).warn('Event', { level: 'two', peer: 'd' });
+    createTestLogger(lines, 'json').child({ level: 'one', peer: 'c' }).warn('Event', { level: 'two', peer: 'd' });
     expect(JSON.parse(lines[0] ?? '')).toMatchObject({
       level: 'warn',
       peer: 'c',
@@ -62,11 +62,11 @@ describe('a field with a reserved name', () => {
   });
 });
 
-describe('a full output', () => {
+describe('an output that is out of disk space', () => {
   test('drops lines, keeps later lines intact and reports the count', () => {
     let written = '';
     let freeBytes = 20;
-    const lostCounts: number[] = [];
+    const droppedCounts: number[] = [];
     const write = createLineWriter({
       write: (bytes) => {
         if (freeBytes === 0) throw Object.assign(new Error('full'), { code: 'ENOSPC' });
@@ -75,19 +75,19 @@ describe('a full output', () => {
         freeBytes -= accepted.length;
         return accepted.length;
       },
-      onLost: (count) => {
-        lostCounts.push(count);
+      onLinesDropped: (count) => {
+        droppedCounts.push(count);
       },
     });
     write('{"first":1}\n');
     write('{"second":2}\n');
     write('{"third":3}\n');
-    expect(lostCounts).toEqual([]);
+    expect(droppedCounts).toEqual([]);
     freeBytes = 1000;
     write('{"fourth":4}\n');
     write('{"fifth":5}\n');
     expect(written).toBe('{"first":1}\n{"second\n{"fourth":4}\n{"fifth":5}\n');
-    expect(lostCounts).toEqual([2]);
+    expect(droppedCounts).toEqual([2]);
   });
 });
 
@@ -95,7 +95,7 @@ describe('an output with a stalled reader', () => {
   test('buffers up to 1 MiB in order, drops the rest and reports the count', async () => {
     let written = '';
     let isStalled = false;
-    const lostCounts: number[] = [];
+    const droppedCounts: number[] = [];
     const write = createBufferedLineWriter({
       write: (bytes) => {
         if (isStalled) throw Object.assign(new Error('later'), { code: 'EAGAIN' });
@@ -103,8 +103,8 @@ describe('an output with a stalled reader', () => {
         written += accepted.toString();
         return accepted.length;
       },
-      onLost: (count) => {
-        lostCounts.push(count);
+      onLinesDropped: (count) => {
+        droppedCounts.push(count);
       },
     });
     write('first\n');
@@ -115,9 +115,9 @@ describe('an output with a stalled reader', () => {
     write('third\n');
     expect(written).toBe('first\n');
     isStalled = false;
-    while (lostCounts.length === 0) await new Promise((resolve) => setTimeout(resolve, 10));
+    while (droppedCounts.length === 0) await new Promise((resolve) => setTimeout(resolve, 10));
     expect(written.replace(/x+/, 'x')).toBe('first\nsecond\nx\nthird\n');
-    expect(lostCounts).toEqual([1]);
+    expect(droppedCounts).toEqual([1]);
     write('fourth\n');
     expect(written.endsWith('third\nfourth\n')).toBe(true);
   });

@@ -20,7 +20,7 @@ export const PEER_OPTIONS: PeerOptions = {
   dialBackoffMaxMs: 500,
   dataConnectionsMax: 8,
   bodyConnectionsMax: 4,
-  spreadCallsMin: 64,
+  busyCallThreshold: 64,
   callsPerConnectionMax: 1000,
   queuedBytesMax: 4 * 1024 * 1024,
   unresponsiveMs: 3000,
@@ -33,7 +33,7 @@ export const PEER_OPTIONS: PeerOptions = {
   sweepIntervalMs: 1000,
 };
 
-export const CLUSTER = 'c'.repeat(32) as ClusterId;
+export const CLUSTER_ID = 'c'.repeat(32) as ClusterId;
 
 export type FakeHandler = (from: PeerIdentity, request: PeerRequest, remainingMs: number) => Promise<PeerReply>;
 
@@ -42,10 +42,11 @@ export interface PeerNode {
   readonly server: PeerServer;
   readonly meter: RecordingMeter;
   readonly log: RecordingLog;
-  readonly seen: {
+  /** Each `onPeerSeen` call: the peer, its layout epoch, and its boot count and log position. */
+  readonly peerContacts: {
     readonly peer: PeerIdentity;
     readonly epoch: number;
-    readonly boot: { readonly boot: number; readonly position: number };
+    readonly bootPosition: { readonly bootCount: number; readonly position: number };
   }[];
   /** The state that the node presents to its peers. Tests may change it at any time. */
   readonly self: {
@@ -63,10 +64,13 @@ export interface PeerSimulation {
   readonly sim: Simulation;
   readonly network: SimNetwork;
   sleep(ms: number): Promise<void>;
-  /** Starts a node that listens on `name` (`host:port`). */
-  node(name: string, idDigit: string, options?: Partial<PeerOptions>): Promise<PeerNode>;
+  /** Drops the connections of a node without stopping it cleanly. */
+  crash(name: string): void;
+  /** Starts a node that listens on `name` (`host:port`). Its node ID is `idDigit` repeated 32 times. */
+  startNode(name: string, idDigit: string, options?: Partial<PeerOptions>): Promise<PeerNode>;
 }
 
+/** Runs `main`, stops the nodes that it started, and returns the digest of the run. */
 export async function runPeerSimulation(
   seed: number,
   faults: Partial<NetworkFaults>,
@@ -77,13 +81,25 @@ export async function runPeerSimulation(
     { clock: sim.clock, random: sim.random.fork('network') },
     { ...HEALTHY_NETWORK, ...faults },
   );
+  const nodes = new Map<string, PeerNode>();
   const simulation: PeerSimulation = {
     sim,
     network,
+    crash: (name) => {
+      network.crash(name);
+      nodes.delete(name);
+    },
     sleep: (ms) => sim.clock.sleep(ms),
-    node: (name, idDigit, options = {}) => startNode(sim, network, name, idDigit, { ...PEER_OPTIONS, ...options }),
+    startNode: async (name, idDigit, options = {}) => {
+      const node = await startNode(sim, network, name, idDigit, { ...PEER_OPTIONS, ...options });
+      nodes.set(name, node);
+      return node;
+    },
   };
-  const result = await sim.run(() => main(simulation));
+  const result = await sim.run(async () => {
+    await main(simulation);
+    for (const node of nodes.values()) await node.stop();
+  });
   if (result.violations.length > 0) throw new Error(result.violations.join('\n'));
   return result.digest;
 }
@@ -96,24 +112,24 @@ async function startNode(
   options: PeerOptions,
 ): Promise<PeerNode> {
   const self = {
-    identity: { nodeId: idDigit.repeat(32) as NodeId, name, advertise: name, incarnation: 1 } as PeerIdentity,
-    clusterId: CLUSTER as ClusterId | null,
+    identity: { nodeId: idDigit.repeat(32) as NodeId, name, advertise: name, bootCount: 1 } as PeerIdentity,
+    clusterId: CLUSTER_ID as ClusterId | null,
     epoch: 1,
     versions: PROTOCOL_VERSIONS as VersionSpan,
     isMember: true,
   };
-  const seen: PeerNode['seen'] = [];
+  const seen: PeerNode['peerContacts'] = [];
   const local: LocalNode = {
     get versions() {
       return self.versions;
     },
     identity: () => self.identity,
     clusterId: () => self.clusterId,
-    position: () => ({ boot: self.identity.incarnation, position: 100 }),
+    bootPosition: () => ({ bootCount: self.identity.bootCount, position: 100 }),
     epoch: () => self.epoch,
     isMember: () => self.isMember,
-    onPeerSeen: (peer, epoch, boot) => {
-      seen.push({ peer, epoch, boot });
+    onPeerSeen: (peer, epoch, bootPosition) => {
+      seen.push({ peer, epoch, bootPosition });
     },
   };
   const meter = new RecordingMeter();
@@ -135,7 +151,7 @@ async function startNode(
     server,
     meter,
     log,
-    seen,
+    peerContacts: seen,
     self,
     handle: (_from, request) =>
       Promise.resolve(

@@ -4,7 +4,7 @@ import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
 import { decodeMessage, encodeMessage, FRAME_LIMITS } from '../../../../src/rpc/protocol/codec.ts';
-import { FRAME_HEADER_BYTES, FrameDecoder, writeFrameHeader, type Frame } from '../../../../src/rpc/protocol/frame.ts';
+import { FRAME_HEADER_BYTES, writeFrameHeader } from '../../../../src/rpc/protocol/frame.ts';
 import { MAX_LIST_REPLY_BYTES, measureListedEntry } from '../../../../src/rpc/protocol/list-messages.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import {
@@ -17,8 +17,9 @@ import {
   type PeerMessage,
 } from '../../../../src/rpc/protocol/message.ts';
 import { anyEnvelope, anyMessage, messageByKind } from './arbitrary-messages.ts';
+import { parseFrame } from '../../../support/parse-frame.ts';
 
-const ENVELOPE = { reqId: 7, epoch: 3, deadlineMs: 250 };
+const ENVELOPE = { reqId: 7, epoch: 3, timeoutMs: 250 };
 
 function encode(message: PeerMessage, envelope = ENVELOPE): Buffer {
   const outcome = encodeMessage(message, envelope);
@@ -28,20 +29,12 @@ function encode(message: PeerMessage, envelope = ENVELOPE): Buffer {
   return bytes;
 }
 
-function parseFrame(bytes: Buffer): Frame {
-  const decoder = new FrameDecoder(FRAME_LIMITS);
-  decoder.push(Buffer.from(bytes));
-  const frame = decoder.next();
-  if (frame.kind !== 'frame') throw new Error(JSON.stringify(frame));
-  return frame;
-}
-
 describe('message codec', () => {
   test.each(Object.entries(messageByKind))('round-trips %s with its envelope', (_kind, arbitrary) => {
     fc.assert(
       fc.property(arbitrary, anyEnvelope, (message, envelope) => {
         const frame = parseFrame(encode(message, envelope));
-        expect({ reqId: frame.reqId, epoch: frame.epoch, deadlineMs: frame.deadlineMs }).toEqual(envelope);
+        expect({ reqId: frame.reqId, epoch: frame.epoch, timeoutMs: frame.timeoutMs }).toEqual(envelope);
         expect(decodeMessage(frame)).toEqual({ kind: 'message', message });
       }),
       { numRuns: 40 },
@@ -55,11 +48,11 @@ describe('message codec', () => {
     expect(new Set(types).size).toBe(types.length);
   });
 
-  test('ignores head fields appended by a newer version', () => {
+  test('ignores header fields appended by a newer version', () => {
     fc.assert(
       fc.property(anyMessage, fc.uint8Array({ minLength: 1, maxLength: 20 }), (message, extra) => {
-        const { head, body, type } = parseFrame(encode(message));
-        const longer = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), head, extra]);
+        const { metadata, body, type } = parseFrame(encode(message));
+        const longer = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), metadata, extra]);
         writeFrameHeader(longer, body, type, ENVELOPE);
         expect(decodeMessage(parseFrame(Buffer.concat([longer, body])))).toEqual({ kind: 'message', message });
       }),
@@ -67,11 +60,13 @@ describe('message codec', () => {
     );
   });
 
-  test('reports a truncated head as malformed', () => {
-    const { head, body, type } = parseFrame(encode({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
-    expect(decodeMessage({ kind: 'frame', ...ENVELOPE, type, head: head.subarray(0, -1), body })).toMatchObject({
-      kind: 'malformed',
-    });
+  test('reports truncated header fields as malformed', () => {
+    const { metadata, body, type } = parseFrame(encode({ kind: 'read', epoch: 1, name: 'a', wantBody: true }));
+    expect(decodeMessage({ kind: 'frame', ...ENVELOPE, type, metadata: metadata.subarray(0, -1), body })).toMatchObject(
+      {
+        kind: 'malformed',
+      },
+    );
   });
 
   test('never throws on random input', () => {
@@ -81,12 +76,12 @@ describe('message codec', () => {
         fc.constantFrom(...types),
         fc.uint8Array({ maxLength: 300 }),
         fc.uint8Array({ maxLength: 300 }),
-        (type, head, body) => {
+        (type, metadata, body) => {
           const outcome = decodeMessage({
             kind: 'frame',
             ...ENVELOPE,
             type,
-            head: Buffer.from(head),
+            metadata: Buffer.from(metadata),
             body: Buffer.from(body),
           });
           expect(['message', 'malformed']).toContain(outcome.kind);
@@ -99,15 +94,15 @@ describe('message codec', () => {
   test('never throws on a message with one corrupt byte', () => {
     fc.assert(
       fc.property(anyMessage, fc.nat(), fc.nat({ max: 255 }), (message, offset, value) => {
-        const { head, body, type } = parseFrame(encode(message));
-        const changed = Buffer.concat([head, body]);
+        const { metadata, body, type } = parseFrame(encode(message));
+        const changed = Buffer.concat([metadata, body]);
         if (changed.length > 0) changed[offset % changed.length] = value;
         const outcome = decodeMessage({
           kind: 'frame',
           ...ENVELOPE,
           type,
-          head: changed.subarray(0, head.length),
-          body: changed.subarray(head.length),
+          metadata: changed.subarray(0, metadata.length),
+          body: changed.subarray(metadata.length),
         });
         expect(['message', 'malformed']).toContain(outcome.kind);
       }),
@@ -160,7 +155,7 @@ describe('message codec', () => {
         ENVELOPE,
       ).kind,
     ).toBe('too-large');
-    expect(encodeMessage({ kind: 'body-fetch-reply', isHeld: true, size: 5, body }, ENVELOPE).kind).toBe('encoded');
+    expect(encodeMessage({ kind: 'body-fetch-reply', hasBody: true, size: 5, body }, ENVELOPE).kind).toBe('encoded');
   });
 
   test.each([1, 7, MAX_NAME_BYTES])(
@@ -180,17 +175,19 @@ describe('message codec', () => {
     },
   );
 
-  test('encodes pulledBytes only in the body-pulling state', () => {
-    const reply = (state: 'accepted' | 'body-pulling'): PeerMessage => ({
+  test('encodes download progress only while the replica is downloading the body', () => {
+    const reply = (state: 'accepted' | 'body-downloading'): PeerMessage => ({
       kind: 'accept-reply',
       epoch: 1,
       state,
-      pulledBytes: 77,
+      downloadedBytes: 77,
       promised: ZERO_BALLOT,
     });
-    expect(decodeMessage(parseFrame(encode(reply('body-pulling'))))).toMatchObject({ message: { pulledBytes: 77 } });
-    expect(decodeMessage(parseFrame(encode(reply('accepted'))))).toMatchObject({ message: { pulledBytes: 0 } });
-    expect(encode(reply('body-pulling')).length - encode(reply('accepted')).length).toBe(8);
+    expect(decodeMessage(parseFrame(encode(reply('body-downloading'))))).toMatchObject({
+      message: { downloadedBytes: 77 },
+    });
+    expect(decodeMessage(parseFrame(encode(reply('accepted'))))).toMatchObject({ message: { downloadedBytes: 0 } });
+    expect(encode(reply('body-downloading')).length - encode(reply('accepted')).length).toBe(8);
   });
 
   test('maps an unknown error code to DHT_ERR_INTERNAL', () => {

@@ -1,0 +1,415 @@
+/**
+ * Runs one linearizable read. It requests the record and inline body from one replica (this node if possible), and only
+ * the accepted Paxos ballot from enough other replicas to form a quorum. If the ballots match (the decision is
+ * 'agreed'), the read completes in one round trip.
+ *
+ * If the ballots differ ('split'), or a replica fails or exceeds `readHedgeDelayMs`, the remaining replicas are
+ * queried. If they still disagree after another `readHedgeDelayMs`, a write-back re-proposes the highest value in a
+ * full Paxos round. Without a quorum, the read backs off and restarts.
+ *
+ * A body that did not arrive with the record is fetched from a replica that reported the record. If no replica has the
+ * body, the read restarts. Source: protocol#reads, R8.
+ */
+import { assertNever } from '../../common/domain/assert.ts';
+import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { GetOutcome } from '../../common/domain/object-operation.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
+import type { Timer } from '../../common/ports/clock.ts';
+import { majoritySize } from '../register/joint-quorum.ts';
+import { ReadTally, type AcceptedValue } from '../register/read-decision.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { objectKey, getNamePosition } from '../../common/domain/hasher.ts';
+import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
+import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener, type BodyOpener } from './large-body.ts';
+import { exchangeLayouts } from './layout-exchange.ts';
+import {
+  rankReplicas,
+  takeBackoffDelayMs,
+  getBodySourceDeps,
+  shortenDeadlineIfUnreachable,
+  getRemainingMs,
+  type OperationContext,
+} from './operation-context.ts';
+import type { QuorumWriteResult } from './quorum-write.ts';
+
+interface Round {
+  readonly view: ClusterView;
+  readonly sets: ReplicaSets;
+  readonly tally: ReadTally;
+  /** The replica from which the body was requested. */
+  readonly bodyReplicaId: NodeId | null;
+  bodyReply: ReadReply | null;
+  unqueriedReplicas: readonly NodeId[];
+  readsInFlight: number;
+  /** Ballot-only replies not yet matched to a record. */
+  readonly ballotReplies: { readonly id: NodeId; readonly accepted: Ballot }[];
+  pendingReplyCount: number;
+  isBodyPending: boolean;
+  layoutSentTo: NodeId[] | null;
+  /** The accepted ballot that each replica reported. */
+  readonly replies: { readonly id: NodeId; readonly accepted: Ballot }[];
+  /** Replicas to which the request could not be sent. */
+  unreachableReplicas: NodeId[] | null;
+  hedgeTimer: Timer | null;
+  /** Set when the hedge delay expires, so the read proceeds with the replies that it has. */
+  isHedgeDelayExpired: boolean;
+}
+
+export class QuorumRead {
+  readonly #context: OperationContext;
+  readonly #name: string;
+  readonly #wantBody: boolean;
+  readonly #startedAt: MonotonicMs;
+  #deadline: MonotonicMs;
+  readonly #writeBack: (done: (outcome: QuorumWriteResult) => void) => void;
+  readonly #onComplete: (outcome: GetOutcome) => void;
+  #round: Round | null = null;
+  #attempt = 0;
+
+  /**
+   * @param writeBack - Queues a write-back for this key.
+   * @param done - Called exactly once.
+   */
+  constructor(
+    context: OperationContext,
+    name: string,
+    wantBody: boolean,
+    deadline: MonotonicMs,
+    writeBack: (done: (outcome: QuorumWriteResult) => void) => void,
+    done: (outcome: GetOutcome) => void,
+  ) {
+    this.#context = context;
+    this.#name = name;
+    this.#wantBody = wantBody;
+    this.#startedAt = context.clock.monotonicNow();
+    this.#deadline = deadline;
+    this.#writeBack = writeBack;
+    this.#onComplete = done;
+  }
+
+  begin(): void {
+    const view = this.#context.views.current();
+    this.#round = null;
+    if (view === null || getRemainingMs(this.#context, this.#deadline) === 0) {
+      this.#onComplete(
+        view === null
+          ? { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' }
+          : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas replied before the deadline' },
+      );
+      return;
+    }
+    const { layout } = view;
+    const sets = findReplicaSets(layout, getNamePosition(this.#name, layout.keyBits));
+    const order = this.#rankReplicas(view, sets);
+    const quorum = sets.isMoving || this.#attempt > 0 ? order.length : majoritySize(order.length);
+    const bodyReplicaId = this.#wantBody ? (order[0] ?? null) : null;
+    const round: Round = {
+      view,
+      sets,
+      tally: new ReadTally(sets, this.#context.rules),
+      bodyReplicaId,
+      bodyReply: null,
+      unqueriedReplicas: order.slice(quorum),
+      readsInFlight: 0,
+      ballotReplies: [],
+      pendingReplyCount: quorum,
+      isBodyPending: bodyReplicaId !== null,
+      layoutSentTo: null,
+      replies: [],
+      unreachableReplicas: null,
+      hedgeTimer: null,
+      isHedgeDelayExpired: false,
+    };
+    this.#round = round;
+    this.#attempt++;
+    const isFastPath = quorum < order.length;
+    order.slice(0, quorum).forEach((id, i) => {
+      if (i === 0 || !isFastPath || !this.#context.acceptedBallots.canQuery(id))
+        this.#requestRecord(round, id, this.#wantBody && i === 0);
+      else this.#requestBallot(round, id);
+    });
+    if (round.unqueriedReplicas.length > 0) this.#startHedgeTimer(round);
+  }
+
+  /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
+  #rankReplicas(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
+    const order = rankReplicas(view, sets);
+    const isDegraded = (id: NodeId): boolean => view.unreachable.has(id) || view.overload.slow.has(id);
+    const reachable = order.filter((id) => id !== view.self && !isDegraded(id));
+    const first = reachable.length > 1 ? this.#context.random.intBelow(reachable.length) : 0;
+    return [
+      ...(order.includes(view.self) && !isDegraded(view.self) ? [view.self] : []),
+      ...reachable.slice(first),
+      ...reachable.slice(0, first),
+      ...order.filter(isDegraded),
+    ];
+  }
+
+  #queryRemaining(round: Round): void {
+    const { unqueriedReplicas: unqueried } = round;
+    round.unqueriedReplicas = [];
+    round.pendingReplyCount += unqueried.length;
+    for (const id of unqueried) this.#requestRecord(round, id, false);
+  }
+
+  /** Requests only the accepted ballot. The record comes from the first replica. */
+  #requestBallot(round: Round, id: NodeId): void {
+    const { layout } = round.view;
+    const key = objectKey(this.#name, layout.keyBits);
+    this.#context.acceptedBallots.query(toPeerTarget(layout, id), layout.epoch, key, (accepted) => {
+      if (round !== this.#round) return;
+      if (accepted === null) return this.#requestRecord(round, id, false);
+      round.ballotReplies.push({ id, accepted });
+      this.#matchBallots(round);
+    });
+  }
+
+  /**
+   * Counts ballot-only replies that match the highest known record, and requests the full record from replicas that
+   * differ. Replies are held until the first record arrives.
+   */
+  #matchBallots(round: Round): void {
+    const pendingReplies = round.ballotReplies.splice(0);
+    for (const { id, accepted } of pendingReplies) {
+      if (round !== this.#round) return;
+      const { highest } = round.tally;
+      if (isZeroBallot(accepted)) this.#recordReply(round, id, null);
+      else if (highest !== null && equalBallots(highest.ballot, accepted)) this.#recordReply(round, id, highest);
+      else if (round.replies.length > 0 || round.readsInFlight === 0) this.#requestRecord(round, id, false);
+      else round.ballotReplies.push({ id, accepted });
+    }
+  }
+
+  #requestRecord(round: Round, id: NodeId, wantBody: boolean): void {
+    round.readsInFlight++;
+    const request: ReadRequest = { kind: 'read', epoch: round.view.layout.epoch, name: this.#name, wantBody };
+    const target = toPeerTarget(round.view.layout, id);
+    const timeoutMs = Math.max(
+      1,
+      Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
+    );
+    void this.#context.caller.call<'read'>(target, request, timeoutMs).then((outcome) => {
+      if (round !== this.#round) return;
+      round.readsInFlight--;
+      const reply = outcome.kind === 'reply' ? outcome.reply : null;
+      if (reply?.kind === 'stale-epoch') {
+        this.#onStaleEpoch(round, id, reply, () => {
+          this.#requestRecord(round, id, wantBody);
+        });
+        return;
+      }
+      if (outcome.kind === 'not-sent') round.unreachableReplicas = [...(round.unreachableReplicas ?? []), id];
+      if (id === round.bodyReplicaId) {
+        round.isBodyPending = false;
+        round.bodyReply = reply?.kind === 'read-reply' ? reply : null;
+      }
+      this.#recordReply(round, id, reply?.kind === 'read-reply' ? reply.accepted : 'failed');
+    });
+  }
+
+  #recordReply(round: Round, id: NodeId, accepted: AcceptedValue | null | 'failed'): void {
+    round.pendingReplyCount--;
+    if (accepted === 'failed') round.tally.fail(id);
+    else {
+      round.replies.push({ id, accepted: accepted?.ballot ?? ZERO_BALLOT });
+      round.tally.add(id, accepted);
+    }
+    this.#evaluate(round);
+    this.#matchBallots(round);
+  }
+
+  #evaluate(round: Round): void {
+    const { tally } = round;
+    const { decision } = tally;
+    if (
+      decision !== 'agreed' &&
+      round.unqueriedReplicas.length > 0 &&
+      (round.pendingReplyCount === 0 || decision === 'split')
+    ) {
+      this.#queryRemaining(round);
+      return;
+    }
+    switch (decision) {
+      case 'wait':
+        return;
+      case 'impossible':
+        if (round.unreachableReplicas !== null)
+          this.#deadline = shortenDeadlineIfUnreachable(
+            this.#context,
+            round.unreachableReplicas,
+            round.sets,
+            this.#startedAt,
+            this.#deadline,
+          );
+        this.#retry(round);
+        return;
+      case 'split':
+        if (round.pendingReplyCount > 0 && !round.isHedgeDelayExpired) this.#startHedgeTimer(round);
+        else this.#resolveByWriteBack(round);
+        return;
+      case 'agreed':
+        if (this.#needsBody(tally.highest) && round.isBodyPending && !round.isHedgeDelayExpired)
+          this.#startHedgeTimer(round);
+        else {
+          this.#hintStaleReplicas(round, tally.highest);
+          this.#deliver(round, tally.highest, tally.holders);
+        }
+        return;
+      default:
+        assertNever(decision);
+    }
+  }
+
+  /** Stores hints for replicas that reported a ballot below the chosen one. */
+  #hintStaleReplicas(round: Round, highest: AcceptedValue | null): void {
+    if (highest === null) return;
+    for (const { id, accepted } of round.replies) {
+      if (compareBallots(accepted, highest.ballot) < 0)
+        this.#context.repair.onMissedWrite(id, this.#name, highest.ballot, 'read');
+    }
+  }
+
+  #needsBody(value: AcceptedValue | null): boolean {
+    return (
+      this.#wantBody &&
+      value?.record.kind === 'object' &&
+      value.record.body.size > 0 &&
+      value.record.body.where === 'inline'
+    );
+  }
+
+  /**
+   * Queries the remaining replicas after `readHedgeDelayMs`. After a second delay, proceeds with the replies received.
+   */
+  #startHedgeTimer(round: Round): void {
+    round.hedgeTimer ??= this.#context.timers.after(this.#context.options.readHedgeDelayMs, () => {
+      round.hedgeTimer = null;
+      if (round !== this.#round) return;
+      if (round.unqueriedReplicas.length > 0) {
+        this.#queryRemaining(round);
+        this.#startHedgeTimer(round);
+        return;
+      }
+      round.isHedgeDelayExpired = true;
+      this.#evaluate(round);
+    });
+  }
+
+  #endRound(round: Round): void {
+    round.hedgeTimer?.cancel();
+    this.#round = null;
+  }
+
+  #retry(round: Round): void {
+    this.#endRound(round);
+    const delayMs = Math.min(
+      takeBackoffDelayMs(this.#context, this.#attempt, 'get'),
+      getRemainingMs(this.#context, this.#deadline),
+    );
+    this.#context.timers.after(delayMs, () => {
+      this.begin();
+    });
+  }
+
+  #resolveByWriteBack(round: Round): void {
+    this.#endRound(round);
+    this.#writeBack((outcome) => {
+      this.#context.repair.onReadRepair(outcome.kind === 'completed');
+      if (outcome.kind === 'completed' && outcome.result.kind === 'unchanged')
+        this.#deliver(round, outcome.result.current, outcome.result.holders);
+      else this.#retry(round);
+    });
+  }
+
+  /** Completes the read with a chosen value. */
+  #deliver(round: Round, value: AcceptedValue | null, holders: readonly NodeId[]): void {
+    this.#endRound(round);
+    if (value === null || value.record.kind === 'tombstone') {
+      this.#context.retries.recordSuccess();
+      this.#onComplete({ kind: 'absent' });
+      return;
+    }
+    const { record } = value;
+    if (!this.#wantBody) {
+      this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, holders));
+      return;
+    }
+    if (record.body.where === 'file') {
+      this.#deliverLargeBody(round, record, holders);
+      return;
+    }
+    const bodyReply = round.bodyReply;
+    const isSameBody =
+      bodyReply?.accepted?.record.kind === 'object' && bodyReply.accepted.record.body.bodyId === record.body.bodyId;
+    const bytes = isSameBody ? bodyReply.body : record.body.size === 0 ? Buffer.alloc(0) : null;
+    if (bytes !== null && matchesBody(record.body, bytes)) {
+      this.#completeInline(record, bytes);
+      return;
+    }
+    const { options } = this.#context;
+    const others = round.sets.all.filter((id) => !holders.includes(id));
+    const timeoutMs = Math.max(1, Math.min(options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
+    void fetchBody(
+      getBodySourceDeps(this.#context),
+      round.view.layout,
+      this.#name,
+      record.body,
+      [...holders, ...others],
+      timeoutMs,
+    ).then((fetchedBytes) => {
+      if (fetchedBytes !== null) this.#completeInline(record, fetchedBytes);
+      else this.#retry(round);
+    });
+  }
+
+  /** Completes only if a replica still has the body. Otherwise the object was replaced, and the read restarts. */
+  #deliverLargeBody(round: Round, record: LiveRecord, holders: readonly NodeId[]): void {
+    const timeoutMs = Math.max(
+      1,
+      Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
+    );
+    void locateBody(this.#context, this.#name, record, holders, timeoutMs).then((rankedHolders) => {
+      if (rankedHolders !== null)
+        this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, rankedHolders));
+      else this.#retry(round);
+    });
+  }
+
+  #completeStreamed(record: LiveRecord, open: BodyOpener): void {
+    this.#context.retries.recordSuccess();
+    this.#onComplete({ kind: 'found', record, body: null, open, isStalePossible: false });
+  }
+
+  #completeInline(record: LiveRecord, body: Buffer): void {
+    this.#context.retries.recordSuccess();
+    this.#onComplete({ kind: 'found', record, body, open: createMemoryBodyOpener(body), isStalePossible: false });
+  }
+
+  #onStaleEpoch(round: Round, id: NodeId, reply: StaleEpochReply, resend: () => void): void {
+    const { layout } = round.view;
+    if (round.layoutSentTo?.includes(id) === true) {
+      this.#recordReply(round, id, 'failed');
+      return;
+    }
+    round.layoutSentTo = [...(round.layoutSentTo ?? []), id];
+    const target = toPeerTarget(layout, id);
+    void exchangeLayouts(this.#context, layout.epoch, target, reply).then((outcome) => {
+      if (round !== this.#round) return;
+      if (outcome === 'superseded') {
+        this.#endRound(round);
+        this.begin();
+      } else if (outcome === 'peer-updated') resend();
+      else this.#recordReply(round, id, 'failed');
+    });
+  }
+}
+
+function toPeerTarget(layout: Layout, nodeId: NodeId): PeerTarget {
+  return { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
+}

@@ -1,0 +1,465 @@
+/**
+ * One simulation run of a cluster of complete nodes, in five phases.
+ *
+ * 1. Boot: all initial nodes start serving.
+ *
+ * 2. Faults: the workload runs concurrently with the fault plan. Some seeds then enter liveness mode, in which a
+ * healthy majority (the "core") must make progress while the other nodes stay faulty.
+ *
+ * 3. Quiescence: within a time limit, every node must be serving with the same stable layout.
+ *
+ * 4. Checks: reads, linearizability, durability, object data and ring neighbors. Then one node crashes and every key is
+ * read again. Some seeds also run a disaster recovery.
+ *
+ * 5. Shutdown: every node stops gracefully without leaking resources.
+ */
+import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import { compareNames } from '../../../src/common/domain/name-order.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
+import { checkAcknowledged, type CheckedNode } from './checkers/acknowledged.ts';
+import { checkBodies } from './checkers/bodies.ts';
+import { checkConvergence } from './checkers/convergence.ts';
+import { checkMajorityVersion } from './checkers/majority-version.ts';
+import { checkDurability } from './checkers/durability.ts';
+import { checkOrphanedFiles } from './checkers/orphaned-files.ts';
+import { checkLinearizability } from './checkers/linearizability.ts';
+import { checkListing } from './checkers/listings.ts';
+import { OBJECT_MODEL } from './checkers/object-model.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { checkNeighbors } from './checkers/neighbors.ts';
+import { LivenessCore } from './liveness-core.ts';
+import { DisasterRun } from './disaster.ts';
+import type { LivenessPlan, Disaster, FaultPlan, FaultPlanOptions } from './fault-plan.ts';
+import { drawDisaster, createFaultPlan } from './fault-plan.ts';
+import type { MixedVersions } from './mixed-versions.ts';
+import { FaultRunner } from './fault-runner.ts';
+import { History } from './history.ts';
+import type { MessageChart } from './message-chart.ts';
+import type { OperationId, RunCase } from './run-case.ts';
+import { SimCluster } from './sim-cluster.ts';
+import type { SimDiskOptions } from './sim-disk.ts';
+import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
+import type { NodeInstance, SimNode, StartInstance } from './sim-node.ts';
+import { chance, pick } from './sim-random.ts';
+import type { SimulationOptions, SimulationResult } from './simulation.ts';
+import { Simulation } from './simulation.ts';
+import type { WorkloadOptions } from './workload.ts';
+import { Workload } from './workload.ts';
+
+export interface FullNodeRunOptions {
+  readonly simulation: SimulationOptions;
+  readonly disk: SimDiskOptions;
+  readonly faults: FaultPlanOptions;
+  readonly workload: Omit<WorkloadOptions, 'names'>;
+  readonly namesMin: number;
+  readonly namesMax: number;
+  /** Virtual milliseconds allowed for startup. */
+  readonly bootMsMax: number;
+  readonly quiesceMsMax: number;
+  /** Virtual milliseconds allowed for replicas to converge, enough for several anti-entropy rounds. */
+  readonly convergeMsMax: number;
+  /** A fault plan and operations to replay, or null to derive both from the seed. */
+  readonly runCase: Pick<RunCase, 'salt' | 'plan' | 'operations'> | null;
+  /** Null if all nodes run the same version. */
+  readonly versions: MixedVersions | null;
+  /** Virtual milliseconds allowed for tombstone GC after quiescence. Null if tombstones outlive the run. */
+  readonly tombstoneGcTimeoutMs: number | null;
+}
+
+export interface FullNodeRunResult extends SimulationResult {
+  /** Counters for faults, operation outcomes and other events. */
+  readonly counts: ReadonlyMap<string, number>;
+}
+
+const UPGRADE_DOWNTIME_MS = 300;
+const MAX_SEARCH_STEPS = 1_000_000;
+/** The orphaned file check is skipped if the TTL of staged uploads exceeds this value. */
+const MAX_SHORT_TTL_MS = 5_000;
+/**
+ * A partitioned sender can delay the deletion of a partial file by up to 15 s (a 10 s stall timeout and a 5 s retry).
+ */
+const ORPHAN_GRACE_MS = 25_000;
+/** Reading a body can reveal corruption that is repaired only a second later, so the body check is retried. */
+const MAX_BODY_CHECK_ATTEMPTS = 5;
+const REPAIR_WAIT_MS = 5_000;
+/** Key prefixes. The last two sort differently in UTF-8 and UTF-16. */
+const KEY_PREFIXES: readonly string[] = ['', 'a/', '', '\u{ff5e}/b/', '\u{10400}/'];
+
+export class FullNodeRun {
+  readonly plan: FaultPlan;
+  readonly #options: FullNodeRunOptions;
+  readonly #sim: Simulation;
+  readonly #random: Random;
+  readonly #cluster: SimCluster;
+  readonly #network: SimNetwork;
+  readonly #history = new History();
+  readonly #faults: FaultRunner;
+  readonly #workload: Workload;
+  readonly #objectKeys: readonly string[];
+  #nextPort = 1;
+  /** The healthy majority during liveness mode, otherwise null. */
+  #livenessCore: LivenessCore | null = null;
+  #upgrades = 0;
+  #livenessRuns = 0;
+  #disasters = 0;
+
+  constructor(startInstance: StartInstance, options: FullNodeRunOptions) {
+    this.#options = options;
+    const sim = new Simulation(options.simulation);
+    this.#sim = sim;
+    this.#random = sim.random.fork('run');
+    const { runCase } = options;
+    const salt = runCase === null || runCase.salt === 0 ? '' : ` ${runCase.salt}`;
+    this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork(`network${salt}`) }, HEALTHY_NETWORK);
+    this.plan = runCase?.plan ?? {
+      ...createFaultPlan(sim.random.fork('faults'), options.faults),
+      disaster: drawDisaster(sim.random.fork('disaster'), options.faults.disasterShare),
+    };
+    const replayedOperations = runCase?.operations ?? null;
+    const operations = replayedOperations === null ? null : new Set(replayedOperations);
+    this.#cluster = new SimCluster({ sim, network: this.#network, startInstance }, { disk: options.disk });
+    this.#faults = new FaultRunner({
+      sim,
+      cluster: this.#cluster,
+      network: this.#network,
+      addNode: () => {
+        this.#join();
+      },
+    });
+    const nameCount = options.namesMin + this.#random.intBelow(options.namesMax - options.namesMin + 1);
+    this.#objectKeys = Array.from(
+      { length: nameCount },
+      (_, i) => `${KEY_PREFIXES[i % KEY_PREFIXES.length] ?? ''}file ${i}`,
+    );
+    this.#workload = new Workload(
+      {
+        clock: sim.clock,
+        random: sim.random.fork('clients'),
+        history: this.#history,
+        gateways: () => this.#cluster.gateways().filter(({ name }) => this.#livenessCore?.acceptsClients(name) ?? true),
+        includes: (operation) => operations?.has(operation) ?? true,
+        onStored: (name, version) => {
+          this.#checkAcknowledged(name, version);
+        },
+        note: (source, text) => sim.note(source, text),
+        fail: (violation) => sim.fail(violation),
+      },
+      { ...options.workload, names: this.#objectKeys },
+    );
+  }
+
+  /** Returns the operations that clients started. */
+  operations(): readonly OperationId[] {
+    return this.#workload.operations;
+  }
+
+  /** Records every message and log line in a message sequence chart. */
+  attachChart(chart: MessageChart): void {
+    this.#network.watchFrames((from, to, frame) => {
+      chart.addFrame(this.#sim.clock.nowMs(), from, to, frame);
+    });
+    this.#sim.transcript.watch((atMs, source, text) => {
+      chart.addLine(atMs, source, text);
+    });
+  }
+
+  /** Fails the run with an error caught by the host process, such as an unhandled rejection. */
+  abort(text: string): void {
+    this.#sim.abort(text);
+  }
+
+  async run(): Promise<FullNodeRunResult> {
+    const result = await this.#sim.run(() => this.#main());
+    const { counts: faults } = this.#faults;
+    const counts = new Map<string, number>([
+      ...faults,
+      ...this.#workload.counts,
+      ['layouts', this.#cluster.layouts.count()],
+      ['liveness mode runs', this.#livenessRuns],
+      ['disasters', this.#disasters],
+      ['upgrades at the end', this.#upgrades],
+    ]);
+    if (faults.has('crash') || faults.has('crash-all')) counts.set('runs with a crash', 1);
+    if (faults.has('join') || faults.has('leave')) counts.set('runs with a layout change', 1);
+    return { ...result, counts };
+  }
+
+  async #main(): Promise<void> {
+    const { plan } = this;
+    this.#boot(plan.initialNodes);
+    if (!(await this.#waitForQuiescence(this.#options.bootMsMax, 'started'))) return;
+    await Promise.all([this.#workload.run(), this.#faults.run(plan)]);
+    this.#faults.finish();
+    if (plan.livenessMode !== null) await this.#runLivenessMode(plan.livenessMode);
+    if (this.#sim.hasFailed()) return;
+    await this.#upgrade();
+    this.#sim.note('run', 'all faults have ended');
+    if (!(await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced'))) return;
+    if (!(await this.#waitForConvergence())) return;
+    await this.#runChecks();
+    if (this.#sim.hasFailed()) return;
+    await this.#readWithOneNodeDown();
+    this.#checkHistory();
+    if (plan.disaster !== null && !this.#sim.hasFailed()) await this.#runDisaster(plan.disaster);
+    if (this.#sim.hasFailed()) return;
+    this.#cluster.stopChecks();
+    await Promise.all(this.#cluster.nodes().map((node) => node.stop()));
+  }
+
+  /** Restarts the nodes that still run an older version, one at a time. */
+  async #upgrade(): Promise<void> {
+    const { versions } = this.#options;
+    if (versions === null || !versions.isMixed) return;
+    versions.end();
+    for (const node of this.#cluster.nodes()) {
+      if (!node.isUp() || node.protocolMax() === PROTOCOL_VERSIONS.max) continue;
+      this.#upgrades++;
+      node.kill();
+      await this.#sim.clock.sleep(UPGRADE_DOWNTIME_MS);
+      node.start();
+    }
+  }
+
+  /** Starts the initial nodes, which either bootstrap together or join through an earlier node. */
+  #boot(count: number): void {
+    const names = Array.from({ length: count }, () => `node:${this.#nextPort++}`);
+    const isJointBootstrap = chance(this.#random, 0.5);
+    for (const [index, name] of names.entries()) {
+      const port = Number(name.slice('node:'.length));
+      const seeds = isJointBootstrap ? names : index === 0 ? [] : [pick(this.#random, names.slice(0, index))];
+      this.#cluster.add({ host: 'node', port, seeds, bootstrapExpect: isJointBootstrap ? count : 1 });
+    }
+  }
+
+  #join(): SimNode {
+    const seeds = this.#cluster.nodes().map(({ name }) => name);
+    return this.#cluster.add({ host: 'node', port: this.#nextPort++, seeds, bootstrapExpect: 1 });
+  }
+
+  async #runLivenessMode(livenessPlan: LivenessPlan): Promise<void> {
+    const { bootMsMax, quiesceMsMax } = this.#options;
+    const isUp = (): boolean => this.#cluster.nodes().every((node) => node.instance() !== null);
+    if (!(await this.#sim.waitUntil(isUp, bootMsMax, 50))) return;
+    const core = LivenessCore.choose({ sim: this.#sim, cluster: this.#cluster, network: this.#network }, livenessPlan);
+    if (core === null) return;
+    core.injectOutsideFaults(null);
+    this.#livenessCore = core;
+    this.#livenessRuns++;
+    const mayGrow = core.mustAcceptJoin();
+    const joiningNode = this.#join();
+    core.add(joiningNode);
+    const hasGrown = await this.#sim.waitUntil(
+      () => this.#sim.hasFailed() || core.describeInstability(joiningNode) === null,
+      quiesceMsMax,
+      50,
+    );
+    if (mayGrow && !hasGrown && core.mustAcceptJoin())
+      this.#sim.fail(
+        `the core made no progress within ${quiesceMsMax} ms: ${core.describeInstability(joiningNode) ?? ''}`,
+      );
+    for (const name of this.#objectKeys) {
+      if (!core.hasQuorumFor(name)) continue;
+      const isRead = (await this.#workload.get('core', name, this.#random, 'whole')) !== undefined;
+      const isWritten = await this.#workload.putSmall('core', name, this.#random);
+      if (core.hasQuorumFor(name) && !(isRead && isWritten))
+        this.#sim.fail(`"${name}" can't be ${isRead ? 'written' : 'read'} although the core has a quorum`);
+    }
+    this.#livenessCore = null;
+    this.#faults.finish();
+  }
+
+  async #runDisaster(disaster: Disaster): Promise<void> {
+    const run = new DisasterRun({
+      sim: this.#sim,
+      random: this.#sim.random.fork('disaster run'),
+      cluster: this.#cluster,
+      history: this.#history,
+      workload: this.#workload,
+      names: this.#objectKeys,
+      addNode: () => {
+        this.#join();
+      },
+    });
+    if (await run.run(disaster)) this.#disasters++;
+  }
+
+  async #waitForQuiescence(timeoutMs: number, milestone: string): Promise<boolean> {
+    const startMs = this.#sim.clock.nowMs();
+    const isQuiescent = await this.#sim.waitUntil(
+      () => this.#sim.hasFailed() || this.#cluster.isQuiescent(),
+      timeoutMs,
+      50,
+    );
+    if (this.#sim.hasFailed()) return false;
+    if (isQuiescent)
+      this.#sim.note('run', `the cluster ${milestone} within ${Math.round(this.#sim.clock.nowMs() - startMs)} ms`);
+    else
+      this.#sim.fail(
+        `the cluster has not ${milestone} within ${timeoutMs} ms: ${this.#cluster.describeInstability() ?? ''}`,
+      );
+    return isQuiescent;
+  }
+
+  /** Waits for replicas to converge without read repair. */
+  async #waitForConvergence(): Promise<boolean> {
+    const findDivergence = (): string | null =>
+      checkConvergence(this.#objectKeys, this.#cluster.programs(), this.#hadClockFault());
+    if (
+      await this.#sim.waitUntil(
+        () => this.#sim.hasFailed() || findDivergence() === null,
+        this.#options.convergeMsMax,
+        200,
+      )
+    )
+      return !this.#sim.hasFailed();
+    this.#sim.fail(`not repaired within ${this.#options.convergeMsMax} ms: ${findDivergence() ?? ''}`);
+    return false;
+  }
+
+  #hadClockFault(): boolean {
+    return this.#faults.counts.has('clock-skew') || this.#faults.counts.has('clock-jump');
+  }
+
+  /** Checks that all tombstones are purged. Skipped after clock faults, which can create future-dated tombstones. */
+  async #checkTombstoneGc(): Promise<void> {
+    const { tombstoneGcTimeoutMs } = this.#options;
+    if (tombstoneGcTimeoutMs === null || this.#hadClockFault()) return;
+    const findTombstones = (): readonly string[] =>
+      this.#cluster.nodes().flatMap((node) => {
+        const tombstones = node.instance()?.store.totals().tombstones ?? 0;
+        return tombstones === 0 ? [] : [`${node.name} has ${tombstones}`];
+      });
+    if (!(await this.#sim.waitUntil(() => findTombstones().length === 0, tombstoneGcTimeoutMs, 50)))
+      this.#sim.fail(`tombstones are never purged: ${findTombstones().join(', ')}`);
+  }
+
+  async #findBodyViolations(node: SimNode, instance: NodeInstance): Promise<readonly string[]> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await checkBodies(node.name, instance.store, (bodyId) => node.mayHaveLostBody(bodyId));
+      } catch (error) {
+        if (
+          !(error instanceof DhtError) ||
+          error.code !== 'DHT_ERR_DATA_DAMAGED' ||
+          attempt === MAX_BODY_CHECK_ATTEMPTS
+        )
+          throw error;
+        await this.#sim.waitUntil(() => this.#sim.hasFailed(), REPAIR_WAIT_MS, 50);
+      }
+    }
+  }
+
+  async #runChecks(): Promise<void> {
+    const areNeighborsCorrect = (): boolean => checkNeighbors(this.#cluster.views()).length === 0;
+    if (!(await this.#sim.waitUntil(areNeighborsCorrect, 5000, 50)))
+      checkNeighbors(this.#cluster.views()).forEach((violation) => this.#sim.fail(violation));
+    for (const node of this.#cluster.nodes()) {
+      const instance = node.instance();
+      if (instance === null) continue;
+      for (const violation of await this.#findBodyViolations(node, instance)) this.#sim.fail(violation);
+    }
+    await this.#checkTombstoneGc();
+    const presentKeys: string[] = [];
+    for (const name of this.#objectKeys) {
+      const writeId = await this.#workload.get('checker', name, this.#random, 'whole');
+      if (writeId === undefined) this.#sim.fail(`"${name}" can't be read in steady state`);
+      else this.#expectDurable(name, writeId);
+      if (typeof writeId === 'string') presentKeys.push(name);
+      const violation = await checkMajorityVersion(name, this.#cluster.programs());
+      if (violation !== null) this.#sim.fail(violation);
+    }
+    await this.#checkListing(presentKeys);
+    await this.#checkOrphanedFiles();
+  }
+
+  #checkAcknowledged(name: string, version: string): void {
+    const layout = this.#cluster.newestLayout();
+    const nodes = this.#cluster.nodes().flatMap((node) => {
+      const nodeId = node.currentId();
+      const instance = node.instance();
+      if (nodeId === null || instance === null) return [];
+      const { store } = instance;
+      return [
+        {
+          nodeId,
+          store: {
+            getSummary: (key) => store.getSummary(key),
+            watermark: (key) => store.watermark(key),
+            hasBody: (key, bodyId) => store.hasBody(key, bodyId) || node.mayHaveLostBody(bodyId),
+          },
+        } satisfies CheckedNode,
+      ];
+    });
+    const violation = layout === null ? null : checkAcknowledged(name, version, layout, nodes);
+    if (violation !== null) this.#sim.fail(violation);
+  }
+
+  /** Checks that unreferenced files are deleted (I20). */
+  async #checkOrphanedFiles(): Promise<void> {
+    const { stagingTtlMs, lingerMs } = this.#options.workload.bodies;
+    if (stagingTtlMs > MAX_SHORT_TTL_MS) return;
+    const findOrphans = (): readonly string[] =>
+      this.#cluster.nodes().flatMap((node) => {
+        const instance = node.instance();
+        return instance === null
+          ? []
+          : checkOrphanedFiles(
+              node.name,
+              node.disk.files().map(([path]) => path),
+              instance.store,
+            );
+      });
+    await this.#sim.waitUntil(() => findOrphans().length === 0, 4 * stagingTtlMs + 2 * lingerMs + ORPHAN_GRACE_MS, 100);
+    for (const violation of findOrphans()) this.#sim.fail(violation);
+  }
+
+  /** Checks that a listing returns exactly the readable keys. */
+  async #checkListing(presentKeys: readonly string[]): Promise<void> {
+    const listing = await this.#workload.listAll('checker', this.#random, '', null, 3);
+    const expected = presentKeys.toSorted(compareNames).join(', ');
+    const listed = listing?.names.join(', ') ?? 'an error';
+    if (listed !== expected)
+      this.#sim.fail(`expected keys ${expected} in steady state, but the listing returned ${listed}`);
+  }
+
+  /** Checks that every key stays readable with one node down. */
+  async #readWithOneNodeDown(): Promise<void> {
+    const nodes = this.#cluster.nodes();
+    if (nodes.length < 3) return;
+    const victim = pick(this.#random, nodes);
+    victim.crash();
+    for (const name of this.#objectKeys) {
+      const writeId = await this.#workload.get('checker', name, this.#random, 'whole');
+      if (writeId === undefined) this.#sim.fail(`"${name}" can't be read without ${victim.name}`);
+      else this.#expectDurable(name, writeId);
+    }
+    victim.start();
+    await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced');
+  }
+
+  #expectDurable(name: string, writeId: string | null): void {
+    const violation = checkDurability(name, this.#history.entries(), writeId);
+    if (violation !== null) this.#sim.fail(violation);
+  }
+
+  #checkHistory(): void {
+    for (const listing of this.#workload.listings) {
+      checkListing(listing, this.#history.entries(), this.#objectKeys).forEach((violation) =>
+        this.#sim.fail(violation),
+      );
+    }
+    const check = checkLinearizability(this.#history.entries(), OBJECT_MODEL, MAX_SEARCH_STEPS);
+    if (check.kind === 'undecided')
+      this.#sim.fail(
+        `the linearizability check of "${check.key}" exceeded ${MAX_SEARCH_STEPS} steps and is inconclusive`,
+      );
+    if (check.kind !== 'violation') return;
+    const blockedOps = check.stuck.map(
+      ({ client, op, result }) => `${client}: ${JSON.stringify(op)} -> ${JSON.stringify(result)}`,
+    );
+    this.#sim.fail(
+      `"${check.key}" is not linearizable: after ${check.prefix.length} operations none of these can follow: ` +
+        `${blockedOps.join('; ')}`,
+    );
+  }
+}

@@ -1,0 +1,210 @@
+import { AcceptedBallots } from '../../src/kv/replication/accepted-ballots.ts';
+import { RetryBudget } from '../../src/kv/replication/retry-budget.ts';
+import type { Ballot } from '../../src/common/domain/ballot.ts';
+import type { NodeId } from '../../src/common/domain/ids.ts';
+import { plusMs } from '../../src/common/domain/instant.ts';
+import type { Layout } from '../../src/common/domain/layout.ts';
+import type { GetOutcome, ListOutcome, ListRequest } from '../../src/common/domain/object-operation.ts';
+import type { LiveRecord } from '../../src/common/domain/stored-object.ts';
+import { ALL_RULES } from '../../src/common/domain/rules.ts';
+import type { CallOutcome, PeerCaller } from '../../src/rpc/peer/peer-caller.ts';
+import type { ListRequest as ListMessage, PeerReply, RequestKind } from '../../src/rpc/protocol/message.ts';
+import { HybridClock } from '../../src/kv/register/hybrid-clock.ts';
+import { listNames } from '../../src/kv/replication/list-run.ts';
+import { ListSource, type ListSourceOptions } from '../../src/kv/replication/list-source.ts';
+import type { OperationContext } from '../../src/kv/replication/operation-context.ts';
+import { OperationTimers } from '../../src/kv/replication/operation-timers.ts';
+import { objectKey } from '../../src/common/domain/hasher.ts';
+import { ReadAheadBudget } from '../../src/kv/bodies/body-reader.ts';
+import { Sleeper } from '../../src/common/pacing/sleeper.ts';
+import { SIM_METER } from '../simulation/harness/sim-meter.ts';
+import { StoreOperationMetrics } from '../../src/storage/store-operations.ts';
+import { SimRandom } from '../simulation/harness/sim-random.ts';
+import type { NamedEntry } from '../../src/storage/register-store.ts';
+import { createLiveRecord } from './register-replica.ts';
+import { FakeViews, ManualClock, OPTIONS } from './replica-cluster.ts';
+
+/** Builds the result of a linearizable read that finds this version. */
+export const toFoundOutcome = (version: Ballot): GetOutcome => ({
+  kind: 'found',
+  record: createLiveRecord(version) as LiveRecord,
+  body: null,
+  open: () => {
+    throw new Error('Unexpected body read.');
+  },
+  isStalePossible: false,
+});
+
+/** A reference implementation of `scanNames` on a sorted array. */
+export class NameTable {
+  readonly #rows: { readonly bytes: Buffer; readonly entry: NamedEntry }[] = [];
+
+  set(entry: NamedEntry): void {
+    const bytes = Buffer.from(entry.name);
+    const index = this.#indexOf(bytes);
+    this.#rows.splice(index, this.#rows[index]?.entry.name === entry.name ? 1 : 0, { bytes, entry });
+  }
+
+  scanNames(
+    prefix: string,
+    from: { readonly name: string; readonly isInclusive: boolean } | null,
+    limit: number,
+  ): { readonly entries: readonly NamedEntry[]; readonly isLast: boolean } {
+    let index = this.#indexOf(Buffer.from(from?.name ?? prefix));
+    if (from?.isInclusive === false && this.#rows[index]?.entry.name === from.name) index += 1;
+    const entries: NamedEntry[] = [];
+    for (; this.#rows[index]?.entry.name.startsWith(prefix) === true; index++) {
+      if (entries.length === limit) return { entries, isLast: false };
+      entries.push((this.#rows[index] as { readonly entry: NamedEntry }).entry);
+    }
+    return { entries, isLast: true };
+  }
+
+  /** Returns the index of the first row at or after `name`. */
+  #indexOf(name: Buffer): number {
+    let low = 0;
+    let high = this.#rows.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (Buffer.compare(this.#rows[middle]?.bytes ?? name, name) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  flushed(): Promise<void> {
+    return Promise.resolve();
+  }
+}
+
+export interface ListingNode {
+  readonly id: NodeId;
+  readonly names: NameTable;
+  readonly views: FakeViews;
+  readonly source: ListSource;
+}
+
+/**
+ * Fault injection hook, called before each `list` request to a peer. It may change the nodes' state. It returns `lose`
+ * to drop the request, `hang` to time it out, a reply to substitute, or undefined to deliver the request.
+ */
+export type ListFaultHook = (to: NodeId, request: ListMessage) => 'lose' | 'hang' | PeerReply | undefined;
+
+/** Runs the real listing code on several nodes, connected by direct function calls. */
+export class ListingCluster {
+  readonly clock = new ManualClock();
+  readonly nodes: readonly ListingNode[];
+  readonly listCalls: ListMessage[] = [];
+  readonly #keyBits: number;
+  injectFault: ListFaultHook = () => undefined;
+  /** The keys that were read, in order. */
+  readonly reads: string[] = [];
+  /** Stubs the read of a key. Defaults to absent. */
+  stubRead: (name: string) => GetOutcome = () => ({ kind: 'absent' });
+
+  constructor(layout: Layout, options: ListSourceOptions) {
+    this.#keyBits = layout.keyBits;
+    this.nodes = layout.members.map(({ nodeId: id }) => {
+      const names = new NameTable();
+      const views = new FakeViews(id, layout);
+      return {
+        id,
+        names,
+        views,
+        source: new ListSource(
+          {
+            store: {
+              getSummary: () => null,
+              load: () => Promise.resolve(null),
+              scanNames: (...args) => names.scanNames(...args),
+              waitForFlush: () => names.flushed(),
+            },
+            views,
+            operations: new StoreOperationMetrics(SIM_METER, new ManualClock()),
+          },
+          options,
+        ),
+      };
+    });
+  }
+
+  node(id: NodeId): ListingNode {
+    const node = this.nodes.find((other) => other.id === id);
+    if (node === undefined) throw new Error(`no node ${id}`);
+    return node;
+  }
+
+  /** Writes a key on one replica only. */
+  write(id: NodeId, name: string, accepted: Ballot, kind: 'object' | 'tombstone', size = 0): void {
+    this.node(id).names.set({ name, key: objectKey(name, this.#keyBits), accepted, version: accepted, kind, size });
+  }
+
+  list(coordinator: ListingNode, request: Partial<ListRequest>): Promise<ListOutcome> {
+    const { clock } = this;
+    const context: OperationContext = {
+      caller: this.#createCaller(),
+      views: coordinator.views,
+      clock,
+      random: new SimRandom(coordinator.id),
+      rules: ALL_RULES,
+      onRetry: () => undefined,
+      onWrite: () => undefined,
+      retries: new RetryBudget(this.clock.monotonicNow(), OPTIONS.retries),
+      ballots: new HybridClock(),
+      acceptedBallots: new AcceptedBallots(clock, this.#createCaller(), OPTIONS.callTimeoutMs),
+      timers: new OperationTimers(clock),
+      largeBodies: { sleeper: new Sleeper(clock), readAheadBudget: new ReadAheadBudget(0) },
+      options: OPTIONS,
+      repair: { onMissedWrite: () => undefined, onReadRepair: () => undefined },
+    };
+    const deadline = plusMs(clock.monotonicNow(), OPTIONS.operationTimeoutMs);
+    return clock.runUntilSettled(
+      listNames(
+        context,
+        (name) => this.#read(name),
+        { prefix: '', delimiter: null, limit: 1000, cursor: null, ...request },
+        deadline,
+      ),
+    );
+  }
+
+  #read(name: string): Promise<GetOutcome> {
+    this.reads.push(name);
+    return Promise.resolve(this.stubRead(name));
+  }
+
+  #createCaller(): PeerCaller {
+    const call = async (
+      target: { readonly nodeId: NodeId | null },
+      request: { readonly kind: RequestKind },
+      timeoutMs: number,
+    ): Promise<CallOutcome<RequestKind>> => {
+      const to = this.nodes.find((node) => node.id === target.nodeId);
+      if (to === undefined) return { kind: 'not-sent', detail: 'unknown node' };
+      const fault = request.kind === 'list' ? this.injectFault(to.id, request as ListMessage) : undefined;
+      if (request.kind === 'list') this.listCalls.push(request as ListMessage);
+      if (fault === 'lose') return { kind: 'not-sent', detail: 'disconnected' };
+      if (fault === 'hang')
+        return await new Promise((resolve) => {
+          this.clock.after(timeoutMs, () => {
+            resolve({ kind: 'no-reply', detail: 'timeout' });
+          });
+        });
+      return {
+        kind: 'reply',
+        from: to.id,
+        reply: typeof fault === 'object' ? fault : await dispatch(to, request as never),
+      };
+    };
+    return { call: call as PeerCaller['call'] };
+  }
+}
+
+async function dispatch(
+  node: ListingNode,
+  request: ListMessage | { readonly kind: 'layout-announce'; readonly layout: Layout },
+): Promise<PeerReply> {
+  if (request.kind === 'list') return await node.source.list(request);
+  await node.views.adopt(request.layout);
+  return { kind: 'layout-reply', layout: node.views.view.layout };
+}
