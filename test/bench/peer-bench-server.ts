@@ -28,6 +28,7 @@ function buildReply(request: PeerRequest): PeerReply {
       accepted: null,
       watermark: ZERO_BALLOT,
       isStaged: true,
+      isContended: false,
     };
   if (request.kind === 'stage') return { kind: 'stage-reply', state: 'ok', length: request.body.length };
   if (request.kind === 'body-fetch')

@@ -34,6 +34,7 @@ const PREPARE: PrepareRequest = {
   kind: 'prepare',
   epoch: 1,
   name: 'bench/12345',
+  origin: 'client',
   ballot: ZERO_BALLOT,
   staged: { bodyId: '1'.repeat(32) as BodyId, sha256: '2'.repeat(64) },
   body: Buffer.alloc(BODY_BYTES, 5),

@@ -174,6 +174,7 @@ describe('storage format limits', () => {
     name: 'a',
     ballot: maxBallot,
     holders: [],
+    freesSpace: false,
     record: {
       kind: 'object',
       version,
@@ -187,6 +188,7 @@ describe('storage format limits', () => {
   });
   const buildPrepare = (ballot: Ballot): PeerMessage => ({
     kind: 'prepare',
+    origin: 'client',
     epoch: 1,
     name: 'a',
     ballot,

@@ -177,7 +177,15 @@ async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp,
   for (const replica of replicas) await replica.performUnrelatedWrite();
   const now = cluster.clock.wallNow() * HLC_STEPS_PER_MS;
   const prepare = async (b1: Ballot, targets: readonly DurableReplica[]): Promise<void> => {
-    const request = { kind: 'prepare', epoch: 1, name: 'n', ballot: b1, staged: null, body: null } as const;
+    const request = {
+      kind: 'prepare',
+      epoch: 1,
+      name: 'n',
+      ballot: b1,
+      origin: 'client',
+      staged: null,
+      body: null,
+    } as const;
     for (const { replica } of targets)
       expect(await replica.prepare(request, 1_000)).toMatchObject({ state: 'promised', accepted: null });
   };
@@ -189,6 +197,7 @@ async function createTwice(rules: Rules): Promise<readonly HistoryEntry<ModelOp,
       ballot: b1,
       record: createLiveRecord(b1),
       holders: [],
+      freesSpace: false,
     } as const;
     const replies = await cluster.clock.runUntilSettled(
       Promise.all(targets.map(({ replica }) => replica.accept(request, 1_000))),

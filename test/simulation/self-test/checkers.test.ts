@@ -41,6 +41,8 @@ const createSummary = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null
   bodyId,
   size: 1,
   recordLocation: null,
+  hasWork: false,
+  isHidden: false,
 });
 
 function createStore(summary: RegisterSummary | null, watermark = ZERO_BALLOT): CheckedStore {
