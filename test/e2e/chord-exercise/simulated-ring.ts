@@ -92,7 +92,7 @@ export class SimulatedRing implements ExerciseRing {
     }
   }
 
-  #getInstance(name: string): NonNullable<ReturnType<SimNode['program']>> {
+  #getInstance(name: string): NonNullable<ReturnType<SimNode['instance']>> {
     const program = this.#nodes.get(name)?.instance() ?? null;
     if (program === null) throw new Error(`${name} is not running`);
     return program;
