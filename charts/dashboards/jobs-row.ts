@@ -11,7 +11,7 @@ export function buildJobsRow(): Row {
         unit: 'short',
         description:
           'Items that are due. gc: rows of multipart uploads. recovery: interrupted writes. outbox: undelivered ' +
-          'changes. lifecycle, orphans: deletions that failed in the last scan. A burst is normal after a large delete.',
+          'changes. lifecycle, orphans: deletions that failed in the last scan. Bursts follow large deletes.',
         queries: [query(`sum by (kind) (${selector('dht_jobs_backlog_items')})`, '{{kind}}')],
       }),
       timeSeries({

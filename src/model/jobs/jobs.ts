@@ -91,8 +91,8 @@ export class Jobs {
   }
 
   /**
-   * Runs all work in this node's registers, whether or not it owns them, and the work that results from it. Waits for no
-   * timer, and keeps garbage that a download may still need. For tests and the simulator; needs no `start`.
+   * Runs all work in this node's registers, whether or not it owns them, and the work that results from it. Waits for
+   * no timer, and keeps garbage that a download may still need. For tests and the simulator; needs no `start`.
    *
    * @returns The number of tasks that failed.
    */
@@ -103,8 +103,8 @@ export class Jobs {
   }
 
   /**
-   * Scans this node's own ranges once without throttling: applies lifecycle rules, removes orphans and counts usage. The
-   * usage is published if every other node has scanned too. For tests and the simulator; needs no `start`.
+   * Scans this node's own ranges once without throttling: applies lifecycle rules, removes orphans and counts usage.
+   * The usage is published if every other node has scanned too. For tests and the simulator; needs no `start`.
    *
    * @throws DhtError if the system records have no quorum.
    */

@@ -25,8 +25,8 @@ export interface Delivery {
 }
 
 /**
- * Resolves once the changes are durable at their destination. After a rejection or 30 seconds, they are delivered again.
- * An event is first delivered after all earlier events of its key, but can be repeated at any later time, even
+ * Resolves once the changes are durable at their destination. After a rejection or 30 seconds, they are delivered
+ * again. An event is first delivered after all earlier events of its key, but can be repeated at any later time, even
  * concurrently through another node. Its `seq` identifies it.
  */
 export type OutboxConsumer = (delivery: Delivery) => Promise<void>;
@@ -151,8 +151,9 @@ export class Outbox {
   }
 
   /**
-   * A listing can miss a segment that is written concurrently and still see the next one. But a segment is written before
-   * the head moves on from the version that names it, so the listing is complete up to any version seen before it began.
+   * A listing can miss a segment that is written concurrently and still see the next one. But a segment is written
+   * before the head moves on from the version that names it, so the listing is complete up to any version seen before
+   * it began.
    */
   async #readBatch(key: KeyRegisters, from: SegmentBound): Promise<Batch> {
     const snapshot = await key.readHead();

@@ -1,6 +1,6 @@
 /**
- * One scan of the token ranges that this node owns, shared by lifecycle rules, usage and the orphan check. It reads local
- * records, bucket by bucket, and needs a quorum only to act. Source: protocol#objects.
+ * One scan of the token ranges that this node owns, shared by lifecycle rules, usage and the orphan check. It reads
+ * local records, bucket by bucket, and needs a quorum only to act. Source: protocol#objects.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { ModelError } from '../../common/domain/model-error.ts';

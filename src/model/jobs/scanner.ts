@@ -1,4 +1,4 @@
-/** Schedules the scans of this node's own token ranges, resumes one after a restart, and reports the usage it counts. */
+/** Schedules the scans of this node's token ranges, resumes one after a restart, and reports the usage it counts. */
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { JobsOptions } from './jobs-options.ts';
 import { ScanPass, type ScanPassDeps } from './scan-pass.ts';

@@ -258,7 +258,10 @@ describe('a deleted bucket', () => {
 
   test.each([false, true])('drops the events of a write that lost to it (re-created: %s)', async (isRecreated) => {
     const fixture = await setUp([FIRST, MIRROR]);
-    const [consumer, mirror] = [new Consumer(FIRST, fixture.node), new Consumer(MIRROR, fixture.node)];
+    const worker = new JobNode(fixture).model;
+    const [consumer, mirror] = [new Consumer(FIRST, worker), new Consumer(MIRROR, worker)];
+    // The worker still has the bucket in its cache.
+    await worker.buckets.get(BUCKET);
     const authz = await fixture.authorize();
     const deleteBucket = (): Promise<void> =>
       isRecreated ? fixture.recreateBucket({ subscriptions: [FIRST, MIRROR] }) : fixture.peer.buckets.delete(BUCKET);
@@ -266,7 +269,7 @@ describe('a deleted bucket', () => {
     const put = fixture.node.objects.put(authz, buildPut('data'));
     await expect(put).rejects.toMatchObject({ code: 'DHT_ERR_OUTCOME_UNKNOWN' });
     expect(listWork(fixture)).toEqual([`${BUCKET}/a`]);
-    await fixture.node.jobs.runDueWork();
+    await worker.jobs.runDueWork();
     expect([consumer.attempts, mirror.attempts, listWork(fixture)]).toEqual([0, 0, []]);
   });
 

@@ -1,6 +1,8 @@
 /** The scan of a node's own ranges: usage, the orphan check and the durable cursor. */
 import { describe, expect, jest, test } from '@jest/globals';
 import type { Span } from '../../../../src/common/ports/local-replica.ts';
+import type { Authorization } from '../../../../src/model/access/decision.ts';
+import { createAdminUser } from '../../../../src/model/access/principal.ts';
 import type { Usage } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
@@ -32,11 +34,8 @@ describe('usage', () => {
     await fixture.complete(await fixture.startUpload('4444', 'completed'));
     await fixture.startUpload('88888888', 'open');
     await fixture.peer.uploads.abort(await fixture.startUpload('aborted'));
-    const plain = authorizeOwner(BUCKET, 'plain');
-    await fixture.peer.objects.put(
-      { ...plain, name: plain.name, principal: plain.principal, bucket: null, key: null },
-      buildPut('0'.repeat(16)),
-    );
+    const plain = { name: `${BUCKET}/plain`, principal: createAdminUser('anna'), bucket: null } as Authorization;
+    await fixture.peer.objects.put(plain, buildPut('0'.repeat(16)));
     const { generation } = await fixture.peer.buckets.get(BUCKET);
     expect(await getUsage(fixture)).toBeNull();
     await fixture.node.jobs.runScan();

@@ -79,6 +79,18 @@ describe('crash recovery', () => {
     expect(fixture.registers.listLiveKeys().filter((name) => name.includes(`${BUCKET}/`))).toEqual([]);
   });
 
+  test('purges a key whose write lost to DeleteBucket', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    await leavePendingDelete(fixture);
+    const { entries } = fixture.registers;
+    const head = entries.get(`${BUCKET}/a`);
+    entries.delete(`${BUCKET}/a`);
+    await fixture.peer.buckets.delete(BUCKET);
+    if (head !== undefined) entries.set(`${BUCKET}/a`, head);
+    await fixture.node.jobs.runDueWork();
+    expect(fixture.registers.listLiveKeys().filter((name) => name.includes(`${BUCKET}/`))).toEqual([]);
+  });
+
   test('ignores work that only a stale local record has', async () => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
     await leavePendingDelete(fixture);
