@@ -28,6 +28,7 @@ export interface ObjectModelDeps extends JobsEnvironment {
 
 export class ObjectModel {
   readonly documents: Documents;
+  readonly ciphers: Ciphers;
   readonly buckets: Buckets;
   readonly quotas: Quotas;
   readonly objects: Objects;
@@ -47,7 +48,7 @@ export class ObjectModel {
       isSingleNode,
       flushOutbox: (bucket) => this.jobs.flushOutbox(bucket),
     });
-    const quotas = new Quotas({ ...deps, documents });
+    const quotas = new Quotas(deps);
     const transactions = new Transactions({
       ...deps,
       buckets,
@@ -56,6 +57,7 @@ export class ObjectModel {
     const uploadData = new UploadData(deps);
     const services = { ...deps, documents, buckets, quotas, transactions, uploadData };
     this.documents = documents;
+    this.ciphers = deps.ciphers;
     this.buckets = buckets;
     this.quotas = quotas;
     this.uploadData = uploadData;
@@ -64,7 +66,7 @@ export class ObjectModel {
     this.listings = new Listings(services);
     this.uploads = new Uploads(services);
     this.authorizer = new Authorizer({ buckets, reader: this.reader });
-    this.jobs = new Jobs({ ...services, uploads: this.uploads, listings: this.listings }, options);
+    this.jobs = new Jobs({ ...services, uploads: this.uploads }, options);
   }
 
   /** Starts the background jobs: crash recovery, garbage collection, the outbox, lifecycle rules and usage scans. */

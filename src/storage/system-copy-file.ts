@@ -217,10 +217,13 @@ export class SystemCopyFile {
   /** Returns null if the slice is corrupt. */
   async #readVerified({ slice, offset, length, crc }: SliceEntry): Promise<Buffer | null> {
     const file = await openIfExists(this.#disk, this.#path, 'read');
-    const bytes = await file
-      ?.read(offset, length)
-      .catch(ignoreUnreadable)
-      .finally(() => file.close());
+    const bytes =
+      file === null
+        ? null
+        : await file
+            .read(offset, length)
+            .catch(ignoreUnreadable)
+            .finally(() => file.close());
     if (bytes?.length === length && crc32(bytes) === crc) return bytes;
     if (this.#corruptSlices.size === 0)
       this.#log.error('The copy of the system records is corrupt', { file: this.#path, offset });

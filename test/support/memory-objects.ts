@@ -91,6 +91,10 @@ export class MemoryObjects implements Registers {
   nowMs = START_MS;
   /** The highest purged tombstone. All keys share it, like the keys of one hash bucket. */
   watermark = ZERO_BALLOT;
+  /** If false, ballots increase only within each register, as they do when the coordinators' clocks differ. */
+  hasSharedClock = true;
+  /** Off by default, because most tests do not synchronize `nowMs` with their client's clock. */
+  checksFirstSentTime = false;
   /** Rejects every write that does not free space. */
   isFull = false;
   /**
@@ -314,8 +318,9 @@ export class MemoryObjects implements Registers {
     const ballot = this.#nextBallot(maxBallot(maxBallot(above, this.watermark), record?.version ?? ZERO_BALLOT));
     const intent = { kind: 'update', opId, change, body: body?.descriptor ?? null, above } as const;
     const operation = new WriteOperation(intent, ALL_RULES);
-    // A client's timestamp is ignored, because most tests do not synchronize `nowMs` with their clock.
-    operation.begin(ballot, REPLICAS, new Set(), clientOpId && { hlc: ballot.hlc, isFromClient: true });
+    const { firstSentMs = null } = request;
+    const hlc = this.checksFirstSentTime && firstSentMs !== null ? firstSentMs * HLC_STEPS_PER_MS : ballot.hlc;
+    operation.begin(ballot, REPLICAS, new Set(), clientOpId && { hlc, isFromClient: true });
     this.costs.rounds++;
     const accepted = record === undefined ? null : { ballot: record.version, record };
     const report = {
@@ -326,6 +331,7 @@ export class MemoryObjects implements Registers {
       isStaged: true,
     } as const;
     let step = operation.onPrepareReply(NODE_ID, report);
+    if (step.kind === 'fetch-history') step = operation.onHistories([]);
     if (step.kind === 'accept') {
       this.#accept(name, step.record, body);
       step = operation.onAcceptReply(NODE_ID, 'accepted', ballot);
@@ -349,6 +355,7 @@ export class MemoryObjects implements Registers {
   }
 
   #nextBallot(above: Ballot): Ballot {
+    if (!this.hasSharedClock) this.#hybridTimestamp = 0;
     this.#hybridTimestamp = Math.max(this.#hybridTimestamp + 1, this.nowMs * HLC_STEPS_PER_MS, above.hlc + 1);
     return { epoch: Math.max(1, above.epoch), hlc: this.#hybridTimestamp, nodeId: NODE_ID };
   }

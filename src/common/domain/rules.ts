@@ -78,18 +78,6 @@ export interface Rules {
   readonly purgeReconcilesReplicas: boolean;
   /** L12: a forced recovery runs as a rebalance, so reads use the surviving replicas until the new ones catch up. */
   readonly recoveryReadsSurvivors: boolean;
-  /** R17: after writing an object, the writer verifies that the bucket still exists. */
-  readonly writeConfirmsBucket: boolean;
-  /** R18: a multipart upload is completed or aborted exactly once. */
-  readonly multipartFinalizedOnce: boolean;
-  /** R19: the current version is saved as noncurrent before it is replaced. */
-  readonly savesNoncurrentVersionFirst: boolean;
-  /** R20: deleting a version leaves a tombstone at the key where the noncurrent version is stored. */
-  readonly versionDeleteLeavesTombstone: boolean;
-  /** R21: a noncurrent version is flagged as being promoted before it becomes the current version. */
-  readonly marksVersionBeforePromotion: boolean;
-  /** R22: parts are deleted only after two checks find them unreferenced. */
-  readonly partGcChecksTwice: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -128,10 +116,4 @@ export const ALL_RULES: Rules = {
   purgeRechecksTombstone: true,
   purgeReconcilesReplicas: true,
   recoveryReadsSurvivors: true,
-  writeConfirmsBucket: true,
-  multipartFinalizedOnce: true,
-  savesNoncurrentVersionFirst: true,
-  versionDeleteLeavesTombstone: true,
-  marksVersionBeforePromotion: true,
-  partGcChecksTwice: true,
 };

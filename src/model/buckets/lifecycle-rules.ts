@@ -28,7 +28,7 @@ export interface LifecycleObject {
 
 export interface LifecycleUpload {
   readonly key: string;
-  readonly begunMs: number;
+  readonly initiatedMs: number;
 }
 
 export interface LifecycleTime {
@@ -114,7 +114,7 @@ export function isUploadDue(rules: readonly LifecycleRule[], upload: LifecycleUp
 /** Returns the first rule to abort the multipart upload and the time in Unix milliseconds, or null if none will. */
 export function findUploadAbort(
   rules: readonly LifecycleRule[],
-  { key, begunMs }: LifecycleUpload,
+  { key, initiatedMs }: LifecycleUpload,
   dayMs: number,
 ): { readonly atMs: number; readonly rule: string } | null {
   const aborts = rules.flatMap(({ id, isEnabled, prefix, tags, sizeAbove, sizeBelow, abortUploadsDays }) => {
@@ -122,7 +122,7 @@ export function findUploadAbort(
     if (abortUploadsDays === null || abortUploadsDays < 1) return [];
     if (tags.length > 0 || sizeAbove !== null || sizeBelow !== null) return [];
     return isEnabled && key.startsWith(prefix)
-      ? [{ atMs: addLifecycleDays(begunMs, abortUploadsDays, dayMs), rule: id }]
+      ? [{ atMs: addLifecycleDays(initiatedMs, abortUploadsDays, dayMs), rule: id }]
       : [];
   });
   return aborts.toSorted((a, b) => a.atMs - b.atMs)[0] ?? null;

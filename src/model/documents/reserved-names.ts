@@ -2,7 +2,7 @@
  * Names of the system records. They share one partition, which has up to five replicas. All of these names are stored.
  *
  *   bucket/NAME            bucket settings; the record of a deleted bucket stays
- *   usage/NAME             a bucket's measured usage
+ *   usage/...              measured usage and outbox backlogs (USAGE_PREFIX in partition.ts)
  *   user/NAME              user permissions
  *   user-id/ID             the name of the user with this canonical ID; it stays after the user is deleted
  *   key/ID                 access key
@@ -18,7 +18,6 @@ import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
 
 export const BUCKET_PREFIX = `${SYSTEM_PREFIX}bucket/`;
-export const USAGE_PREFIX = `${SYSTEM_PREFIX}usage/`;
 export const USER_PREFIX = `${SYSTEM_PREFIX}user/`;
 export const USER_ID_PREFIX = `${SYSTEM_PREFIX}user-id/`;
 export const KEY_PREFIX = `${SYSTEM_PREFIX}key/`;

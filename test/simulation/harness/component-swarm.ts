@@ -28,9 +28,9 @@ export async function runComponent(component: Component, seed: number): Promise<
     case 'layouts':
       return runLayouts(seed, ALL_RULES);
     case 's3':
-      return runS3Simulation(seed, ALL_RULES);
+      return runS3Simulation(seed);
     case 's3-ring':
-      return runS3Cluster(seed, ALL_RULES);
+      return runS3Cluster(seed);
     case 'membership': {
       const { violations, counts } = runMembershipStress(seed);
       return { violation: violations.length === 0 ? null : violations.join('; '), counts: { ...counts } };

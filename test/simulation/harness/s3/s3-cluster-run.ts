@@ -1,31 +1,125 @@
-/** Runs the S3 workload against a simulated cluster of full nodes, with one crash or partition at a time. */
+/** Runs the S3 workload and the background jobs on full nodes, under crashes, partitions, joins and leaves. */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
-import type { Rules } from '../../../../src/common/domain/rules.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { ObjectModel } from '../../../../src/model/object-model.ts';
 import { createDhtProgram } from '../dht-program.ts';
 import type { SeedReport } from '../memory/register-run.ts';
+import { ProcessGate } from '../process-gate.ts';
 import { SimCluster } from '../sim-cluster.ts';
-import { SimLog } from '../sim-log.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
-import { between, chance, pick } from '../sim-random.ts';
+import type { SimNode } from '../sim-node.ts';
+import { between, pick, type SimRandom } from '../sim-random.ts';
 import { Simulation } from '../simulation.ts';
-import type { Gateway } from '../workload.ts';
-import { checkS3History } from './s3-run.ts';
-import { S3Workload, type S3Endpoint } from './s3-workload.ts';
+import { countEvents, runFinalChecks } from './final-checks.ts';
+import type { Endpoint } from './s3-client.ts';
+import { S3Workload } from './s3-workload.ts';
 
-const NODES = ['node:1', 'node:2', 'node:3', 'node:4'];
-const QUIESCE_TIMEOUT_MS = 60_000;
-const HOUR_MS = 3600_000;
-/** The garbage collector's grace period is longer than any operation. */
-const GC_OPTIONS = { graceMs: 60_000, scanIntervalMs: 5_000, waitingMax: 1_000 };
+const SEEDS = ['node:1', 'node:2', 'node:3', 'node:4'];
+const MAX_JOINS = 2;
+const QUIESCE_TIMEOUT_MS = 120_000;
+/** Lets the jobs in flight end. */
+const SETTLE_MS = 5_000;
 
-export async function runS3Cluster(seed: number, rules: Rules): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 600_000, eventsMax: 5_000_000 });
-  const { clock } = sim;
-  const random = sim.random.fork('run');
-  const network = new SimNetwork({ clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+export async function runS3Cluster(seed: number): Promise<SeedReport> {
+  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
+  const run = new S3ClusterRun(sim);
+  const { violations } = await sim.run(() => run.main());
+  run.workload.history.context.disable();
+  return { seed, violation: violations[0] ?? null, counts: { ...run.faultCounts, ...countEvents(run.workload) } };
+}
+
+class S3ClusterRun {
+  readonly workload: S3Workload;
+  readonly faultCounts = { crashes: 0, partitions: 0, joins: 0, leaves: 0 };
+  readonly #sim: Simulation;
+  readonly #random: SimRandom;
+  readonly #network: SimNetwork;
+  readonly #cluster: SimCluster;
+  /** By the promise of the process's exit, which identifies the process. */
+  readonly #endpoints = new Map<Promise<void>, Endpoint>();
+  #isWorkloadDone = false;
+
+  constructor(sim: Simulation) {
+    this.#sim = sim;
+    this.#random = sim.random.fork('faults');
+    this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+    this.#cluster = createCluster(sim, this.#network);
+    this.workload = new S3Workload(sim, () => this.#listEndpoints());
+  }
+
+  async main(): Promise<void> {
+    for (let port = 1; port <= SEEDS.length; port++) this.#addNode(port);
+    await this.#waitForQuiescence();
+    await this.workload.createBucket();
+    await Promise.all([this.workload.run().then(() => (this.#isWorkloadDone = true)), this.#injectFaults()]);
+    await this.#waitForQuiescence();
+    await this.#sim.clock.sleep(SETTLE_MS);
+    await runFinalChecks(this.#sim, this.workload, this.#listEndpoints());
+    this.#cluster.stopChecks();
+  }
+
+  #listEndpoints(): Endpoint[] {
+    return this.#cluster.nodes().flatMap((node) => this.#findEndpoint(node) ?? []);
+  }
+
+  #findEndpoint(node: SimNode): Endpoint | undefined {
+    const exited = node.gateway()?.exited;
+    if (exited === undefined || this.#endpoints.has(exited)) return exited && this.#endpoints.get(exited);
+    const { objects: registers, localReplica } = node.program()?.service as DhtNode;
+    const gate = new ProcessGate(this.#sim.clock);
+    const endpoint = this.workload.createEndpoint({ registers, localReplica, gate, exited });
+    this.#endpoints.set(exited, endpoint);
+    // The caller may be running a request, to which the jobs' writes must not be attributed.
+    this.workload.history.context.run(undefined, () => endpoint.model.start());
+    void exited.then(() => gate.kill());
+    return endpoint;
+  }
+
+  #addNode(port: number): void {
+    this.#cluster.add({ host: 'node', port, seeds: SEEDS, bootstrapExpect: SEEDS.length });
+  }
+
+  /** Crashes and partitions occur one at a time, but can overlap with a rebalance. */
+  async #injectFaults(): Promise<void> {
+    const counts = this.faultCounts;
+    const pause = (): Promise<void> => this.#sim.clock.sleep(between(this.#random, 100, 1_500));
+    for (await pause(); !this.#isWorkloadDone; await pause()) {
+      const nodes = this.#cluster.nodes();
+      const node = pick(this.#random, nodes);
+      const fault = pick(this.#random, ['crash', 'partition', 'membership']);
+      if (fault === 'crash') {
+        counts.crashes++;
+        node.crash();
+        await pause();
+        node.start();
+      } else if (fault === 'partition') {
+        counts.partitions++;
+        const others = nodes.filter((other) => other !== node).map(({ name }) => name);
+        const unreachable = others.slice(this.#random.intBelow(others.length));
+        this.#network.partition([node.name], unreachable);
+        await pause();
+        for (const other of unreachable) {
+          this.#network.heal(node.name, other);
+          this.#network.heal(other, node.name);
+        }
+      } else if (counts.leaves === 0 && this.#cluster.isQuiescent() && this.#random.intBelow(2) === 0) {
+        counts.leaves++;
+        void node.program()?.service.leave();
+      } else if (counts.joins < MAX_JOINS) this.#addNode(SEEDS.length + ++counts.joins);
+    }
+  }
+
+  async #waitForQuiescence(): Promise<void> {
+    // A leaving node is still a serving member for a moment.
+    await this.#sim.clock.sleep(1_000);
+    if (!(await this.#sim.waitUntil(() => this.#cluster.isQuiescent(), QUIESCE_TIMEOUT_MS, 50)))
+      this.#sim.fail(`the cluster is not quiescent: ${this.#cluster.describeInstability() ?? ''}`);
+  }
+}
+
+function createCluster(sim: Simulation, network: SimNetwork): SimCluster {
   const { space } = NODE_TUNING.store;
   const startProgram = createDhtProgram({
     ring: { keyBits: 48, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 },
@@ -40,89 +134,8 @@ export async function runS3Cluster(seed: number, rules: Rules): Promise<SeedRepo
     },
     outAfterMs: 600_000,
     getVersions: () => PROTOCOL_VERSIONS,
-    rules,
+    rules: ALL_RULES,
   });
   const diskLatencies = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
-  const cluster = new SimCluster(
-    { sim, network, startProgram },
-    { disk: { capacityBytes: 2 ** 30, ...diskLatencies } },
-  );
-  const stores = new Map<Promise<void>, ObjectModel>();
-  const getStore = ({ name, objects, exited }: Gateway): ObjectModel => {
-    const existing = stores.get(exited);
-    if (existing !== undefined) return existing;
-    const store = new ObjectModel(
-      {
-        registers: objects,
-        clock,
-        random: sim.random.fork(`store ${stores.size} at ${name}`),
-        log: new SimLog(() => undefined, {}),
-        owns: () => true,
-        keyWrapper: { encrypt: (text) => Promise.resolve(text), decrypt: (text) => Promise.resolve(text) },
-        rules,
-      },
-      { garbageCollector: GC_OPTIONS, lifecycle: { scanIntervalMs: HOUR_MS, dayMs: 24 * HOUR_MS } },
-    );
-    stores.set(exited, store);
-    store.start();
-    void exited.then(() => {
-      store.stop();
-    });
-    return store;
-  };
-  const workload = new S3Workload(
-    {
-      clock,
-      random: sim.random.fork('clients'),
-      endpoints: () =>
-        cluster
-          .gateways()
-          .map((gateway): S3Endpoint => ({ name: gateway.name, exited: gateway.exited, store: getStore(gateway) })),
-      note: (source, text) => sim.note(source, text),
-      fail: (violation) => sim.fail(violation),
-    },
-    { clients: 3, operationsPerClient: 8, thinkMsMax: 600, bodyBytes: [0, 10, 100, 5_000] },
-  );
-  let isWorkloadDone = false;
-  let crashes = 0;
-  const waitForQuiescence = async (): Promise<void> => {
-    if (!(await sim.waitUntil(() => cluster.isQuiescent(), QUIESCE_TIMEOUT_MS, 50)))
-      sim.fail(`the cluster is not quiescent: ${cluster.describeInstability() ?? ''}`);
-  };
-  const injectFaults = async (): Promise<void> => {
-    while (!isWorkloadDone) {
-      await clock.sleep(between(random, 200, 2_000));
-      const node = pick(random, cluster.nodes());
-      const other = pick(random, cluster.nodes());
-      if (chance(random, 0.5)) {
-        crashes++;
-        node.crash();
-        await clock.sleep(between(random, 100, 1_500));
-        node.start();
-      } else if (other !== node) {
-        network.partition([node.name], [other.name]);
-        await clock.sleep(between(random, 100, 1_500));
-        network.heal(node.name, other.name);
-        network.heal(other.name, node.name);
-      }
-    }
-  };
-  const { violations } = await sim.run(async () => {
-    for (const name of NODES)
-      cluster.add({ host: 'node', port: Number(name.slice(5)), seeds: NODES, bootstrapExpect: NODES.length });
-    await waitForQuiescence();
-    await workload.prepare();
-    const workloadDone = workload.run().then(() => {
-      isWorkloadDone = true;
-    });
-    await Promise.all([workloadDone, injectFaults()]);
-    await waitForQuiescence();
-    await clock.sleep(GC_OPTIONS.graceMs + GC_OPTIONS.scanIntervalMs);
-    await workload.inspectAll();
-    const violation = checkS3History(workload.history());
-    if (violation !== null) sim.fail(violation);
-    for (const store of stores.values()) store.stop();
-    cluster.stopChecks();
-  });
-  return { seed, violation: violations[0] ?? null, counts: { crashes, ...Object.fromEntries(workload.counts) } };
+  return new SimCluster({ sim, network, startProgram }, { disk: { capacityBytes: 2 ** 30, ...diskLatencies } });
 }

@@ -1,566 +1,332 @@
 /**
- * Simulated S3 clients. Each client sends sequential operations to random nodes, using few keys to force contention.
- * There are four buckets: one unversioned, one versioned, one whose versioning is suspended halfway through, and one
- * that is repeatedly deleted and recreated. The history is checked against version-model.ts.
+ * Concurrent clients, an administrator, background jobs and two outbox consumers on one bucket. Each seed enables a
+ * random subset of the actions, because a few actions on one key race far more often than all of them together.
  */
-import { createHash } from 'node:crypto';
-import { decide, type Authorization } from '../../../../src/model/access/decision.ts';
-import { createAdminUser } from '../../../../src/model/access/principal.ts';
-import {
-  BUCKET_PREFIX,
-  MANIFEST_PREFIX,
-  PART_PREFIX,
-  UPLOAD_PREFIX,
-} from '../../../../src/model/documents/reserved-names.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
-import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
-import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
-import { getAttribute, encodeAttributes, getTags, encodeTags } from '../../../../src/model/objects/attributes.ts';
-import { listVersions, type ListedVersion, type VersionsRequest } from '../../../../src/model/objects/listings.ts';
-import type { ObjectModel } from '../../../../src/model/object-model.ts';
-import type { ReadOutcome } from '../../../../src/model/objects/objects.ts';
-import { readAllBytes, bufferSource } from '../../../../src/model/uploads/upload-data.ts';
-import { S3Error } from '../../../../src/api/http/s3-error.ts';
-import { isDeleteMarker, NULL_VERSION } from '../../../../src/model/objects/versions.ts';
-import type { HistoryEntry } from '../checkers/linearizability.ts';
-import { generateBody } from '../client-body.ts';
-import type { SimClock } from '../sim-clock.ts';
-import { chance, pick, type SimRandom } from '../sim-random.ts';
-import {
-  NULL_VERSION_WRITE_ID,
-  type S3Condition,
-  type S3Op,
-  type S3Result,
-  type ObservedVersion,
-  type Versioning,
-} from './version-model.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import type { Registers } from '../../../../src/common/domain/register-update.ts';
+import type { LocalReplica } from '../../../../src/common/ports/local-replica.ts';
+import type { Subscription } from '../../../../src/model/buckets/bucket.ts';
+import type { LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
+import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
+import type { OutboxConsumer } from '../../../../src/model/jobs/outbox.ts';
+import { ObjectModel } from '../../../../src/model/object-model.ts';
+import { createTestEncryption } from '../../../support/test-encryption.ts';
+import { ProcessClock, type WallSkew } from '../process-clock.ts';
+import type { ProcessGate } from '../process-gate.ts';
+import { SimLog } from '../sim-log.ts';
+import { SIM_METER } from '../sim-meter.ts';
+import { between, chance, pick, type SimRandom } from '../sim-random.ts';
+import type { Simulation } from '../simulation.ts';
+import { BUCKET, DAY_MS, History, type Operation } from './history.ts';
+import { NO_ATTRIBUTES, type Attributes, type KeyRequest, type NewObject, type VersionSummary } from './reference.ts';
+import { createBody, describeError, S3Client, toNewObject, type Endpoint } from './s3-client.ts';
 
-/** A node's object store, as seen by a client. */
-export interface S3Endpoint {
-  readonly name: string;
-  readonly store: ObjectModel;
-  /** Resolves when the node dies, which breaks the client's connection. */
+export interface NodeParts {
+  readonly registers: Registers;
+  readonly localReplica: LocalReplica;
+  readonly gate: ProcessGate;
   readonly exited: Promise<void>;
 }
 
-export interface S3WorkloadDeps {
-  readonly clock: SimClock;
-  readonly random: SimRandom;
-  /** Returns the nodes currently available, possibly none. */
-  readonly endpoints: () => readonly S3Endpoint[];
-  readonly note: (client: string, text: string) => void;
-  readonly fail: (violation: string) => void;
-}
-
-export interface S3WorkloadOptions {
-  readonly clients: number;
-  readonly operationsPerClient: number;
-  readonly thinkMsMax: number;
-  readonly bodyBytes: readonly number[];
-}
-
-export type S3History = readonly HistoryEntry<S3Op, S3Result>[];
-
-interface ObjectRef {
-  readonly bucket: string;
+interface ClientUpload {
+  readonly id: string;
   readonly key: string;
+  readonly bucketId: string;
+  readonly object: Omit<NewObject, 'content'>;
+  /** The last part that was acknowledged. */
+  part: { readonly number: number; readonly etag: string; readonly content: string } | null;
 }
 
-/** `disconnected` means that no response was received. */
-type Attempt<T> =
-  | { readonly kind: 'response'; readonly value: T }
-  | { readonly kind: 'disconnected' }
-  | { readonly kind: 'error'; code: string };
+type Action = (client: S3Client) => Promise<unknown>;
 
-const RECREATED_BUCKET = 'moving';
-const SUSPENDED_BUCKET = 'paused';
-const KEYS: readonly ObjectRef[] = ['plain', 'kept', SUSPENDED_BUCKET, RECREATED_BUCKET].map((bucket) => ({
-  bucket,
-  key: 'a',
+const CLIENTS = 4;
+const ACTIONS_PER_CLIENT = 12;
+const MAX_ATTEMPTS = 4;
+const EXPIRING_TAG = 'expire';
+const SUBSCRIPTIONS: readonly Subscription[] = [
+  { id: 'notifications', kind: 'events' },
+  { id: 'replication', kind: 'latest-state' },
+];
+const NO_RULE = { id: 'rule', isEnabled: true, prefix: '', tags: [], sizeAbove: null, sizeBelow: null } as const;
+const LIFECYCLE_RULES = (
+  [
+    { tags: [['tag', EXPIRING_TAG]], expiration: { days: 1 } },
+    { tags: [['tag', EXPIRING_TAG]], noncurrent: { days: 1, kept: 0 } },
+    { noncurrent: { days: 1, kept: 1 } },
+    { expiration: { markers: true } },
+    { abortUploadsDays: 2 },
+  ] satisfies Partial<LifecycleRule>[]
+).map((rule): LifecycleRule => ({
+  ...NO_RULE,
+  form: 'filter',
+  expiration: null,
+  noncurrent: null,
+  abortUploadsDays: null,
+  ...rule,
 }));
-const WRITE_ID_METADATA_KEY = 'op';
-const USER = 'alice';
-/** Virtual milliseconds until new bucket settings have reached every node. */
-const SETTINGS_PROPAGATION_MS = 6_000;
 
 export class S3Workload {
-  readonly counts = new Map<string, number>();
-  readonly #deps: S3WorkloadDeps;
-  readonly #options: S3WorkloadOptions;
-  readonly #history: (HistoryEntry<S3Op, S3Result> | null)[] = [];
-  #logicalTime = 0;
-  #writeCount = 0;
-  /** Version IDs by write ID. */
-  readonly #versionIds = new Map<string, string>();
-  readonly #versioning = new Map<string, Versioning>([
-    ['plain', 'off'],
-    ['kept', 'enabled'],
-    [SUSPENDED_BUCKET, 'enabled'],
-    [RECREATED_BUCKET, 'off'],
-  ]);
+  readonly history: History;
+  readonly keys: readonly string[];
+  /** Added to the wall clock of every object model, to skip the retention of garbage. */
+  readonly skew: WallSkew = { skewMs: 0 };
+  readonly #sim: Simulation;
+  readonly #random: SimRandom;
+  readonly #listEndpoints: () => readonly Endpoint[];
+  readonly #profile: ReturnType<typeof chooseProfile>;
+  readonly #uploads: ClientUpload[] = [];
+  readonly #background: Promise<unknown>[] = [];
+  #labelCount = 0;
+  #nodeCount = 0;
+  #isRunning = false;
 
-  constructor(deps: S3WorkloadDeps, options: S3WorkloadOptions) {
-    this.#deps = deps;
-    this.#options = options;
+  constructor(sim: Simulation, listEndpoints: () => readonly Endpoint[]) {
+    this.#sim = sim;
+    this.#random = sim.random.fork('workload');
+    this.#listEndpoints = listEndpoints;
+    this.#profile = chooseProfile(this.#random);
+    this.history = new History(sim.clock);
+    this.keys = chance(this.#random, 0.7) ? ['a'] : ['a', 'b'];
   }
 
-  history(): S3History {
-    return this.#history.filter((entry) => entry !== null);
+  /** Builds the object model of one process. */
+  createEndpoint({ registers: unobserved, localReplica, gate, exited }: NodeParts): Endpoint {
+    const registers = this.history.observe(unobserved);
+    const random = this.#sim.random.fork(`model ${++this.#nodeCount}`);
+    const ports = { clock: new ProcessClock(this.#sim.clock, gate, this.skew), random };
+    const { ciphers } = createTestEncryption(registers, ports);
+    const log = new SimLog(() => undefined, {});
+    const model = new ObjectModel(
+      { ...ports, registers, localReplica, ciphers, log, meter: SIM_METER, isSingleNode: () => false },
+      { ...createJobsOptions(DAY_MS), scanIntervalMs: 4 * DAY_MS, takeoverDelayMs: 2_000 },
+    );
+    for (const { id } of SUBSCRIPTIONS) model.jobs.registerConsumer(id, this.#createConsumer(gate));
+    return { model, registers, exited };
   }
 
-  async prepare(): Promise<void> {
-    if (chance(this.#deps.random, 0.5)) this.#versioning.set(RECREATED_BUCKET, 'enabled');
-    for (const [bucket, versioning] of this.#versioning)
-      await this.#retry(async ({ buckets }) => {
-        if ((await buckets.find(bucket)) === null) await buckets.create(bucket, { owner: USER, versioning }, false);
-      });
+  /** Creates the bucket unless it exists. */
+  async createBucket(): Promise<void> {
+    const random = this.#random;
+    const settings = {
+      owner: 'owner',
+      versioning: pick(random, this.#profile.initialVersioning),
+      subscriptions: this.#profile.hasSubscriptions ? SUBSCRIPTIONS : [],
+      lifecycle: this.#chooseRules(),
+    };
+    await this.#call(({ model }) => model.buckets.create(BUCKET, settings, true));
   }
 
+  /** Resolves when every request and job that it started has ended. */
   async run(): Promise<void> {
-    await this.#runClients('first');
-    await this.#retry(({ buckets }) => buckets.update(SUSPENDED_BUCKET, () => ({ versioning: 'suspended' })));
-    this.#versioning.set(SUSPENDED_BUCKET, 'suspended');
-    await this.#deps.clock.sleep(SETTINGS_PROPAGATION_MS);
-    await this.#runClients('second');
+    const actions = this.#chooseActions();
+    const { hasLifecycle, changesVersioning, deletesBucket, jobPauseMs } = this.#profile;
+    this.#isRunning = true;
+    const loops = [
+      this.#repeat(jobPauseMs, () => this.#detach(this.#call(({ model }) => model.jobs.runDueWork()))),
+      (hasLifecycle || deletesBucket) &&
+        this.#repeat(1_500, () => this.#detach(this.#call(({ model }) => model.jobs.runScan()))),
+      hasLifecycle && this.#repeat(6_000, () => this.#setRules()),
+      changesVersioning && this.#repeat(3_000, () => this.#detach(this.#setVersioning())),
+      deletesBucket && this.#repeat(1_000, () => this.#recreateBucket()),
+    ].filter((loop) => loop !== false);
+    const clients = Array.from({ length: CLIENTS }, () => this.#runClient(actions));
+    await Promise.all([...loops, Promise.all(clients).then(() => (this.#isRunning = false))]);
+    await Promise.all(this.#background);
   }
 
-  /** Records the full state of each key and verifies every version's body. Requires that no client is active. */
-  async inspectAll(): Promise<void> {
-    for (const target of KEYS) {
-      const entryId = this.#invoke('checker', target, { kind: 'inspect' });
-      const snapshot = await this.#retry((store) => this.#inspect(store, target));
-      this.#recordResult(entryId, { kind: 'observed', ...snapshot });
-    }
-  }
-
-  async abortUploads(): Promise<void> {
-    for (const { bucket } of KEYS)
-      await this.#retry(async ({ uploads }) => {
-        for await (const upload of uploads.list(bucket, '', '')) await uploads.discard(upload);
-      });
-  }
-
-  /** Returns the internal keys (parts, manifests, uploads) that no object, version or multipart upload references. */
-  async findOrphans(): Promise<readonly string[]> {
-    return await this.#retry(async (store) => {
-      const referenced = new Set<string>();
-      for (const { bucket } of KEYS)
-        for (const { record } of await listAllVersions(store, bucket, 100)) {
-          const id = getAttribute(record, 'parts');
-          const list = id === null ? null : await store.manifests.read(id);
-          if (id === null || list === null) continue;
-          referenced.add(MANIFEST_PREFIX + id);
-          for (const { number, unique } of list.parts)
-            referenced.add(`${PART_PREFIX}${id}/${String(number).padStart(5, '0')}/${unique}`);
-        }
-      const names: string[] = [];
-      for (const prefix of [MANIFEST_PREFIX, PART_PREFIX, UPLOAD_PREFIX])
-        names.push(...(await store.documents.listNames(prefix)).map((name) => prefix + name));
-      return names.filter((name) => !referenced.has(name)).map((name) => JSON.stringify(name));
+  /** Returns a client on a random node, or null if that node does not find the bucket. */
+  connect(key: string): Promise<S3Client | null> {
+    return this.#call(async (endpoint) => {
+      const bucket = await endpoint.model.buckets.get(BUCKET);
+      return new S3Client({ sim: this.#sim, history: this.history }, endpoint, bucket, key);
     });
   }
 
-  async #runClients(phase: string): Promise<void> {
-    const { clients, operationsPerClient, thinkMsMax } = this.#options;
-    await Promise.all(
-      Array.from({ length: clients }, async (_, client) => {
-        for (let i = 0; i < operationsPerClient; i++) {
-          const random = this.#deps.random.fork(`${phase} turn, client ${client}, operation ${i}`);
-          await this.#deps.clock.sleep(random.float() * thinkMsMax);
-          await this.#runRandomOperation(`client ${client}`, pick(random, KEYS), random);
-        }
-      }),
-    );
-  }
-
-  async #runRandomOperation(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
-    const roll = random.float();
-    if (target.bucket === RECREATED_BUCKET && roll < 0.4)
-      return await this.#createOrDeleteBucket(client, target, random);
-    if (roll < 0.2) return await this.#get(client, target, random);
-    if (roll < 0.55) return await this.#put(client, target, random);
-    if (roll < 0.7) return await this.#upload(client, target, random);
-    if (roll < 0.8) return await this.#delete(client, target, random);
-    if (roll < 0.9) return await this.#deleteVersion(client, target, random);
-    return await this.#putTagging(client, target, random);
-  }
-
-  async #createOrDeleteBucket(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
-    const kind = chance(random, 0.5) ? 'create-bucket' : 'delete-bucket';
-    const entryId = this.#invoke(client, target, { kind });
-    const versioning = this.#versioning.get(RECREATED_BUCKET) ?? 'off';
-    const attempt = await this.#attempt(random, ({ buckets }) =>
-      kind === 'create-bucket'
-        ? buckets.create(RECREATED_BUCKET, { owner: USER, versioning }, chance(random, 0.5))
-        : buckets.delete(RECREATED_BUCKET),
-    );
-    if (attempt.kind === 'response') this.#recordResult(entryId, { kind: 'done' });
-    else if (attempt.kind === 'error' && REJECTION_CODES.has(attempt.code))
-      this.#recordResult(entryId, { kind: 'rejected' });
-    this.#count(kind, attempt);
-  }
-
-  async #get(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
-    const writeId = chance(random, 0.4) ? this.#pickVersion(target, random) : null;
-    const entryId = this.#invoke(client, target, { kind: 'get', writeId });
-    const attempt = await this.#attempt(random, ({ objects }) =>
-      objects.get(authorize(target), { consistency: 'linearizable', wantBody: true }, this.#getVersionId(writeId)),
-    );
-    this.#count('get', attempt);
-    if (attempt.kind !== 'response' || attempt.value.kind === 'unavailable') return this.#dropFromHistory(entryId);
-    const { value } = attempt;
-    if (value.kind === 'absent') return this.#recordResult(entryId, { kind: 'value', writeId: null, objectTag: null });
-    this.#recordResult(entryId, {
-      kind: 'value',
-      writeId: getWriteId(value.record),
-      objectTag: getObjectTag(value.record),
-    });
-    const body = await Promise.race([this.#readBody(value).catch(() => null), this.#deps.clock.sleep(5_000)]);
-    if (body instanceof Buffer) this.#checkBody(target, value.record, body);
-  }
-
-  async #put(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
-    const writeId = this.#newWriteId();
-    const versioning = this.#versioning.get(target.bucket) ?? 'off';
-    const condition = this.#pickCondition(target, random);
-    const entryId = this.#invoke(client, target, { kind: 'put', writeId, versioning, condition });
-    const body = generateBody(writeId, pick(random, this.#options.bodyBytes));
-    const isStreamed = body.length > 100 || chance(random, 0.4);
-    const identity = { opId: random.hex(16) as OpId, firstSentMs: this.#deps.clock.wallNow() };
-    const fields = {
-      contentType: '',
-      meta: [[WRITE_ID_METADATA_KEY, writeId]] as const,
-      condition: toWriteCondition(condition),
-      ...(canRetry(target) && chance(random, 0.5) ? identity : { opId: null }),
-    };
-    let isUncertain = false;
-    for (let i = 0; i < 3; i++) {
-      const attempt = await this.#attempt(random, async ({ buckets, objects }) => {
-        if ((await buckets.find(target.bucket)) === null) return null;
-        return isStreamed
-          ? await objects.putStream(authorize(target), {
-              ...fields,
-              source: bufferSource(Buffer.from(body)),
-              expectedSize: null,
-              verify: () => null,
-            })
-          : await objects.put(authorize(target), { ...fields, body: Buffer.from(body) });
-      });
-      this.#count('put', attempt);
-      if (attempt.kind === 'response') {
-        const outcome = attempt.value;
-        if (outcome?.kind === 'stored') {
-          if (outcome.versionId !== undefined) this.#versionIds.set(writeId, outcome.versionId);
-          return this.#recordResult(entryId, { kind: 'done' });
-        }
-        if (outcome?.kind === 'precondition-failed')
-          return isUncertain ? undefined : this.#recordResult(entryId, { kind: 'rejected' });
-        // The bucket was deleted and the write was rolled back, but a reader may have seen the version first.
-        if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
-          return void this.#invoke(client, target, { kind: 'delete-version', writeId });
-        if (outcome === null || outcome.kind === 'not-applied')
-          return isUncertain ? undefined : this.#dropFromHistory(entryId);
-      }
-      isUncertain = true;
-      if (fields.opId === null) return;
-      await this.#deps.clock.sleep(random.float() * 200);
+  async #runClient(actions: readonly Action[]): Promise<void> {
+    for (let i = 0; i < ACTIONS_PER_CLIENT; i++) {
+      await this.#sim.clock.sleep(between(this.#random, 0, this.#profile.thinkMs));
+      const client = await this.connect(pick(this.#random, this.keys));
+      await (client === null ? this.#sim.clock.sleep(3_000) : pick(this.#random, actions)(client));
     }
   }
 
-  /** Runs a multipart upload, then races up to two completions and an optional abort through random nodes. */
-  async #upload(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
-    const writeId = this.#newWriteId();
-    const { bucket, key } = target;
-    const initiation = await this.#attempt(random, async ({ uploads, buckets }) => {
-      if ((await buckets.find(bucket)) === null) return null;
-      const upload = await uploads.create({
-        ...{ bucket, key, owner: USER, contentType: '', meta: [[WRITE_ID_METADATA_KEY, writeId]] },
-        ...{ storageClass: null, checksum: null },
-      });
-      // Only part 1 is included in the completed object.
-      for (const number of [1, 2]) {
-        const body = generateBody(number === 1 ? writeId : 'unused', pick(random, this.#options.bodyBytes));
-        const outcome = await uploads.putPart(upload, number, {
-          contentType: '',
-          meta: [],
-          source: bufferSource(body),
-          expectedSize: null,
-          verify: () => null,
-          deriveMeta: () => encodeAttributes({ etag: createHash('md5').update(body).digest('hex') }),
-        });
-        if (outcome.kind !== 'stored') return null;
-      }
-      return upload;
-    });
-    this.#count('upload', initiation);
-    if (initiation.kind !== 'response' || initiation.value === null) return;
-    const { id } = initiation.value;
-    const versioning = this.#versioning.get(bucket) ?? 'off';
-    const condition = this.#pickCondition(target, random);
-    const entryId = this.#invoke(client, target, { kind: 'put', writeId, versioning, condition });
-    const parts = [{ number: 1, etag: null, checksum: null }];
-    const write = { condition: toWriteCondition(condition), isIfMatch: false, checksum: null };
-    const isAborted = chance(random, 0.3);
-    const [abort, ...completions] = await Promise.all([
-      isAborted ? this.#attemptAfterDelay(random, ({ uploads }) => uploads.abort(authorize(target), id)) : null,
-      ...Array.from({ length: canRetry(target) ? 1 + random.intBelow(2) : 1 }, () =>
-        this.#attemptAfterDelay(random, ({ uploads }) => uploads.complete(authorize(target), id, parts, write)),
-      ),
-    ]);
-    for (const complete of completions) this.#count('complete', complete);
-    if (abort !== null) this.#count('abort', abort);
-    const successes = completions.flatMap((complete) => (complete.kind === 'response' ? [complete.value] : []));
-    if (abort?.kind === 'response') {
-      if (successes.length > 0) this.#deps.fail(`upload ${writeId} of ${bucket}/${key} was both completed and aborted`);
-      return this.#dropFromHistory(entryId);
+  #chooseActions(): readonly Action[] {
+    const random = this.#random;
+    const put: Action = (client) => this.#write(client, 'put');
+    const deleteVersion: Action = (client) =>
+      client.deleteVersion(this.#pickVersion(client)?.id ?? 'null', chance(random, 0.3));
+    const multipart: Action = (client) => this.#advanceUpload(client);
+    const groups: readonly (readonly Action[])[] = [
+      [put],
+      [(client) => this.#write(client, 'delete')],
+      [deleteVersion, deleteVersion],
+      [(client) => client.get(this.#pickVersionId(client))],
+      [(client) => client.list()],
+      [(client) => this.#copy(client)],
+      [(client) => client.protect(this.#pickVersionId(client), this.#chooseChange())],
+      [multipart, multipart, multipart],
+    ];
+    return [put, ...groups.filter(() => chance(random, 0.6)).flat()];
+  }
+
+  async #write(first: S3Client, kind: 'put' | 'delete'): Promise<void> {
+    const random = this.#random;
+    const condition = chance(random, 0.25) ? { label: this.#pickVersion(first)?.label ?? null } : null;
+    const request: KeyRequest =
+      kind === 'put' ? { kind, condition, object: this.#createObject() } : { kind, condition };
+    const opId = chance(random, 0.5) ? (random.hex(16) as OpId) : null;
+    const uploadMs = chance(random, this.#profile.slowUploadRate) ? between(random, 1, 9_000) : 0;
+    let earlier: Operation = await first.write(request, { opId, earlier: null, uploadMs });
+    for (let attempt = 1; attempt < MAX_ATTEMPTS && opId !== null && earlier.result === 'unknown'; attempt++) {
+      await this.#sim.clock.sleep(pick(random, [10, 300, 6_000]));
+      earlier = (await (await this.connect(first.key))?.write(request, { opId, earlier, uploadMs: 0 })) ?? earlier;
     }
-    const ids = new Set(successes.map(({ versionId }) => versionId));
-    if (ids.size > 1)
-      this.#deps.fail(`upload ${writeId} of ${bucket}/${key} created multiple versions: ${[...ids].join()}`);
-    const [versionId] = ids;
-    if (typeof versionId === 'string') this.#versionIds.set(writeId, versionId);
-    if (successes.length > 0) return this.#recordResult(entryId, { kind: 'done' });
-    if (completions.every((complete) => complete.kind === 'error' && complete.code === 'PreconditionFailed'))
-      this.#recordResult(entryId, { kind: 'rejected' });
-    else if (bucket === RECREATED_BUCKET) this.#invoke(client, target, { kind: 'delete-version', writeId });
   }
 
-  async #delete(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
-    const writeId = this.#newWriteId();
-    const versioning = this.#versioning.get(target.bucket) ?? 'off';
-    const existing = this.#pickWriteId(target, random);
-    const condition: S3Condition =
-      existing !== null && chance(random, 0.3) ? { kind: 'if-match', writeId: existing } : { kind: 'none' };
-    const entryId = this.#invoke(client, target, { kind: 'delete', writeId, versioning, condition });
-    const attempt = await this.#attempt(random, async ({ objects, buckets }) => {
-      if ((await buckets.find(target.bucket)) === null) return null;
-      return await objects.delete(authorize(target), { condition: toWriteCondition(condition), opId: null });
-    });
-    this.#count('delete', attempt);
-    if (attempt.kind !== 'response') return;
-    const outcome = attempt.value;
-    if (outcome?.kind === 'deleted') {
-      if (outcome.marker !== undefined && outcome.marker !== NULL_VERSION)
-        this.#versionIds.set(writeId, outcome.marker);
-      this.#recordResult(entryId, { kind: 'done' });
-    } else if (outcome?.kind === 'precondition-failed') this.#recordResult(entryId, { kind: 'rejected' });
-    else if (outcome?.kind === 'not-applied' && outcome.code === 'DHT_ERR_NOT_FOUND')
-      this.#invoke(client, target, { kind: 'delete-version', writeId });
-    else if (outcome === null || outcome.kind === 'not-applied') this.#dropFromHistory(entryId);
+  async #copy(client: S3Client): Promise<void> {
+    const source = await client.get(this.#pickVersionId(client));
+    if (source === null) return;
+    const deps = { sim: this.#sim, history: this.history };
+    const target = new S3Client(deps, client.endpoint, client.bucket, pick(this.#random, this.keys));
+    await target.copy(source.found, { ...this.#createObject(), content: source.content });
   }
 
-  async #deleteVersion(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
-    const writeId = this.#pickVersion(target, random);
-    const id = this.#getVersionId(writeId);
-    if (writeId === null || id === null) return;
-    const entryId = this.#invoke(client, target, { kind: 'delete-version', writeId });
-    const attempt = await this.#attempt(random, ({ objects }) =>
-      objects.deleteVersion(authorize(target), id, () => true),
+  /** All clients work on the key's latest upload, even after it is closed, so that their requests race. */
+  async #advanceUpload(client: S3Client): Promise<unknown> {
+    const upload = this.#uploads.findLast(({ key, bucketId }) => key === client.key && bucketId === client.bucket.id);
+    const step = pick(this.#random, ['create', 'part', 'complete', 'complete', 'abort']);
+    if (upload === undefined || step === 'create') return await this.#createUpload(client);
+    if (step === 'abort') return await client.abort(upload.id);
+    const { part } = upload;
+    if (part === null || step === 'part') return await this.#putPart(client, upload);
+    return await client.complete(upload.id, part, { ...upload.object, content: part.content });
+  }
+
+  async #createUpload(client: S3Client): Promise<void> {
+    const { key, authz, endpoint } = client;
+    const object = this.#createObject();
+    const request = { ...toNewObject(object), owner: 'owner', checksum: null };
+    const created = await this.#call(({ model }) => model.uploads.create(authz, request), endpoint);
+    if (created === null) return;
+    const { id, bucketId, initiatedMs } = created;
+    const upload = { id, key, bucketId, object, part: null };
+    this.history.uploads.set(id, { key, bucketId, initiatedMs, partCount: 0 });
+    this.#uploads.push(upload);
+    await this.#putPart(client, upload);
+  }
+
+  async #putPart({ authz, endpoint }: S3Client, upload: ClientUpload): Promise<void> {
+    const { content } = this.#createObject();
+    // Part 17 is the first that lies outside the key's partition.
+    const number = chance(this.#random, 0.05) ? 17 : 1;
+    const known = this.history.uploads.get(upload.id);
+    if (known !== undefined) known.partCount++;
+    const request = { body: { data: createBody(content), checksumAlgorithm: null }, customerKey: null };
+    const part = await this.#call(
+      async ({ model: { uploads } }) => uploads.putPart(await uploads.get(authz, upload.id), number, request),
+      endpoint,
     );
-    this.#count('delete version', attempt);
-    if (attempt.kind === 'response') this.#recordResult(entryId, { kind: 'done' });
+    if (part !== null) upload.part = { number, etag: part.etag, content };
   }
 
-  async #putTagging(client: string, target: ObjectRef, random: SimRandom): Promise<void> {
-    const writeId = chance(random, 0.5) ? this.#pickVersion(target, random) : null;
-    const objectTag = `label ${this.#newWriteId()}`;
-    const entryId = this.#invoke(client, target, { kind: 'put-tagging', writeId, objectTag });
-    const attempt = await this.#attempt(random, ({ objects }) =>
-      objects.updateAttributes(authorize(target), this.#getVersionId(writeId), () => ({
-        tags: encodeTags([['label', objectTag]]),
-      })),
-    );
-    this.#count('put-tagging', attempt);
-    if (attempt.kind === 'response')
-      this.#recordResult(entryId, { kind: attempt.value === null ? 'rejected' : 'done' });
+  async #setVersioning(): Promise<void> {
+    await (await this.connect(''))?.setVersioning(pick(this.#random, ['enabled', 'suspended'] as const));
   }
 
-  async #inspect(
-    store: ObjectModel,
-    target: ObjectRef,
-  ): Promise<{ readonly hasBucket: boolean; readonly versions: readonly ObservedVersion[] }> {
-    const { bucket, key } = target;
-    const listed = await listAllVersions(store, bucket, 1 + this.#deps.random.intBelow(3));
-    const readOptions = { consistency: 'linearizable', wantBody: true } as const;
-    for (const { versionId, record, isLatest } of listed) {
-      const found = await store.objects.get(authorize(target), readOptions, isLatest ? null : versionId);
-      if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
-      if (isDeleteMarker(record)) continue;
-      if (found.kind === 'absent')
-        this.#deps.fail(`version ${getWriteId(record)} of ${bucket}/${key} is listed but not readable`);
-      else this.#checkBody(target, found.record, await this.#readBody(found));
+  #setRules(): Promise<unknown> {
+    const lifecycle = this.#chooseRules();
+    return this.#call(({ model }) => model.buckets.update(BUCKET, () => ({ lifecycle })));
+  }
+
+  async #recreateBucket(): Promise<void> {
+    for (const key of this.keys) {
+      const client = await this.connect(key);
+      for (const { id } of (await client?.list()) ?? []) await client?.deleteVersion(id, true);
     }
+    await this.#call(({ model }) => model.buckets.delete(BUCKET));
+    await this.createBucket();
+  }
+
+  #chooseRules(): readonly LifecycleRule[] {
+    return LIFECYCLE_RULES.filter(() => this.#profile.hasLifecycle && chance(this.#random, 0.6));
+  }
+
+  #createObject(): NewObject {
+    const label = `w${++this.#labelCount}`;
+    const size = chance(this.#random, this.#profile.largeBodyRate) ? MAX_INLINE_BODY_BYTES + 1 : 20;
     return {
-      hasBucket: (await store.documents.read(BUCKET_PREFIX + bucket)) !== null,
-      versions: listed.map(({ record, versionId }) => ({
-        writeId: isDeleteMarker(record) ? this.#findDeleteMarkerWriteId(versionId) : getWriteId(record),
-        isMarker: isDeleteMarker(record),
-        objectTag: getObjectTag(record),
-      })),
+      ...NO_ATTRIBUTES,
+      ...(chance(this.#random, 0.4) && this.#chooseChange()),
+      label,
+      content: `${label}:${size}`,
     };
   }
 
-  /** Returns null if no client received this delete marker's version ID. */
-  #findDeleteMarkerWriteId(versionId: string): string | null {
-    if (versionId === NULL_VERSION) return null;
-    return [...this.#versionIds].find(([, id]) => id === versionId)?.[0] ?? null;
+  #chooseChange(): Partial<Attributes> {
+    const random = this.#random;
+    if (!this.#profile.hasLocks || chance(random, 0.4))
+      return { tag: chance(random, 0.5) ? EXPIRING_TAG : `t${++this.#labelCount}` };
+    if (chance(random, 0.5)) return { hasLegalHold: chance(random, 0.5) };
+    const untilMs = this.#sim.clock.wallNow() + random.intBelow(3_000);
+    return { retention: { mode: pick(random, ['GOVERNANCE', 'COMPLIANCE'] as const), untilMs } };
   }
 
-  #readBody({ body, open, size }: Extract<ReadOutcome, { kind: 'found' }>): Promise<Buffer> {
-    return body === null ? readAllBytes(open({ offset: 0, length: size })) : Promise.resolve(body);
+  /** Returns one of the last few versions that were current, which may have been deleted since. */
+  #pickVersion({ key }: S3Client): Pick<VersionSummary, 'id' | 'label'> | undefined {
+    const currents = this.history.listHeads(key).flatMap(({ value }) => value.current ?? []);
+    const recent = [...new Map(currents.reverse().map((version) => [version.seq, version])).values()];
+    const version = recent[pick(this.#random, [0, 0, 0, 1, 1, 2, 3])];
+    return version && { id: version.id, label: version.kind === 'object' ? version.metadata.contentType : null };
   }
 
-  #checkBody({ bucket, key }: ObjectRef, record: LiveRecord, body: Buffer): void {
-    const writeId = getWriteId(record);
-    if (!body.equals(generateBody(writeId, body.length)) || !this.#options.bodyBytes.includes(body.length))
-      this.#deps.fail(`${bucket}/${key} returned different bytes than ${writeId} wrote`);
+  #pickVersionId(client: S3Client): string | null {
+    return chance(this.#random, 0.3) ? null : (this.#pickVersion(client)?.id ?? null);
   }
 
-  #pickCondition(target: ObjectRef, random: SimRandom): S3Condition {
-    if (chance(random, 0.6)) return { kind: 'none' };
-    const writeId = this.#pickWriteId(target, random);
-    return writeId === null || chance(random, 0.5) ? { kind: 'absent' } : { kind: 'if-match', writeId };
+  #createConsumer(gate: ProcessGate): OutboxConsumer {
+    return async ({ bucket, key, events }) => {
+      const startTick = this.history.tick();
+      await gate.guard('timer', () => this.#sim.clock.sleep(between(this.#random, 0, 60)));
+      if (this.#isRunning && chance(this.#random, this.#profile.consumerFailureRate))
+        throw new Error('The destination is down.');
+      this.history.deliveries.push({ key, bucketId: bucket.id, startTick, events });
+    };
   }
 
-  /** Picks the ID of a recent acknowledged write to the key, or null if there is none. */
-  #pickWriteId(target: ObjectRef, random: SimRandom): string | null {
-    const writeIds = this.#listAcknowledgedWriteIds(target);
-    return writeIds.length === 0 ? null : pick(random, writeIds.slice(-3));
-  }
-
-  /** Picks the ID of a recent write that has a version ID, or the ID that stands for the null version. */
-  #pickVersion(target: ObjectRef, random: SimRandom): string | null {
-    if (chance(random, 0.2)) return NULL_VERSION_WRITE_ID;
-    const writeIds = this.#listAcknowledgedWriteIds(target).filter((writeId) => this.#versionIds.has(writeId));
-    return writeIds.length === 0 ? null : pick(random, writeIds.slice(-3));
-  }
-
-  #listAcknowledgedWriteIds({ bucket }: ObjectRef): readonly string[] {
-    return this.#history.flatMap((entry) =>
-      entry?.key === bucket && (entry.op.kind === 'put' || entry.op.kind === 'delete') && entry.result?.kind === 'done'
-        ? [entry.op.writeId]
-        : [],
-    );
-  }
-
-  #getVersionId(writeId: string | null): string | null {
-    if (writeId === NULL_VERSION_WRITE_ID) return NULL_VERSION;
-    return writeId === null ? null : (this.#versionIds.get(writeId) ?? null);
-  }
-
-  #newWriteId(): string {
-    return `t${++this.#writeCount}`;
-  }
-
-  async #attemptAfterDelay<T>(random: SimRandom, run: (store: ObjectModel) => Promise<T>): Promise<Attempt<T>> {
-    await this.#deps.clock.sleep(random.float() * 50);
-    return await this.#attempt(random, run);
-  }
-
-  async #attempt<T>(random: SimRandom, run: (store: ObjectModel) => Promise<T>): Promise<Attempt<T>> {
-    const endpoints = this.#deps.endpoints();
-    if (endpoints.length === 0) return { kind: 'disconnected' };
-    const endpoint = pick(random, endpoints);
-    return await Promise.race([
-      run(endpoint.store).then(
-        (value) => ({ kind: 'response', value }) as const,
-        (error: unknown) => {
-          if (error instanceof S3Error || error instanceof DhtError)
-            return { kind: 'error', code: error.code } as const;
-          throw error;
-        },
-      ),
-      endpoint.exited.then(() => ({ kind: 'disconnected' }) as const),
-    ]);
-  }
-
-  async #retry<T>(run: (store: ObjectModel) => Promise<T>): Promise<T> {
-    const { clock, random } = this.#deps;
-    let last = '';
-    for (let i = 0; i < 100; i++) {
-      const attempt = await this.#attempt(random, run);
-      if (attempt.kind === 'response') return attempt.value;
-      last = attempt.kind === 'error' ? attempt.code : attempt.kind;
-      await clock.sleep(1_000);
+  async #repeat(maxPauseMs: number, step: () => unknown): Promise<void> {
+    while (this.#isRunning) {
+      await this.#sim.clock.sleep(between(this.#random, 0, maxPauseMs));
+      await step();
     }
-    throw new Error(`retries exhausted: ${last}`);
   }
 
-  #invoke(client: string, { bucket }: ObjectRef, op: S3Op): number {
-    this.#deps.note(client, `${bucket}: ${JSON.stringify(op)}`);
-    return (
-      this.#history.push({ client, key: bucket, op, invokeAt: this.#logicalTime++, returnAt: null, result: null }) - 1
-    );
+  #detach(task: Promise<unknown>): void {
+    this.#background.push(task.catch((error: unknown) => this.#sim.fail(`a background task threw ${String(error)}`)));
   }
 
-  #recordResult(entryId: number, result: S3Result): void {
-    const entry = this.#history[entryId];
-    if (!entry) return;
-    this.#deps.note(entry.client, `${entry.key}: ${JSON.stringify(entry.op)} -> ${JSON.stringify(result)}`);
-    this.#history[entryId] = { ...entry, returnAt: this.#logicalTime++, result };
-  }
-
-  /** Removes an operation that definitely had no effect and observed nothing. */
-  #dropFromHistory(entryId: number): void {
-    this.#history[entryId] = null;
-  }
-
-  #count(operation: string, attempt: Attempt<unknown>): void {
-    const value = attempt.kind === 'response' ? (attempt.value as { readonly kind?: string } | null | undefined) : null;
-    const outcome = attempt.kind === 'error' ? attempt.code : (value?.kind ?? attempt.kind);
-    const name = `s3 ${operation} ${outcome}`;
-    this.counts.set(name, (this.counts.get(name) ?? 0) + 1);
+  /** Sends a request whose result the reference does not model. Returns null if it fails or the node dies. */
+  #call<T>(send: (endpoint: Endpoint) => Promise<T>, endpoint = pick(this.#random, this.#listEndpoints())) {
+    const response = send(endpoint).catch((error: unknown) => {
+      describeError(error);
+      return null;
+    });
+    return Promise.race([response, endpoint.exited.then(() => null)]);
   }
 }
 
-const REJECTION_CODES: ReadonlySet<string> = new Set([
-  'BucketAlreadyExists',
-  'BucketAlreadyOwnedByYou',
-  'BucketNotEmpty',
-  'NoSuchBucket',
-]);
-
-/**
- * Retries are unsafe in the recreated bucket: the first attempt may find the bucket deleted and roll back the object,
- * while the second attempt finds a new bucket of the same name. The store does not guard against this race.
- */
-function canRetry({ bucket }: ObjectRef): boolean {
-  return bucket !== RECREATED_BUCKET;
-}
-
-function authorize({ bucket, key }: ObjectRef): Authorization {
-  const request = { principal: createAdminUser(USER), action: 's3:PutObject', bucket, key, settings: null } as const;
-  const decision = decide({ ...request, conditionValues: () => [] });
-  if (decision.kind !== 'granted') throw new Error('the bucket owner must be authorized');
-  return decision.authorization;
-}
-
-function getWriteId({ meta }: LiveRecord): string {
-  return meta.find(([name]) => name === WRITE_ID_METADATA_KEY)?.[1] ?? 'untagged';
-}
-
-function getObjectTag(record: LiveRecord): string | null {
-  return getTags(record)[0]?.[1] ?? null;
-}
-
-function toWriteCondition(condition: S3Condition): WriteCondition {
-  if (condition.kind !== 'if-match') return condition;
-  const { writeId } = condition;
+function chooseProfile(random: SimRandom) {
   return {
-    kind: 'predicate',
-    id: writeId,
-    holds: (current) => current?.kind === 'object' && !isDeleteMarker(current) && getWriteId(current) === writeId,
+    initialVersioning: pick(random, [['off'], ['enabled'], ['enabled'], ['off', 'enabled', 'suspended']] as const),
+    changesVersioning: chance(random, 0.5),
+    deletesBucket: chance(random, 0.3),
+    hasLifecycle: chance(random, 0.3),
+    hasLocks: chance(random, 0.4),
+    hasSubscriptions: chance(random, 0.4),
+    consumerFailureRate: pick(random, [0, 0.2, 0.9]),
+    largeBodyRate: pick(random, [0, 0, 0, 0.4]),
+    slowUploadRate: pick(random, [0, 0, 0.15]),
+    thinkMs: pick(random, [30, 200, 800]),
+    jobPauseMs: pick(random, [600, 4_000]),
   };
-}
-
-async function listAllVersions(store: ObjectModel, bucket: string, limit: number): Promise<readonly ListedVersion[]> {
-  const versions: ListedVersion[] = [];
-  let after: VersionsRequest['after'] = null;
-  do {
-    const page = await listVersions(store.registers, { bucket, prefix: '', delimiter: null, limit, after });
-    versions.push(...page.versions);
-    after = page.next;
-  } while (after !== null);
-  return versions;
 }
