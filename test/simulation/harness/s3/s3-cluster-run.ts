@@ -4,7 +4,7 @@ import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versio
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { createDhtProgram } from '../dht-program.ts';
+import { createDhtInstance } from '../dht-program.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessGate } from '../process-gate.ts';
 import { SimCluster } from '../sim-cluster.ts';
@@ -67,7 +67,7 @@ class S3ClusterRun {
   #findEndpoint(node: SimNode): Endpoint | undefined {
     const exited = node.gateway()?.exited;
     if (exited === undefined || this.#endpoints.has(exited)) return exited && this.#endpoints.get(exited);
-    const { objects: registers, localReplica } = node.program()?.service as DhtNode;
+    const { objects: registers, localReplica } = node.instance()?.service as DhtNode;
     const gate = new ProcessGate(this.#sim.clock);
     const endpoint = this.workload.createEndpoint({ registers, localReplica, gate, exited });
     this.#endpoints.set(exited, endpoint);
@@ -106,7 +106,7 @@ class S3ClusterRun {
         }
       } else if (counts.leaves === 0 && this.#cluster.isQuiescent() && this.#random.intBelow(2) === 0) {
         counts.leaves++;
-        void node.program()?.service.leave();
+        void node.instance()?.service.leave();
       } else if (counts.joins < MAX_JOINS) this.#addNode(SEEDS.length + ++counts.joins);
     }
   }
@@ -137,5 +137,5 @@ function createCluster(sim: Simulation, network: SimNetwork): SimCluster {
     rules: ALL_RULES,
   });
   const diskLatencies = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } };
-  return new SimCluster({ sim, network, startProgram }, { disk: { capacityBytes: 2 ** 30, ...diskLatencies } });
+  return new SimCluster({ sim, network, startInstance }, { disk: { capacityBytes: 2 ** 30, ...diskLatencies } });
 }
