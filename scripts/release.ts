@@ -57,8 +57,12 @@ const SUITES: Readonly<Record<string, Suite>> = {
     environment: { DIFFERENTIAL_SEEDS: '0-199' },
   },
   swarm: {
-    description: 'the deterministic simulation with 1,000 random seeds',
-    commands: [['test/simulation/harness/swarm-main.ts', '--seeds', '1000', '--jobs', '2']],
+    description: 'the deterministic simulations of full nodes and of the object model, with thousands of seeds',
+    commands: [
+      ['test/simulation/harness/swarm-main.ts', '--seeds', '1000', '--jobs', '2'],
+      ['test/simulation/harness/swarm-main.ts', '--part', 's3', '--seeds', '10000', '--jobs', '2'],
+      ['test/simulation/harness/swarm-main.ts', '--part', 's3-ring', '--seeds', '200', '--jobs', '2'],
+    ],
   },
   chaos: {
     description: 'every local chaos scenario; needs root, and an idle machine for the timing limits',

@@ -264,7 +264,7 @@ class Transaction {
       freesSpace,
       ...(isClientWaiting && { isClientWaiting }),
     });
-    this.#mayUseBody = outcome.kind === 'written' || outcome.kind === 'unknown';
+    this.#mayUseBody = Boolean(body) && (outcome.kind === 'written' || outcome.kind === 'unknown');
     if (outcome.kind === 'written' || outcome.kind === 'kept') return outcome;
     throw new DhtError(outcome.code, outcome.detail);
   }

@@ -1,0 +1,12 @@
+/**
+ * The object model has no rule flags. Instead, each mutant in scripts/mutation/object-model.mutants.ts must make one of
+ * these seeds fail. After a change to the model or the workload, a surviving mutant needs a new seed (README.md).
+ */
+import { expect, test } from '@jest/globals';
+import { runS3Simulation } from '../harness/s3/s3-run.ts';
+
+const SEEDS = [1];
+
+test('the S3 invariants hold for the seeds that kill the mutants', async () => {
+  for (const seed of SEEDS) expect(await runS3Simulation(seed)).toMatchObject({ seed, violation: null });
+});
