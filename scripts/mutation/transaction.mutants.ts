@@ -39,7 +39,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a missing row gets no tombstone', 'isFenced ? KEEP', 'record === null ? KEEP'],
     ['an archive ignores tombstones', 'toSeq(deletedAt) >= stamp', 'false'],
     ['an archive ignores the watermark', '?? state.watermark', '?? { ...state.watermark, epoch: 0 }'],
-    ['a refused archive counts as done', 'return fence === null;', 'return true;'],
+    [
+      'a refused archive never raises the version of the head',
+      'if (fence !== null) await this.replaceHead',
+      'if (false) await this.replaceHead',
+    ],
     [
       'an unavailable record counts as missing',
       "if (outcome.kind === 'unavailable') throw new DhtError(outcome.code, outcome.detail);",

@@ -1,6 +1,6 @@
 /**
- * Creates, updates, lists and deletes buckets. There are no multi-key transactions, so DeleteBucket uses a state machine
- * to handle writes in flight on other nodes:
+ * Creates, updates, lists and deletes buckets. There are no multi-key transactions, so DeleteBucket uses a state
+ * machine to handle writes in flight on other nodes:
  *
  *   open --DeleteBucket--> closing --empty--> deleted --CreateBucket--> open, with a new ID
  *     ^                       |
@@ -214,7 +214,7 @@ export class Buckets {
   }
 
   /**
-   * Deletes an empty bucket. Undelivered events count as content. Open multipart uploads do not: they are aborted later.
+   * Deletes an empty bucket. Undelivered events count as content. Open multipart uploads are aborted later.
    *
    * @throws ModelError BucketNotEmpty, NoSuchBucket, or OperationAborted if the bucket changed concurrently.
    */
@@ -251,8 +251,8 @@ export class Buckets {
   }
 
   /**
-   * Returns whether the bucket still exists, from a read that starts after this call, and makes any DeleteBucket in flight
-   * fail. Call it after a commit and before delivering events. Concurrent callers share one read.
+   * Returns whether the bucket still exists, from a read that starts after this call, and makes any DeleteBucket in
+   * flight fail. Call it after a commit and before delivering events. Concurrent callers share one read.
    */
   async confirmExists({ name, id }: Pick<Bucket, 'name' | 'id'>): Promise<boolean> {
     const exists = (await (this.#queuedChecks.get(name) ?? this.#queueCheck(name))) === id;
@@ -290,7 +290,7 @@ export class Buckets {
     return record as BucketRecord | null;
   }
 
-  /** Returns false if another request created the bucket first. @param deleted - The record of the name's last bucket. */
+  /** Returns false if another request created the bucket first. @param deleted - The name's previous record. */
   async #insert(name: string, settings: BucketSettings, deleted: Document | null): Promise<boolean> {
     const { documents, clock } = this.#deps;
     const previous = (deleted?.value ?? null) as Extract<BucketRecord, { state: 'deleted' }> | null;

@@ -111,8 +111,8 @@ export interface ProtectionUpdate {
 }
 
 /**
- * Every method throws ModelError if the request is rejected, and DhtError if the cluster fails. `isOutcomeUnknown` tells
- * whether the change may have been committed regardless.
+ * Every method throws ModelError if the request is rejected, and DhtError if the cluster fails. `isOutcomeUnknown`
+ * tells whether the change may have been committed regardless.
  */
 export class Objects {
   readonly #deps: ObjectsDeps;

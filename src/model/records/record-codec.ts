@@ -73,7 +73,6 @@ export function encodeRow(
 }
 
 /** @throws DhtError DHT_ERR_DATA_DAMAGED if the record is not in this format. */
-// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- The table determines the type.
 export function decodeRow<Row extends object>({ value }: LiveRecord): Row {
   if (value === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record has the format of release 0.2.');
   return JSON.parse(value) as Row;

@@ -1,7 +1,7 @@
 /**
  * The S3 semantics of every change to an object key. A plan is pure: it yields the rows that it needs, and returns the
- * change to commit, or null to change nothing. It throws ModelError if the request must be rejected. transaction.ts runs
- * plans. Source: protocol#objects.
+ * change to commit, or null to change nothing. It throws ModelError if the request must be rejected. transaction.ts
+ * runs plans. Source: protocol#objects.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
@@ -217,7 +217,7 @@ export function* revealEtag(version: Version | null): Plan<Version | null> {
   return { ...version, content: { ...version.content, etag } };
 }
 
-/** @throws ModelError InvalidArgument if no version has this ID, and no version that it might have had looks like it. */
+/** @throws ModelError InvalidArgument if the ID is malformed, unless the key may have had imported IDs. */
 export function checkMissingVersionId({ hasAliases }: Head, id: string): void {
   if (!hasAliases && !isWellFormedVersionId(id))
     throw new ModelError('InvalidArgument', 'Invalid version id specified', {

@@ -318,7 +318,6 @@ class Transaction {
   }
 }
 
-// eslint-disable-next-line require-yield -- A guard is a plan, and this one reads nothing.
 export const allowAny: Guard = function* () {};
 
 /** Destroys the current version of a deleted bucket's key, unless the head has changed. */

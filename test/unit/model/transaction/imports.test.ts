@@ -31,7 +31,7 @@ test.each([OPAQUE_ID, '0'.repeat(21) + '1', 'null'])(
   },
 );
 
-test('deleting a noncurrent version by its imported ID removes its alias, and the ID can be imported again', async () => {
+test('deleting a version by its imported ID removes its alias, and the ID can be imported again', async () => {
   const fixture = await StoreFixture.create({ versioning: 'enabled' });
   await importVersion(fixture, OPAQUE_ID);
   await fixture.put('newer');
