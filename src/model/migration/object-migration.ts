@@ -214,8 +214,8 @@ function countUploadRefs(versions: readonly NamedRecord[]): UploadRefs {
 }
 
 /**
- * Returns the key's versions, newest first. Drops the duplicates, placeholders and superseded null versions that crashes
- * left behind. A version whose deletion was interrupted stays: it was still readable, and no client was told otherwise.
+ * Returns the key's versions, newest first. Drops the duplicates, placeholders and superseded null versions that
+ * crashes left behind. A version whose deletion was interrupted stays, because it was still readable.
  *
  * @param isVersioned - If false, any noncurrent versions are leftovers of a deleted bucket with the same name.
  */

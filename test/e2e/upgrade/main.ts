@@ -171,7 +171,7 @@ async function checkOldBuildIsRefused(): Promise<void> {
   const stranger = await cluster.add();
   start(stranger, 'old');
   const isRefused = (): Promise<boolean> =>
-    Promise.resolve(existsSync(stranger.logFile) && /protocol|version \d/.test(readLog(stranger)));
+    Promise.resolve(existsSync(stranger.logFile) && readLog(stranger).includes('DHT_ERR_PEER_VERSION'));
   await waitUntil(isRefused, TIMEOUT_MS, 'the old node reports the protocol mismatch');
   assert.ok((await seed.ring()).members.every(({ name }) => name !== stranger.name));
   await stop(cluster.nodes, 'SIGKILL');
@@ -179,7 +179,11 @@ async function checkOldBuildIsRefused(): Promise<void> {
     rmSync(node.logFile);
     start(node, 'old');
     assert.notEqual(await node.exited, 0);
-    await waitUntil(() => Promise.resolve(/format/.test(readLog(node))), 5_000, 'the old build names the format');
+    await waitUntil(
+      () => Promise.resolve(readLog(node).includes('has format version 3')),
+      5_000,
+      'the old build names the format',
+    );
   }
 }
 
