@@ -1,6 +1,7 @@
 /**
  * One mutant for each safety rule of the object model, and for each race that an earlier release had. The S3 simulation
- * must kill them all, which proves that it can detect such bugs. Each entry is [injected bug, original code, replacement].
+ * must kill them all, which proves that it can detect such bugs.
+ * Each entry is [injected bug, original code, replacement].
  */
 import { createMutants, type Mutant } from './mutant.ts';
 

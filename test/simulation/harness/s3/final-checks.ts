@@ -114,5 +114,5 @@ async function checkLeaks(registers: Registers, expected: Map<string, readonly R
       for (const table of ['upload', 'manifest', 'part']) allowedRows.add(`${table} of upload ${data.uploadId}`);
   }
   for (const row of uploadRows) if (!allowedRows.delete(row)) throw new Violation(`I30: leaked ${row}`);
-  for (const row of allowedRows) throw new Violation(`I30: missing ${row}`);
+  if (allowedRows.size > 0) throw new Violation(`I30: missing ${[...allowedRows].join(', ')}`);
 }
