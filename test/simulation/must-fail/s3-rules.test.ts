@@ -9,6 +9,6 @@ const SEEDS = [
   1, 2, 3, 5, 7, 13, 14, 16, 21, 23, 30, 33, 41, 49, 61, 73, 110, 112, 117, 136, 168, 201, 203, 260, 264, 477,
 ];
 
-test('the S3 invariants hold for the seeds that kill the mutants', async () => {
-  for (const seed of SEEDS) expect(await runS3Simulation(seed)).toMatchObject({ seed, violation: null });
+test.each(SEEDS)('the S3 invariants hold for seed %i', async (seed) => {
+  expect((await runS3Simulation(seed)).violation).toBeNull();
 });
