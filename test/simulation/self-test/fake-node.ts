@@ -95,7 +95,11 @@ export class FakeCluster {
   #buildLayout(name: string): Layout {
     const members = [...this.#members.values()].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
     const owners = members.slice(0, 3).map(({ nodeId }) => nodeId);
-    const ranges = [{ end: 0 as Position, old: owners, new: owners, replicaStartEpochs: new Map() }];
+    const systemReplicas = members.length < 5 ? owners : members.slice(0, 5).map(({ nodeId }) => nodeId);
+    const ranges = [
+      { end: 0 as Position, old: systemReplicas, new: systemReplicas, replicaStartEpochs: new Map() },
+      { end: (2 ** KEY_BITS - 1) as Position, old: owners, new: owners, replicaStartEpochs: new Map() },
+    ];
     const isDivergent = this.#bug === 'two layouts' && this.#epoch > 3 && name.endsWith('2');
     return buildLayout(members, owners, ranges, {
       clusterId: deriveId('cluster') as ClusterId,

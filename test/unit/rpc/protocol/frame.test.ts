@@ -1,6 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
 import { freeBody } from '../../../../src/common/domain/body-memory.ts';
+import { MAX_FRAME_METADATA_BYTES } from '../../../../src/common/domain/limits.ts';
 import { encodeMessage, FRAME_LIMITS, decodeMessage } from '../../../../src/rpc/protocol/codec.ts';
 import {
   FRAME_HEADER_BYTES,
@@ -134,7 +135,7 @@ describe('FrameDecoder', () => {
     [
       'metadata-length',
       buildHeader((header) => {
-        header.writeUInt32BE(64 * 1024 + 1, 28);
+        header.writeUInt32BE(MAX_FRAME_METADATA_BYTES + 1, 28);
       }),
     ],
     [
