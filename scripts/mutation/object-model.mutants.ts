@@ -117,6 +117,8 @@ export const MUTANTS: readonly Mutant[] = [
       'overlayPending(head, row, decodeVersionRow(register.record).version)',
       'decodeVersionRow(register.record).version',
     ],
+    ['a read does not revalidate a miss', 'if (!(await key.isHeadUnchanged(snapshot))) continue;', ''],
+    ['a read returns the object of a deleted bucket', 'head.bucket === null || head.bucket.id === bucketId', 'true'],
   ]),
   ...createMutants('src/model/objects/noncurrent-versions.ts', TESTS, [
     ['a listing ignores pending changes', 'overlayPending(head, toVersionRow(stored.seq), stored)', 'stored'],
