@@ -43,6 +43,22 @@ test('the bucket list hides usage from a user who may list only a prefix', async
   for (const credential of [lister, anna]) expect(await listUsage(credential)).toEqual({ photos: [5, 1] });
 });
 
+test('the bucket list hides usage from a user whom a policy allows to list only a prefix', async () => {
+  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', rights: ['read'] }]);
+  const statement = {
+    Effect: 'Allow',
+    Principal: '*',
+    Action: 's3:ListBucketVersions',
+    Resource: 'arn:aws:s3:::photos',
+    Condition: { StringLike: { 's3:prefix': 'in/*' } },
+  };
+  const body = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
+  expect((await gateway.send('PUT', '/photos?policy', { body })).status).toBe(204);
+  await gateway.store.jobs.runScan();
+  expect(await listUsage(limited)).toEqual({ photos: null });
+  expect(await listUsage(anna)).toEqual({ photos: [5, 1] });
+});
+
 test('a transfer moves access from the previous owner to the new one', async () => {
   const bert = await gateway.addUser('bert');
   expect([await getReadStatus(anna), await getReadStatus(bert)]).toEqual([200, 403]);

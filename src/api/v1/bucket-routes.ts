@@ -139,9 +139,7 @@ async function listBuckets(
   // Read on first use, so that a queued listing does not hold the usage of every bucket.
   let allUsage: Promise<UsageLookup> | undefined;
   const findUsage = async (bucket: Bucket): Promise<Usage | null> =>
-    store.authorizer.filterAllowed(caller, bucket, null, USAGE_ACTIONS).length === 0
-      ? null
-      : (await (allUsage ??= store.jobs.getAllUsage()))(bucket);
+    mayReadUsage(store, caller, bucket) ? (await (allUsage ??= store.jobs.getAllUsage()))(bucket) : null;
   const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => ({
     name: bucket.name,
     created: new Date(bucket.createdMs).toISOString(),
@@ -162,6 +160,13 @@ async function listBuckets(
   responseMemory.reserve(user, byteCount);
   res.once('close', () => responseMemory.release(user, byteCount));
   return { buckets };
+}
+
+/** `filterAllowed` would also accept an action that a policy allows only under a condition, such as a key prefix. */
+function mayReadUsage({ authorizer }: ObjectModel, caller: Caller, bucket: Bucket): boolean {
+  const isGranted = (action: Action): boolean =>
+    authorizer.authorizeVersion({ ...caller, action }, bucket, null, null) !== null;
+  return USAGE_ACTIONS.some(isGranted);
 }
 
 /** Returns `['']` if the caller is not restricted to particular prefixes. */
