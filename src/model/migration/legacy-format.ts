@@ -90,6 +90,14 @@ export function getAttribute({ meta }: Attributed, name: string): string | null 
   return chunks.length === 0 ? null : chunks.map(([, value]) => value).join('');
 }
 
+/**
+ * Names the marker that protects the parts of an object whose manifest is missing. The migration writes it among the
+ * manifests, so that it is deleted with them.
+ */
+export function formatMissingManifestName(uploadId: string): string {
+  return `${LEGACY_NAMES.manifest}${uploadId}/missing`;
+}
+
 export function formatLegacyPartName(
   uploadId: string,
   { number, unique }: Pick<LegacyPart, 'number' | 'unique'>,

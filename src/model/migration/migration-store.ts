@@ -2,7 +2,7 @@
  * The register operations of the migration. Each is idempotent, and none can overwrite anything that a client or a
  * faster node has written since. Every method throws DhtError if it cannot reach a quorum.
  */
-import { equalBallots } from '../../common/domain/ballot.ts';
+import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RegisterChange, Registers, StagedBody, UpdateRequest } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
@@ -46,6 +46,17 @@ export class MigrationStore {
     return scanRecords(this.#registers, { prefix, from, limit: PAGE_SIZE });
   }
 
+  /** Returns a ballot that is at least that of every tombstone that the register has had, and below later writes. */
+  async readFence(name: string): Promise<Ballot> {
+    let fence = ZERO_BALLOT;
+    const change: UpdateRequest['change'] = ({ record, watermark }) => {
+      fence = maxBallot(record?.version ?? ZERO_BALLOT, watermark);
+      return KEEP;
+    };
+    await this.#update(name, change, null);
+    return fence;
+  }
+
   /** Writes a register that has never been written. Even a tombstone, left by a client's delete, prevents it. */
   async create(name: string, write: RegisterChange, origin: BodyOrigin = null): Promise<void> {
     // A resumed migration must not copy large bodies again.
@@ -53,22 +64,30 @@ export class MigrationStore {
     await this.#update(name, ({ record }) => (record === null ? write : KEEP), origin);
   }
 
+  /** Like `create` without a body, but also replaces a live record for which `isOutdated` returns true. */
+  async upsert(name: string, write: RegisterChange, isOutdated: (record: LiveRecord) => boolean): Promise<void> {
+    const change: UpdateRequest['change'] = ({ record }) =>
+      record === null || (record.kind === 'object' && isOutdated(record)) ? write : KEEP;
+    await this.#update(name, change, null);
+  }
+
   /**
-   * Replaces a record that is unchanged. If `expected` is null, writes a register that has no live record.
+   * Writes a register that is unchanged.
    *
+   * @param expected - The live record or, if there is none, the result of `readFence`.
    * @returns False if the register holds something else, which can be this very write after a lost reply.
    */
   async replace(
     name: string,
-    expected: LiveRecord | null,
+    expected: LiveRecord | Ballot,
     write: RegisterChange,
     origin: BodyOrigin,
   ): Promise<boolean> {
-    const change: UpdateRequest['change'] = ({ record }) => {
+    const change: UpdateRequest['change'] = ({ record, watermark }) => {
       const isUnchanged =
-        record?.kind === 'object'
-          ? expected !== null && equalBallots(record.version, expected.version)
-          : expected === null;
+        'kind' in expected
+          ? record?.kind === 'object' && equalBallots(record.version, expected.version)
+          : record?.kind !== 'object' && compareBallots(record?.version ?? watermark, expected) <= 0;
       return isUnchanged ? write : KEEP;
     };
     return await this.#update(name, change, origin);

@@ -27,6 +27,7 @@ import type { NamedRecord } from '../records/scan.ts';
 import { parsePartName } from '../uploads/upload-records.ts';
 import {
   decodeBucket,
+  formatMissingManifestName,
   LEGACY_KEY_END,
   LEGACY_NAMES,
   type LegacyManifest,
@@ -98,7 +99,12 @@ export class Migration {
     this.#deps = deps;
     this.#store = new MigrationStore(deps.registers);
     this.#documents = new Documents(deps.registers);
-    this.#objects = new ObjectMigration({ ...deps, store: this.#store, findBucket: (name) => this.#findBucket(name) });
+    this.#objects = new ObjectMigration({
+      ...deps,
+      store: this.#store,
+      findBucket: (name) => this.#findBucket(name),
+      checkKeysPending: () => this.#checkKeysPending(),
+    });
   }
 
   /**
@@ -121,6 +127,12 @@ export class Migration {
 
   async #readProgress(): Promise<Progress | null> {
     return ((await this.#documents.read(PROGRESS_NAME))?.value ?? null) as Progress | null;
+  }
+
+  async #checkKeysPending(): Promise<void> {
+    const phase = (await this.#readProgress())?.phase;
+    if (phase !== 'versions' && phase !== 'objects')
+      throw new DhtError('DHT_ERR_CONFLICT', 'Another node has migrated the objects.');
   }
 
   /** Converts the next registers of a phase and checkpoints the progress. */
@@ -246,6 +258,7 @@ export class Migration {
   }
 
   async #deleteUnusedParts(uploadId: string): Promise<void> {
+    if ((await this.#store.read(formatMissingManifestName(uploadId))) !== null) return;
     const manifest = (await this.#store.readJson(LEGACY_NAMES.manifest + uploadId)) as LegacyManifest | null;
     const isAttached = manifest !== null && (await this.#objects.isAttached(manifest, uploadId));
     // The next phase deletes the old manifests. If another node has reached it, a missing manifest proves nothing.

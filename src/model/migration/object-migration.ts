@@ -3,14 +3,15 @@
  * the key, and only then deletes the old noncurrent versions. Head bodies and completed parts stay where they are.
  */
 import pMap from 'p-map';
-import { formatBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { equalBallots, formatBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { Log } from '../../common/ports/log.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Encryption } from '../encryption/object-cipher.ts';
 import type { ObjectData, Version, VersionIdentity } from '../records/object-version.ts';
-import { encodeHead, encodeUploadRow, encodeVersionRow } from '../records/record-codec.ts';
-import { EMPTY_HEAD, type Head } from '../records/records.ts';
+import { decodeRow, encodeHead, encodeRow, encodeUploadRow, encodeVersionRow } from '../records/record-codec.ts';
+import { EMPTY_HEAD, type Head, type UploadRow } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import type { NamedRecord } from '../records/scan.ts';
 import { formatVersionId, NULL_VERSION_ID, toSeq } from '../records/seq.ts';
@@ -35,10 +36,21 @@ export interface ObjectMigrationDeps {
   readonly store: MigrationStore;
   readonly findBucket: (name: string) => Promise<legacy.LiveBucketRecord | null>;
   readonly registerKmsKey: (id: string) => Promise<void>;
+  /** @throws DhtError if another node has finished converting the keys. Otherwise no client has been served yet. */
+  readonly checkKeysPending: () => Promise<void>;
+  readonly log: Log;
 }
 
-/** An old record and the identity that its version has from now on. */
-export type SelectedVersion = NamedRecord & VersionIdentity;
+/** What is kept in memory for each version of a key. It omits the metadata, whose size the client controls. */
+interface VersionSummary extends VersionIdentity {
+  /** The name of the old register, and the version of its record. */
+  readonly name: string;
+  readonly ballot: Ballot;
+  readonly uploadId: string | null;
+  readonly isDeleteMarker: boolean;
+  readonly isPlaceholder: boolean;
+  readonly isLocked: boolean;
+}
 
 /** The number of versions that use each upload, by upload ID. */
 type UploadRefs = ReadonlyMap<string, number>;
@@ -60,9 +72,9 @@ export class ObjectMigration {
   async migrateKey(name: string, mayHaveVersions: boolean): Promise<void> {
     const { store } = this.#deps;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const rows: NamedRecord[] = [];
+      const rows: VersionSummary[] = [];
       if (mayHaveVersions)
-        for await (const row of store.scan(LEGACY_NAMES.version + name + LEGACY_KEY_END)) rows.push(row);
+        for await (const row of store.scan(LEGACY_NAMES.version + name + LEGACY_KEY_END)) rows.push(summarize(row));
       // Read the head last. If it is still old, no other node has started to delete the rows that were listed.
       const record = (await store.read(name))?.record ?? null;
       // The commit fails if its Paxos round finds an interrupted write that only a minority of the replicas has.
@@ -95,21 +107,22 @@ export class ObjectMigration {
   }
 
   /** Returns false if the head is no longer `record`. */
-  async #commitKey(name: string, record: LiveRecord | null, rows: readonly NamedRecord[]): Promise<boolean> {
+  async #commitKey(name: string, record: LiveRecord | null, rows: readonly VersionSummary[]): Promise<boolean> {
     const { store, findBucket } = this.#deps;
     const bucket = await findBucket(splitName(name)?.bucket ?? '');
     const isVersioned = bucket !== null && bucket.versioning !== 'off';
-    const selected = selectVersions(record && { name, record }, rows, isVersioned);
+    const selected = selectVersions(record && summarize({ name, record }), rows, isVersioned);
     const [newest, ...noncurrent] = selected;
     const refs = countUploadRefs(selected);
     await pMap(noncurrent, (version) => this.#createRow(name, version, refs), { concurrency: CONCURRENCY });
     if (newest === undefined) return record === null || (await store.replace(name, record, { kind: 'delete' }, null));
-    const current = await this.#convertVersion(name, newest, refs);
+    const source = record ?? (await this.#readSource(newest));
+    const current = await this.#convertVersion(name, newest, source, refs);
     const head: Head = {
       ...EMPTY_HEAD,
       current,
       // Clients may hold the old /v1 ETag, which stays valid as a version token.
-      revision: formatBallot(newest.record.version),
+      revision: formatBallot(newest.ballot),
       nullSeq: selected.find(({ id }) => id === NULL_VERSION_ID)?.seq ?? null,
       isArchivable: isVersioned,
       hasAliases: hasImportedId(current),
@@ -117,11 +130,24 @@ export class ObjectMigration {
     };
     const origin = hasOwnBody(current) && newest.name !== name ? { copyOf: newest.name } : null;
     const body = origin !== null ? 'staged' : hasOwnBody(current) ? 'current' : 'none';
-    return await store.replace(name, record, encodeHead(head, body), origin);
+    return await store.replace(name, record ?? (await this.#fenceAbsentHead(name)), encodeHead(head, body), origin);
   }
 
-  async #createRow(name: string, selected: SelectedVersion, refs: UploadRefs): Promise<void> {
-    const version = await this.#convertVersion(name, selected, refs);
+  /** Release 0.2 may have left a tombstone. If the check passes, only one above the fence can be a client's. */
+  async #fenceAbsentHead(name: string): Promise<Ballot> {
+    const fence = await this.#deps.store.readFence(name);
+    await this.#deps.checkKeysPending();
+    return fence;
+  }
+
+  async #readSource({ name, ballot }: VersionSummary): Promise<LiveRecord> {
+    const found = await this.#deps.store.read(name);
+    if (found !== null && equalBallots(found.record.version, ballot)) return found.record;
+    throw new DhtError('DHT_ERR_CONFLICT', 'A version has changed or been migrated since it was listed.');
+  }
+
+  async #createRow(name: string, selected: VersionSummary, refs: UploadRefs): Promise<void> {
+    const version = await this.#convertVersion(name, selected, await this.#readSource(selected), refs);
     const origin = hasOwnBody(version) ? { copyOf: selected.name } : null;
     const row = encodeVersionRow({ stamp: INITIAL_SEQ, version }, origin === null ? 'none' : 'staged');
     await this.#deps.store.create(formatRowName(name, toVersionRow(version.seq)), row, origin);
@@ -129,7 +155,8 @@ export class ObjectMigration {
 
   async #convertVersion(
     name: string,
-    { record, seq, id, prev, modifiedMs }: SelectedVersion,
+    { seq, id, prev, modifiedMs }: VersionSummary,
+    record: LiveRecord,
     refs: UploadRefs,
   ): Promise<Version> {
     const identity = { seq, id, prev, modifiedMs };
@@ -148,6 +175,7 @@ export class ObjectMigration {
     const { store } = this.#deps;
     const { checksum, encryption, etag } = legacy.decodeContent(record);
     const manifest = (await store.readJson(LEGACY_NAMES.manifest + uploadId)) as legacy.LegacyManifest | null;
+    if (manifest === null) await this.#protectParts(name, uploadId);
     const parts = (manifest?.parts ?? []).map((part): ManifestPart => ({
       ...part,
       checksum: checksum && part.checksum !== null ? { algorithm: checksum.algorithm, value: part.checksum } : null,
@@ -165,10 +193,23 @@ export class ObjectMigration {
       isSpread: false,
       isSwept: true,
     } as const;
-    await store.create(formatUploadName(upload), encodeUploadRow(row));
+    // An earlier attempt may have found fewer versions. A row with a later stamp has been changed by a client.
+    await store.upsert(formatUploadName(upload), encodeUploadRow(row), (existing) => {
+      const stored = decodeRow<UploadRow>(existing);
+      return stored.stamp === INITIAL_SEQ && stored.state === 'attached' && stored.refs < refs;
+    });
     await store.create(formatManifestName(upload, manifestId), MANIFEST_RECORD, bytes);
     const isMultipart = legacy.getAttribute(record, 'etag') !== null && etag.includes('-');
     return { kind: 'upload', uploadId, manifestId, partCount: isMultipart ? parts.length : 0 };
+  }
+
+  /** Without a manifest, the parts would look orphaned, although they are the only copy of the object's data. */
+  async #protectParts(name: string, uploadId: string): Promise<void> {
+    const { store, checkKeysPending, log } = this.#deps;
+    // A later phase deletes the old manifests. If another node has reached it, a missing manifest proves nothing.
+    await checkKeysPending();
+    log.warn('A multipart object is unreadable because its manifest is missing; keeping its parts', { name, uploadId });
+    await store.create(legacy.formatMissingManifestName(uploadId), encodeRow({}));
   }
 
   async #copyUpload(upload: legacy.LegacyUpload, bucket: legacy.LiveBucketRecord): Promise<void> {
@@ -205,11 +246,24 @@ export class ObjectMigration {
   }
 }
 
+function summarize({ name, record }: NamedRecord): VersionSummary {
+  const { legalHold, retention } = legacy.decodeProtection(record);
+  return {
+    ...legacy.decodeIdentity(record),
+    prev: null,
+    name,
+    ballot: record.version,
+    uploadId: legacy.getUploadId(record),
+    isDeleteMarker: legacy.isDeleteMarker(record),
+    isPlaceholder: legacy.isPlaceholder(record),
+    isLocked: legalHold === 'ON' || retention !== null,
+  };
+}
+
 /** A repeated CompleteMultipartUpload could create a second version from the same parts. */
-function countUploadRefs(versions: readonly NamedRecord[]): UploadRefs {
+function countUploadRefs(versions: readonly VersionSummary[]): UploadRefs {
   const refs = new Map<string, number>();
-  for (const id of versions.flatMap(({ record }) => legacy.getUploadId(record) ?? []))
-    refs.set(id, (refs.get(id) ?? 0) + 1);
+  for (const id of versions.flatMap(({ uploadId }) => uploadId ?? [])) refs.set(id, (refs.get(id) ?? 0) + 1);
   return refs;
 }
 
@@ -219,26 +273,16 @@ function countUploadRefs(versions: readonly NamedRecord[]): UploadRefs {
  *
  * @param isVersioned - If false, any noncurrent versions are leftovers of a deleted bucket with the same name.
  */
-export function selectVersions(
-  head: NamedRecord | null,
-  rows: readonly NamedRecord[],
+function selectVersions(
+  current: VersionSummary | null,
+  rows: readonly VersionSummary[],
   isVersioned: boolean,
-): SelectedVersion[] {
-  const identify = (stored: NamedRecord): SelectedVersion => ({
-    ...stored,
-    ...legacy.decodeIdentity(stored.record),
-    prev: null,
-  });
-  const current = head && identify(head);
+): VersionSummary[] {
   const kept = current === null ? [] : [current];
   if (!isVersioned)
-    return kept
-      .filter(({ record }) => !legacy.isDeleteMarker(record))
-      .map((version) => ({ ...version, id: NULL_VERSION_ID }));
+    return kept.filter(({ isDeleteMarker }) => !isDeleteMarker).map((version) => ({ ...version, id: NULL_VERSION_ID }));
   const older = rows
-    .filter(({ record }) => !legacy.isPlaceholder(record))
-    .map(identify)
-    .filter(({ seq }) => seq !== current?.seq)
+    .filter(({ seq, isPlaceholder }) => !isPlaceholder && seq !== current?.seq)
     .sort((a, b) => (a.seq < b.seq ? 1 : -1));
   // The current version stays current even if a row is newer, as after a race. It keeps its ID through an alias.
   if (kept[0] !== undefined && older[0] !== undefined && older[0].seq > kept[0].seq)
@@ -247,9 +291,8 @@ export function selectVersions(
   for (const version of older) {
     const isSuperseded = hasNull && version.id === NULL_VERSION_ID;
     hasNull ||= version.id === NULL_VERSION_ID;
-    const { legalHold, retention } = legacy.decodeProtection(version.record);
     if (!isSuperseded) kept.push(version);
-    else if (legalHold === 'ON' || retention !== null) kept.push({ ...version, id: formatVersionId(version.seq) });
+    else if (version.isLocked) kept.push({ ...version, id: formatVersionId(version.seq) });
   }
   return kept.map((version, i) => ({ ...version, prev: kept[i + 1]?.seq ?? null }));
 }

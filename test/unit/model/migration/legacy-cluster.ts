@@ -7,9 +7,9 @@ import type { Registers } from '../../../../src/common/domain/register-update.ts
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
 import { EventQueue } from '../../../simulation/harness/event-queue.ts';
 import { SimClock } from '../../../simulation/harness/sim-clock.ts';
-import { SimLog } from '../../../simulation/harness/sim-log.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
+import { RecordingLog } from '../../../support/recording-log.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 
 export type Attributes = Readonly<Record<string, string>>;
@@ -27,7 +27,11 @@ export function nullVersion(clock: number): Attributes {
   return { version: 'null', clock: String(clock), modified: String(clock) };
 }
 
-export function createMigration(registers: Registers, wrappingKeys?: () => readonly Buffer[]): Migration {
+export function createMigration(
+  registers: Registers,
+  wrappingKeys?: () => readonly Buffer[],
+  log = new RecordingLog(),
+): Migration {
   const clock = new SimClock(new EventQueue());
   const { kmsKeys } =
     wrappingKeys === undefined
@@ -44,12 +48,13 @@ export function createMigration(registers: Registers, wrappingKeys?: () => reado
     isResponsible: () => true,
     onProgress: () => undefined,
     clock,
-    log: new SimLog(() => undefined, {}),
+    log,
   });
 }
 
 export class LegacyCluster {
   readonly registers = new MemoryObjects();
+  readonly log = new RecordingLog();
 
   async put(name: string, body: string | Buffer, attributes: Attributes = {}): Promise<void> {
     const meta = Object.entries(attributes).map(([field, value]) => [`!${field}`, value] as const);
@@ -101,7 +106,7 @@ export class LegacyCluster {
   }
 
   async migrate(): Promise<void> {
-    await createMigration(this.registers.connect()).advance();
+    await createMigration(this.registers.connect(), undefined, this.log).advance();
   }
 
   /** Returns the names of the records that are still in the old format. */

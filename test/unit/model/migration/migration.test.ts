@@ -176,6 +176,20 @@ describe('the leftovers of a crash in release 0.2', () => {
     await collectGarbage(cluster);
     expect(cluster.listLegacyNames()).toEqual([]);
   });
+
+  test('an object whose manifest is missing keeps its parts, with a warning', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putBucket('plain', 'off');
+    await cluster.put('plain/k', '', await cluster.putManifest('plain/k', COMPLETED, ['ab', 'cd']));
+    await cluster.registers.delete({ name: `\0parts/${COMPLETED}`, condition: { kind: 'none' }, opId: null });
+    const parts = cluster.listLegacyNames().filter((name) => name.startsWith('\0part/'));
+    await cluster.putPart(ORPHANED, 1, 'x');
+    await cluster.migrate();
+    await collectGarbage(cluster);
+    expect(cluster.listLegacyNames()).toEqual(parts);
+    const warnings = cluster.log.lines.filter(({ level }) => level === 'warn');
+    expect(warnings).toMatchObject([{ fields: { name: 'plain/k', uploadId: COMPLETED } }]);
+  });
 });
 
 /** Runs the background jobs on a node whose clock is past the retention of any garbage. */
@@ -294,6 +308,33 @@ describe('an interrupted migration', () => {
         .catch((error: unknown) => expect(error).toMatchObject({ code: 'DHT_ERR_CONFLICT' }));
     });
   });
+
+  test.each([
+    ['get', 1, 'kept'],
+    ['update', 1, 'kept'],
+    ['update', 2, 'kept'],
+    ['update', 1, 'purged'],
+    ['update', 2, 'purged'],
+  ])('restores no deleted version after a pause before %s %i of its head (tombstone %s)', async (method, n, fate) => {
+    const cluster = new LegacyCluster();
+    const { registers } = cluster;
+    await cluster.putBucket('vers', 'enabled');
+    await cluster.put('vers/k', 'two', versioned(2));
+    await registers.delete({ name: 'vers/k', condition: { kind: 'none' }, opId: null });
+    await cluster.putNoncurrent('vers/k', '', { ...versioned(1), ...MARKER });
+    const model = createTestObjectStore(registers);
+    let count = 0;
+    registers.beforeOperation = async (operation, name) => {
+      if (operation !== method || name !== 'vers/k' || ++count !== n) return;
+      await cluster.migrate();
+      expect(await readVersions(model, 'vers')).toEqual([`k ${ID1} marker`]);
+      await deleteVersion(model, 'k', ID1);
+      await collectGarbage(cluster);
+      if (fate === 'purged') registers.purgeTombstones();
+    };
+    await cluster.migrate().catch((error: unknown) => expect(error).toMatchObject({ code: 'DHT_ERR_CONFLICT' }));
+    expect(await readVersions(model, 'vers')).toEqual([]);
+  });
 });
 
 describe('a write of release 0.2 that reached only a minority of the replicas', () => {
@@ -308,6 +349,27 @@ describe('a write of release 0.2 that reached only a minority of the replicas', 
     };
     await cluster.migrate();
     expect(await readVersions(createTestObjectStore(cluster.registers), 'plain')).toEqual(['k null surfaced']);
+  });
+
+  test('counts as a reference if it is a second version of an upload', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putBucket('vers', 'enabled');
+    const parts = await cluster.putManifest('vers/k', COMPLETED, ['ab', 'cd']);
+    await cluster.put('vers/k', '', { ...versioned(1), ...parts });
+    await cluster.putNoncurrent('vers/k', '', { ...versioned(1), ...parts });
+    cluster.registers.beforeOperation = async (operation, name) => {
+      if (operation !== 'update' || name !== 'vers/k') return;
+      cluster.registers.beforeOperation = () => Promise.resolve();
+      await cluster.put('vers/k', '', { ...versioned(2), ...parts });
+    };
+    await cluster.migrate();
+    const model = createTestObjectStore(cluster.registers);
+    await deleteVersion(model, 'k', ID2);
+    await collectGarbage(cluster);
+    expect(await readVersions(model, 'vers')).toEqual([`k ${ID1} abcd`]);
+    await deleteVersion(model, 'k', ID1);
+    await collectGarbage(cluster);
+    expect(cluster.listLegacyNames()).toEqual([]);
   });
 
   test.each(['off', 'enabled'])(
@@ -325,6 +387,33 @@ describe('a write of release 0.2 that reached only a minority of the replicas', 
       expect(cluster.listLegacyNames()).toEqual([]);
     },
   );
+});
+
+test('the metadata of listed versions is not retained while their key is converted', async () => {
+  const cluster = new LegacyCluster();
+  await cluster.putBucket('vers', 'enabled');
+  await cluster.put('vers/k', 'two', versioned(2));
+  await cluster.putNoncurrent('vers/k', 'one', { ...versioned(1), tags: '[["color","green"]]' });
+  // Listed metadata throws if it is used after the next read, which follows the end of the listing.
+  const listed: { revoke: () => void }[] = [];
+  cluster.registers.beforeOperation = (operation) => {
+    if (operation === 'get') for (const meta of listed.splice(0)) meta.revoke();
+    return Promise.resolve();
+  };
+  const list: Registers['list'] = async (request) => {
+    const page = await cluster.registers.list(request);
+    if (page.kind !== 'page' || !request.prefix.startsWith('\0version/')) return page;
+    const objects = page.objects.map(({ record, ...object }) => {
+      const meta = Proxy.revocable(record?.meta ?? [], {});
+      listed.push(meta);
+      return { ...object, ...(record && { record: { ...record, meta: meta.proxy } }) };
+    });
+    return { ...page, objects };
+  };
+  await createMigration({ ...cluster.registers.connect(), list }).advance();
+  const model = createTestObjectStore(cluster.registers);
+  const { versions } = await model.listings.listVersions(await authorize(model, 'vers'), PAGE);
+  expect(versions[1]?.version).toMatchObject({ id: ID1, protection: { tags: [['color', 'green']] } });
 });
 
 test('a cluster without a secret is migrated even if a bucket names a KMS key', async () => {
