@@ -1,6 +1,6 @@
 /**
- * Mutants of the S3 lifecycle rules and the job that applies them. Each entry is [description of the bug, original code,
- * replacement]. A version's "successor" is the next newer version of the same key.
+ * Mutants of the S3 lifecycle rules and the job that applies them. Each entry is [description of the bug, original
+ * code, replacement]. A version's "successor" is the next newer version of the same key.
  */
 import { createMutants, type Mutant } from './mutant.ts';
 

@@ -1,6 +1,6 @@
 /**
  * Runs the server with the bug named by HISTORIES_BUG, to verify that the history checker detects it: `localReads`
- * (reads skip the quorum), `lostDeletes` (deletes are acknowledged but not applied), or the name of a protocol safety
+ * (reads skip the quorum), `lostDeletes` (version deletes are acknowledged but lost), or the name of a protocol safety
  * rule in ALL_RULES, which is then disabled.
  *
  * The bug is patched in before the server loads, so that production code needs no setting for it.
@@ -8,6 +8,7 @@
 import type { GetRequest } from '../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { Coordinator } from '../../../src/kv/replication/coordinator.ts';
+import { Objects } from '../../../src/model/objects/objects.ts';
 
 const bug = process.env['HISTORIES_BUG'] ?? '';
 if (bug === 'localReads') {
@@ -16,7 +17,7 @@ if (bug === 'localReads') {
     return get.call(this, { ...request, consistency: 'one' });
   };
 } else if (bug === 'lostDeletes') {
-  Coordinator.prototype.delete = () => Promise.resolve({ kind: 'deleted', wasPresent: true });
+  Objects.prototype.deleteVersion = () => Promise.resolve({ marker: null, destroyed: null });
 } else if (Object.hasOwn(ALL_RULES, bug)) {
   Object.assign(ALL_RULES, { [bug]: false });
 } else {

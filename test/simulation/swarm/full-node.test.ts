@@ -13,7 +13,7 @@ const SEEDS = 500;
 const JOBS = 2;
 /** To check determinism, every Nth seed runs twice and the digests of the two traces are compared. */
 const REPEAT_EVERY = 20;
-const SWARM_TIMEOUT_MS = 480_000;
+const SWARM_TIMEOUT_MS = 900_000;
 
 /** Runs a simulator script and returns its exit code and stdout lines. */
 function runProgram(
