@@ -214,6 +214,8 @@ test.each([
     fixture = await HttpFixture.start({
       service: node,
       requestsMax: 100,
+      // Node may never finish a TLS write to a client that has just reset. Only the watchdog closes that connection.
+      progress: { intervalMs: 1_000, sentBytesMin: 0, stalledChecksMax: 4 },
       tls: isTls ? { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) } : null,
     });
     expect([
