@@ -14,13 +14,17 @@ const SLOW_TESTS = [
   'test/e2e/chaos/oracle.test.ts',
   'test/e2e/chord-exercise/real-processes.test.ts',
   'test/e2e/histories/real-processes.test.ts',
+  'test/e2e/upgrade/fixture.test.ts',
+  'test/integration/background-jobs.test.ts',
   'test/integration/crash/every-crash-point.test.ts',
   'test/integration/fuzz/peer-requests.test.ts',
   'test/integration/http-clients.test.ts',
   'test/integration/kubernetes-tokens.test.ts',
+  'test/integration/multipart-availability.test.ts',
   'test/integration/node-loss.test.ts',
   'test/integration/object-write-cost.test.ts',
   'test/integration/program.test.ts',
+  'test/simulation/cluster/system-restore.test.ts',
   'test/simulation/must-fail/explorer-rules.test.ts',
   'test/simulation/must-fail/layout-rules.test.ts',
   'test/simulation/must-fail/register-rules.test.ts',
@@ -35,6 +39,9 @@ const SLOW_TESTS = [
   'test/simulation/swarm/full-node.test.ts',
   'test/unit/chaos/cluster-nemesis.test.ts',
   'test/unit/cli/commands/tool-arguments.test.ts',
+  'test/unit/kv/replication/listing-costs.test.ts',
+  'test/unit/model/migration/migration.test.ts',
+  'test/unit/model/objects/listing-costs.test.ts',
 ];
 
 const SUITES = {

@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { requireProgram } from '../test/e2e/clients/installed.ts';
+import { requireOldCommit } from '../test/e2e/upgrade/old-build.ts';
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 
 interface Suite {
@@ -56,8 +57,12 @@ const SUITES: Readonly<Record<string, Suite>> = {
     environment: { DIFFERENTIAL_SEEDS: '0-199' },
   },
   swarm: {
-    description: 'the deterministic simulation with 1,000 random seeds',
-    commands: [['test/simulation/harness/swarm-main.ts', '--seeds', '1000', '--jobs', '2']],
+    description: 'the deterministic simulations of full nodes and of the object model, with thousands of seeds',
+    commands: [
+      ['test/simulation/harness/swarm-main.ts', '--seeds', '1000', '--jobs', '2'],
+      ['test/simulation/harness/swarm-main.ts', '--part', 's3', '--seeds', '10000', '--jobs', '2'],
+      ['test/simulation/harness/swarm-main.ts', '--part', 's3-ring', '--seeds', '200', '--jobs', '2'],
+    ],
   },
   chaos: {
     description: 'every local chaos scenario; needs root, and an idle machine for the timing limits',
@@ -65,6 +70,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
       if (process.getuid?.() !== 0) throw new Error('The full-disk scenario needs root.');
     },
     commands: [['test/e2e/chaos/main.ts', '--all']],
+  },
+  upgrade: {
+    description: 'upgrades clusters of three and five nodes from release 0.2; needs the full git history',
+    checkPrerequisites: requireOldCommit,
+    commands: [['test/e2e/upgrade/main.ts'], ['test/e2e/upgrade/main.ts', '--nodes', '5', '--skip-gc']],
   },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',

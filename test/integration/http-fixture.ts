@@ -16,13 +16,12 @@ import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
-import type { ObjectService } from '../../src/common/domain/object-operation.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
-import { Keyring } from '../../src/model/identity/keyring.ts';
-import { DAY_MS } from '../../src/model/objects/lifecycle-rules.ts';
-import { ObjectModel } from '../../src/model/objects/object-model.ts';
-import { PART_GC_OPTIONS } from '../../src/model/objects/garbage-collector.ts';
+import { createTestEncryption } from '../support/test-encryption.ts';
+import { ObjectModel } from '../../src/model/object-model.ts';
+import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
+import { MemoryReplica } from '../support/memory-replica.ts';
 import type { NodeService } from '../../src/node/status/node-service.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
@@ -122,12 +121,14 @@ export class HttpFixture {
       progress,
       formatErrorResponse: (code: string) => encodeRawProblem(code, requestIds.next()),
     };
-    const registers: ObjectService = (service ?? fixture.node).objects;
+    const registers = (service ?? fixture.node).objects;
+    // The fixture never starts the background jobs, which alone read the local replica.
+    const localReplica = new MemoryReplica(fixture.node.registers);
     const documents = new Documents(registers);
-    const keyring = new Keyring({ documents, random: new NodeRandom(), wrappingKeys: () => [Buffer.alloc(32, 1)] });
+    const { keyring, kmsKeys, ciphers } = createTestEncryption(registers, { clock });
     const store = new ObjectModel(
-      { registers, clock, random: new NodeRandom(), log, owns: () => true, keyWrapper: keyring },
-      { garbageCollector: PART_GC_OPTIONS, lifecycle: { scanIntervalMs: DAY_MS, dayMs: DAY_MS } },
+      { registers, clock, random: new NodeRandom(), log, meter, localReplica, ciphers },
+      createJobsOptions(),
     );
     const identities = new Identities({
       documents,
@@ -141,6 +142,7 @@ export class HttpFixture {
       store,
       region: 'us-east-1',
       findUser: (name: string) => identities.findUser(name),
+      getDisplayName: (id: string) => identities.getDisplayName(id),
       findAccessKey: (id: string) => identities.findKey(id),
     };
     const authenticator = new Authenticator(log, {
@@ -167,6 +169,7 @@ export class HttpFixture {
         hostBucket: createHostBucketResolver('s3.test'),
         service: () => (fixture.isStarted ? objects : null),
         identities: () => (fixture.isStarted ? identities : null),
+        kmsKeys: () => (fixture.isStarted ? kmsKeys : null),
         getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },
@@ -256,7 +259,7 @@ export class HttpFixture {
       const { path } = parseRequestTarget(req.url ?? '');
       const route = path
         .replace(/^\/v1\/objects\/.*/s, '/v1/objects/{name}')
-        .replace(/^\/v1\/(users|keys|buckets)\/[^/]+/, '/v1/$1/{name}');
+        .replace(/^\/v1\/(users|keys|kms\/keys|buckets)\/[^/]+/, '/v1/$1/{name}');
       const method = String(req.method).toLowerCase();
       const operation = paths[route]?.[method] ?? (method === 'head' ? paths[route]?.['get'] : undefined);
       res.on('finish', () => {
@@ -316,6 +319,7 @@ export interface ProblemJson {
   readonly requestId: string;
   readonly outcome?: string;
   readonly currentEtag?: string | null;
+  readonly currentVersion?: string | null;
 }
 
 /**

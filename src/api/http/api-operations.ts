@@ -2,7 +2,7 @@
  * Maps /v1 requests to operation names for the audit log. Uses only the request line, so it works before
  * authentication.
  */
-import { splitName } from '../../model/objects/bucket.ts';
+import { splitName } from '../../model/buckets/bucket.ts';
 import { percentDecode } from '../v1/objects/object-name.ts';
 
 type Fields = Readonly<Record<string, string>>;
@@ -23,12 +23,19 @@ const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^GET \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'GetBucketQuota'],
   [/^PUT \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'PutBucketQuota'],
   [/^DELETE \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'DeleteBucketQuota'],
+  [/^PUT \/v1\/buckets\/(?<bucket>[^/]+)\/owner$/, 'PutBucketOwner'],
   [/^GET \/v1\/users$/, 'ListUsers'],
+  [/^GET \/v1\/users\/(?<targetUser>[^/]+)$/, 'GetUser'],
   [/^PUT \/v1\/users\/(?<targetUser>[^/]+)$/, 'PutUser'],
   [/^DELETE \/v1\/users\/(?<targetUser>[^/]+)$/, 'DeleteUser'],
   [/^GET \/v1\/keys$/, 'ListAccessKeys'],
   [/^POST \/v1\/users\/(?<targetUser>[^/]+)\/keys$/, 'CreateAccessKey'],
   [/^DELETE \/v1\/keys\/(?<targetAccessKeyId>[^/]+)$/, 'DeleteAccessKey'],
+  [/^GET \/v1\/kms\/keys$/, 'ListKmsKeys'],
+  [/^PUT \/v1\/kms\/keys\/(?<targetKmsKey>[^/]+)$/, 'CreateKmsKey'],
+  [/^POST \/v1\/kms\/keys\/(?<targetKmsKey>[^/]+)\/rotate$/, 'RotateKmsKey'],
+  [/^POST \/v1\/kms\/keys\/(?<targetKmsKey>[^/]+)\/disable$/, 'DisableKmsKey'],
+  [/^POST \/v1\/kms\/keys\/(?<targetKmsKey>[^/]+)\/enable$/, 'EnableKmsKey'],
   [/^POST \/v1\/node\/join$/, 'JoinCluster'],
   [/^POST \/v1\/node\/leave$/, 'LeaveCluster'],
   [/^POST \/v1\/ring\/remove$/, 'RemoveMember'],

@@ -3,10 +3,8 @@
  * audit log.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
-import type { WriteFailure } from '../../common/domain/object-operation.ts';
 import type { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -14,8 +12,8 @@ import { getAudit, type RequestAudit } from './audit-log.ts';
 import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { compactBuffer } from './chunk-queue.ts';
-import { formatEntityTag, describeEtagMismatch } from './entity-tag.ts';
 import type { GatewayMetrics, Route } from './gateway-metrics.ts';
+import { KeepAlive, type KeepAliveOptions } from './keep-alive.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
 import type { EvictableRequest } from './request-slots.ts';
 import { SMALL_RESPONSE_BYTES, type ResponseMemory } from './response-memory.ts';
@@ -50,6 +48,7 @@ export class Exchange implements EvictableRequest {
   /** When the client's half-close was first observed. */
   #halfClosedAt: MonotonicMs | null = null;
   #reservedBytes = 0;
+  #keepAlive: KeepAlive | null = null;
   #accessCheckedAt: MonotonicMs;
   #hasAccess = Promise.resolve(true);
   readonly #deferredReleases: (() => void)[] = [];
@@ -110,7 +109,22 @@ export class Exchange implements EvictableRequest {
     this.audit?.recordResponseHeaders(headers);
     this.audit?.finish({ requestId: this.requestId, status });
     headers.push(...this.browserHeaders);
-    this.res.writeHead(status, headers);
+    if (!this.hasEarlyHeaders) this.res.writeHead(status, headers);
+  }
+
+  /**
+   * Keeps the connection alive until `respond` is called (keep-alive.ts). The audit log and the metrics record the
+   * status that is passed to `respond`, even if the client has been sent 200. A later call replaces the headers.
+   */
+  keepAlive({ headers, ...timing }: KeepAliveOptions): void {
+    const options = { ...timing, headers: [...headers, ...this.browserHeaders] };
+    if (this.#keepAlive === null) this.#keepAlive = new KeepAlive(this.res, this.clock, options);
+    else this.#keepAlive.options = options;
+  }
+
+  /** Whether `keepAlive` has sent the headers, so that the body is all that `respond` can still send. */
+  get hasEarlyHeaders(): boolean {
+    return this.#keepAlive !== null && this.res.headersSent && !this.res.writableEnded;
   }
 
   /**
@@ -190,12 +204,14 @@ export class Exchange implements EvictableRequest {
   respond(status: number, headers: string[] | null, body: Buffer | null): void {
     // Only a GET may be rejected for lack of memory. A write has already taken effect, so its response must be sent.
     if (this.req.method === 'GET' && status < 400 && !this.res.closed) this.reserveMemory(body?.length ?? 0);
+    this.#keepAlive?.stop();
+    const prologue = this.hasEarlyHeaders ? this.#keepAlive?.options.prologue : undefined;
     if (headers === null) {
       this.audit?.finish({ requestId: this.requestId, status });
       this.res.writeHead(status);
     } else this.writeHead(status, headers);
     if (body === null) this.res.end();
-    else this.res.end(compactBuffer(body));
+    else this.res.end(compactBuffer(prologue === undefined ? body : body.subarray(Buffer.byteLength(prologue))));
     this.recordCompletion(status);
   }
 
@@ -307,11 +323,6 @@ export class Exchange implements EvictableRequest {
     });
   }
 
-  sendWriteFailure(failure: WriteFailure): void {
-    const { code, detail, ...fields } = toWriteProblem(failure, this.req.headers['if-match']);
-    this.sendProblem(code, detail, fields);
-  }
-
   /** Handles an unexpected error, caused by a bug or by shutdown. Writes report the outcome "unknown". */
   sendInternalError(error: unknown): void {
     const { method } = this.req;
@@ -327,30 +338,5 @@ export class Exchange implements EvictableRequest {
         'See the node log for details.',
         method === 'PUT' || method === 'DELETE' ? { outcome: 'unknown' } : {},
       );
-  }
-}
-
-/** Converts a failed write to problem fields, given the request's If-Match header. */
-export function toWriteProblem(
-  failure: WriteFailure,
-  ifMatch?: string,
-): Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'> {
-  switch (failure.kind) {
-    case 'precondition-failed': {
-      const { current } = failure;
-      const detail = current === null ? 'The object does not exist.' : describeEtagMismatch(current, ifMatch);
-      return {
-        code: 'DHT_ERR_PRECONDITION_FAILED',
-        detail,
-        outcome: 'not-applied',
-        currentEtag: current === null ? null : formatEntityTag(current),
-      };
-    }
-    case 'not-applied':
-      return { code: failure.code, detail: failure.detail, outcome: 'not-applied' };
-    case 'unknown':
-      return { code: failure.code, detail: failure.detail, outcome: 'unknown' };
-    default:
-      return assertNever(failure);
   }
 }

@@ -72,10 +72,7 @@ export async function recheckRequestAccess(req: IncomingMessage): Promise<boolea
   return false;
 }
 
-/**
- * Registers a named access check. Has no effect unless `closeOnRevocation` or `runWithRevocationChecks` was called
- * first.
- */
+/** Registers a named access check. Has no effect before `closeOnRevocation` or `runWithRevocationChecks`. */
 export function registerAccessCheck(req: IncomingMessage, name: string, check: AccessCheck): void {
   checksByRequest.get(req)?.set(name, check);
 }

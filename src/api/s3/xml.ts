@@ -4,7 +4,7 @@
  */
 import sax, { type SAXOptions } from 'sax';
 import type { Clock } from '../../common/ports/clock.ts';
-import { S3Error } from '../../model/objects/s3-error.ts';
+import { S3Error } from '../http/s3-error.ts';
 import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
 const MAX_CDATA_SECTIONS = 10_000;
@@ -16,6 +16,7 @@ const WRITES_PER_TICK = 4;
 /** Characters of client input that an error message quotes. */
 const MAX_QUOTED_LENGTH = 100;
 export const XML_TYPE = 'application/xml';
+export const XML_DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n';
 const NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
 const UTF8 = new TextDecoder('utf-8', { fatal: true });
 /** `strictEntities` stops sax from expanding HTML entities. The option is missing from the sax type declarations. */
@@ -250,7 +251,7 @@ const UNQUALIFIED_ROOTS: readonly string[] = ['Error', 'PostResponse'];
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
 
 export function serializeXml(root: XmlNode): Buffer {
-  const parts = ['<?xml version="1.0" encoding="UTF-8"?>\n'];
+  const parts = [XML_DECLARATION];
   write(
     parts,
     root,

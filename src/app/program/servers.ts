@@ -45,6 +45,8 @@ export interface ServerState {
   blockedReason: string | null;
   /** Why the node is draining, if it is. */
   drainReason: string | null;
+  /** Why the node rejects clients although it has started, if it does. */
+  maintenanceReason: string | null;
   readonly tokens: GatewayTokens;
   operatorToken: string | null;
 }
@@ -208,7 +210,7 @@ function createApps(
     node: () => state.node,
     waitReason: () => state.waitReason,
     startupDelayReason: () => state.blockedReason,
-    drainReason: () => state.drainReason,
+    drainReason: () => state.drainReason ?? state.maintenanceReason,
   };
   const common = { node: () => state.node, clock, log, requestIds, access: createAuthenticator(context) };
   const gateway = createGateway(context, common.access);
@@ -254,6 +256,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       hostBucket,
       service: () => (state.node === null ? null : service),
       identities: () => (state.node === null ? null : services.identities),
+      kmsKeys: () => (state.node === null ? null : services.kmsKeys),
       // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
     },

@@ -25,15 +25,18 @@ const s3Actions = strings.describe('S3 actions that the caller is allowed to per
 export const grantSchema = z.object({ resource: string, rights: strings });
 export type GrantJson = InferJson<typeof grantSchema>;
 
+const nextCursor = string.nullable().describe('The cursor of the next page, or null if there is none.');
+
 export const userSchema = z.object({
   name: string,
+  id: string.describe('The canonical user ID, by which S3 identifies owners and grantees. It is never reused.'),
   grants: z.array(grantSchema),
   mayCreateBuckets: boolean,
   roles: strings,
 });
 export type UserJson = InferJson<typeof userSchema>;
 
-export const userListSchema = z.object({ users: z.array(userSchema) });
+export const userListSchema = z.object({ users: z.array(userSchema), cursor: nextCursor });
 export type UserListJson = InferJson<typeof userListSchema>;
 
 export const keySchema = z.object({
@@ -45,17 +48,39 @@ export const keySchema = z.object({
 });
 export type KeyJson = InferJson<typeof keySchema>;
 
-export const keyListSchema = z.object({ keys: z.array(keySchema) });
+export const keyListSchema = z.object({ keys: z.array(keySchema), cursor: nextCursor });
 export type KeyListJson = InferJson<typeof keyListSchema>;
 
 export const newKeySchema = z.object({ user: string, accessKey: string, secretKey: string });
 export type NewKeyJson = InferJson<typeof newKeySchema>;
+
+export const kmsKeySchema = z.object({
+  name: string,
+  enabled: boolean,
+  version: z.int().describe('The key version that new writes use. Starts at 1 and increases with each rotation.'),
+  created: timestamp,
+  rotated: timestamp.nullable(),
+});
+export type KmsKeyJson = InferJson<typeof kmsKeySchema>;
+
+export const kmsKeyListSchema = z.object({ keys: z.array(kmsKeySchema), cursor: nextCursor });
+export type KmsKeyListJson = InferJson<typeof kmsKeyListSchema>;
+
+const usageSchema = z.object({
+  bytes: int.describe('Includes noncurrent versions and the parts of open multipart uploads.'),
+  objects: int.describe('Includes noncurrent versions.'),
+  counted: timestamp.describe('When the usage was measured.'),
+});
+export type UsageJson = InferJson<typeof usageSchema>;
 
 export const bucketSummarySchema = z.object({
   name: string,
   created: timestamp,
   may: s3Actions,
   folders: strings.describe('Prefixes that the caller may list. "" is the whole bucket.'),
+  used: usageSchema
+    .nullable()
+    .describe('Null until the first count, or if the caller may neither list the whole bucket nor read its quota.'),
 });
 export type BucketSummaryJson = InferJson<typeof bucketSummarySchema>;
 
@@ -68,12 +93,12 @@ export type PermissionsJson = InferJson<typeof permissionsSchema>;
 export const quotaSchema = z.object({
   bytes: int.nullable().describe('Null if unlimited.'),
   objects: int.nullable().describe('Null if unlimited. Includes noncurrent versions.'),
-  used: z.object({ bytes: int, objects: int, counted: timestamp }).nullable().describe('Null until the first count.'),
+  used: usageSchema.nullable().describe('Null until the first count.'),
 });
 export type QuotaJson = InferJson<typeof quotaSchema>;
 
 export const listPageSchema = z.object({
-  objects: z.array(z.object({ name: string, size: int, etag: string, modified: timestamp })),
+  objects: z.array(z.object({ name: string, size: int, etag: string, version: string, modified: timestamp })),
   commonPrefixes: strings,
   cursor: string.optional().describe('Present if there are more results.'),
 });
@@ -84,8 +109,8 @@ export const receiptSchema = z.object({
   key: int.describe('Position on the ring.'),
   size: int,
   sha256: string,
-  etag: string,
-  version: string,
+  etag: string.describe('Quoted. The same as in the S3 API.'),
+  version: string.describe('The x-dht-version token, which is unique to this write.'),
   owner: string,
   replicas: z.array(z.object({ node: string, durable: boolean })),
   replicationFactor: int,
@@ -95,7 +120,7 @@ export const receiptSchema = z.object({
 export const sessionSchema = z.object({
   isOpen: boolean.describe('Whether authentication is disabled.'),
   mayRun: boolean.describe('Whether the caller may add and remove nodes.'),
-  user: userSchema.omit({ grants: true }).nullable(),
+  user: userSchema.omit({ id: true, grants: true }).nullable(),
 });
 export type SessionJson = InferJson<typeof sessionSchema>;
 

@@ -24,8 +24,14 @@ export interface DocumentCacheOptions {
 /** A change is visible on every node within five seconds. */
 export const SETTINGS_CACHE: DocumentCacheOptions = { freshMs: 2_000, maxAgeMs: 5_000, maxEntries: 10_000 };
 
-/** A client that disconnects leaves its lookup queued, so the connection limit does not bound the queue. */
-const MAX_QUEUED_READS = 1024;
+/** For documents whose names come from clients, which can send arbitrary ones. */
+export const THROTTLED_SETTINGS_CACHE: DocumentCacheOptions = { ...SETTINGS_CACHE, maxConcurrentMisses: 16 };
+
+/**
+ * Lets every client wait at the default connection limit. That limit alone does not bound the queue, because a client
+ * that disconnects leaves its lookup queued.
+ */
+const MAX_QUEUED_READS = 4096;
 
 /** Limit on the stored JSON of all cached documents. Parsed, it takes up to six times as much memory. */
 const MAX_CACHED_BYTES = 8 * 2 ** 20;
@@ -38,7 +44,7 @@ interface Entry<T> {
 export class DocumentCache<T> {
   readonly #documents: Documents;
   readonly #clock: Clock;
-  readonly #parse: (document: Document) => T;
+  readonly #parse: (document: Document) => T | null;
   readonly #options: DocumentCacheOptions;
   /** Entry ages use the injected clock, because the library's TTL option would start a real timer. */
   readonly #entries: LRUCache<string, Entry<T>>;
@@ -51,7 +57,7 @@ export class DocumentCache<T> {
   constructor(
     documents: Documents,
     clock: Clock,
-    parse: (document: Document) => T,
+    parse: (document: Document) => T | null,
     options: DocumentCacheOptions = SETTINGS_CACHE,
   ) {
     this.#documents = documents;

@@ -15,7 +15,8 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
+import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import type {
@@ -45,13 +46,14 @@ import type { NodeEvents } from './node-events.ts';
 import { registerNodeGauges } from './node-gauges.ts';
 import { NodeMonitor } from './node-monitor.ts';
 import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
+import { NodeReplica } from './node-replica.ts';
 import { getNodeDirectory } from './node-storage.ts';
 import { JoinAndLayoutMetrics } from './join-and-layout-metrics.ts';
 import { StatusReporter } from './status-reporter.ts';
 import { registerMaintenanceMetrics } from './maintenance-metrics.ts';
 
 export class DhtNode implements NodeService {
-  readonly objects: ObjectService;
+  readonly objects: Registers;
   /** Resolves when the node terminates. */
   readonly whenTerminated: Promise<NodeTermination>;
   readonly #deps: NodeDeps;
@@ -65,6 +67,7 @@ export class DhtNode implements NodeService {
   #componentsOrNull: NodeComponents | null = null;
   readonly #resolveTermination: (termination: NodeTermination) => void;
   #termination: NodeTermination | null = null;
+  #localReplica: LocalReplica | null = null;
   #stopPromise: Promise<void> | null = null;
   #ports: Pick<NodeView, 'httpPort' | 'adminPort'> = { httpPort: null, adminPort: null };
 
@@ -194,9 +197,10 @@ export class DhtNode implements NodeService {
   }
 
   #startComponents(): void {
-    const { member, scrub, store, repair } = this.#components;
+    const { member, scrub, systemRecords, store, repair } = this.#components;
     member.start();
     scrub.start();
+    systemRecords.start();
     const layout = store.layout();
     this.#commands.joinAtStartup(layout);
     if (layout !== null) repair.resume(layout);
@@ -206,6 +210,17 @@ export class DhtNode implements NodeService {
   /** The local store, exposed for the simulator's invariant checkers. */
   get store(): RegisterStore & NodeStateStore {
     return this.#components.store;
+  }
+
+  /** This node's own registers, for the object model's background jobs. */
+  get localReplica(): LocalReplica {
+    const { store, member, address } = this.#components;
+    return (this.#localReplica ??= new NodeReplica({
+      store,
+      getView: () => (this.#termination === null ? member.driver.current() : null),
+      disk: this.#deps.disk,
+      directory: getNodeDirectory(this.#options.dataDirectory, address),
+    }));
   }
 
   /** Cluster events observed since this process started. */
@@ -260,10 +275,6 @@ export class DhtNode implements NodeService {
 
   previewChange(request: ChangeRequest): Promise<ChangePreview> {
     return this.#status.preview(request);
-  }
-
-  ownsKey(name: string): boolean {
-    return this.#status.ownsKey(name);
   }
 
   readiness(): HealthView {
@@ -357,6 +368,7 @@ export class DhtNode implements NodeService {
       voters: layout.voters.length,
     });
     this.#components.repair.onLayout(layout);
+    this.#components.systemRecords.onLayout();
   }
 
   #terminate(termination: NodeTermination): void {
@@ -366,6 +378,7 @@ export class DhtNode implements NodeService {
     this.#commands.settleJoin({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
     this.#commands.settleRecover({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
     this.#componentsOrNull?.halt();
+    this.#componentsOrNull?.systemRecords.stop();
     this.#resolveTermination(termination);
   }
 }

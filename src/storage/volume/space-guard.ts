@@ -114,6 +114,7 @@ export class SpaceGuard {
   #ballastBytes = 0;
   /** Number of blocked log writes. */
   #blockedWrites = 0;
+  readonly #stallListeners = new Set<() => void>();
   readonly #timers = new Set<Timer>();
   #ballastWrite: Promise<void> | null = null;
   #isClosed = false;
@@ -164,8 +165,9 @@ export class SpaceGuard {
     };
   }
 
-  /** Returns DHT_ERR_DISK_FULL if the volume is too full for writes from `source` (client or repair), or else null. */
+  /** Returns DHT_ERR_DISK_FULL if the volume is too full for writes from `source`, or else null. */
   checkCapacity(source: WriteOrigin): DhtError | null {
+    if (source === 'frees-space') return null;
     const isAllowed = source === 'client' ? !isAtLeast(this.level, 'full') : acceptsRepairs(this.level);
     return isAllowed
       ? null
@@ -205,16 +207,11 @@ export class SpaceGuard {
           this.recordRejection(toDiskFullError(error).message);
         }
         this.#isLogOutOfSpace = true;
-        if (this.#ballastBytes > 0) {
-          this.#deps.log.warn('Volume is full; releasing the space reserved for deletes', {
-            bytes: this.#ballastBytes,
-          });
-          await this.#dropBallast();
-          continue;
-        }
+        if (await this.releaseBallast()) continue;
         if (!isWaiting) {
           isWaiting = true;
           this.#blockedWrites++;
+          for (const onStall of this.#stallListeners) onStall();
           this.#deps.log.error('Volume is full; log writes are blocked until space is freed', {
             directory: this.#options.directory,
           });
@@ -229,6 +226,15 @@ export class SpaceGuard {
     }
   }
 
+  /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL as soon as log writes are blocked on disk space. */
+  async waitUnlessStalled(work: Promise<void>): Promise<void> {
+    const { promise: whenStalled, reject } = Promise.withResolvers<never>();
+    const onStall = (): void => reject(new DhtError('DHT_ERR_DISK_FULL', 'the volume has no space for the log'));
+    if (this.isStalled) onStall();
+    this.#stallListeners.add(onStall);
+    await Promise.race([whenStalled, work]).finally(() => this.#stallListeners.delete(onStall));
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     for (const timer of this.#timers) timer.cancel();
@@ -241,7 +247,10 @@ export class SpaceGuard {
     return getBallastPath(this.#options.directory);
   }
 
-  async #dropBallast(): Promise<void> {
+  /** Frees the reserved space after a write has hit ENOSPC. Returns false if there was none. */
+  async releaseBallast(): Promise<boolean> {
+    if (this.#ballastBytes === 0) return false;
+    this.#deps.log.warn('Volume is full; releasing the space reserved for deletes', { bytes: this.#ballastBytes });
     await this.#ballastWrite;
     this.#ballastBytes = 0;
     await removeIfExists(this.#deps.disk, this.#path).catch((error: unknown) => {
@@ -250,6 +259,7 @@ export class SpaceGuard {
     this.#schedule(this.#options.ballastDelayMs, () => {
       this.#startBallastWrite();
     });
+    return true;
   }
 
   #scheduleSample(): void {

@@ -13,6 +13,7 @@ import type {
   ByteRange,
   ListOutcome,
   ListRequest,
+  ObjectService,
   PutOutcome,
   PutStreamRequest,
   WriteCondition,
@@ -20,7 +21,7 @@ import type {
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import type { LiveRecord, OpResult } from '../../../src/common/domain/stored-object.ts';
 import type { NodeService, NodeState, NodeView, RepairView, RingView } from '../../../src/node/status/node-service.ts';
-import { isConditionMet } from '../../../src/kv/register/proposal.ts';
+import { isConditionMet } from '../../../src/kv/register/conditional-writes.ts';
 import { computeNodeKey } from '../../../src/common/domain/hasher.ts';
 import type { NodeAdapters, SimNodeConfig, NodeInstance, StartInstance } from '../harness/sim-node.ts';
 import type { RegisterStore } from '../../../src/storage/register-store.ts';
@@ -94,7 +95,11 @@ export class FakeCluster {
   #buildLayout(name: string): Layout {
     const members = [...this.#members.values()].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
     const owners = members.slice(0, 3).map(({ nodeId }) => nodeId);
-    const ranges = [{ end: 0 as Position, old: owners, new: owners, replicaStartEpochs: new Map() }];
+    const systemReplicas = members.length < 5 ? owners : members.slice(0, 5).map(({ nodeId }) => nodeId);
+    const ranges = [
+      { end: 0 as Position, old: systemReplicas, new: systemReplicas, replicaStartEpochs: new Map() },
+      { end: (2 ** KEY_BITS - 1) as Position, old: owners, new: owners, replicaStartEpochs: new Map() },
+    ];
     const isDivergent = this.#bug === 'two layouts' && this.#epoch > 3 && name.endsWith('2');
     return buildLayout(members, owners, ranges, {
       clusterId: deriveId('cluster') as ClusterId,
@@ -116,7 +121,7 @@ export class FakeCluster {
     } as unknown as RegisterStore;
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     const repair = { underReplicatedObjects: 0, comparisonsLeft: 0, hintsQueued: 0, summary: '' } as RepairView;
-    const service: Pick<NodeService, 'objects' | 'view' | 'leave' | 'ring'> = {
+    const service: Pick<NodeService, 'view' | 'leave' | 'ring'> & { objects: ObjectService } = {
       ring: () => ({ repair }) as RingView,
       objects: {
         put: async (request) => {
@@ -144,7 +149,6 @@ export class FakeCluster {
           await sleep(adapters, adapters.random.intBelow(20));
           return this.#list(request);
         },
-        updateMetadata: () => Promise.reject(new Error('simulated clients never update metadata')),
         delete: async (request) => {
           await sleep(adapters, adapters.random.intBelow(20));
           const stored = this.objects.get(request.name);

@@ -1,0 +1,179 @@
+/** Bucket settings. Their property names are part of the stored format. */
+import { LRUCache } from 'lru-cache';
+import type { Acl } from '../access/acl.ts';
+import type { BucketAccess, PublicAccessBlock } from '../access/decision.ts';
+import { parseStoredPolicy, type Policy, type PrincipalIds } from '../access/policy.ts';
+import type { ManagedKey } from '../encryption/object-cipher.ts';
+import type { RetentionMode, Tags } from '../records/object-version.ts';
+import type { Seq } from '../records/seq.ts';
+import type { LifecycleRule } from './lifecycle-rules.ts';
+
+export interface CorsRule {
+  readonly id: string | null;
+  readonly origins: readonly string[];
+  readonly methods: readonly string[];
+  readonly headers: readonly string[];
+  readonly exposedHeaders: readonly string[];
+  readonly maxAgeSeconds: number | null;
+}
+
+export interface ObjectLock {
+  /** The default retention for new objects, or null for none. */
+  readonly default: {
+    readonly mode: RetentionMode;
+    readonly unit: 'Days' | 'Years';
+    readonly count: number;
+  } | null;
+}
+
+export const OBJECT_OWNERSHIPS = ['BucketOwnerEnforced', 'BucketOwnerPreferred', 'ObjectWriter'] as const;
+export type ObjectOwnership = (typeof OBJECT_OWNERSHIPS)[number];
+
+export interface StorageAmount {
+  readonly bytes: number;
+  /** Includes noncurrent versions. */
+  readonly objects: number;
+  /** Approximate bytes of names, metadata and records, including those of delete markers and open uploads. */
+  readonly metadataBytes: number;
+}
+
+export interface Usage extends StorageAmount {
+  /** When usage was measured, in Unix milliseconds. */
+  readonly countedMs: number;
+}
+
+/** A null limit means unlimited. */
+export interface QuotaLimits {
+  readonly bytes: number | null;
+  readonly objects: number | null;
+}
+
+/** A consumer of the bucket's outbox. */
+export interface Subscription {
+  readonly id: string;
+  /** `events` receives every change. `latest-state` is only told that a key has changed since it last saw it. */
+  readonly kind: 'events' | 'latest-state';
+}
+
+export interface BucketSettings {
+  /** `closing`: a DeleteBucket is checking that the bucket is empty. */
+  readonly state: 'open' | 'closing';
+  /** A canonical user ID. */
+  readonly owner: string;
+  /** Null if no ACL was set, in which case only the owner has access. */
+  readonly acl: Acl | null;
+  /** Null if not set, which is equivalent to ObjectWriter. */
+  readonly ownership: ObjectOwnership | null;
+  /** The LocationConstraint of CreateBucket. */
+  readonly location: string | null;
+  readonly versioning: 'off' | 'enabled' | 'suspended';
+  readonly policy: string | null;
+  /** Lists only the principals whose ID differs from their name. */
+  readonly policyPrincipalIds?: PrincipalIds;
+  readonly publicAccessBlock: PublicAccessBlock | null;
+  readonly cors: readonly CorsRule[];
+  readonly lifecycle: readonly LifecycleRule[];
+  /** TransitionDefaultMinimumObjectSize. There are no transitions, so it is only read back. */
+  readonly transitionMinimumSize?: string;
+  readonly tags: Tags;
+  /** Null if Object Lock is not enabled. */
+  readonly objectLock: ObjectLock | null;
+  /** Default encryption for new objects, or null for none. */
+  readonly encryption: (ManagedKey & { readonly isBucketKeyEnabled?: boolean }) | null;
+  /** Null if the bucket has no quota. */
+  readonly quota: QuotaLimits | null;
+  readonly subscriptions: readonly Subscription[];
+}
+
+interface BucketIdentity {
+  readonly name: string;
+  /** Higher than the ID of every earlier bucket with this name. */
+  readonly id: Seq;
+  /** The ID of the first bucket with this name. All IDs from it up to `id` (exclusive) belong to deleted buckets. */
+  readonly firstId: Seq;
+}
+
+/** The stored document. Times are in Unix milliseconds. */
+export type BucketRecord =
+  | (BucketIdentity & BucketSettings & { readonly createdMs: number })
+  | (BucketIdentity & { readonly state: 'deleted'; readonly deletedMs: number });
+
+export interface Bucket extends BucketIdentity, BucketSettings {
+  readonly createdMs: number;
+  /** Increases with every change to the record. */
+  readonly generation: Seq;
+  readonly access: BucketAccess;
+}
+
+export function newBucket(owner: string): BucketSettings {
+  return {
+    state: 'open',
+    owner,
+    acl: null,
+    ownership: null,
+    location: null,
+    versioning: 'off',
+    policy: null,
+    publicAccessBlock: null,
+    cors: [],
+    lifecycle: [],
+    tags: [],
+    objectLock: null,
+    encryption: null,
+    quota: null,
+    subscriptions: [],
+  };
+}
+
+/** Total source length of the cached policies. Parsed, one character takes up to 100 bytes of heap. */
+const MAX_CACHED_POLICY_LENGTH = 512 * 1024;
+/** Kept outside the buckets, so that neither cached buckets nor requests in flight retain a parsed policy. */
+const parsedPolicies = new LRUCache<PolicySource, Policy>({
+  maxSize: MAX_CACHED_POLICY_LENGTH,
+  sizeCalculation: (_policy, { text }) => text.length || 1,
+  memoMethod: ({ text, bucket, principalIds }) => parseStoredPolicy(text, bucket, principalIds),
+});
+
+interface PolicySource {
+  readonly text: string;
+  readonly bucket: string;
+  readonly principalIds: BucketSettings['policyPrincipalIds'];
+}
+
+export function toBucket(record: Exclude<BucketRecord, { state: 'deleted' }>, generation: Seq): Bucket {
+  // Apply defaults for settings that older documents lack.
+  const settings = { ...newBucket(''), ...record };
+  const { name, id, owner, acl, ownership, publicAccessBlock } = settings;
+  const { policy: text, policyPrincipalIds: principalIds } = settings;
+  const source = text === null ? null : { text, bucket: name, principalIds };
+  const hasAcls = ownership !== 'BucketOwnerEnforced';
+  const isVersioned = settings.versioning === 'enabled';
+  const access = {
+    id,
+    owner,
+    acl: acl ?? [],
+    get policy() {
+      return source === null ? null : parsedPolicies.memo(source);
+    },
+    publicAccessBlock,
+    hasAcls,
+    isVersioned,
+  };
+  return { ...settings, generation, access };
+}
+
+const NAME = /^[a-z0-9](?:[a-z0-9.-]{1,61})[a-z0-9]$/;
+const IP_ADDRESS = /^\d+\.\d+\.\d+\.\d+$/;
+
+/** Whether the name follows the S3 bucket naming rules, which make it a valid host name. */
+export function isBucketName(name: string): boolean {
+  return NAME.test(name) && !IP_ADDRESS.test(name) && !/\.\.|\.-|-\./.test(name);
+}
+
+/** Splits "bucket/key". Returns null if the name does not have that form. */
+export function splitName(name: string): { readonly bucket: string; readonly key: string } | null {
+  const at = name.indexOf('/');
+  if (at < 0 || at === name.length - 1) return null;
+  const bucket = name.slice(0, at);
+  return isBucketName(bucket) ? { bucket, key: name.slice(at + 1) } : null;
+}

@@ -1,0 +1,155 @@
+/** Reads multipart objects. A version names the manifest of its upload, which lists parts that never change. */
+import { LRUCache } from 'lru-cache';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
+import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { ObjectCipher } from '../encryption/object-cipher.ts';
+import type { ObjectData } from '../records/object-version.ts';
+import type { FoundRegister } from '../transaction/key-registers.ts';
+import { PartsReader, type PartSlice } from './parts-reader.ts';
+import {
+  decodeManifest,
+  formatManifestName,
+  formatPartName,
+  type Manifest,
+  type ManifestPart,
+  type UploadRef,
+} from './upload-records.ts';
+import { UploadRegisters } from './upload-registers.ts';
+
+export interface UploadDataDeps {
+  readonly registers: Registers;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export type MultipartData = Extract<ObjectData, { kind: 'upload' }>;
+
+/** How often a download checks whether its upload has become garbage. Well below GARBAGE_RETENTION_MS. */
+export const RENEWAL_INTERVAL_MS = 2 * 60_000;
+
+const MAX_CACHED_MANIFESTS = 256;
+/** Stored JSON of all cached manifests. Parsed, it takes about twice as much heap. */
+const MAX_CACHED_BYTES = 20 * 2 ** 20;
+/** Stored JSON of all manifests that are being loaded. */
+const MAX_LOADING_BYTES = 16 * 2 ** 20;
+/** Parts that a download looks up in the manifest at a time. */
+const WINDOW_PARTS = 64;
+
+export class UploadData {
+  readonly #deps: UploadDataDeps;
+  /** By register name. A manifest is immutable, so an entry is never stale, though its upload may be gone. */
+  readonly #cache = new LRUCache<string, Manifest>({ max: MAX_CACHED_MANIFESTS, maxSize: MAX_CACHED_BYTES });
+  readonly #loading = new Map<string, Promise<Manifest>>();
+  readonly #loadingBytes: FairSemaphore;
+
+  constructor(deps: UploadDataDeps) {
+    this.#deps = deps;
+    this.#loadingBytes = new FairSemaphore(deps.clock, MAX_LOADING_BYTES);
+  }
+
+  /**
+   * Reads a range of a multipart object. If the version is deleted meanwhile, its parts stay while `next` is called.
+   * The reader does no I/O until the first `next`, and does not retain the manifest, which can take several MB.
+   *
+   * @param name - The key's full name, "bucket/key".
+   * @param cipher - Null if the parts are not encrypted.
+   */
+  open(name: string, data: MultipartData, range: ByteRange, cipher: ObjectCipher | null): BodyReader {
+    const upload = { name, id: data.uploadId };
+    const locate = async (rest: ByteRange): Promise<PartSlice[]> => sliceParts(await this.readParts(name, data), rest);
+    const open = async ({ part, range: inPart }: PartSlice): Promise<BodyReader> => {
+      const found = await this.#read(part.register ?? formatPartName(upload, part));
+      if (found === null) throw createDeletedError();
+      return cipher?.decryptRange(found.open, part.size, part.salt ?? '', inPart) ?? found.open(inPart);
+    };
+    return new PartsReader({ locate, open, onRead: this.#createRenewer(upload) }, range);
+  }
+
+  /** Returns the parts of a multipart object in order, with their digests in the stored form. @throws DhtError */
+  async readParts(name: string, { uploadId, manifestId }: MultipartData): Promise<readonly ManifestPart[]> {
+    const manifest = await this.readManifest({ name, id: uploadId }, manifestId);
+    if (manifest === null) throw createDeletedError();
+    return manifest.parts;
+  }
+
+  /** Returns null if the manifest does not exist. @throws DhtError */
+  async readManifest(upload: UploadRef, manifestId: string): Promise<Manifest | null> {
+    const name = formatManifestName(upload, manifestId);
+    const cached = this.#cache.get(name);
+    if (cached !== undefined) return cached;
+    const found = await this.#read(name);
+    if (found === null) return null;
+    // Concurrent readers share one download and one parsed copy.
+    const loading =
+      this.#loading.get(name) ?? this.#load(name, manifestId, found).finally(() => this.#loading.delete(name));
+    this.#loading.set(name, loading);
+    return await loading;
+  }
+
+  async #load(name: string, manifestId: string, found: FoundRegister): Promise<Manifest> {
+    const { size } = found.record.body;
+    const download = (): Promise<Buffer> => readAllBytes(found.open({ offset: 0, length: size }));
+    const manifest = decodeManifest(manifestId, await (found.body ?? this.#loadingBytes.run('', size, download)));
+    if (manifest === null) throw new DhtError('DHT_ERR_DATA_DAMAGED', "The object's manifest was modified.");
+    this.#cache.set(name, manifest, { size });
+    return manifest;
+  }
+
+  async #read(name: string): Promise<FoundRegister | null> {
+    const found = await this.#deps.registers.get({ name, consistency: 'linearizable', wantBody: true });
+    if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
+    return found.kind === 'found' ? found : null;
+  }
+
+  /** A check runs in the background, because a download needs only the replicas of its parts. */
+  #createRenewer(upload: UploadRef): () => void {
+    const { clock, log } = this.#deps;
+    let checkedAt = clock.monotonicNow();
+    return () => {
+      if (elapsedMs(checkedAt, clock.monotonicNow()) < RENEWAL_INTERVAL_MS) return;
+      checkedAt = clock.monotonicNow();
+      this.#renew(upload).catch((error: unknown) => {
+        log.debug('Could not postpone garbage collection for a download', { detail: String(error) });
+      });
+    };
+  }
+
+  async #renew(upload: UploadRef): Promise<void> {
+    const rows = new UploadRegisters(this.#deps.registers, upload, true);
+    if ((await rows.readRow())?.state === 'garbage')
+      await rows.updateRow(() => ({ renewedMs: this.#deps.clock.wallNow() }));
+  }
+}
+
+/** Reads a whole body into memory. Use it only for bodies that are known to be small. */
+export async function readAllBytes(reader: Pick<BodyReader, 'next' | 'free'>): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) {
+    chunks.push(Buffer.from(chunk));
+    reader.free?.(chunk);
+  }
+  return Buffer.concat(chunks);
+}
+
+/** Returns the first WINDOW_PARTS parts of a range. */
+function sliceParts(parts: readonly ManifestPart[], { offset, length }: ByteRange): PartSlice[] {
+  const slices: PartSlice[] = [];
+  let partOffset = 0;
+  for (const part of parts) {
+    const from = Math.max(offset, partOffset);
+    const to = Math.min(offset + length, partOffset + part.size);
+    if (from < to) slices.push({ part, range: { offset: from - partOffset, length: to - from } });
+    if (slices.length === WINDOW_PARTS) break;
+    partOffset += part.size;
+  }
+  return slices;
+}
+
+function createDeletedError(): DhtError {
+  return new DhtError('DHT_ERR_NOT_FOUND', 'The object was replaced or deleted during the read.');
+}
