@@ -11,7 +11,7 @@ import { decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
 import { toVersionRow } from '../records/row-names.ts';
 import { NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
-import { createAccessChangedError, createBucketCreatedError, isStillAuthorized } from '../transaction/guards.ts';
+import { createAccessChangedError, createBucketMismatchError, isStillAuthorized } from '../transaction/guards.ts';
 import { KeyRegisters, type FoundRegister } from '../transaction/key-registers.ts';
 import { checkMissingVersionId } from '../transaction/plans.ts';
 import type { UploadData } from '../uploads/upload-data.ts';
@@ -159,9 +159,7 @@ export class ObjectReader {
   async #hideForeignKey(name: string, { bucket }: Head): Promise<null> {
     const state = await this.#deps.buckets.getIdState(splitName(name)?.bucket ?? '', bucket?.id ?? '');
     if (state === 'deleted') return null;
-    throw state === 'live'
-      ? createBucketCreatedError()
-      : new DhtError('DHT_ERR_DATA_DAMAGED', 'The object belongs to a bucket of which the cluster has no record.');
+    throw createBucketMismatchError(state);
   }
 }
 

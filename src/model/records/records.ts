@@ -3,7 +3,7 @@
  * registers are rows, and writing a row never changes the key's versions. All property names are part of the stored
  * format. Source: protocol#objects.
  */
-import type { ObjectProtection, Version, VersionIdentity } from './object-version.ts';
+import { withProtection, type ObjectProtection, type Version, type VersionIdentity } from './object-version.ts';
 import type { RowId } from './row-names.ts';
 import type { Seq } from './seq.ts';
 
@@ -121,5 +121,5 @@ export function overlayPending({ pending }: Head, row: RowId, version: Version):
   const change = pending.find((candidate) => candidate.row.table === row.table && candidate.row.id === row.id);
   if (change?.kind === 'delete') return null;
   if (change?.kind !== 'protect' || version.kind !== 'object') return version;
-  return { ...version, protection: { ...version.protection, ...change.set } };
+  return withProtection(version, change.set);
 }

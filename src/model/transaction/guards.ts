@@ -77,3 +77,10 @@ export async function findAuthorizedBucket(
   if (bucket === null || bucket.id !== (bucketId ?? bucket.id)) throw createNoSuchBucketError(name);
   return bucket;
 }
+
+/** For a key whose head names a bucket that is not the request's and is not known to be deleted. */
+export function createBucketMismatchError(idState: 'live' | 'unknown'): DhtError {
+  return idState === 'live'
+    ? createBucketCreatedError()
+    : new DhtError('DHT_ERR_DATA_DAMAGED', 'The object belongs to a bucket of which the cluster has no record.');
+}

@@ -24,7 +24,7 @@ import type { Ciphers } from '../encryption/object-cipher.ts';
 import { decodeHead, encodeHead } from '../records/record-codec.ts';
 import { EMPTY_HEAD, type Head } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
-import { createBucketCreatedError } from './guards.ts';
+import { createBucketMismatchError } from './guards.ts';
 import { getLiveRecord, isUnchanged, KEEP, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
 import { buildNextHead, isOutboxFull, type EventSource } from './next-head.ts';
 import { planDeleteVersion, runPlan, type Change, type Guard, type Plan, type PlanContext } from './plans.ts';
@@ -298,9 +298,7 @@ class Transaction {
     if (head.current === null || head.bucket === null || head.bucket.id === this.#bucket?.id) return 'proceed';
     const state = await buckets.getIdState(name, head.bucket.id);
     if (state === 'deleted') return 'purge';
-    throw state === 'live'
-      ? createBucketCreatedError()
-      : new DhtError('DHT_ERR_DATA_DAMAGED', 'The object belongs to a bucket of which the cluster has no record.');
+    throw createBucketMismatchError(state);
   }
 
   /** DeleteBucket may have scanned this key before the commit. Nothing is rolled back: the leftover is invisible. */

@@ -168,12 +168,12 @@ function measureLargeBodies(node: RealNode): number {
 }
 
 async function checkOldBuildIsRefused(): Promise<void> {
-  const stranger = await cluster.add();
-  start(stranger, 'old');
+  const oldNode = await cluster.add();
+  start(oldNode, 'old');
   const isRefused = (): Promise<boolean> =>
-    Promise.resolve(existsSync(stranger.logFile) && readLog(stranger).includes('DHT_ERR_PEER_VERSION'));
+    Promise.resolve(existsSync(oldNode.logFile) && readLog(oldNode).includes('DHT_ERR_PEER_VERSION'));
   await waitUntil(isRefused, TIMEOUT_MS, 'the old node reports the protocol mismatch');
-  assert.ok((await seed.ring()).members.every(({ name }) => name !== stranger.name));
+  assert.ok((await seed.ring()).members.every(({ name }) => name !== oldNode.name));
   await stop(cluster.nodes, 'SIGKILL');
   for (const node of members) {
     rmSync(node.logFile);
