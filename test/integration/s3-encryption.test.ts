@@ -87,6 +87,36 @@ describe.each<readonly [string, Headers, Headers]>([
   });
 });
 
+describe('If-Match with the ETag of an SSE-S3 object', () => {
+  async function putEncrypted(path: string, body = randomBytes(16).toString('hex')): Promise<string> {
+    await gateway.send('PUT', path, { body, headers: { [SSE]: 'AES256' } });
+    return hash('md5', body, 'hex');
+  }
+
+  test.each<readonly [string, Headers, Headers]>([
+    ['an unencrypted', {}, {}],
+    ['an SSE-S3', { [SSE]: 'AES256' }, {}],
+    ['an SSE-C', SSE_C, SSE_C],
+  ])('is enforced but not stored in plaintext by %s multipart upload', async (_kind, writeHeaders, partHeaders) => {
+    const [path, body] = ['/files/conditional', randomBytes(16).toString('hex')];
+    const md5 = await putEncrypted(path, body);
+    const condition = { 'if-match': `"${md5}"` };
+    const { text } = await gateway.send('POST', `${path}?uploads`, { headers: { ...writeHeaders, ...condition } });
+    expect(dumpStore().includes(md5)).toBe(false);
+    const target = `${path}?uploadId=${/<UploadId>([^<]+)/.exec(text)?.[1] ?? ''}`;
+    const part = await gateway.send('PUT', `${target}&partNumber=1`, { body: 'new', headers: partHeaders });
+    const element = `<Part><PartNumber>1</PartNumber><ETag>${part.headers.etag ?? ''}</ETag></Part>`;
+    const complete = async (headers: Headers): Promise<string | null> => {
+      const document = `<CompleteMultipartUpload>${element}</CompleteMultipartUpload>`;
+      return (await gateway.send('POST', target, { body: document, headers })).code;
+    };
+    await putEncrypted(path);
+    expect(await complete({})).toBe('PreconditionFailed');
+    await putEncrypted(path, body);
+    expect(await complete(condition)).toBeNull();
+  });
+});
+
 describe('KMS keys', () => {
   const buildConfiguration = (id: string): string =>
     '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>' +

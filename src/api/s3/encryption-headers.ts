@@ -88,11 +88,14 @@ export function rejectSseOnRead(request: S3Request): void {
     throw new S3Error('InvalidArgument', `The ${SSE_HEADER} header is not valid for read requests.`);
 }
 
-/** Returns alternating header names and values. */
-export function buildEncryptionHeaders(encryption: Encryption | EncryptionRequest | null): string[] {
+/** Returns alternating header names and values. An SSE-C key's MD5 is not stored, so it comes from the request. */
+export function buildEncryptionHeaders(
+  request: S3Request,
+  encryption: Encryption | EncryptionRequest | null,
+): string[] {
   if (encryption === null) return [];
   if (encryption.kind === 'sse-s3') return [SSE_HEADER, ALGORITHM];
   if (encryption.kind === 'sse-kms') return [SSE_HEADER, KMS_ALGORITHM, KMS_KEY_ID_HEADER, encryption.keyId];
-  const md5 = 'customerKey' in encryption ? encryption.customerKey.md5 : encryption.customerKeyMd5;
-  return [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, md5];
+  const md5 = request.header(`${SSE_C_PREFIX}-key-md5`);
+  return md5 === null ? [] : [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, md5];
 }

@@ -157,7 +157,7 @@ export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, v
     ...buildVersionHeader(bucket, version.id),
     // Expiration rules apply to the current version only.
     ...(request.query.has('versionId') ? [] : buildExpirationHeader(request, bucket, version)),
-    ...buildEncryptionHeaders(content.encryption),
+    ...buildEncryptionHeaders(request, content.encryption),
   ];
 }
 
@@ -205,7 +205,7 @@ export function buildNewVersionHeaders(request: S3Request, bucket: Bucket, versi
   return [
     ...(version.id === NULL_VERSION_ID ? [] : ['x-amz-version-id', version.id]),
     ...buildExpirationHeader(request, bucket, version),
-    ...buildEncryptionHeaders(version.content.encryption),
+    ...buildEncryptionHeaders(request, version.content.encryption),
   ];
 }
 

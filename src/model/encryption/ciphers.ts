@@ -4,7 +4,8 @@
  *   data key     random and wrapped by the master key (SSE-S3) or a KMS key (SSE-KMS), or the customer's key (SSE-C)
  *   object key   derived from the data key, the object's name and the nonce; protects checksums and derives ETags
  *   body key     derived from the object key and a salt; encrypts one body or part
- *   name key     derived from the object's name and the master key or customer's key; the same for every write
+ *   name key     derived from the object's name and the master key or customer's key; the same for every write,
+ *                and the key of all MACs
  */
 import { hkdfSync } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -62,13 +63,9 @@ export class KeyringCiphers implements Ciphers {
   async create(name: string, request: EncryptionRequest, opId: string | null = null): Promise<ObjectCipher> {
     const { random } = this.#deps;
     if (request.kind === 'sse-c') {
-      const { key, md5: customerKeyMd5 } = request.customerKey;
-      const encryption = {
-        kind: 'sse-c',
-        customerKeyMd5,
-        nonce: random.hex(SALT_BYTES),
-        algorithm: ALGORITHM,
-      } as const;
+      const { key } = request.customerKey;
+      const nonce = random.hex(SALT_BYTES);
+      const encryption = { kind: 'sse-c', nonce, keyCheck: deriveKeyCheck(key, nonce), algorithm: ALGORITHM } as const;
       return new DataKeyCipher(name, encryption, { ...deriveCustomerKeys(name, key), opId }, random);
     }
     const kmsKey = request.kind === 'sse-kms' ? await this.#deps.kmsKeys.getMaterial(request.keyId, null) : null;
@@ -91,7 +88,7 @@ export class KeyringCiphers implements Ciphers {
   ): Promise<ObjectCipher | null> {
     const { random } = this.#deps;
     if (encryption?.kind === 'sse-c') {
-      if (customerKey?.md5 !== encryption.customerKeyMd5)
+      if (customerKey === null || !isCorrectKey(encryption, customerKey))
         throw new ModelError('InvalidRequest', 'The object is encrypted with SSE-C. Provide the correct customer key.');
       return new DataKeyCipher(name, encryption, deriveCustomerKeys(name, customerKey.key), random);
     }
@@ -103,6 +100,15 @@ export class KeyringCiphers implements Ciphers {
 
   async revealEtag(name: string, stored: string): Promise<string> {
     return revealDigest(await this.#getNameKey('decrypt', name), stored, 'ETag');
+  }
+
+  async protectEtag(name: string, etag: string): Promise<string | null> {
+    const { keyring, random } = this.#deps;
+    return keyring.isConfigured ? protectDigest(await this.#getNameKey('encrypt', name), etag, 'ETag', random) : null;
+  }
+
+  async authenticate(use: KeyUse, name: string, text: string): Promise<string | null> {
+    return this.#deps.keyring.isConfigured ? computeMac(await this.#getNameKey(use, name), text) : null;
   }
 
   async #unwrapKeys(name: string, encryption: Encryption & ManagedKey): Promise<CipherKeys> {
@@ -135,7 +141,7 @@ class DataKeyCipher implements ObjectCipher {
     this.encryption = encryption;
     this.#keys = keys;
     this.#random = random;
-    const nonce = encryption.kind === 'sse-c' ? (encryption.nonce ?? '') : '';
+    const nonce = 'nonce' in encryption ? encryption.nonce : '';
     this.#objectKey = deriveKey(keys.dataKey, 'object', name, 'iv' in encryption ? encryption.iv : nonce);
   }
 
@@ -167,21 +173,21 @@ class DataKeyCipher implements ObjectCipher {
       : decryptCtrReader(open(range), decipher);
   }
 
-  deriveEtag(md5: string): string {
+  deriveEtag(md5: string, role = ''): string {
     if (this.encryption.kind === 'sse-s3') return md5;
     const { nameKey, opId = null } = this.#keys;
     // The key differs between writes, so that equal ETags do not reveal equal plaintexts.
-    const mac = opId === null ? deriveKey(this.#objectKey, 'ETag', md5) : deriveKey(nameKey, 'ETag', opId, md5);
+    const mac = opId === null ? deriveKey(this.#objectKey, 'ETag', role, md5) : deriveKey(nameKey, 'ETag', opId, md5);
     return mac.toString('hex').slice(0, ETAG_HEX_DIGITS);
   }
 
   protectEtag(etag: string): string {
     // Listings return the ETag of an SSE-C object without its key.
-    return this.encryption.kind === 'sse-c' ? etag : this.#protectDigest(this.#keys.nameKey, etag, 'ETag');
+    return this.encryption.kind === 'sse-c' ? etag : protectDigest(this.#keys.nameKey, etag, 'ETag', this.#random);
   }
 
   protectChecksum(value: string): string {
-    return this.#protectDigest(this.#objectKey, value, 'checksum');
+    return protectDigest(this.#objectKey, value, 'checksum', this.#random);
   }
 
   revealChecksum(stored: string): string {
@@ -190,11 +196,7 @@ class DataKeyCipher implements ObjectCipher {
   }
 
   authenticate(text: string): string {
-    return deriveKey(this.#keys.nameKey, 'fingerprint', text).toString('hex');
-  }
-
-  #protectDigest(key: Buffer, digest: string, label: string): string {
-    return PROTECTED_ETAG_PREFIX + wrap(deriveKey(key, 'digest'), Buffer.from(digest), label, this.#random);
+    return computeMac(this.#keys.nameKey, text);
   }
 
   #findCtrDecipher(salt: string, offset: number): CtrDecipher | null {
@@ -217,9 +219,27 @@ function deriveCustomerKeys(name: string, customerKey: Buffer): CipherKeys {
   return { dataKey: customerKey, nameKey: deriveKey(customerKey, 'name', name), isNewest: true };
 }
 
+function deriveKeyCheck(customerKey: Buffer, nonce: string): string {
+  return deriveKey(customerKey, 'key check', nonce).toString('hex');
+}
+
+function isCorrectKey(encryption: Encryption & { readonly kind: 'sse-c' }, { key, md5 }: CustomerKey): boolean {
+  return encryption.algorithm === 'aes-256-ctr'
+    ? md5 === encryption.customerKeyMd5
+    : deriveKeyCheck(key, encryption.nonce) === encryption.keyCheck;
+}
+
+function computeMac(nameKey: Buffer, text: string): string {
+  return deriveKey(nameKey, 'MAC', text).toString('hex');
+}
+
 /** Drops the other properties of a bucket's default encryption, which must not be stored with each object. */
 function toManagedKey(key: ManagedKey): ManagedKey {
   return key.kind === 'sse-s3' ? { kind: key.kind } : { kind: key.kind, keyId: key.keyId };
+}
+
+function protectDigest(key: Buffer, digest: string, label: string, random: Random): string {
+  return PROTECTED_ETAG_PREFIX + wrap(deriveKey(key, 'digest'), Buffer.from(digest), label, random);
 }
 
 function revealDigest(key: Buffer, stored: string, label: string): string {

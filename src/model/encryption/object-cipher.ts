@@ -1,5 +1,6 @@
 /** The interface of server-side encryption. Source: [S3] "Protecting data with server-side encryption". */
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
+import type { KeyUse } from '../identity/keyring.ts';
 
 /** The length of data keys and of SSE-C keys. */
 export const KEY_BYTES = 32;
@@ -17,22 +18,30 @@ export type ManagedKey = { readonly kind: 'sse-s3' } | { readonly kind: 'sse-kms
 
 export type EncryptionRequest = ManagedKey | { readonly kind: 'sse-c'; readonly customerKey: CustomerKey };
 
+/** `keyVersion` is the version of the KMS key that wraps the data key. Without it, the master key does. */
+type WrappedKey = ManagedKey & { readonly wrappedKey: string; readonly keyVersion?: number };
+
+/**
+ * `nonce` makes the object's key unique, although the client reuses its own key. `keyCheck` is an HMAC of the nonce
+ * that recognizes the client's key. With the key's MD5 instead, anyone could forge a record of release 0.2. Both are hex.
+ */
+interface CustomerKeyCheck {
+  readonly kind: 'sse-c';
+  readonly nonce: string;
+  readonly keyCheck: string;
+}
+
 /** How an object version or a multipart upload is encrypted. Part of the stored format. */
 export type Encryption =
-  /** `keyVersion` is the version of the KMS key that wraps the data key. Without it, the master key does. */
-  (
-    | (ManagedKey & { readonly wrappedKey: string; readonly keyVersion?: number })
-    /** `nonce` (hex) makes the object's key unique, although the client reuses its own key. */
-    | { readonly kind: 'sse-c'; readonly customerKeyMd5: string; readonly nonce?: string }
-  ) &
-    (
-      | { readonly algorithm: 'aes-256-gcm' }
-      /**
-       * Written by release 0.2, with ETags and checksums in plaintext. `iv` is hex. Parts that are added to such a
-       * multipart upload use AES-GCM, and the length of a part's salt tells the two apart.
-       */
-      | { readonly algorithm: 'aes-256-ctr'; readonly iv: string }
-    );
+  | ((WrappedKey | CustomerKeyCheck) & { readonly algorithm: 'aes-256-gcm' })
+  /**
+   * Written by release 0.2, with ETags and checksums in plaintext. `iv` is hex. Parts that are added to such a
+   * multipart upload use AES-GCM, and the length of a part's salt tells the two apart.
+   */
+  | ((WrappedKey | { readonly kind: 'sse-c'; readonly customerKeyMd5: string }) & {
+      readonly algorithm: 'aes-256-ctr';
+      readonly iv: string;
+    });
 
 /**
  * The key of one object version or multipart upload. A `salt` is unique to each body or part, and contains SALT_BYTES
@@ -52,8 +61,12 @@ export interface ObjectCipher {
    * @param size - Length of the whole plaintext in bytes.
    */
   decryptRange(open: (range: ByteRange) => BodyReader, size: number, salt: string, range: ByteRange): BodyReader;
-  /** Returns the ETag for a body's hex MD5: the MD5 itself for SSE-S3, and otherwise 32 hex digits of its HMAC. */
-  deriveEtag(md5: string): string;
+  /**
+   * Returns the ETag for a body's hex MD5: the MD5 itself for SSE-S3, and otherwise 32 hex digits of its HMAC.
+   *
+   * @param role - Distinguishes the parts of an upload, so that equal parts do not have equal HMACs.
+   */
+  deriveEtag(md5: string, role?: string): string;
   /** Returns the stored form of an ETag, which is encrypted except for SSE-C. `Ciphers.revealEtag` reverses it. */
   protectEtag(etag: string): string;
   /** Encrypts a checksum for storage. */
@@ -80,6 +93,10 @@ export interface Ciphers {
   open(name: string, encryption: Encryption | null, customerKey: CustomerKey | null): Promise<ObjectCipher | null>;
   /** Decrypts a stored ETag for which `isProtectedEtag` holds. Needs only the keyring. */
   revealEtag(name: string, stored: string): Promise<string>;
+  /** Encrypts ETags that a client sent, for `revealEtag`. Returns null without a cluster secret. */
+  protectEtag(name: string, etag: string): Promise<string | null>;
+  /** Returns a hex HMAC under a key derived from the master key and the name, or null without a cluster secret. */
+  authenticate(use: KeyUse, name: string, text: string): Promise<string | null>;
 }
 
 /** Marks an encrypted ETag. No client can send it in an ETag of its own. */

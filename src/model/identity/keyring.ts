@@ -36,6 +36,11 @@ export class Keyring {
     this.#deps = deps;
   }
 
+  /** Whether this node has a secret to wrap the master key with. If not, nothing can be encrypted. */
+  get isConfigured(): boolean {
+    return this.#deps.wrappingKeys().length > 0;
+  }
+
   /** Rewraps the master key under the active cluster secret, if it is still wrapped under a previous secret. */
   async rewrap(): Promise<void> {
     if ((await this.#deps.documents.read(KEYRING_NAME)) !== null) await this.#getMasterKey('decrypt');

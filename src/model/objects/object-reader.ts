@@ -6,6 +6,7 @@ import type { Authorization } from '../access/decision.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } from '../encryption/object-cipher.ts';
+import { verifyContent } from '../records/content-mac.ts';
 import type { DeleteMarker, ObjectVersion, Version } from '../records/object-version.ts';
 import { decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
@@ -87,6 +88,7 @@ export class ObjectReader {
     const { encryption, data, size } = stored.version.content;
     const needsCipher = encryption !== null || options.customerKey !== null;
     const cipher = needsCipher ? await this.#deps.ciphers.open(name, encryption, options.customerKey) : null;
+    if (cipher !== null) await verifyContent(this.#deps.ciphers, name, stored.version.content, cipher);
     const version =
       cipher === null ? stored.version : await revealDigests(this.#deps.ciphers, name, stored.version, cipher);
     const { isStalePossible } = register;

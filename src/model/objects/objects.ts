@@ -1,4 +1,5 @@
 /** The object operations behind every API. Each change is one transaction (transaction.ts) with one plan (plans.ts). */
+import { hash } from 'node:crypto';
 import { formatBallot } from '../../common/domain/ballot.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
@@ -12,6 +13,7 @@ import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
 import type { Ciphers, EncryptionRequest, ObjectCipher } from '../encryption/object-cipher.ts';
 import type { ChecksumAlgorithm } from '../records/checksums.ts';
+import { signContent } from '../records/content-mac.ts';
 import type {
   ObjectContent,
   ObjectDraft,
@@ -22,18 +24,13 @@ import type {
 } from '../records/object-version.ts';
 import { checkMetadataSize } from '../records/record-codec.ts';
 import type { EventType } from '../records/records.ts';
-import {
-  fingerprintRequest,
-  getDeclaredSize,
-  protectDigests,
-  stageBody,
-  type BodyInput,
-} from '../transaction/body-pipeline.ts';
+import { getDeclaredSize, protectDigests, stageBody, type BodyInput } from '../transaction/body-pipeline.ts';
 import { getAddedVersion, measureVersion, releaseDestroyed, withReservation } from '../transaction/commit-results.ts';
 import {
   createBucketCreatedError,
   createGuard,
   findAuthorizedBucket,
+  mayContainMd5,
   type Precondition,
 } from '../transaction/guards.ts';
 import {
@@ -159,11 +156,12 @@ export class Objects {
     const { precondition = null, imported = null } = request;
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const guard = createGuard(authz, precondition, 'key');
+    const identity = await this.#identify(authz.name, request, ['delete', precondition?.id], null);
     const run = (planGuard: Guard): Promise<Commit | null> =>
       this.#run(authz, bucket, {
         plan: (context) => planDelete(context, planGuard, imported),
         event: (change) => `ObjectRemoved:${getDeletionEvent(change)}`,
-        identity: identify(request, ['delete', precondition?.id], null),
+        identity,
         // A delete marker frees nothing, unless it replaces the null version.
         freesSpace: bucket?.versioning !== 'enabled',
         isClientWaiting: request.isClientWaiting,
@@ -246,20 +244,42 @@ export class Objects {
         encryption: cipher?.encryption ?? null,
         data: salt === null ? { kind: 'body' } : { kind: 'body', salt },
       };
-      const draft: ObjectDraft = { kind: 'object', content, metadata, protection };
-      const currentBucket = await this.#recheckBucket(authz, request.body).catch((error: unknown) => {
+      const [signed, identity, currentBucket] = await Promise.all([
+        signContent(this.#deps.ciphers, authz.name, content, cipher),
+        this.#identify(authz.name, request, ['put', precondition?.id, sha256, metadata], cipher),
+        this.#recheckBucket(authz, request.body),
+      ]).catch((error: unknown) => {
         this.#deps.registers.discardBody(body.staged);
         throw error;
       });
+      const draft: ObjectDraft = { kind: 'object', content: signed, metadata, protection };
       const commit = await this.#run(authz, currentBucket, {
         plan: (context) => planAdd(context, { draft, guard, imported, ...(source && { source }) }),
         event: request.event ?? 'ObjectCreated:Put',
         body: body.staged,
-        identity: identify(request, ['put', precondition?.id, sha256, metadata], cipher),
+        identity,
         isClientWaiting: request.isClientWaiting,
       });
       return toWriteResult(commit, draft, imported, { ...content, etag, checksum }, sha256);
     });
+  }
+
+  /**
+   * Adds the fingerprint that tells a retry from another write with the same idempotency key. It is stored, so it is an
+   * HMAC if `fields` may include a digest of encrypted data.
+   */
+  async #identify(
+    name: string,
+    { identity, precondition }: WriteOptions,
+    fields: readonly unknown[],
+    cipher: ObjectCipher | null,
+  ): Promise<WriteIdentity | null> {
+    if (!identity?.opId) return null;
+    const text = JSON.stringify(fields);
+    const mac =
+      cipher?.authenticate(text) ??
+      (mayContainMd5(precondition?.id ?? '') ? await this.#deps.ciphers.authenticate('encrypt', name, text) : null);
+    return { ...identity, fingerprint: mac ?? hash('sha256', text, 'hex') };
   }
 
   /** Returns the bucket's settings, which may have changed while the body arrived. */
@@ -350,10 +370,6 @@ function canShareContent(
   const isSameChecksum =
     request.checksumAlgorithm === null || request.checksumAlgorithm === content.checksum?.algorithm;
   return content.size > MAX_INLINE_BODY_BYTES && isSameEncryption && isSameChecksum;
-}
-
-function identify({ identity }: WriteOptions, request: unknown, cipher: ObjectCipher | null): WriteIdentity | null {
-  return identity?.opId ? { ...identity, fingerprint: fingerprintRequest(request, cipher) } : null;
 }
 
 /** @param content - The version's content with its ETag and checksum in plaintext. */

@@ -40,6 +40,8 @@ export interface ObjectContent {
   readonly checksum: Checksum | null;
   readonly encryption: Encryption | null;
   readonly data: ObjectData;
+  /** Authenticates the other fields if the data is encrypted with AES-GCM (content-mac.ts). */
+  readonly mac?: string;
 }
 
 export type StoredHeaderName =

@@ -1,5 +1,5 @@
 /** The one path by which client data reaches the replicas: quota, digests, encryption and staging. */
-import { createHash, hash, type Hash } from 'node:crypto';
+import { createHash, type Hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { Registers, StagedBody } from '../../common/domain/register-update.ts';
@@ -79,7 +79,7 @@ export async function stageBody(
     registers.discardBody(outcome.body);
     throw error;
   }
-  const etag = cipher?.deriveEtag(digests.md5) ?? digests.md5;
+  const etag = cipher?.deriveEtag(digests.md5, saltPrefix) ?? digests.md5;
   const stored = { ...protectDigests({ etag, checksum: digests.checksum }, cipher), salt: cipher && salt };
   return { staged: outcome.body, digests, etag, stored };
 }
@@ -102,12 +102,6 @@ export function protectDigests(
     etag: cipher.protectEtag(etag),
     checksum: checksum && { ...checksum, value: cipher.protectChecksum(checksum.value) },
   };
-}
-
-/** Returns the digest that tells a retry from another write with the same idempotency key. It is stored. */
-export function fingerprintRequest(request: unknown, cipher: ObjectCipher | null): string {
-  const text = JSON.stringify(request);
-  return cipher === null ? hash('sha256', text, 'hex') : cipher.authenticate(text);
 }
 
 class Digester {

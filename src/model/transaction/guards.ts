@@ -18,6 +18,14 @@ export interface Precondition {
   readonly holds: (version: Version | null, revision: string) => boolean;
 }
 
+/** An MD5 in hex, but not the node ID that ends a version token. */
+const MD5_PATTERN = /(?<![\w-])[\da-f]{32}/i;
+
+/** Whether a condition may contain the ETag of an SSE-S3 object, which is a digest of its plaintext. */
+export function mayContainMd5(condition: string): boolean {
+  return MD5_PATTERN.test(condition);
+}
+
 export class PreconditionFailedError extends ModelError {
   /** The version on which the precondition failed, or null if there was none. */
   readonly version: Version | null;

@@ -29,6 +29,13 @@ export interface UploadRef {
   readonly id: string;
 }
 
+export interface UploadPrecondition {
+  readonly etags: string;
+  readonly isIfMatch: boolean;
+  /** `etags` is encrypted, because it may name the MD5 of an SSE-S3 object. */
+  readonly isProtected?: boolean;
+}
+
 /** What CreateMultipartUpload determines. */
 export interface UploadParameters {
   /** An upload does not carry over to a later bucket of the same name. */
@@ -44,7 +51,7 @@ export interface UploadParameters {
   /** The request headers that policy conditions test. Missing for uploads created by releases up to 0.2. */
   readonly conditionHeaders?: Readonly<Record<string, string>>;
   /** An If-Match or If-None-Match header, which MinIO's SDKs send here. It is checked when the upload is completed. */
-  readonly precondition?: { readonly etags: string; readonly isIfMatch: boolean };
+  readonly precondition?: UploadPrecondition;
 }
 
 /** `parameters` is null if release 0.2 completed the upload. */
@@ -86,6 +93,8 @@ export interface PartRow extends PartContent {
   readonly seq: Seq;
   /** Unix milliseconds. */
   readonly modifiedMs: number;
+  /** Set if the body is encrypted (content-mac.ts). */
+  readonly mac?: string;
 }
 
 export interface ManifestPart extends PartId, PartContent {

@@ -24,12 +24,13 @@ import {
   type ObjectCipher,
 } from '../encryption/object-cipher.ts';
 import type { Checksum } from '../records/checksums.ts';
-import type { ObjectDraft, ObjectVersion } from '../records/object-version.ts';
+import { computePartMac, signContent, verifyPart } from '../records/content-mac.ts';
+import type { ObjectContent, ObjectDraft, ObjectVersion } from '../records/object-version.ts';
 import { checkMetadataSize, decodeRow } from '../records/record-codec.ts';
 import { toSeq } from '../records/seq.ts';
 import { getDeclaredSize, protectDigests, stageBody, type BodyInput } from '../transaction/body-pipeline.ts';
 import { getAddedVersion, measureVersion, releaseDestroyed, withReservation } from '../transaction/commit-results.ts';
-import { createGuard, findAuthorizedBucket, type Precondition } from '../transaction/guards.ts';
+import { createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
 import { planAbort, planAdd, type ImportedIdentity, type Plan } from '../transaction/plans.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import {
@@ -59,6 +60,7 @@ import {
   type StoredUpload,
   type Upload,
   type UploadParameters,
+  type UploadPrecondition,
   type UploadRef,
 } from './upload-records.ts';
 import { UploadRegisters, type StoredPart } from './upload-registers.ts';
@@ -132,7 +134,13 @@ export class Uploads {
     const initiatedMs = Math.floor(clock.wallNow());
     // The time prefix makes the upload IDs of a key sort by initiation time.
     const id = initiatedMs.toString(16).padStart(TIME_DIGITS, '0') + random.hex(10);
-    const parameters = { ...request, bucketId: bucket.id, initiatedMs, encryption: cipher?.encryption ?? null };
+    const parameters = {
+      ...request,
+      ...(request.precondition && { precondition: await this.#protectPrecondition(name, request.precondition) }),
+      bucketId: bucket.id,
+      initiatedMs,
+      encryption: cipher?.encryption ?? null,
+    };
     const record = encodeNewUpload(parameters);
     if (Buffer.byteLength(record.value) > MAX_NEW_ROW_BYTES)
       throw new ModelError('InvalidRequest', 'The headers of the multipart upload are too large.');
@@ -157,6 +165,12 @@ export class Uploads {
     const upload = await this.find(target, id);
     if (upload === null) throw createNoSuchUploadError();
     return upload;
+  }
+
+  /** Returns the condition with which the upload was created, in plaintext, or null if it has none. */
+  async revealPrecondition({ name, precondition }: Upload): Promise<UploadPrecondition | null> {
+    if (precondition?.isProtected !== true) return precondition ?? null;
+    return { etags: await this.#deps.ciphers.revealEtag(name, precondition.etags), isIfMatch: precondition.isIfMatch };
   }
 
   /**
@@ -184,9 +198,10 @@ export class Uploads {
         checksum: toChecksumValue(checksum),
         ...(salt !== null && { salt }),
       };
+      const signed = cipher === null ? content : { ...content, mac: computePartMac({ ...content, number }, cipher) };
       await rows.insert(
         name,
-        (ballot) => encodePartRow({ ...content, seq: toSeq(ballot), modifiedMs: getBallotWallMs(ballot) }),
+        (ballot) => encodePartRow({ ...signed, seq: toSeq(ballot), modifiedMs: getBallotWallMs(ballot) }),
         {
           body: body.staged,
           ...(isClientWaiting && { isClientWaiting }),
@@ -283,6 +298,14 @@ export class Uploads {
     return { bytes, objects: 0, metadataBytes };
   }
 
+  /** The condition is about the current object, so it does not matter whether the upload itself is encrypted. */
+  async #protectPrecondition(name: string, precondition: UploadPrecondition): Promise<UploadPrecondition> {
+    const etags = mayContainMd5(precondition.etags)
+      ? await this.#deps.ciphers.protectEtag(name, precondition.etags)
+      : null;
+    return etags === null ? precondition : { ...precondition, etags, isProtected: true };
+  }
+
   async #read({ bucket, key, bucketId }: UploadTarget, id: string): Promise<FoundUpload | null> {
     if (bucket === null || key === null || !UPLOAD_ID.test(id)) return null;
     const ref = { name: `${bucket}/${key}`, id };
@@ -296,7 +319,7 @@ export class Uploads {
     const { transactions, quotas } = this.#deps;
     const { name } = upload;
     const { precondition = null, imported = null } = request;
-    const { draft, digests, manifest } = await this.#prepareCompletion(upload, request);
+    const { draft, content, manifest } = await this.#prepareCompletion(upload, request);
     const bucket = await this.#getBucket(authz);
     const guard = createGuard(authz, precondition, 'key');
     // The manifest of a rejected request stays until the upload is closed.
@@ -316,30 +339,29 @@ export class Uploads {
       });
       if (commit === null) throw new Error('A plan that adds a version always changes the key.');
       releaseDestroyed(quotas, name, commit);
-      if (stored !== null) quotas.release(bucket, { ...stored, bytes: Math.max(stored.bytes - digests.size, 0) });
-      return {
-        ...(getAddedVersion(commit, draft, imported) as ObjectVersion),
-        content: { ...draft.content, ...digests },
-      };
+      if (stored !== null) quotas.release(bucket, { ...stored, bytes: Math.max(stored.bytes - content.size, 0) });
+      return { ...(getAddedVersion(commit, draft, imported) as ObjectVersion), content };
     });
   }
 
   async #prepareCompletion(upload: Upload, request: CompleteUpload): Promise<PreparedCompletion> {
     const numbers = new Set(request.parts.map(({ number }) => number));
     const stored = await new UploadRegisters(this.#deps.registers, upload).findParts(numbers);
-    const parts = request.parts.flatMap(({ number }) => toManifestPart(stored.get(number)) ?? []);
+    const parts = request.parts.flatMap(({ number }) => stored.get(number) ?? []);
     const cipher = await this.#openForCompletion(upload, parts, request);
-    const revealed = await this.#revealParts(upload, parts, cipher);
+    const revealed = await this.#revealParts(upload, parts, cipher, verifyPart);
     checkParts(upload, request.parts, revealed, Boolean(request.imported));
     const digests = digestObject(upload, revealed, request);
-    const manifest = encodeManifest({ parts });
-    const draft = toDraft(upload, { ...digests, ...protectDigests(digests, cipher) }, manifest.id, parts.length);
-    return { draft, digests, manifest };
+    const manifest = encodeManifest({ parts: parts.map(toManifestPart) });
+    const { content, ...draft } = toDraft(upload, digests, manifest.id, parts.length);
+    const protectedContent = { ...content, ...protectDigests(digests, cipher) };
+    const signed = await signContent(this.#deps.ciphers, upload.name, protectedContent, cipher);
+    return { draft: { ...draft, content: signed }, content, manifest };
   }
 
   async #writeManifest(upload: UploadRef, { id, bytes }: PreparedCompletion['manifest']): Promise<void> {
     const name = formatManifestName(upload, id);
-    // It is not encrypted, because completing an SSE-C upload needs no key. The digests in it are protected.
+    // It is not encrypted, because completing an SSE-C upload needs no key. The version's MAC covers its ID.
     const { staged } = await stageBody(this.#deps, name, { data: bytes, checksumAlgorithm: null }, null, null);
     await new UploadRegisters(this.#deps.registers, upload).insert(name, () => MANIFEST_RECORD, { body: staged });
   }
@@ -369,16 +391,21 @@ export class Uploads {
     return isKeyOptional && customerKey === null ? null : await this.#deps.ciphers.open(name, encryption, customerKey);
   }
 
-  /** @param cipher - Required if any part has an encrypted checksum. */
+  /**
+   * @param cipher - Required if any part has an encrypted checksum.
+   * @param verify - Checks each stored part, if there is a cipher.
+   */
   async #revealParts<Part extends ManifestPart>(
     { name, encryption }: Upload,
     parts: readonly Part[],
     cipher: ObjectCipher | null,
+    verify?: typeof verifyPart,
   ): Promise<readonly Part[]> {
     if (encryption === null) return parts;
     const { ciphers, clock } = this.#deps;
     const revealed: Part[] = [];
     for (const part of parts) {
+      if (cipher !== null) verify?.(part, cipher);
       const etag = isProtectedEtag(part.etag) ? await ciphers.revealEtag(name, part.etag) : part.etag;
       const checksum = part.checksum &&
         cipher && { ...part.checksum, value: cipher.revealChecksum(part.checksum.value) };
@@ -414,8 +441,8 @@ interface FoundUpload {
 interface PreparedCompletion {
   /** Its digests are in their stored form. */
   readonly draft: ObjectDraft;
-  /** In plaintext. */
-  readonly digests: ObjectDigests;
+  /** With its digests in plaintext. */
+  readonly content: ObjectContent;
   readonly manifest: ReturnType<typeof encodeManifest>;
 }
 
@@ -440,9 +467,8 @@ function toChecksumValue(checksum: Checksum | null): PartRow['checksum'] {
   return checksum && { algorithm: checksum.algorithm, value: checksum.value };
 }
 
-function toManifestPart(part: StoredPart | undefined): ManifestPart | null {
-  if (part === undefined) return null;
-  const { seq: _seq, modifiedMs: _modifiedMs, ...listed } = part;
+function toManifestPart(part: StoredPart): ManifestPart {
+  const { seq: _seq, modifiedMs: _modifiedMs, mac: _mac, ...listed } = part;
   return listed;
 }
 

@@ -1,6 +1,5 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import type { Encryption } from '../../../model/encryption/object-cipher.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import type { RequestedPart } from '../../../model/uploads/completion.ts';
 import { MAX_PARTS } from '../../../model/uploads/uploads.ts';
@@ -46,14 +45,11 @@ async function completeFromDocument(
   };
   const upload = await uploads.find(authz, getUploadId(request));
   if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucket), upload);
-  const precondition = parseWritePrecondition(request, upload?.precondition);
-  // The digest of an SSE-C key is disclosed only to a client that has the key.
-  const disclose = (encryption: Encryption | null): Encryption | null =>
-    encryption?.kind === 'sse-c' && encryption.customerKeyMd5 !== completion.customerKey?.md5 ? null : encryption;
+  const precondition = parseWritePrecondition(request, upload && (await uploads.revealPrecondition(upload)));
   const createsVersion = bucket.versioning === 'enabled';
-  request.keepAlive(buildEncryptionHeaders(disclose(upload?.encryption ?? null)), { createsVersion });
+  request.keepAlive(buildEncryptionHeaders(request, upload?.encryption ?? null), { createsVersion });
   const version = await uploads.complete(authz, getUploadId(request), { ...completion, precondition });
-  const content = { ...version.content, encryption: disclose(version.content.encryption) };
+  const { content } = version;
   request.respondXml(
     [
       'CompleteMultipartUploadResult',
@@ -65,7 +61,7 @@ async function completeFromDocument(
         ...buildChecksumNodes(content.checksum),
       ],
     ],
-    buildNewVersionHeaders(request, bucket, { ...version, content }),
+    buildNewVersionHeaders(request, bucket, version),
   );
 }
 

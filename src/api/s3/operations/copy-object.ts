@@ -57,7 +57,7 @@ async function attemptCopy(request: S3Request, authz: Authorization, bucket: Buc
     isClientWaiting: request.exchange.isClientWaiting,
   };
   const sourceHeaders = buildSourceVersionHeader(source);
-  request.keepAlive([...sourceHeaders, ...buildEncryptionHeaders(encryption ?? bucket.encryption)], {
+  request.keepAlive([...sourceHeaders, ...buildEncryptionHeaders(request, encryption ?? bucket.encryption)], {
     createsVersion: bucket.versioning === 'enabled',
   });
   const { version } = await request.store.objects.copy(authz, source.object, copy);

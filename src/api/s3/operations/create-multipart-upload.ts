@@ -34,7 +34,11 @@ export async function createMultipartUpload(request: S3Request, authz: Authoriza
         ['UploadId', upload.id],
       ],
     ],
-    [...checksumHeaders, ...buildEncryptionHeaders(upload.encryption), ...buildAbortHeaders(request, bucket, upload)],
+    [
+      ...checksumHeaders,
+      ...buildEncryptionHeaders(request, upload.encryption),
+      ...buildAbortHeaders(request, bucket, upload),
+    ],
   );
 }
 

@@ -14,7 +14,7 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
   const source = await openCopySource(request);
   const range = parseCopyRange(request.header('x-amz-copy-source-range'), source.object.version.content.size);
   const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.exchange.isClientWaiting };
-  const headers = [...buildSourceVersionHeader(source), ...buildEncryptionHeaders(upload.encryption)];
+  const headers = [...buildSourceVersionHeader(source), ...buildEncryptionHeaders(request, upload.encryption)];
   request.keepAlive(headers);
   const reader = source.object.open(range);
   const data = { next: () => reader.next(), free: (chunk: Buffer) => reader.free?.(chunk), size: range.length };

@@ -16,6 +16,6 @@ export async function uploadPart(request: S3Request, authz: Authorization): Prom
     uploads.putPart(upload, partNumber, { ...options, body }),
   );
   if (part === null) return;
-  const headers = [...buildChecksumHeaders(part.checksum), ...buildEncryptionHeaders(upload.encryption)];
+  const headers = [...buildChecksumHeaders(part.checksum), ...buildEncryptionHeaders(request, upload.encryption)];
   request.respond(200, ['etag', `"${part.etag}"`, ...headers]);
 }

@@ -5,13 +5,7 @@ import { encodeUploadRow } from '../../../../src/model/records/record-codec.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/upload-collector.ts';
 import { readAllBytes, RENEWAL_INTERVAL_MS, type MultipartData } from '../../../../src/model/uploads/upload-data.ts';
-import {
-  encodeManifest,
-  formatManifestName,
-  formatUploadName,
-  MANIFEST_RECORD,
-  type ManifestPart,
-} from '../../../../src/model/uploads/upload-records.ts';
+import { formatUploadName, type ManifestPart } from '../../../../src/model/uploads/upload-records.ts';
 import type { NewUpload } from '../../../../src/model/uploads/uploads.ts';
 import { StoreFixture } from '../../../support/store-fixture.ts';
 import {
@@ -23,6 +17,7 @@ import {
   listRows,
   putPart,
   range,
+  storeManifest,
 } from './upload-fixture.ts';
 
 const DAMAGED = { code: 'DHT_ERR_DATA_DAMAGED' };
@@ -33,23 +28,6 @@ const LARGEST = range(10_000).map((number) => ({
   etag: '0'.repeat(32),
   checksum: null,
 }));
-
-async function storeManifest(
-  { registers }: StoreFixture,
-  uploadId: string,
-  parts: readonly ManifestPart[],
-): Promise<MultipartData> {
-  const { id: manifestId, bytes } = encodeManifest({ parts });
-  const name = formatManifestName({ name: AUTHZ.name, id: uploadId }, manifestId);
-  const staged = await registers.stage(name, bytes);
-  await registers.update({
-    name,
-    opId: null,
-    body: staged.kind === 'staged' ? staged.body : null,
-    change: () => MANIFEST_RECORD,
-  });
-  return { kind: 'upload', uploadId, manifestId, partCount: parts.length };
-}
 
 /** Creates an object with one part per text. */
 async function createObject(

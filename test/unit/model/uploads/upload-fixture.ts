@@ -4,9 +4,16 @@ import type { ChecksumAlgorithm } from '../../../../src/model/records/checksums.
 import type { ObjectVersion } from '../../../../src/model/records/object-version.ts';
 import { parseRowName, type Table } from '../../../../src/model/records/row-names.ts';
 import { GARBAGE_RETENTION_MS, UploadCollector } from '../../../../src/model/uploads/upload-collector.ts';
-import { findRowUpload, type Upload } from '../../../../src/model/uploads/upload-records.ts';
+import {
+  encodeManifest,
+  findRowUpload,
+  formatManifestName,
+  MANIFEST_RECORD,
+  type ManifestPart,
+  type Upload,
+} from '../../../../src/model/uploads/upload-records.ts';
 import type { CompleteUpload, NewUpload, Uploads } from '../../../../src/model/uploads/uploads.ts';
-import { UploadData } from '../../../../src/model/uploads/upload-data.ts';
+import { UploadData, type MultipartData } from '../../../../src/model/uploads/upload-data.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { BUCKET, PLAIN_OBJECT, type StoreFixture } from '../../../support/store-fixture.ts';
@@ -43,6 +50,23 @@ export function completeParts(
 ): Promise<ObjectVersion> {
   const parts = numbers.map((number) => ({ number, etag: null, checksum: null }));
   return peer.uploads.complete(authorizeOwner(BUCKET, key), id, { parts, ...fields });
+}
+
+export async function storeManifest(
+  { registers }: StoreFixture,
+  uploadId: string,
+  parts: readonly ManifestPart[],
+): Promise<MultipartData> {
+  const { id: manifestId, bytes } = encodeManifest({ parts });
+  const name = formatManifestName({ name: AUTHZ.name, id: uploadId }, manifestId);
+  const staged = await registers.stage(name, bytes);
+  await registers.update({
+    name,
+    opId: null,
+    body: staged.kind === 'staged' ? staged.body : null,
+    change: () => MANIFEST_RECORD,
+  });
+  return { kind: 'upload', uploadId, manifestId, partCount: parts.length };
 }
 
 /** Returns the names of the live rows of a table or, by default, of all upload tables. */
