@@ -126,7 +126,10 @@ const seed = z.string().refine((text) => (parseAddress(text)?.port ?? 0) !== 0, 
 
 export const joinBody = z.object({ seeds: z.array(seed).max(MAX_SEEDS) });
 export const removeMemberBody = z.object({ member: z.string().min(1).describe('host:port') });
-export const recoverBody = z.object({ acceptDataLoss: z.boolean().default(false) });
+export const recoverBody = z.object({
+  acceptDataLoss: z.boolean().default(false),
+  acceptSystemRecordLoss: z.boolean().default(false),
+});
 
 export const signInBody = z.union(
   [z.object({ link: z.string() }), z.object({ accessKey: z.string(), secretKey: z.string() })],

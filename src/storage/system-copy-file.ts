@@ -116,6 +116,21 @@ export class SystemCopyFile {
     });
   }
 
+  /** Whether there is a file for this cluster, intact or not. */
+  exists(clusterId: ClusterId): Promise<boolean> {
+    return this.#withTable(clusterId, (table) => table !== 'missing');
+  }
+
+  /** Verifies the whole file and returns the slices that are not intact, which are all if the file is missing. */
+  async listDamagedSlices(clusterId: ClusterId): Promise<readonly number[]> {
+    return await this.#withTable(clusterId, async (table) => {
+      if (typeof table === 'string') return Array.from({ length: SLICE_COUNT }, (_, slice) => slice);
+      const damaged: number[] = [];
+      for (const entry of table.slices) if ((await this.#readVerified(entry)) === null) damaged.push(entry.slice);
+      return damaged;
+    });
+  }
+
   readSlice(clusterId: ClusterId, slice: number): Promise<CopySlice> {
     return this.#withTable(clusterId, async (table) => {
       if (typeof table === 'string') return { state: table, watermark: ZERO_BALLOT, records: [] };

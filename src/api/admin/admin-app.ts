@@ -151,7 +151,7 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
     return node.view();
   });
   const recover = jsonHandler({ schema: recoverBody, tooLargeCode }, async (node, { body }) => {
-    throwIfFailed(await node.recover(body.acceptDataLoss));
+    throwIfFailed(await node.recover(body.acceptDataLoss, body.acceptSystemRecordLoss));
     return node.ring();
   });
   const remove = jsonHandler(

@@ -64,8 +64,10 @@ export function registerClusterCommands(program: Command, context: CommandContex
     .command('recover')
     .description('report the data at risk from removing permanently lost nodes')
     .option('--accept-data-loss', 'remove those nodes')
-    .action(async ({ acceptDataLoss = false }: { acceptDataLoss?: boolean }) => {
-      const ring = await new NodeClient(context).postAdmin(statusSchema, '/v1/ring/recover', { acceptDataLoss });
+    .option('--accept-system-record-loss', 'even if buckets, users or the keyring are lost')
+    .action(async (options: { acceptDataLoss?: boolean; acceptSystemRecordLoss?: boolean }) => {
+      const body = { acceptDataLoss: false, ...options };
+      const ring = await new NodeClient(context).postAdmin(statusSchema, '/v1/ring/recover', body);
       printResult(context, ring, ['Recovery complete.', '', ...formatStatus(ring)]);
     });
 }

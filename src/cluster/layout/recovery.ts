@@ -123,7 +123,7 @@ function padWithLostMembers(remaining: readonly NodeId[], lostMembers: readonly 
 }
 
 /** A restore that an earlier recovery ordered may not have finished, so it is ordered again. */
-function needsSystemRestore(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
+export function needsSystemRestore(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
   return (
     layout.restoresSystemRecords === true ||
     !isMajority(findReplicaSets(layout, SYSTEM_POSITION).old, (nodeId) => !lostIds.has(nodeId))

@@ -12,6 +12,8 @@ export const ROW_PREFIX = '\0\0';
 export const SYSTEM_PREFIX = '\0\x01';
 /** System records that hold statistics. They change often and are measured again if lost, so nodes keep no copy. */
 export const USAGE_PREFIX = `${SYSTEM_PREFIX}usage/`;
+/** Present if the cluster requires authentication. A recovery that may have lost it creates it again. */
+export const AUTH_REQUIRED_NAME = `${SYSTEM_PREFIX}auth-required`;
 /** Sorts before every character of a partition key, so the rows of a table are ordered by partition key first. */
 export const PARTITION_KEY_END = '\0';
 /** Forms a token range of its own, with up to SYSTEM_REPLICAS replicas. */

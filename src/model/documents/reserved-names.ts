@@ -14,6 +14,8 @@
  */
 import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 
+export { AUTH_REQUIRED_NAME } from '../../common/domain/partition.ts';
+
 /** The lower bound for listing client objects, which skips all reserved names. */
 export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
 
@@ -24,5 +26,4 @@ export const KEY_PREFIX = `${SYSTEM_PREFIX}key/`;
 export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
 export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
-export const AUTH_REQUIRED_NAME = `${SYSTEM_PREFIX}auth-required`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;

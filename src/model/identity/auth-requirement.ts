@@ -51,6 +51,8 @@ export class AuthRequirement {
   }
 
   async #read(): Promise<void> {
-    this.#isRequired = (await this.#documents.read(AUTH_REQUIRED_NAME)) !== null;
+    const document = await this.#documents.read(AUTH_REQUIRED_NAME);
+    // The record is never deleted, so it can only have been lost, in a recovery from an older copy.
+    this.#isRequired = document !== null || this.#isRequired === true;
   }
 }

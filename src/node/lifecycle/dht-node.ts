@@ -301,8 +301,8 @@ export class DhtNode implements NodeService {
     return this.#commands.remove(name);
   }
 
-  recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {
-    return this.#commands.recover(acceptDataLoss);
+  recover(acceptDataLoss: boolean, acceptSystemRecordLoss = false): Promise<RecoverOutcome> {
+    return this.#commands.recover(acceptDataLoss, acceptSystemRecordLoss);
   }
 
   /**

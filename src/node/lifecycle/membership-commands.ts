@@ -1,6 +1,8 @@
 import { findMember } from '../../cluster/ring/placement.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import { SYSTEM_LOSS_DETAIL } from '../../kv/repair/system/system-loss.ts';
 import type { JoinOutcome, LeaveOutcome, RecoverOutcome } from '../status/node-service.ts';
 import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
@@ -136,7 +138,33 @@ export class MembershipCommands {
     return { kind: 'leaving' };
   }
 
-  recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {
+  async recover(acceptDataLoss: boolean, acceptSystemRecordLoss: boolean): Promise<RecoverOutcome> {
+    try {
+      if (!(await this.#components.systemRecords.isCopyLost())) return await this.#removeLostMembers(acceptDataLoss);
+      if (acceptDataLoss && acceptSystemRecordLoss) return await this.#recoverWithoutCopy();
+      const report = acceptDataLoss ? null : await this.#removeLostMembers(false);
+      const detail = report?.kind === 'failed' ? `${report.detail} ${SYSTEM_LOSS_DETAIL}` : SYSTEM_LOSS_DETAIL;
+      return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail };
+    } catch (error) {
+      if (!(error instanceof DhtError)) throw error;
+      return { kind: 'failed', code: error.code, detail: error.message };
+    }
+  }
+
+  /** Also unblocks the restore of an earlier recovery. A rejected recovery leaves the copy as it is. */
+  async #recoverWithoutCopy(): Promise<RecoverOutcome> {
+    const { layout, unreachable } = this.#status.requireClusterView();
+    const isRestoreOrdered =
+      layout.restoresSystemRecords === true &&
+      layout.members.every(({ nodeId, state }) => state === 'lost' || !unreachable.has(nodeId));
+    const outcome: RecoverOutcome = isRestoreOrdered
+      ? { kind: 'recovered', epoch: layout.epoch }
+      : await this.#removeLostMembers(true);
+    if (outcome.kind === 'recovered') await this.#components.systemRecords.acceptLoss();
+    return outcome;
+  }
+
+  #removeLostMembers(acceptDataLoss: boolean): Promise<RecoverOutcome> {
     const { driver } = this.#components.member;
     const { store } = this.#components;
     if (this.#node.getTermination() !== null || this.#recoverWaiter !== null)

@@ -138,8 +138,10 @@ export interface NodeService {
   /**
    * Forces a layout of only the surviving nodes after a quorum has been lost permanently. Without `acceptDataLoss`,
    * fails with a description of what would be lost.
+   *
+   * @param acceptSystemRecordLoss - Also required if no survivor has an intact copy of the system records.
    */
-  recover(acceptDataLoss: boolean): Promise<RecoverOutcome>;
+  recover(acceptDataLoss: boolean, acceptSystemRecordLoss?: boolean): Promise<RecoverOutcome>;
   /**
    * OK once the node is a member and peers have confirmed that its log is intact. Stays OK while the node is leaving.
    */

@@ -49,14 +49,19 @@ export function findCopyPath(node: SimNode): string | undefined {
   return node.disk.files().find(([path]) => path.endsWith(`/${SYSTEM_COPY_NAME}`))?.[0];
 }
 
-/** Destroys all other nodes, restarts the survivors and runs `dht recover`. Does not wait for the rebalance. */
-export async function recoverFrom(scenario: Scenario, survivors: readonly SimNode[]): Promise<void> {
+/** Destroys all other nodes, restarts the survivors and waits until they have detected the loss. */
+export async function loseAllExcept(scenario: Scenario, survivors: readonly SimNode[]): Promise<void> {
   for (const node of scenario.cluster.nodes()) {
     if (survivors.includes(node)) node.crash();
     else node.destroyPermanently();
   }
   for (const node of survivors) node.start();
   await scenario.sleep(FAILURE_DETECTION_MS);
+}
+
+/** Like `loseAllExcept`, and then runs `dht recover`. Does not wait for the rebalance. */
+export async function recoverFrom(scenario: Scenario, survivors: readonly SimNode[]): Promise<void> {
+  await loseAllExcept(scenario, survivors);
   const { service } = scenario.getInstance(assertDefined(survivors[0], 'a survivor'));
   expect(await service.recover(true)).toMatchObject({ kind: 'recovered' });
 }

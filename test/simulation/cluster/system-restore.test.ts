@@ -12,6 +12,7 @@ import {
   findCopyPath,
   get,
   getDocuments,
+  loseAllExcept,
   read,
   recoverFrom,
   REFRESH_MS,
@@ -55,21 +56,78 @@ describe('a single survivor', () => {
     });
   });
 
-  test('with a corrupt copy serves no system record until the operator deletes the file', async () => {
+  test('of a cluster without system records needs no further consent, and requires no authentication', async () => {
     await runOnNodes(4, async (scenario, nodes) => {
       const survivor = at(splitByRole(scenario, nodes).others, 0);
-      await write(scenario, survivor, 'auth-required', true);
       await scenario.sleep(REFRESH_MS);
-      const path = assertDefined(findCopyPath(survivor), 'a copy');
-      survivor.disk.flipBit(path, 100, 0);
       await recoverFrom(scenario, [survivor]);
-      expect(await get(scenario, survivor, 'auth-required')).toMatchObject({ kind: 'unavailable' });
-      expect(scenario.getInstance(survivor).layout()?.phase).toBe('moving');
-      survivor.disk.remove(path);
-      survivor.kill();
-      survivor.start();
-      await scenario.waitUntilQuiescent();
       expect(await read(scenario, survivor, 'auth-required')).toBeNull();
+    });
+  });
+});
+
+describe.each<[string, (node: SimNode, path: string) => void]>([
+  ['missing', ({ disk }, path) => disk.remove(path)],
+  ['corrupt in a slice', ({ disk }, path) => disk.flipBit(path, 100, 0)],
+  ['corrupt in its table', ({ disk }, path) => disk.flipBit(path, (disk.snapshot().get(path)?.length ?? 0) - 1, 0)],
+])('a copy that is %s', (_, damage) => {
+  const refusal = { kind: 'failed', detail: expect.stringContaining('--accept-system-record-loss') };
+
+  async function damageCopy(scenario: Scenario, node: SimNode): Promise<void> {
+    node.kill();
+    damage(node, assertDefined(findCopyPath(node), 'a copy'));
+    node.start();
+    await scenario.sleep(FAILURE_DETECTION_MS);
+  }
+
+  /** Returns the nodes that are not replicas of the system records. */
+  async function requireAuth(scenario: Scenario, nodes: readonly SimNode[]): Promise<SimNode[]> {
+    await write(scenario, at(nodes, 0), 'auth-required', { root: 'key' });
+    await scenario.sleep(REFRESH_MS);
+    return splitByRole(scenario, nodes).others;
+  }
+
+  test('prevents a recovery until the operator accepts the loss, and authentication stays required', async () => {
+    await runOnNodes(4, async (scenario, nodes) => {
+      const survivor = at(await requireAuth(scenario, nodes), 0);
+      await loseAllExcept(scenario, [survivor]);
+      await damageCopy(scenario, survivor);
+      const { service } = scenario.getInstance(survivor);
+      for (const [data, system] of [
+        [false, false],
+        [false, true],
+        [true, false],
+      ] as const)
+        expect(await service.recover(data, system)).toMatchObject(refusal);
+      expect(scenario.getInstance(survivor).layout()?.recoveries).toEqual([]);
+      expect(await service.recover(true, true)).toMatchObject({ kind: 'recovered' });
+      await scenario.restartAll([survivor]);
+      expect(await read(scenario, survivor, 'auth-required')).toEqual({});
+      await scenario.checkBodies(survivor);
+    });
+  });
+
+  test('blocks a restore that has already been ordered until the operator accepts the loss', async () => {
+    await runOnNodes(4, async (scenario, nodes) => {
+      const survivor = at(await requireAuth(scenario, nodes), 0);
+      await recoverFrom(scenario, [survivor]);
+      await damageCopy(scenario, survivor);
+      expect(await get(scenario, survivor, 'auth-required')).toMatchObject({ kind: 'unavailable' });
+      const { service } = scenario.getInstance(survivor);
+      expect(await service.recover(true)).toMatchObject(refusal);
+      expect(await service.recover(true, true)).toMatchObject({ kind: 'recovered' });
+      await scenario.waitUntilQuiescent();
+      expect(await read(scenario, survivor, 'auth-required')).toEqual({});
+    });
+  });
+
+  test('does not matter if another survivor has an intact one', async () => {
+    await runOnNodes(4, async (scenario, nodes) => {
+      const survivor = at(await requireAuth(scenario, nodes), 0);
+      await loseAllExcept(scenario, [survivor, at(splitByRole(scenario, nodes).replicas, 0)]);
+      await damageCopy(scenario, survivor);
+      expect(await scenario.getInstance(survivor).service.recover(true)).toMatchObject({ kind: 'recovered' });
+      expect(await read(scenario, survivor, 'auth-required')).toEqual({ root: 'key' });
     });
   });
 });

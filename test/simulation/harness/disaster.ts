@@ -161,7 +161,7 @@ export class DisasterRun {
     const { sim } = this.#deps;
     const endMs = sim.clock.nowMs() + RECOVERY_TIMEOUT_MS;
     for (;;) {
-      const outcome = await node.instance()?.service.recover(acceptDataLoss);
+      const outcome = await node.instance()?.service.recover(acceptDataLoss, acceptDataLoss);
       const formatted = outcome?.kind === 'failed' ? outcome.detail : String(outcome?.kind);
       sim.note('operator', `dht recover${acceptDataLoss ? ' --accept-data-loss' : ''} at ${node.name}: ${formatted}`);
       if (outcome !== undefined && isExpected(outcome)) return true;

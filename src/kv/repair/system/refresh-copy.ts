@@ -36,7 +36,9 @@ export async function refreshCopy(
   const changedSlices = new Set(replicas.flatMap(({ digests }) => listDifferingSlices(local.digests, digests)));
   // An empty register rejects ballots up to its watermark. If a whole majority does, no such ballot can be chosen.
   const watermark = replicas.map((replica) => replica.watermark).reduce(minBallot);
-  if (changedSlices.size === 0 && compareBallots(watermark, local.watermark) <= 0) return false;
+  const isUnchanged = changedSlices.size === 0 && compareBallots(watermark, local.watermark) <= 0;
+  // Even an empty copy is written, so that a recovery can tell that there were no records to lose.
+  if (isUnchanged && (await file.exists(clusterId))) return false;
   const holders = replicas.map(({ holder }) => holder);
   await file.replace({
     clusterId,

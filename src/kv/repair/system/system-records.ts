@@ -15,12 +15,14 @@ import type { Log } from '../../../common/ports/log.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
 import type { PeerCaller } from '../../../rpc/peer/peer-caller.ts';
 import type { PeerReply } from '../../../rpc/protocol/message.ts';
+import { needsSystemRestore } from '../../../cluster/layout/recovery.ts';
 import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets } from '../../../cluster/ring/placement.ts';
 import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
 import { refreshCopy } from './refresh-copy.ts';
 import { SystemCatalog } from './system-catalog.ts';
+import { isAnySliceLost, salvageCopy } from './system-loss.ts';
 import { restoreSystemRecords } from './system-restore.ts';
 import { SystemSource, type SystemRequest } from './system-source.ts';
 
@@ -64,6 +66,8 @@ export class SystemRecords {
   readonly #source: SystemSource;
   #timer: Timer | null = null;
   #runningStep: Promise<void> | null = null;
+  /** The end of the last operation that may replace the file. Never rejects. */
+  #lastWrite: Promise<unknown> = Promise.resolve();
   #hasLayoutChanged = false;
   #restoredEpoch: Epoch | null = null;
   #refreshedAt: MonotonicMs;
@@ -120,6 +124,25 @@ export class SystemRecords {
     return all.includes(view.self) && !store.caughtUpRanges().has(end);
   }
 
+  /** Whether a recovery needs the survivors' copies, and those lack some records. @throws DhtError */
+  async isCopyLost(): Promise<boolean> {
+    const { caller, file, views } = this.#deps;
+    const view = views.current();
+    if (view === null || !needsSystemRestore(view.layout, view.unreachable)) return false;
+    const context = { caller, callTimeoutMs: this.#options.transferTimeoutMs, layout: view.layout };
+    return await isAnySliceLost(context, view, file);
+  }
+
+  /** Lets the restore proceed without the records that no survivor has. @throws DhtError if the disk fails. */
+  async acceptLoss(): Promise<void> {
+    const { file, log, views } = this.#deps;
+    const layout = views.current()?.layout;
+    if (layout === undefined || this.#sleeper.isStopped)
+      throw new DhtError('DHT_ERR_NOT_READY', 'the node has stopped');
+    await this.#serializeWrite(() => salvageCopy(layout, file));
+    log.warn('The operator accepted the loss of system records', { epoch: layout.epoch });
+  }
+
   stop(): void {
     this.#sleeper.stop();
     this.#timer?.cancel();
@@ -129,6 +152,13 @@ export class SystemRecords {
   async close(): Promise<void> {
     this.stop();
     await this.#runningStep;
+    await this.#lastWrite;
+  }
+
+  #serializeWrite<T>(write: () => Promise<T>): Promise<T> {
+    const result = this.#lastWrite.then(write);
+    this.#lastWrite = result.catch(() => undefined);
+    return result;
   }
 
   #schedule(delayMs: number): void {
@@ -176,12 +206,8 @@ export class SystemRecords {
     const { caller, clock, file } = this.#deps;
     const { systemCopy, transferTimeoutMs: callTimeoutMs } = this.#options;
     const startedAt = clock.monotonicNow();
-    const isRewritten = await refreshCopy(
-      { caller, callTimeoutMs, layout: view.layout },
-      view,
-      file,
-      this.#failureCount,
-    );
+    const context = { caller, callTimeoutMs, layout: view.layout };
+    const isRewritten = await this.#serializeWrite(() => refreshCopy(context, view, file, this.#failureCount));
     this.#refreshedAt = startedAt;
     this.#lastWarning = null;
     const writeMs = isRewritten ? (1000 * file.byteCount) / systemCopy.writeBytesPerSecond : 0;

@@ -26,6 +26,7 @@ import {
   type HolderContext,
   type SliceListing,
 } from './system-holder.ts';
+import { getAuthSlice, SYSTEM_LOSS_DETAIL } from './system-loss.ts';
 
 export interface RestoreContext extends HolderContext {
   readonly store: RegisterStore;
@@ -36,7 +37,7 @@ export interface RestoreContext extends HolderContext {
  * Resolves once the records are durable. Repeating the call is harmless.
  *
  * @returns The number of records that the survivors have, including tombstones.
- * @throws DhtError if a survivor does not reply, the layout changes, or the store rejects a write.
+ * @throws DhtError if a survivor does not reply, no copy is intact, the layout changes, or the store rejects a write.
  */
 export async function restoreSystemRecords(context: RestoreContext): Promise<number> {
   const holders = context.layout.members
@@ -47,7 +48,8 @@ export async function restoreSystemRecords(context: RestoreContext): Promise<num
     ]);
   const summaries = await Promise.all(holders.map((holder) => holder.fetchDigests([])));
   let recordCount = 0;
-  for (const slice of new Set(summaries.flatMap(({ digests }) => digests.map((digest) => digest.slice))))
+  const slices = summaries.flatMap(({ digests }) => digests.map((digest) => digest.slice));
+  for (const slice of new Set([getAuthSlice(context.layout), ...slices]))
     recordCount += await restoreSlice(context, await Promise.all(holders.map((holder) => holder.listSlice(slice))));
   await context.store.waitForFlush();
   return recordCount;
@@ -71,14 +73,9 @@ async function restoreSlice(context: RestoreContext, listings: readonly SliceLis
   return newest.length;
 }
 
-/** An unreadable copy must not pass for an empty one. */
+/** A missing or unreadable copy must not pass for an empty one. */
 function assertReadable(copies: readonly SliceListing[]): void {
-  const corrupt = copies.filter(({ state }) => state === 'corrupt').map(({ holder }) => holder.nodeName);
-  if (corrupt.length > 0 && !copies.some(({ state }) => state === 'intact'))
-    throw new DhtError(
-      'DHT_ERR_DATA_DAMAGED',
-      `the copy on ${corrupt.join(', ')} is corrupt and no survivor has another; see docs/operations/recovery.md`,
-    );
+  if (!copies.some(({ state }) => state === 'intact')) throw new DhtError('DHT_ERR_DATA_DAMAGED', SYSTEM_LOSS_DETAIL);
 }
 
 /** Tombstones are purged after a day. A copy then lacks the key, and its watermark is above the deleted record. */

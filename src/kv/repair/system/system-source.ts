@@ -47,6 +47,9 @@ export class SystemSource {
   /** @throws DhtError if a requested record is gone or unreadable, or if this replica is not restored yet. */
   async handle(request: SystemRequest): Promise<PeerReply> {
     const { store, views, rules, catalog, isRestorePending } = this.#deps;
+    // The copy does not depend on the log, which a restarted survivor cannot confirm before a recovery (R16).
+    const current = views.current()?.layout;
+    if (request.origin === 'copy' && request.epoch === current?.epoch) return await this.#serve(request, current);
     await catalog.whenLoaded();
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const layout = views.current()?.layout;

@@ -3,6 +3,17 @@ import { Documents } from '../../../../src/model/documents/documents.ts';
 import { AuthRequirement } from '../../../../src/model/identity/auth-requirement.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 
+test('keeps requiring authentication if a recovery loses the record', async () => {
+  const registers = new MemoryObjects();
+  const documents = new Documents(registers);
+  await new AuthRequirement(documents).enable('root', () => Promise.resolve());
+  const requirement = new AuthRequirement(documents);
+  await requirement.refresh();
+  registers.entries.clear();
+  await requirement.refresh();
+  expect(requirement.isRequired).toBe(true);
+});
+
 test('retries revoking the previous root key after a failed rotation', async () => {
   const documents = new Documents(new MemoryObjects());
   const previousIds: (string | null)[] = [];
