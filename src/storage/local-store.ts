@@ -559,8 +559,13 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       await this.#commitChange({ kind: 'discard-body', key, bodyId }, null, key);
   }
 
-  openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
-    const rejection = this.#spaceGuard.checkCapacity('replica');
+  openBody(
+    key: ObjectKey,
+    bodyId: BodyId,
+    check: BodyCheck,
+    origin: WriteOrigin = 'replica',
+  ): Promise<BodyWriter | 'busy'> {
+    const rejection = this.#spaceGuard.checkCapacity(origin);
     return rejection === null ? this.#bodies.openWriter(key, bodyId, check) : Promise.reject(rejection);
   }
 

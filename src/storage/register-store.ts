@@ -192,7 +192,7 @@ export interface RegisterStore {
    *
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
-  openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'>;
+  openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck, origin?: WriteOrigin): Promise<BodyWriter | 'busy'>;
   /**
    * Returns whether the body is staged, or stored for the accepted record. Await `whenDurable` for durability. For the
    * body of a record that is not accepted yet, use `isBodyStored`.

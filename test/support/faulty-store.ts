@@ -104,8 +104,14 @@ export class FaultyStore extends MemoryStore {
     return bytes ? { bytes: Buffer.from(bytes.subarray(offset, offset + length)), size: bytes.length } : null;
   }
 
-  override openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck = 'sha256'): Promise<BodyWriter | 'busy'> {
-    if (this.isFull) return Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'Disk is full.'));
+  override openBody(
+    key: ObjectKey,
+    bodyId: BodyId,
+    check: BodyCheck = 'sha256',
+    origin?: WriteOrigin,
+  ): Promise<BodyWriter | 'busy'> {
+    if (this.isFull && origin !== 'frees-space')
+      return Promise.reject(new DhtError('DHT_ERR_DISK_FULL', 'Disk is full.'));
     if (this.#writers.has(bodyId) || this.hasBody(key, bodyId)) return Promise.resolve('busy');
     const chunks = this.staging.get(bodyId) ?? [];
     this.staging.set(bodyId, chunks);

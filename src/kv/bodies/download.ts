@@ -42,6 +42,8 @@ export interface BodyDownloadTask {
   readonly holders: readonly NodeId[];
   /** Background downloads are throttled in favor of client traffic. */
   readonly isBackground: boolean;
+  /** The body is needed for a step of freeing space, so a nearly full volume accepts it. */
+  readonly freesSpace?: boolean;
 }
 
 /** A download fails if no replica supplies the body, the disk is full or another writer has it open. Retry later. */
@@ -121,11 +123,12 @@ export class BodyDownloads {
     });
   }
 
-  async #run({ key, name, body }: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
+  async #run({ key, name, body, freesSpace }: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
     const { store, caller, sleeper } = this.#deps;
     if (sleeper.isStopped) return 'failed';
+    const origin = freesSpace === true ? 'frees-space' : 'replica';
     // An I/O error fails only this attempt. The store decides whether the disk itself has failed.
-    const writer = await store.openBody(key, body.bodyId, 'sha256').catch(() => 'busy' as const);
+    const writer = await store.openBody(key, body.bodyId, 'sha256', origin).catch(() => 'busy' as const);
     if (writer === 'busy') return 'failed';
     download.bytes = writer.length;
     const range = { offset: writer.length, length: Math.max(0, body.size - writer.length) };

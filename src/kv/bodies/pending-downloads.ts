@@ -66,7 +66,7 @@ export class PendingDownloads {
     let task = this.#tasks.get(bodyId);
     if (task === undefined) {
       if (this.#tasks.size >= this.#options.tasksMax) return null;
-      task = { request, completion: this.#download(key, request.name, body, sourceNodes) };
+      task = { request, completion: this.#download(key, request, body, sourceNodes) };
       this.#tasks.set(bodyId, task);
       void this.#finish(bodyId, task);
     } else if (compareBallots(request.ballot, task.request.ballot) > 0) {
@@ -76,7 +76,12 @@ export class PendingDownloads {
     return result === null ? (uploadSessions.progress(bodyId) ?? downloads.progress(bodyId) ?? 0) : null;
   }
 
-  async #download(key: ObjectKey, name: string, body: RecordBody, sourceNodes: readonly NodeId[]): Promise<boolean> {
+  async #download(
+    key: ObjectKey,
+    { name, freesSpace }: AcceptRequest,
+    body: RecordBody,
+    sourceNodes: readonly NodeId[],
+  ): Promise<boolean> {
     const { store, uploadSessions, downloads } = this.#deps;
     for (
       let upload = uploadSessions.waitForClose(body.bodyId);
@@ -85,7 +90,8 @@ export class PendingDownloads {
     )
       await upload;
     if (store.hasBody(key, body.bodyId)) return true;
-    return (await downloads.download({ key, name, body, holders: sourceNodes, isBackground: false })) === 'stored';
+    const task = { key, name, body, holders: sourceNodes, isBackground: false, freesSpace };
+    return (await downloads.download(task)) === 'stored';
   }
 
   async #finish(bodyId: BodyId, task: Task): Promise<void> {

@@ -58,6 +58,18 @@ const isStored = (store: LocalStore, n: number): boolean =>
   store.getSummary(buildKeyAt(n * 1000))?.kind === 'object' && store.hasBody(buildKeyAt(n * 1000), bodyId(n));
 
 describe('a full volume', () => {
+  test('above 97% usage, stores a large body only if that is a step of freeing space', async () => {
+    const space = { totalBytes: 10_000 * MIB, freeBytes: 200 * MIB, totalInodes: 0, freeInodes: 0 };
+    const disk = Object.assign(createDisk(4 * MIB).boot(), { getSpace: () => Promise.resolve(space) });
+    const store = await openStoreOrThrow(disk, {}, { clock: createTestClock() });
+    const key = buildKeyAt(2000);
+    await expect(store.openBody(key, bodyId(2), 'size')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    const writer = await store.openBody(key, bodyId(2), 'size', 'frees-space');
+    if (writer === 'busy') throw new Error('Expected a writer.');
+    await writer.append(Buffer.alloc(100));
+    expect(await writer.finish({ size: 100, sha256: '0'.repeat(64) })).toBe('stored');
+  });
+
   test('above 97% usage, rejects object data but allows deletes and Paxos promises until space is freed', async () => {
     const clock = createTestClock();
     const disk = createDisk(4 * MIB);

@@ -292,3 +292,14 @@ function reportFullDisks(): void {
   const { views } = cluster.node(3);
   views.view = { ...views.view, overload: { ...NO_OVERLOAD, full: new Set(getReplicas().map(({ id }) => id)) } };
 }
+
+test.each([false, true])('full disks download a body instead of a link only if it frees space (%p)', async (frees) => {
+  await store(LARGE);
+  for (const node of getReplicas()) node.store.isFull = true;
+  cluster.injectFault = (_, to, { kind }) =>
+    kind === 'link' && to !== cluster.node(0).id ? { kind: 'link-reply', isStored: false } : undefined;
+  const body = requireBody(await settle(registers.copyBody(await buildCopy({ freesSpace: true }))));
+  const { kind } = await update(write({ body: 'staged' }), { name: ROW, body, freesSpace: frees });
+  await flushMicrotasks();
+  expect([kind === 'written', countHolders(body)]).toEqual([frees, frees ? 3 : 1]);
+});
