@@ -96,6 +96,19 @@ export class Buckets {
     return 'live';
   }
 
+  /**
+   * Call this after reading something under the bucket's name that carries no bucket ID. It belongs to the bucket only
+   * if the bucket still exists, because an authorization can outlive it.
+   *
+   * @throws DhtError DHT_ERR_OVERLOADED if the bucket was deleted. A retry is authorized without it.
+   */
+  async checkNotDeleted({ name, id }: Pick<Bucket, 'name' | 'id'>): Promise<void> {
+    const record = await this.#readRecord(name);
+    if (record?.id === id && record.state !== 'deleted') return;
+    this.#cache.invalidate(BUCKET_PREFIX + name);
+    throw new DhtError('DHT_ERR_OVERLOADED', 'the bucket was deleted during the request');
+  }
+
   listNames(): Promise<readonly string[]> {
     return this.#deps.documents.listNames(BUCKET_PREFIX);
   }

@@ -33,7 +33,7 @@ import { revealDigests } from './object-reader.ts';
 
 export interface ListingsDeps {
   readonly registers: Registers;
-  readonly buckets: Pick<Buckets, 'find' | 'getIdState'>;
+  readonly buckets: Pick<Buckets, 'find' | 'getIdState' | 'checkNotDeleted'>;
   readonly ciphers: Ciphers;
 }
 
@@ -197,6 +197,9 @@ export class Listings {
       verdicts.set(bucketName + id, verdict);
       return verdict;
     });
+    // The cursor contains a name too.
+    if (authz.bucketId !== undefined && (page.cursor !== null || entries.some(lacksBucketId)))
+      await this.#deps.buckets.checkNotDeleted({ name: authz.bucket ?? '', id: authz.bucketId });
     const commonPrefixes = entries.flatMap(({ name, head }) => (head === null ? [name] : []));
     return { objects: await this.#toListedNames(entries), commonPrefixes, cursor: page.cursor };
   }
@@ -272,8 +275,11 @@ export class Listings {
     const needsProbes = hasPredecessors(bucket) || (includesHidden && bucket.subscriptions.length > 0);
     const isVisible = ({ name, head }: HeadEntry): Promise<boolean> | boolean =>
       head !== null || this.#hasVisibleKey(bucket, name, includesHidden);
-    for await (const entries of this.#scanHeads(query))
-      yield needsProbes ? await filterConcurrently(entries, isVisible) : entries;
+    for await (const entries of this.#scanHeads(query)) {
+      const visible = needsProbes ? await filterConcurrently(entries, isVisible) : entries;
+      if (entries.some(lacksBucketId)) await this.#deps.buckets.checkNotDeleted(bucket);
+      yield visible;
+    }
   }
 
   /** Yields pages of the bucket's keys and common prefixes, without the keys of other buckets that had its name. */
@@ -345,6 +351,11 @@ function getVersionsBound(root: string, { key, versionId }: VersionMarker, reque
   const { kind, text } = resolveMarker(key, request);
   if (kind === 'name' && versionId !== null) return { name: root + key, isInclusive: true };
   return getResumeBound({ kind, text: root + text });
+}
+
+/** True for a common prefix, and for an object that was written outside any bucket. */
+function lacksBucketId({ head }: HeadEntry): boolean {
+  return head === null || head.bucket === null;
 }
 
 /** Whether the name had an earlier bucket. A write that lost to its deletion can have left a head behind. */

@@ -19,7 +19,7 @@ import type { UploadData } from '../uploads/upload-data.ts';
 
 export interface ObjectReaderDeps {
   readonly registers: Registers;
-  readonly buckets: Pick<Buckets, 'getIdState'>;
+  readonly buckets: Pick<Buckets, 'getIdState' | 'checkNotDeleted'>;
   readonly ciphers: Ciphers;
   readonly uploadData: Pick<UploadData, 'open'>;
 }
@@ -145,6 +145,8 @@ export class ObjectReader {
       const isOwnBucket = head.bucket === null || head.bucket.id === bucketId;
       if (current !== null && found !== null) {
         if (!isOwnBucket) return await this.#hideForeignKey(name, head);
+        if (head.bucket === null && bucketId !== null)
+          await this.#deps.buckets.checkNotDeleted({ name: splitName(name)?.bucket ?? '', id: bucketId });
         if (id === null || id === current.id) return { version: current, revision, register: found };
         const noncurrent = await readNoncurrent(key, head, id, wantBody);
         if (noncurrent !== null) return noncurrent;

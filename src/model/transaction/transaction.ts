@@ -98,7 +98,8 @@ export class Transactions {
   async check({ name, bucket }: Pick<TransactionRequest, 'name' | 'bucket'>, guard: Guard): Promise<void> {
     const key = new KeyRegisters(this.#deps.registers, name);
     const { head } = await key.readHead();
-    if (head.bucket !== null && head.bucket.id !== bucket?.id) return;
+    // The version may not belong to the request's bucket, and a rejection would reveal it. The commit decides.
+    if (head.current !== null && head.bucket?.id !== bucket?.id) return;
     const plan = guard(head.current, { head, bucket, nowMs: this.#deps.clock.wallNow() });
     await runPlan(plan, key, this.#deps.ciphers);
   }

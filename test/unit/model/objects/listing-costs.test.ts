@@ -22,7 +22,11 @@ class Fixture {
   readonly registers = this.cluster.node(0).coordinator;
   readonly listings = new Listings({
     registers: this.registers,
-    buckets: { find: () => Promise.resolve(BUCKET), getIdState: () => Promise.resolve('deleted') },
+    buckets: {
+      find: () => Promise.resolve(BUCKET),
+      getIdState: () => Promise.resolve('deleted'),
+      checkNotDeleted: () => Promise.resolve(),
+    },
     ciphers: createTestEncryption(this.registers).ciphers,
   });
 
