@@ -8,7 +8,7 @@ import type { Buckets } from '../buckets/buckets.ts';
 import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } from '../encryption/object-cipher.ts';
 import { verifyContent } from '../records/content-mac.ts';
 import type { DeleteMarker, ObjectVersion, Version } from '../records/object-version.ts';
-import { decodeVersionRow } from '../records/record-codec.ts';
+import { createLegacyRecordError, decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
 import { toVersionRow } from '../records/row-names.ts';
 import { NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
@@ -141,6 +141,8 @@ export class ObjectReader {
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
       const snapshot = await key.readHead(wantBody, consistency);
       const { head, found } = snapshot;
+      // It may be the only surviving copy of the object (decodeHead), so it must not pass for a missing key.
+      if (found !== null && found.record.value === undefined) throw createLegacyRecordError();
       const { current, revision } = head;
       const isOwnBucket = head.bucket === null || head.bucket.id === bucketId;
       if (current !== null && found !== null) {

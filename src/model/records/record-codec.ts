@@ -42,8 +42,9 @@ export function encodePlaceholderHead(head: Head): RegisterWrite {
 }
 
 /**
- * A record without a value counts as a head without versions. It is a write of release 0.2 that reached only a minority
- * of the replicas, so it was never acknowledged or read, and the migration did not see it.
+ * A record without a value counts as a head without versions, so that it blocks neither listings nor its replacement.
+ * It is a write of release 0.2 that the migration did not see: one that reached only a minority of the replicas, or one
+ * that a recovery took from a replica that had missed the migration. Reads of the key must reject it.
  */
 export function decodeHead(record: LiveRecord): Head {
   if (record.value === undefined) return EMPTY_HEAD;
@@ -74,8 +75,12 @@ export function encodeRow(
 
 /** @throws DhtError DHT_ERR_DATA_DAMAGED if the record is not in this format. */
 export function decodeRow<Row extends object>({ value }: LiveRecord): Row {
-  if (value === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record has the format of release 0.2.');
+  if (value === undefined) throw createLegacyRecordError();
   return JSON.parse(value) as Row;
+}
+
+export function createLegacyRecordError(): DhtError {
+  return new DhtError('DHT_ERR_DATA_DAMAGED', 'The record has the format of release 0.2.');
 }
 
 /** Returns the approximate stored size in bytes of a version's metadata, tags and ACL. */

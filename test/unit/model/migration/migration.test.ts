@@ -373,7 +373,7 @@ describe('a write of release 0.2 that reached only a minority of the replicas', 
   });
 
   test.each(['off', 'enabled'])(
-    'is hidden, and can be replaced or deleted, afterward (versioning %s)',
+    'is unlisted and unreadable, but can be replaced or deleted, afterward (versioning %s)',
     async (versioning) => {
       const cluster = new LegacyCluster();
       await cluster.putBucket('any', versioning);
@@ -381,6 +381,10 @@ describe('a write of release 0.2 that reached only a minority of the replicas', 
       for (const name of ['any/a', 'any/b']) await cluster.put(name, 'stray');
       const model = createTestObjectStore(cluster.registers);
       expect(await readVersions(model, 'any')).toEqual([]);
+      for (const versionId of [null, 'null'])
+        await expect(model.reader.find(await authorize(model, 'any', 'a'), versionId)).rejects.toMatchObject({
+          code: 'DHT_ERR_DATA_DAMAGED',
+        });
       const id = await putNew(model, 'any', 'a');
       await model.objects.delete(await authorize(model, 'any', 'b'), {});
       expect(await readVersions(model, 'any')).toContain(`a ${id} new`);
