@@ -36,29 +36,8 @@ export interface ScanOptions {
   readonly readAhead: KeySelection | null;
 }
 
-/** Rows per range read of a background job. With user metadata, each takes up to 100 KiB of heap. */
-const JOB_PAGE_SIZE = 100;
 /** A delimiter that could match in a row's ID would group the rows of a key that it does not group. */
 const ROW_ID_TEXT = /^[0-9a-f]+$/;
-
-/**
- * Yields the noncurrent versions of one key as of `head`, newest first, in their stored form. Contacts only the key's
- * replica set, and reads nothing if the key never had a noncurrent version. The caller may delete versions meanwhile.
- *
- * @param name - The key's full name, "bucket/key".
- * @throws DhtError if the key's replicas have no quorum.
- */
-export function scanNoncurrentVersions(
-  registers: Pick<ObjectService, 'list'>,
-  name: string,
-  head: Head,
-): AsyncGenerator<Version, void> {
-  return new VersionRowScanner(registers).scan(name, head, {
-    below: null,
-    getLimit: () => JOB_PAGE_SIZE,
-    readAhead: null,
-  });
-}
 
 /** Buffers one page of rows. Keys must be scanned in name order, and all their heads read before the first scan. */
 export class VersionRowScanner {

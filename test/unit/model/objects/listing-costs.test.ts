@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import type { RegisterChange } from '../../../../src/common/domain/register-update.ts';
 import { newBucket, toBucket } from '../../../../src/model/buckets/bucket.ts';
 import { Listings, type VersionsRequest } from '../../../../src/model/objects/listings.ts';
-import { scanNoncurrentVersions } from '../../../../src/model/objects/noncurrent-versions.ts';
+import { VersionRowScanner } from '../../../../src/model/objects/noncurrent-versions.ts';
 import { NO_PROTECTION, type Version } from '../../../../src/model/records/object-version.ts';
 import { encodeHead, encodeVersionRow } from '../../../../src/model/records/record-codec.ts';
 import { EMPTY_HEAD, type Head } from '../../../../src/model/records/records.ts';
@@ -133,13 +133,19 @@ test('one key behind 10,000 delete markers takes no more rounds than a full page
   }
 });
 
-test("a job scans a key's noncurrent versions with only a quorum of its replicas", async () => {
+test("a key's noncurrent versions are scanned with only a quorum of its replicas", async () => {
   const fixture = new Fixture();
   const head = fixture.seedKey('a', 251);
   const live = fixture.cluster.findReplicas('photos/a').slice(1);
   fixture.cluster.injectFault = (_from, to) => (live.some(({ id }) => id === to) ? undefined : 'lose-request');
   const { result, rounds } = await fixture.cluster.measure(() =>
-    Array.fromAsync(scanNoncurrentVersions(fixture.registers, 'photos/a', head)),
+    Array.fromAsync(
+      new VersionRowScanner(fixture.registers).scan('photos/a', head, {
+        below: null,
+        getLimit: () => 100,
+        readAhead: null,
+      }),
+    ),
   );
   expect(result.map(({ seq }) => seq)).toEqual(Array.from({ length: 250 }, (_, i) => getSeq(250 - i)));
   expect(rounds).toBe(6);
