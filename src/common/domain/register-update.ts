@@ -48,6 +48,8 @@ export type RegisterChange =
       readonly ignoresEarlierAttempt?: boolean;
     };
 
+export const KEEP: RegisterChange = { kind: 'keep' };
+
 /** A body that awaits a record. It belongs to one register, and may be offered to several updates of that register. */
 export interface StagedBody {
   readonly name: string;

@@ -11,13 +11,17 @@ import type {
   WriteCondition,
   WriteFailure,
 } from '../../common/domain/object-operation.ts';
-import type { RegisterChange, Registers, StagedBody, UpdateRequest } from '../../common/domain/register-update.ts';
+import {
+  KEEP,
+  type RegisterChange,
+  type Registers,
+  type StagedBody,
+  type UpdateRequest,
+} from '../../common/domain/register-update.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 
 type Updater = Pick<Registers, 'update' | 'stage' | 'discardBody' | 'get'>;
 type PutFields = Pick<PutRequest, 'condition' | 'contentType' | 'meta'>;
-
-const KEEP: RegisterChange = { kind: 'keep' };
 
 export function isConditionMet(condition: WriteCondition, current: ObjectRecord | null): boolean {
   const version = getLiveVersion(current);

@@ -6,7 +6,14 @@ import pMap, { pMapSkip } from 'p-map';
 import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import type { RegisterChange, Registers, RegisterState, UpdateRequest } from '../../common/domain/register-update.ts';
+import {
+  KEEP,
+  type RegisterChange,
+  type Registers,
+  type RegisterState,
+  type RegisterWrite,
+  type UpdateRequest,
+} from '../../common/domain/register-update.ts';
 
 export interface Document {
   readonly value: unknown;
@@ -40,8 +47,17 @@ export interface DocumentPage<T> {
 
 export type DocumentRegisters = Pick<Registers, 'get' | 'list' | 'stage' | 'update' | 'serialize'>;
 
-const JSON_TYPE = 'application/json';
-const KEEP: RegisterChange = { kind: 'keep' };
+/** The record of a document, whose JSON is the staged body. */
+export const DOCUMENT_RECORD: RegisterWrite = {
+  kind: 'write',
+  value: '',
+  contentType: 'application/json',
+  meta: [],
+  body: 'staged',
+  hasWork: false,
+  isHidden: false,
+};
+
 /** Attempts of a compare-and-swap update under contention. */
 const MAX_UPDATE_ATTEMPTS = 16;
 const READ_CONCURRENCY = 16;
@@ -76,15 +92,7 @@ export class Documents {
       throw new DhtError('DHT_ERR_TOO_LARGE', `The settings exceed ${MAX_INLINE_BODY_BYTES} bytes.`);
     const staged = await this.#registers.stage(name, bytes);
     if (staged.kind !== 'staged') throw new DhtError(staged.code, staged.detail);
-    const record = {
-      kind: 'write',
-      value: '',
-      contentType: JSON_TYPE,
-      meta: [],
-      body: 'staged',
-      hasWork: false,
-      isHidden,
-    } as const;
+    const record = { ...DOCUMENT_RECORD, isHidden };
     const change = (state: RegisterState): RegisterChange => (isConditionMet(condition, state) ? record : KEEP);
     return await this.#update({ name, change, body: staged.body, freesSpace });
   }

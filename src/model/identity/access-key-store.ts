@@ -147,7 +147,7 @@ function toIndexPrefix(user: string): string {
 }
 
 /** Includes the creation time, so that deleting a key cannot remove the entry of a new key with the same ID. */
-function toEntryName({ user, id, createdMs }: StoredKey): string {
+export function toEntryName({ user, id, createdMs }: StoredKey): string {
   return `${toIndexPrefix(user)}${id}/${createdMs}`;
 }
 

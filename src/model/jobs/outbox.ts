@@ -6,7 +6,7 @@
 import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import type { RegisterChange, Registers, RegisterState } from '../../common/domain/register-update.ts';
+import { KEEP, type RegisterChange, type Registers, type RegisterState } from '../../common/domain/register-update.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
@@ -15,7 +15,7 @@ import type { EventSegment, Head, OutboxEvent } from '../records/records.ts';
 import { formatRowName, getTablePrefix, parseRowName } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import { toSeq, type Seq } from '../records/seq.ts';
-import { getLiveRecord, KEEP, KeyRegisters, type HeadSnapshot } from '../transaction/key-registers.ts';
+import { getLiveRecord, KeyRegisters, type HeadSnapshot } from '../transaction/key-registers.ts';
 
 export interface Delivery {
   readonly bucket: Bucket;

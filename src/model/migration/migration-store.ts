@@ -4,10 +4,16 @@
  */
 import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { RegisterChange, Registers, StagedBody, UpdateRequest } from '../../common/domain/register-update.ts';
+import {
+  KEEP,
+  type RegisterChange,
+  type Registers,
+  type StagedBody,
+  type UpdateRequest,
+} from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { scanRecords, type NamedRecord } from '../records/scan.ts';
-import { KEEP, type FoundRegister } from '../transaction/key-registers.ts';
+import type { FoundRegister } from '../transaction/key-registers.ts';
 
 /** A body to store: bytes, or the name of the register whose body is copied. */
 export type BodyOrigin = Buffer | { readonly copyOf: string } | null;
@@ -16,9 +22,12 @@ const PAGE_SIZE = 200;
 
 export class MigrationStore {
   readonly #registers: Registers;
+  readonly #checkPending: () => Promise<void>;
 
-  constructor(registers: Registers) {
+  /** @param checkPending - Throws DhtError if the migration is done, after which clients may have deleted records. */
+  constructor(registers: Registers, checkPending: () => Promise<void>) {
     this.#registers = registers;
+    this.#checkPending = checkPending;
   }
 
   async read(name: string, wantBody = false): Promise<FoundRegister | null> {
@@ -53,7 +62,7 @@ export class MigrationStore {
       fence = maxBallot(record?.version ?? ZERO_BALLOT, watermark);
       return KEEP;
     };
-    await this.#update(name, change, null);
+    await this.#update(name, change);
     return fence;
   }
 
@@ -61,14 +70,30 @@ export class MigrationStore {
   async create(name: string, write: RegisterChange, origin: BodyOrigin = null): Promise<void> {
     // A resumed migration must not copy large bodies again.
     if (origin !== null && !Buffer.isBuffer(origin) && (await this.read(name)) !== null) return;
-    await this.#update(name, ({ record }) => (record === null ? write : KEEP), origin);
+    await this.upsert(name, write, () => false, origin);
   }
 
-  /** Like `create` without a body, but also replaces a live record for which `isOutdated` returns true. */
-  async upsert(name: string, write: RegisterChange, isOutdated: (record: LiveRecord) => boolean): Promise<void> {
-    const change: UpdateRequest['change'] = ({ record }) =>
-      record === null || (record.kind === 'object' && isOutdated(record)) ? write : KEEP;
-    await this.#update(name, change, null);
+  /** Like `create`, but also replaces a live record for which `isOutdated` returns true. */
+  async upsert(
+    name: string,
+    write: RegisterChange,
+    isOutdated: (record: LiveRecord) => boolean,
+    origin: BodyOrigin = null,
+  ): Promise<void> {
+    const body = await this.#stage(name, origin);
+    for (let fence = ZERO_BALLOT; ;) {
+      let purged = null as Ballot | null;
+      const change: UpdateRequest['change'] = ({ record, watermark }) => {
+        purged = record === null && compareBallots(watermark, fence) > 0 ? watermark : null;
+        if (record === null) return purged === null ? write : KEEP;
+        return record.kind === 'object' && isOutdated(record) ? write : KEEP;
+      };
+      await this.#update(name, change, origin, body);
+      if (purged === null) return;
+      // The purged tombstone may be a client's, unless no client has been served yet.
+      await this.#checkPending();
+      fence = purged;
+    }
   }
 
   /**
@@ -90,15 +115,19 @@ export class MigrationStore {
           : record?.kind !== 'object' && compareBallots(record?.version ?? watermark, expected) <= 0;
       return isUnchanged ? write : KEEP;
     };
-    return await this.#update(name, change, origin);
+    return await this.#update(name, change, origin, await this.#stage(name, origin));
   }
 
   async delete(name: string): Promise<void> {
-    await this.#update(name, ({ record }) => (record?.kind === 'object' ? { kind: 'delete' } : KEEP), null);
+    await this.#update(name, ({ record }) => (record?.kind === 'object' ? { kind: 'delete' } : KEEP));
   }
 
-  async #update(name: string, change: UpdateRequest['change'], origin: BodyOrigin): Promise<boolean> {
-    const body = origin === null ? null : await this.#stage(name, origin);
+  async #update(
+    name: string,
+    change: UpdateRequest['change'],
+    origin: BodyOrigin = null,
+    body: StagedBody | null = null,
+  ): Promise<boolean> {
     // Writes without a copied body replace records that are then deleted, so a nearly full disk can afford them.
     const freesSpace = origin === null || Buffer.isBuffer(origin);
     const outcome = await this.#registers.update({ name, change, body, freesSpace, opId: null, isIdempotent: true });
@@ -107,7 +136,8 @@ export class MigrationStore {
   }
 
   /** The old register is at another ring position, so its body cannot be linked. */
-  async #stage(name: string, origin: NonNullable<BodyOrigin>): Promise<StagedBody> {
+  async #stage(name: string, origin: BodyOrigin): Promise<StagedBody | null> {
+    if (origin === null) return null;
     if (Buffer.isBuffer(origin)) return await this.#stageData(name, origin);
     const source = await this.read(origin.copyOf, true);
     if (source === null) throw new DhtError('DHT_ERR_CONFLICT', 'Another node has migrated the record.');

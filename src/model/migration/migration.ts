@@ -14,15 +14,16 @@ import type { Registers } from '../../common/domain/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { isBucketName } from '../buckets/bucket.ts';
-import { Documents } from '../documents/documents.ts';
+import { DOCUMENT_RECORD, Documents } from '../documents/documents.ts';
 import {
   AUTH_REQUIRED_NAME,
   BUCKET_PREFIX,
+  KEY_PREFIX,
   KEYRING_NAME,
   REVOKED_SESSIONS_PREFIX,
   USER_PREFIX,
 } from '../documents/reserved-names.ts';
-import { AccessKeyStore, type StoredKey } from '../identity/access-key-store.ts';
+import { toEntryName, type StoredKey } from '../identity/access-key-store.ts';
 import type { NamedRecord } from '../records/scan.ts';
 import { parsePartName } from '../uploads/upload-records.ts';
 import {
@@ -97,7 +98,7 @@ export class Migration {
 
   constructor(deps: MigrationDeps) {
     this.#deps = deps;
-    this.#store = new MigrationStore(deps.registers);
+    this.#store = new MigrationStore(deps.registers, () => this.#checkPending());
     this.#documents = new Documents(deps.registers);
     this.#objects = new ObjectMigration({
       ...deps,
@@ -127,6 +128,11 @@ export class Migration {
 
   async #readProgress(): Promise<Progress | null> {
     return ((await this.#documents.read(PROGRESS_NAME))?.value ?? null) as Progress | null;
+  }
+
+  async #checkPending(): Promise<void> {
+    if ((await this.#readProgress())?.phase === 'done')
+      throw new DhtError('DHT_ERR_CONFLICT', 'Another node has finished the migration.');
   }
 
   async #checkKeysPending(): Promise<void> {
@@ -179,7 +185,8 @@ export class Migration {
         return this.#moveDocuments(LEGACY_NAMES.user, (id, value) => this.#create(USER_PREFIX + id, { id, ...value }));
       case 'access keys':
         return this.#moveDocuments(LEGACY_NAMES.accessKey, async (_, value) => {
-          await new AccessKeyStore({ ...this.#deps, documents: this.#documents }).insert(value as StoredKey);
+          await this.#create(toEntryName(value as StoredKey), {});
+          await this.#create(KEY_PREFIX + (value as StoredKey).id, value);
         });
       case 'sessions':
         return this.#moveDocuments(LEGACY_NAMES.revokedSessions, (id, value) =>
@@ -231,16 +238,7 @@ export class Migration {
   }
 
   #create(name: string, value: object): Promise<void> {
-    const record = {
-      kind: 'write',
-      value: '',
-      contentType: 'application/json',
-      meta: [],
-      body: 'staged',
-      hasWork: false,
-      isHidden: false,
-    } as const;
-    return this.#store.create(name, record, Buffer.from(JSON.stringify(value)));
+    return this.#store.create(name, DOCUMENT_RECORD, Buffer.from(JSON.stringify(value)));
   }
 
   /** A cluster without a secret could name a default key, although it could never encrypt anything with it. */

@@ -2,12 +2,13 @@
 import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
-import type {
-  RegisterChange,
-  Registers,
-  RegisterState,
-  StagedBody,
-  UpdateRequest,
+import {
+  KEEP,
+  type RegisterChange,
+  type Registers,
+  type RegisterState,
+  type StagedBody,
+  type UpdateRequest,
 } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { withProtection, type Version } from '../records/object-version.ts';
@@ -41,7 +42,6 @@ export interface HeadSnapshot {
   readonly found: FoundRegister | null;
 }
 
-export const KEEP: RegisterChange = { kind: 'keep' };
 const DELETE: RegisterChange = { kind: 'delete' };
 
 export class KeyRegisters {

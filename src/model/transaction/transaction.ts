@@ -16,7 +16,13 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
-import type { Registers, StagedBody, UpdateOutcome, UpdateRequest } from '../../common/domain/register-update.ts';
+import {
+  KEEP,
+  type Registers,
+  type StagedBody,
+  type UpdateOutcome,
+  type UpdateRequest,
+} from '../../common/domain/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
@@ -25,7 +31,7 @@ import { decodeHead, encodeHead } from '../records/record-codec.ts';
 import { EMPTY_HEAD, type Head } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import { createBucketMismatchError } from './guards.ts';
-import { getLiveRecord, isUnchanged, KEEP, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
+import { getLiveRecord, isUnchanged, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
 import { buildNextHead, isOutboxFull, type EventSource } from './next-head.ts';
 import { planDeleteVersion, runPlan, type Change, type Guard, type Plan, type PlanContext } from './plans.ts';
 

@@ -2,11 +2,17 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import type { RegisterChange, Registers, RegisterWrite, UpdateRequest } from '../../common/domain/register-update.ts';
+import {
+  KEEP,
+  type RegisterChange,
+  type Registers,
+  type RegisterWrite,
+  type UpdateRequest,
+} from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { decodeRow, encodeUploadRow } from '../records/record-codec.ts';
 import { scanRecords, type NamedRecord } from '../records/scan.ts';
-import { getLiveRecord, KEEP, KeyRegisters } from '../transaction/key-registers.ts';
+import { getLiveRecord, KeyRegisters } from '../transaction/key-registers.ts';
 import {
   formatManifestName,
   formatPartName,

@@ -335,6 +335,38 @@ describe('an interrupted migration', () => {
     await cluster.migrate().catch((error: unknown) => expect(error).toMatchObject({ code: 'DHT_ERR_CONFLICT' }));
     expect(await readVersions(model, 'vers')).toEqual([]);
   });
+
+  test.each(['kept', 'purged'])('recreates no deleted record after a pause (tombstones %s)', async (fate) => {
+    for (let step = 0, count = Infinity; count > step - 1; step++) {
+      const cluster = await createCluster();
+      const { registers } = cluster;
+      const listRecords = (): string[] => registers.listLiveKeys().filter((name) => !name.endsWith('migration'));
+      const finishAndDeleteAll = async (): Promise<void> => {
+        await cluster.migrate();
+        for (const name of listRecords()) await registers.delete({ name, condition: { kind: 'none' }, opId: null });
+        if (fate === 'purged') registers.purgeTombstones();
+      };
+      let pause: Promise<void> | null = null;
+      count = 0;
+      const update: Registers['update'] = async (request) => {
+        if (count++ >= step) await (pause ??= finishAndDeleteAll());
+        return await registers.update(request);
+      };
+      await createMigration({ ...registers.connect(), update })
+        .advance()
+        .catch((error: unknown) => expect(error).toMatchObject({ code: 'DHT_ERR_CONFLICT' }));
+      if (count > step) expect(listRecords()).toEqual([]);
+    }
+  });
+
+  test('converts everything although tombstones were purged before it', async () => {
+    const cluster = await createCluster();
+    await cluster.put('gone', '');
+    await cluster.registers.delete({ name: 'gone', condition: { kind: 'none' }, opId: null });
+    cluster.registers.purgeTombstones();
+    await cluster.migrate();
+    await expectMigrated(cluster);
+  });
 });
 
 describe('a write of release 0.2 that reached only a minority of the replicas', () => {
