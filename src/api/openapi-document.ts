@@ -589,7 +589,9 @@ const PATHS: Readonly<Record<ApiPort, Paths>> = {
     '/livez': { get: healthCheck('Liveness probe') },
     '/readyz': { get: healthCheck('Readiness probe', 'The node is not serving.') },
     '/startupz': { get: healthCheck('Startup probe', 'The node is still starting.') },
-    '/healthz/cluster': { get: healthCheck('Check that every token range has a live quorum', 'Quorum is lost.') },
+    '/healthz/cluster': {
+      get: healthCheck('Check that every token range has a live quorum', 'Quorum is lost, or a migration is running.'),
+    },
     '/metrics': {
       get: {
         summary: 'Get Prometheus metrics',

@@ -155,6 +155,16 @@ describe('admin API', () => {
     expect(await readProblem(await fixture.fetchAdmin('/v1/ring'))).toMatchObject({ code: 'DHT_ERR_NOT_READY' });
   });
 
+  test('a cluster that rejects clients during a migration is reported as unavailable', async () => {
+    fixture.maintenanceReason = 'migrating';
+    for (const route of ['/readyz', '/healthz/cluster'])
+      expect(await (await fixture.fetchAdmin(route)).json()).toEqual({ status: 'unavailable', reason: 'migrating' });
+    const ring: unknown = await (await fixture.fetchAdmin('/v1/ring')).json();
+    expect(ring).toEqual({ ...fixture.node.ring(), isSafe: false, safety: 'Unavailable: migrating.' });
+    // Kubernetes would restart the node if either of these failed.
+    for (const route of ['/livez', '/startupz']) expect((await fixture.fetchAdmin(route)).status).toBe(200);
+  });
+
   test('request counters start at zero, and gauges have no _total suffix', async () => {
     const before = await (await fixture.fetchAdmin('/metrics')).text();
     expect(before).toContain('dht_gateway_requests_total{method="PUT",route="/v1/objects/{name}",code="201"} 0');

@@ -68,6 +68,7 @@ export class HttpFixture {
   readonly node = new FakeNode();
   readonly logLines: string[] = [];
   isStarted = true;
+  maintenanceReason: string | null = null;
   readonly auditLines: string[] = [];
   /** Assign to simulate token rotation. Has no effect unless the fixture was started with tokens. */
   tokens: readonly BearerToken[] = [];
@@ -186,6 +187,7 @@ export class HttpFixture {
         waitReason: () => null,
         startupDelayReason: () => null,
         drainReason: () => null,
+        maintenanceReason: () => fixture.maintenanceReason,
       },
       { version: '0' },
     );

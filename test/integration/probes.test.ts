@@ -26,6 +26,7 @@ beforeEach(async () => {
         waitReason: () => null,
         startupDelayReason: () => null,
         drainReason: () => drainReason,
+        maintenanceReason: () => null,
       }),
     ),
     { ...HTTP_SERVER_OPTIONS, connectionsMax: 16, formatErrorResponse: () => Buffer.from('HTTP/1.1 400 \r\n\r\n') },

@@ -102,7 +102,10 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
   const requireViewer = requireRole('see', deps);
   const streams = new EventStreams(deps.clock);
-  const getRing = jsonHandler({}, (node) => node.ring());
+  const getRing = jsonHandler({}, (node) => {
+    const reason = deps.maintenanceReason();
+    return reason === null ? node.ring() : { ...node.ring(), isSafe: false, safety: `Unavailable: ${reason}.` };
+  });
   const getCapacity = jsonHandler({}, (node) => node.capacity());
   const getPreview = jsonHandler({}, (node, request) => previewChange(platform, node, request));
   const getPlacement = jsonHandler({}, (node, { req }) => explainPlacement(node, req));

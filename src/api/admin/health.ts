@@ -15,6 +15,8 @@ export interface HealthDeps {
   readonly startupDelayReason: () => string | null;
   /** Returns why a serving node should receive no new traffic, or null. */
   readonly drainReason: () => string | null;
+  /** Returns why the cluster rejects all clients regardless of its quorums, such as a data migration, or null. */
+  readonly maintenanceReason: () => string | null;
 }
 
 export type HealthChecks = ReadonlyMap<string, () => HealthView | Promise<HealthView>>;
@@ -25,6 +27,7 @@ export function createHealthChecks({
   waitReason,
   startupDelayReason,
   drainReason,
+  maintenanceReason,
 }: HealthDeps): HealthChecks {
   const withDelayReason = (state: string): string =>
     startupDelayReason() === null ? state : `${state}: ${startupDelayReason() ?? ''}`;
@@ -42,7 +45,7 @@ export function createHealthChecks({
     [
       '/readyz',
       createNodeCheck((service) => {
-        const reason = drainReason();
+        const reason = drainReason() ?? maintenanceReason();
         return reason === null ? service.readiness() : { isOk: false, reason };
       }, false),
     ],
@@ -53,7 +56,10 @@ export function createHealthChecks({
       '/healthz/cluster',
       coalesce(
         clock,
-        createNodeCheck((service) => service.clusterHealth(), false),
+        createNodeCheck((service) => {
+          const reason = maintenanceReason();
+          return reason === null ? service.clusterHealth() : { isOk: false, reason };
+        }, false),
       ),
     ],
   ]);

@@ -210,7 +210,8 @@ function createApps(
     node: () => state.node,
     waitReason: () => state.waitReason,
     startupDelayReason: () => state.blockedReason,
-    drainReason: () => state.drainReason ?? state.maintenanceReason,
+    drainReason: () => state.drainReason,
+    maintenanceReason: () => state.maintenanceReason,
   };
   const common = { node: () => state.node, clock, log, requestIds, access: createAuthenticator(context) };
   const gateway = createGateway(context, common.access);
