@@ -86,12 +86,19 @@ async function showStatus(context: CommandContext): Promise<void> {
 
 async function leave(context: CommandContext, member: string | undefined): Promise<void> {
   const client = new NodeClient(context);
-  const report = (response: unknown, name: string): void =>
-    printResult(context, response, [`${name} is leaving and exits after streaming its data. See "dht status".`]);
-  if (member !== undefined)
-    return report(await client.postAdmin(statusSchema.pick({ members: true }), '/v1/ring/remove', { member }), member);
-  const node = await client.postAdmin(nodeStateSchema, '/v1/node/leave', {});
-  report(node, formatAddress(node));
+  if (member === undefined) {
+    const node = await client.postAdmin(nodeStateSchema, '/v1/node/leave', {});
+    return printResult(context, node, [formatRemoval(formatAddress(node), false)]);
+  }
+  const ring = await client.postAdmin(statusSchema.pick({ members: true }), '/v1/ring/remove', { member });
+  const isDown = ring.members.some(({ name, liveness }) => name === member && liveness === 'down');
+  printResult(context, ring, [formatRemoval(member, isDown)]);
+}
+
+function formatRemoval(name: string, isDown: boolean): string {
+  return isDown
+    ? `${name} is down and is being removed. Other replicas restore its data. See "dht status".`
+    : `${name} is leaving and exits after streaming its data. See "dht status".`;
 }
 
 async function previewLeave(context: CommandContext, member: string | undefined): Promise<void> {

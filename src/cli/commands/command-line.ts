@@ -115,7 +115,18 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
     .command('version')
     .description('print the version')
     .action(() => printResult(context, { version: options.version }, [`dht ${options.version}`]));
+  for (const group of program.commands) if (group.commands.length > 0) rejectUnknownSubcommands(group);
   return program.helpCommand('help [command]', 'display help for a command');
+}
+
+/** A group has a default action, so Commander would report an unknown subcommand as an excess argument. */
+function rejectUnknownSubcommands(group: Command): void {
+  group.allowExcessArguments().hook('preAction', (_, command) => {
+    const [name] = group.args;
+    if (command !== group || name === undefined) return;
+    const expected = group.commands.map((subcommand) => subcommand.name()).join(', ');
+    throw createUsageError(`unknown command '${group.name()} ${name}'; expected ${expected}`);
+  });
 }
 
 export function toCommandFailure(error: unknown): CommandFailure {

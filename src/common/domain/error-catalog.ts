@@ -79,7 +79,7 @@ export const ERRORS = {
   DHT_ERR_NOT_FOUND: {
     status: 404,
     retryable: false,
-    title: 'The object does not exist',
+    title: 'The resource was not found',
     remedy: 'Check the name. Names are compared byte for byte.',
   },
   DHT_ERR_ROUTE_NOT_FOUND: {
@@ -264,7 +264,7 @@ export const ERRORS = {
     status: 500,
     retryable: false,
     title: 'The peer supports no common protocol version',
-    remedy: 'Upgrade the older node, one minor version at a time.',
+    remedy: 'Upgrade the older node as described in docs/operations/upgrade.md.',
   },
   DHT_ERR_PEER_PROTOCOL: {
     status: 500,

@@ -134,7 +134,11 @@ describe('dht', () => {
     [['rm'], "missing required argument 'keys'"],
     [['join'], "missing required argument 'seeds'"],
     [['status', 'x'], "too many arguments for 'status'"],
-    [['key', 'x'], "too many arguments for 'key'"],
+    [['key', 'x'], "unknown command 'key x'; expected list, add, remove"],
+    [['kms', 'remove', 'a'], "unknown command 'kms remove'; expected list, add, rotate, disable, enable"],
+    [['bucket', 'create', 'a'], "unknown command 'bucket create'"],
+    [['user', 'delete', 'a'], "unknown command 'user delete'"],
+    [['bucket', 'add', 'a', 'b'], "too many arguments for 'add'"],
     [['get', 'a', '--url', 'localhost:8080'], 'invalid --url "localhost:8080"; expected http://HOST:PORT'],
     [['dev', '--nodes', '0'], 'Expected an integer from 1 to 50'],
     [['dev', '--port', '8078'], 'peer ports 8078-8082 overlap the http ports starting at 8080'],
@@ -328,6 +332,16 @@ describe('cluster commands', () => {
       ['POST', '/v1/ring/remove'],
     ]);
     expect(await run(['leave', 'b:2', 'c:3'])).toBe(EXIT.USAGE);
+  });
+
+  test.each([
+    ['alive', 'b:2 is leaving and exits after streaming its data. See "dht status".\n'],
+    ['down', 'b:2 is down and is being removed. Other replicas restore its data. See "dht status".\n'],
+  ])('leave describes the removal of a member that is %s', async (liveness, message) => {
+    const member = { name: 'b:2', state: 'member', liveness, key: 1, zone: '', isVoter: false };
+    adapters.responses = [jsonResponse(202, { members: [{ ...member, ownedShare: 0, heldShare: 0 }] })];
+    expect(await run(['leave', 'b:2'])).toBe(EXIT.OK);
+    expect(adapters.stdout).toBe(message);
   });
 
   test('status and explain send the admin token only after the user token is rejected', async () => {
