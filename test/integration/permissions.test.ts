@@ -2,6 +2,7 @@
  * Calls every S3 and /v1 route anonymously, with an invalid key, without the required permission, and with only that
  * permission. Unauthorized requests must not change or disclose anything.
  */
+import { hash } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { USER_PERMISSIONS, getRequiredPermission, type UserPermission } from '../../src/model/access/actions.ts';
 import type { Grant, User } from '../../src/model/access/principal.ts';
@@ -176,6 +177,53 @@ test.each([
     key: credentialWithOnly('write'),
   });
   expect(response.status).toBe(200);
+});
+
+describe('a condition on a write does not disclose the ETag to a client that may not read', () => {
+  const etag = `"${hash('md5', CONTENT)}"`;
+  const key = credentialWithout('read');
+  const completion = `<Part><PartNumber>1</PartNumber><ETag>x</ETag></Part>`;
+
+  test.each<[string, string, BearerRequestInit?]>([
+    ['PUT', '/photos/a.txt'],
+    ['PUT', '/photos/a.txt', { headers: { 'x-amz-copy-source': '/photos/public.txt' } }],
+    ['POST', '/photos/a.txt?uploadId=', { body: `<CompleteMultipartUpload>${completion}</CompleteMultipartUpload>` }],
+    ['DELETE', '/photos/a.txt'],
+    ['DELETE', '/photos/a.txt?versionId=null'],
+    ['PUT', '/v1/objects/photos/a.txt'],
+    ['DELETE', '/v1/objects/photos/a.txt'],
+  ])('%s %s %j is denied whether or not the ETag matches', async (method, path, init = {}) => {
+    await gateway.sendWithToken('PUT', '/photos/public.txt', { key: ROOT, headers: { 'x-amz-acl': 'public-read' } });
+    const target = path.endsWith('=') ? path + uploadId : path;
+    for (const tag of [etag, '"0"'])
+      await expectDenied(method, target, { ...init, headers: { ...init.headers, 'if-match': tag } }, key);
+  });
+
+  test('If-None-Match and DeleteObjects are denied too', async () => {
+    await expectDenied('PUT', '/photos/a.txt', { headers: { 'if-none-match': etag } }, key);
+    const body = `<Delete><Object><Key>a.txt</Key><ETag>${etag}</ETag></Object></Delete>`;
+    const response = await gateway.sendWithToken('POST', '/photos?delete', { key, body });
+    expect(await response.text()).toContain('<Code>AccessDenied</Code>');
+  });
+
+  test('only a reader finds the ETag in a 412 response of /v1', async () => {
+    const create = async (credential: string): Promise<unknown[]> => {
+      const init = { key: credential, headers: { 'if-none-match': '*' } };
+      const response = await gateway.sendWithToken('PUT', '/v1/objects/photos/a.txt', init);
+      return [response.status, (await response.text()).includes(etag.slice(1, -1))];
+    };
+    expect(await create(key)).toEqual([412, false]);
+    expect(await create(credentialFor('copier'))).toEqual([412, true]);
+  });
+
+  test('"*" and version tokens need no read permission', async () => {
+    const send = (method: string, target: string, tag: string): Promise<Response> =>
+      gateway.sendWithToken(method, target, { key, headers: { 'if-match': tag } });
+    const token = `"${(await send('PUT', '/v1/objects/photos/a.txt', '*')).headers.get('x-dht-version') ?? ''}"`;
+    expect((await send('PUT', '/v1/objects/photos/a.txt', token)).status).toBe(200);
+    expect((await send('PUT', '/v1/objects/photos/a.txt', token)).status).toBe(412);
+    expect((await send('DELETE', '/photos/a.txt', '*')).status).toBe(204);
+  });
 });
 
 test('DeleteObjects authorizes each key', async () => {

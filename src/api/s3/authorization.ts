@@ -9,6 +9,7 @@ import type { Authorization } from '../../model/access/decision.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectProtection, ObjectVersion, Tags } from '../../model/records/object-version.ts';
+import type { Precondition } from '../../model/transaction/guards.ts';
 import type { Upload } from '../../model/uploads/upload-records.ts';
 import { checkBucketAcl, checkObjectAcl, hasAclHeaders, parseAclHeaders } from './acl-document.ts';
 import { createS3ConditionValues, type S3Request } from './s3-request.ts';
@@ -154,6 +155,24 @@ export async function authorizeCompletion(request: S3Request, bucket: Bucket, up
   }
   if (upload.protection.retention !== null) await authorize('s3:PutObjectRetention');
   if (upload.protection.legalHold !== null) await authorize('s3:PutObjectLegalHold');
+}
+
+/**
+ * Requires read permission for a write or delete that is conditional on an ETag.
+ * Source: [S3] "How to prevent object overwrites with conditional writes", "How to perform conditional deletes".
+ *
+ * @param versionId - Null for the current version.
+ * @throws S3Error AccessDenied.
+ */
+export async function authorizePrecondition(
+  request: S3Request,
+  { key }: Authorization,
+  bucket: Bucket,
+  precondition: Precondition | null,
+  versionId: string | null = null,
+): Promise<void> {
+  if (precondition?.comparesEtag === true)
+    await request.authorize(versionId === null ? 's3:GetObject' : 's3:GetObjectVersion', bucket, key, versionId);
 }
 
 /**

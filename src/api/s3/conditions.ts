@@ -66,6 +66,7 @@ export function parseWritePrecondition(
   const etagList = parseEtags(etags);
   return {
     id: `${isIfMatch ? 'if-match' : 'if-none-match'} ${etagList.join()}`,
+    comparesEtag: !etagList.includes('*'),
     holds: (version) => (version?.kind === 'object' && matchesEtag(etagList, version)) === isIfMatch,
   };
 }
@@ -86,6 +87,7 @@ export function parseDeletePrecondition(header: (name: string) => string | null)
   if (size !== null && !/^\d{1,15}$/.test(size)) throw invalidArgument('Size', size, 'The size must be an integer.');
   return {
     id: `delete if ${[etag, date, size].join()}`,
+    comparesEtag: etagList?.includes('*') === false,
     holds: (version) =>
       version !== null &&
       // A delete marker has no ETag, so it matches only "*".

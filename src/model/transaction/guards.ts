@@ -11,6 +11,8 @@ import { revealEtag, type Guard } from './plans.ts';
 export interface Precondition {
   /** Equal for equivalent conditions. It tells a retry from another write with the same idempotency key. */
   readonly id: string;
+  /** The result confirms or refutes a guess of the ETag, which can be a digest of the data. */
+  readonly comparesEtag?: boolean;
   /**
    * @param version - Null if there is none.
    * @param revision - The `x-dht-version` token of the current version.
@@ -45,13 +47,21 @@ export class PreconditionFailedError extends ModelError {
  *   is void once that object is gone. With `version`, a missing version is simply not changed.
  */
 export function createGuard(authz: Authorization, precondition: Precondition | null, scope: 'key' | 'version'): Guard {
-  return function* (version, { head }) {
-    const isExempt = scope === 'version' && version?.kind !== 'object';
-    if (!isExempt && !isStillAuthorized(authz, version)) throw createAccessChangedError();
-    if (precondition === null || (scope === 'version' && version === null)) return;
-    const revealed = yield* revealEtag(version);
-    if (!precondition.holds(revealed, head.revision)) throw new PreconditionFailedError(revealed, head.revision);
-  };
+  // Not a generator expression: V8 allocates a prototype and a map for each one, which keeps the request alive until a
+  // major garbage collection.
+  return (version, { head }) => checkVersion({ authz, precondition, scope }, version, head.revision);
+}
+
+function* checkVersion(
+  { authz, precondition, scope }: { authz: Authorization; precondition: Precondition | null; scope: 'key' | 'version' },
+  version: Version | null,
+  revision: string,
+): ReturnType<Guard> {
+  const isExempt = scope === 'version' && version?.kind !== 'object';
+  if (!isExempt && !isStillAuthorized(authz, version)) throw createAccessChangedError();
+  if (precondition === null || (scope === 'version' && version === null)) return;
+  const revealed = yield* revealEtag(version);
+  if (!precondition.holds(revealed, revision)) throw new PreconditionFailedError(revealed, revision);
 }
 
 /** Whether the owner, ACL and tags that the authorization depends on are unchanged. */

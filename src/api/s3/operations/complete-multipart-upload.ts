@@ -3,7 +3,7 @@ import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import type { RequestedPart } from '../../../model/uploads/completion.ts';
 import { MAX_PARTS } from '../../../model/uploads/uploads.ts';
-import { authorizeCompletion } from '../authorization.ts';
+import { authorizeCompletion, authorizePrecondition } from '../authorization.ts';
 import {
   buildChecksumNodes,
   parseChecksumHeader,
@@ -46,6 +46,7 @@ async function completeFromDocument(
   const upload = await uploads.find(authz, getUploadId(request));
   if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucket), upload);
   const precondition = parseWritePrecondition(request, upload && (await uploads.revealPrecondition(upload)));
+  await authorizePrecondition(request, authz, bucket, precondition);
   const createsVersion = bucket.versioning === 'enabled';
   request.keepAlive(buildEncryptionHeaders(request, upload?.encryption ?? null), { createsVersion });
   const version = await uploads.complete(authz, getUploadId(request), { ...completion, precondition });

@@ -3,6 +3,7 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { ObjectMetadata, Tags } from '../../../model/records/object-version.ts';
 import { S3Error } from '../../http/s3-error.ts';
+import { authorizePrecondition } from '../authorization.ts';
 import { buildChecksumNodes, parseAlgorithm } from '../checksum-headers.ts';
 import { parseWritePrecondition } from '../conditions.ts';
 import { buildSourceVersionHeader, openCopySource, rejectCopyPayload, type CopySource } from '../copy-source.ts';
@@ -44,6 +45,7 @@ export async function copyObject(request: S3Request, authz: Authorization, bucke
 
 async function attemptCopy(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const precondition = parseWritePrecondition(request);
+  await authorizePrecondition(request, authz, bucket, precondition);
   const source = await openCopySource(request);
   checkSource(request, source);
   const { metadata, protection } = await parseObjectHeaders(request, authz, bucket, await resolveTags(request, source));

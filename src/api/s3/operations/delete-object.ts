@@ -2,6 +2,7 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import { PreconditionFailedError, type Precondition } from '../../../model/transaction/guards.ts';
+import { authorizePrecondition } from '../authorization.ts';
 import { createPreconditionFailedError, parseDeletePrecondition } from '../conditions.ts';
 import { parseVersionId } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
@@ -30,6 +31,7 @@ export async function deleteObjectOrVersion(
   bucket: Bucket,
   { versionId, precondition }: { readonly versionId: string | null; readonly precondition: Precondition | null },
 ): Promise<DeleteResult> {
+  await authorizePrecondition(request, authz, bucket, precondition, versionId);
   const { objects } = request.store;
   const options = { precondition, isClientWaiting: request.exchange.isClientWaiting };
   try {

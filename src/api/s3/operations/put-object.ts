@@ -1,5 +1,6 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { authorizePrecondition } from '../authorization.ts';
 import { buildChecksumHeaders, parseExpectedChecksum } from '../checksum-headers.ts';
 import { parseWritePrecondition } from '../conditions.ts';
 import { parseEncryptionRequest } from '../encryption-headers.ts';
@@ -12,6 +13,7 @@ export const MAX_PUT_BYTES = 5 * 2 ** 30;
 
 export async function putObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const precondition = parseWritePrecondition(request);
+  await authorizePrecondition(request, authz, bucket, precondition);
   const { metadata, protection } = await parseObjectHeaders(request, authz, bucket);
   const encryption = parseEncryptionRequest(request);
   const { isClientWaiting } = request.exchange;

@@ -3,6 +3,7 @@
  * `x-dht-version` token, which is unique to each write and makes If-Match an exact compare-and-swap. Weak tags match
  * only in If-None-Match. Source: [RFC 9110] "ETag", "If-Match", "If-None-Match".
  */
+import { parseBallot } from '../../../common/domain/ballot.ts';
 import type { ObjectVersion } from '../../../model/records/object-version.ts';
 
 /** Without quotes. */
@@ -29,6 +30,12 @@ export function matchesTags(
   if (tags === 'any') return true;
   const candidates = comparison === 'weak' ? [...tags.strong, ...tags.weak] : tags.strong;
   return candidates.includes(revision) || candidates.includes(version.content.etag);
+}
+
+/** Whether an If-Match header can match by ETag, rather than only by version token or by existence. */
+export function comparesEtag(ifMatch: string | undefined): boolean {
+  const tags = ifMatch === undefined ? null : parseEntityTags(ifMatch);
+  return tags !== null && tags !== 'any' && tags.strong.some((tag) => parseBallot(tag) === null);
 }
 
 /** Returns the error detail for a failed precondition, given the request's If-Match header. */

@@ -3,16 +3,19 @@
  * router, query parser or stream objects.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { getRequiredPermission, type Action } from '../../../model/access/actions.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import { getPrincipalName } from '../../../model/access/principal.ts';
 import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
+import { isStillAuthorized, PreconditionFailedError } from '../../../model/transaction/guards.ts';
 import { rejectMissingCredentials, type RequestIdentity, type AuthRejection } from '../../http/authenticator.ts';
 import type { Admission, AdmissionHandler } from '../../http/admission.ts';
 import { describeName } from '../../http/api-operations.ts';
 import { hasRequestBody, discardBody } from '../../http/body-collector.ts';
 import type { Exchange } from '../../http/exchange.ts';
+import { comparesEtag } from './entity-tag.ts';
 import { uploadForm } from './form-upload.ts';
 import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/gateway-metrics.ts';
 import { listObjects, parseListing } from './object-listing.ts';
@@ -110,11 +113,29 @@ export class ObjectRoutes {
     const authz = await authorize(exchange, store, { ...describeCaller(exchange, identity), action }, name.name);
     exchange.audit?.recordDecision(authz !== null, action);
     if (authz === null) return denyAccess(exchange, identity, action);
-    if (method === 'PUT')
-      return await putObject(exchange, store, authz, identity.payload, this.#options.objectBytesMax);
-    if (hasRequestBody(exchange.req)) discardBody(exchange.req);
-    if (method === 'DELETE') return await deleteObject(exchange, store, authz);
+    if (method !== 'PUT' && hasRequestBody(exchange.req)) discardBody(exchange.req);
+    if (method === 'PUT' || method === 'DELETE') return await this.#write(exchange, identity, store, authz);
     return await readObject(exchange, store, authz, query, method === 'HEAD' ? 'HEAD' : 'GET');
+  }
+
+  /** An ETag can be a digest of the data, so only a client that may read the object can compare it or learn it. */
+  async #write(exchange: Exchange, identity: RequestIdentity, store: ObjectModel, authz: Authorization): Promise<void> {
+    const { method, headers } = exchange.req;
+    const authorizeRead = (): Promise<Authorization | null> =>
+      store.authorizer.authorizeName({ ...describeCaller(exchange, identity), action: 's3:GetObject' }, authz.name);
+    if (comparesEtag(headers['if-match']) && (await authorizeRead()) === null) {
+      exchange.audit?.recordDecision(false, 's3:GetObject');
+      return denyAccess(exchange, identity, 's3:GetObject');
+    }
+    try {
+      if (method === 'DELETE') await deleteObject(exchange, store, authz);
+      else await putObject(exchange, store, authz, identity.payload, this.#options.objectBytesMax);
+    } catch (error) {
+      if (!(error instanceof PreconditionFailedError) || error.version?.kind !== 'object') throw error;
+      const readAuthz = await authorizeRead();
+      if (readAuthz !== null && isStillAuthorized(readAuthz, error.version)) throw error;
+      throw new DhtError('DHT_ERR_PRECONDITION_FAILED', 'The current object does not meet the precondition.');
+    }
   }
 
   async #serveCollection(exchange: Exchange, identity: RequestIdentity, query: string): Promise<void> {
