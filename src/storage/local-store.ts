@@ -225,6 +225,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         verifyOwnership,
         syncUnlinks: () => this.#bodies.syncUnlinks(),
         waitUnlessStalled: (work) => space.waitUnlessStalled(work),
+        getFreeBytes: () => space.freeBytes,
         onCorruption: (detail, key) => {
           this.#reportCorruption(detail, key);
         },
@@ -252,6 +253,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       { directory: options.directory, bodies: options.bodies, cacheBytes: options.bodyCacheBytes },
     );
     this.#bodies.reconcile(inventory);
+    space.setFullListener(() => this.#maintenance.onVolumeFull());
     const { lostBodies } = recovered;
     if (lostBodies > 0) this.#reportCorruption(`corrupt or missing bodies in the log: ${lostBodies}`, null);
     // The newest checkpoint is corrupt, so write another to restore a fallback for recovery.

@@ -11,7 +11,9 @@
  * protect client I/O, unless the log has become oversized. Shutdown aborts the round and writes a final checkpoint if
  * that would clearly speed up the next startup.
  *
- * A full disk aborts the round, which is retried later. Any other disk error is fatal.
+ * A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`, and deleted inline
+ * bodies would stay forever. Rounds then also start after any growth (`onVolumeFull`). A round that runs out of space
+ * is aborted and retried later. Any other disk error is fatal.
  *
  * Cost: the checkpoint interval is at least the size of the last checkpoint, so checkpoints account for at most half of
  * all bytes written. Compaction copies at most one byte per byte reclaimed. Log size is bounded by
@@ -19,7 +21,7 @@
  *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
-import { elapsedMs } from '../../common/domain/instant.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -56,6 +58,8 @@ export interface LogMaintenanceDeps {
   readonly syncUnlinks: () => Promise<void>;
   /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL if log writes are blocked on disk space. */
   readonly waitUnlessStalled: (work: Promise<void>) => Promise<void>;
+  /** Free bytes on the volume, as of a few seconds ago. */
+  readonly getFreeBytes: () => number;
   readonly onFailure: (error: unknown) => void;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
@@ -92,9 +96,17 @@ const REPLAY_COST_FACTOR = 4;
 const OVERSIZE_FACTOR = 3;
 /** Shorter delays are accumulated instead of scheduling a timer. */
 const MIN_DELAY_MS = 5;
+/** On a full volume, the pause between rounds is at least this long, and this many times as long as a checkpoint. */
+const RECLAIM_PAUSE_MS = 30_000;
+const RECLAIM_PAUSE_FACTOR = 10;
+/** The pause ends early once the log has grown by this fraction of the free space. */
+const RECLAIM_GROWTH_FRACTION = 1 / 4;
+/** Compaction frees nothing until the next checkpoint, so its copies may take only this fraction of the free space. */
+const MAX_COPY_FRACTION = 1 / 2;
 
 /** Segment bytes compacted per index scan. Equals the default segment size. */
 const COMPACTION_GROUP_BYTES = 64 * 1024 * 1024;
+const NO_OP = { kind: 'drop-registers', keys: [] } as const;
 const NOTHING_COPIED: CompactionResult = { copiedBytes: 0, corruptSegments: new Set() };
 
 /** Aborts a round when the store is closing. */
@@ -107,6 +119,8 @@ export class LogMaintenance {
   /** Log position at which the next checkpoint is due. */
   #nextCheckpointPosition: number;
   #task: Promise<void> | null = null;
+  /** The end of the last round that a full volume caused. */
+  #lastReclaim: { readonly position: number; readonly at: MonotonicMs } | null = null;
   #isStopping = false;
   #isUnthrottled = false;
   #pendingDelay: { readonly timer: Timer; readonly stop: () => void } | null = null;
@@ -151,6 +165,16 @@ export class LogMaintenance {
       return;
     this.#task = this.#runAndHandleErrors(() => this.#runRound()).finally(() => {
       this.#task = null;
+    });
+  }
+
+  /** Starts a round if the log may contain new garbage. Called periodically while the volume is nearly full. */
+  onVolumeFull(): void {
+    const { log, clock } = this.#deps;
+    if (this.#task !== null || this.#isStopping || !this.#isReclaimDue()) return;
+    this.#task = this.#runAndHandleErrors(() => this.#reclaimSpace()).finally(() => {
+      this.#task = null;
+      this.#lastReclaim = { position: log.durablePosition, at: clock.monotonicNow() };
     });
   }
 
@@ -229,13 +253,40 @@ export class LogMaintenance {
     }
   }
 
+  #isReclaimDue(): boolean {
+    const { log, clock, getFreeBytes } = this.#deps;
+    // A checkpoint must not take the space that deletes need.
+    if (log.failure !== null || getFreeBytes() * MAX_COPY_FRACTION <= (this.#newestCheckpoint?.bytes ?? 0))
+      return false;
+    if (this.#lastReclaim === null) return true;
+    const growthBytes = log.durablePosition - this.#lastReclaim.position;
+    const pauseMs = Math.max(RECLAIM_PAUSE_MS, RECLAIM_PAUSE_FACTOR * this.#checkpointMs);
+    const isPauseOver = elapsedMs(this.#lastReclaim.at, clock.monotonicNow()) >= pauseMs;
+    return growthBytes > (isPauseOver ? 0 : getFreeBytes() * RECLAIM_GROWTH_FRACTION);
+  }
+
+  /** Alternates checkpoints and compaction for as long as the log shrinks. */
+  async #reclaimSpace(): Promise<void> {
+    const { log, getFreeBytes } = this.#deps;
+    // On a small volume, the garbage in the active segment alone could use up the free space.
+    const activeBytes = log.durablePosition - (log.segments.last()?.position ?? 0);
+    if (activeBytes > getFreeBytes() * RECLAIM_GROWTH_FRACTION) {
+      log.requestRotation();
+      log.append(NO_OP, null, 'none');
+    }
+    let previousBytes = Infinity;
+    while ((await this.#checkpoint()) && log.bytes < previousBytes) {
+      previousBytes = log.bytes;
+      if ((await this.#compact()) <= 0) return;
+    }
+  }
+
   /** Returns false if the log has failed. */
   async #checkpoint(): Promise<boolean> {
     const { disk, log, state, clock, verifyOwnership, syncUnlinks, waitUnlessStalled } = this.#deps;
     await verifyOwnership();
-    // Checkpoints are named by log position, so advance an idle log with a no-op record (an empty `drop-registers`).
-    if (log.durablePosition === (this.#newestCheckpoint?.position ?? 0))
-      log.append({ kind: 'drop-registers', keys: [] }, null, 'none');
+    // Checkpoints are named by log position, so advance an idle log with a no-op record.
+    if (log.durablePosition === (this.#newestCheckpoint?.position ?? 0)) log.append(NO_OP, null, 'none');
     const start = clock.monotonicNow();
     const result = await writeCheckpoint(
       { disk, log, state, syncUnlinks, waitUnlessStalled, throttle: (bytes) => this.#throttle(bytes) },
@@ -252,18 +303,8 @@ export class LogMaintenance {
   async #compact(): Promise<number> {
     const { log, state, clock, onCorruption } = this.#deps;
     const usage = this.#usage;
-    const checkpointPosition = this.#newestCheckpoint?.position ?? 0;
-    const candidates = log.segments
-      .all()
-      .filter(
-        (segment) =>
-          segment.end !== null && segment.end <= checkpointPosition && !this.#corruptSegments.has(segment.number),
-      )
-      .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
-      .filter(({ liveFraction }) => liveFraction <= this.#options.minLiveFraction)
-      .sort((a, b) => a.liveFraction - b.liveFraction);
     let reclaimedBytes = 0;
-    for (const group of groupSegments(candidates.map(({ segment }) => segment))) {
+    for (const group of groupSegments(this.#selectSparseSegments())) {
       const liveSegments = group.filter(({ number }) => usage.liveBytes(number) > 0);
       const { copiedBytes, corruptSegments: corrupt } =
         liveSegments.length === 0
@@ -287,6 +328,22 @@ export class LogMaintenance {
       reclaimedBytes -= copiedBytes;
     }
     return reclaimedBytes;
+  }
+
+  /** Returns the segments to compact, sparsest first, as far as the volume has space for their live data. */
+  #selectSparseSegments(): readonly Segment[] {
+    const { log, getFreeBytes } = this.#deps;
+    const usage = this.#usage;
+    const checkpointPosition = this.#newestCheckpoint?.position ?? 0;
+    let budgetBytes = getFreeBytes() * MAX_COPY_FRACTION;
+    return log.segments
+      .all()
+      .filter(({ number, end }) => end !== null && end <= checkpointPosition && !this.#corruptSegments.has(number))
+      .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
+      .filter(({ liveFraction }) => liveFraction <= this.#options.minLiveFraction)
+      .sort((a, b) => a.liveFraction - b.liveFraction)
+      .map(({ segment }) => segment)
+      .filter(({ number }) => (budgetBytes -= usage.liveBytes(number)) >= 0);
   }
 
   /** Adopts a durable checkpoint and deletes the checkpoints and segments that are now obsolete. */

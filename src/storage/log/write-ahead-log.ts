@@ -114,6 +114,7 @@ export class WriteAheadLog {
   #boundaryCallbacks: ((boundary: LogBoundary | null) => void)[] = [];
   readonly #zeros: Buffer;
   #failure: Error | null = null;
+  #isRotationRequested = false;
 
   constructor(deps: LogDeps, options: LogOptions, segments: LogSegments, end: LogEnd) {
     this.#deps = deps;
@@ -283,6 +284,11 @@ export class WriteAheadLog {
     return batch;
   }
 
+  /** Makes the next batch start a new segment, so that the active one can be compacted and deleted. */
+  requestRotation(): void {
+    this.#isRotationRequested = true;
+  }
+
   #notifyBoundary(boundary: LogBoundary | null): void {
     const callbacks = this.#boundaryCallbacks;
     this.#boundaryCallbacks = [];
@@ -291,10 +297,12 @@ export class WriteAheadLog {
 
   async #writeDurably(batch: Batch): Promise<void> {
     let segment = this.#segments.last();
+    const limitBytes = this.#isRotationRequested ? 0 : this.#options.segmentBytes;
+    this.#isRotationRequested = false;
     const isFull =
       segment !== null &&
       batch.position > segment.position &&
-      batch.position - segment.position + batch.writer.length + SEGMENT_HEADER_BYTES > this.#options.segmentBytes;
+      batch.position - segment.position + batch.writer.length + SEGMENT_HEADER_BYTES > limitBytes;
     if (segment === null || isFull) {
       segment = await this.#createSegment((segment?.number ?? 0) + 1, batch);
     }

@@ -115,6 +115,7 @@ export class SpaceGuard {
   /** Number of blocked log writes. */
   #blockedWrites = 0;
   readonly #stallListeners = new Set<() => void>();
+  #onFull: (() => void) | null = null;
   readonly #timers = new Set<Timer>();
   #ballastWrite: Promise<void> | null = null;
   #isClosed = false;
@@ -148,6 +149,16 @@ export class SpaceGuard {
 
   get isStalled(): boolean {
     return this.#blockedWrites > 0;
+  }
+
+  /** Free bytes as of the last sample. */
+  get freeBytes(): number {
+    return this.#space.totalBytes === 0 ? Infinity : this.#space.freeBytes;
+  }
+
+  /** Sets the function that is called after each sample that finds the volume too full for client writes. */
+  setFullListener(listener: () => void): void {
+    this.#onFull = listener;
   }
 
   view(): SpaceView {
@@ -296,6 +307,7 @@ export class SpaceGuard {
     };
     this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
+    if (isAtLeast(level, 'full')) this.#onFull?.();
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);

@@ -291,3 +291,68 @@ describe('a full volume', () => {
     },
   );
 });
+
+describe('a volume that is full of small objects', () => {
+  const BODY_BYTES = 16_000;
+
+  /** Fills a volume. `pass` lets some seconds go by. */
+  async function createFullStore(segmentBytes = 64 * 1024): Promise<{
+    store: LocalStore;
+    disk: SimDisk;
+    count: number;
+    pass: (seconds: number) => Promise<void>;
+  }> {
+    const clock = createTestClock();
+    const disk = createDisk(3 * MIB);
+    const maintenance = { ...storeOptions.maintenance, checkpointBytes: 256 * MIB };
+    const store = await openStoreOrThrow(disk.boot(), { segmentBytes, maintenance }, { clock });
+    const pass = async (seconds: number): Promise<void> => {
+      for (let i = 0; i < seconds; i++) {
+        clock.advance(1000);
+        await new Promise(setImmediate);
+      }
+    };
+    let count = 0;
+    while (store.spaceView().level !== 'full') {
+      await put(store, ++count, BODY_BYTES);
+      await pass(1);
+    }
+    return { store, disk, count, pass };
+  }
+
+  test.each([
+    ['all', () => false],
+    ['two thirds', (n: number) => n % 3 === 0],
+  ])('regains space after %s of them are deleted, without ever running out', async (_, isKept) => {
+    const { store, disk, count, pass } = await createFullStore();
+    const numbers = Array.from({ length: count }, (_, i) => i + 1);
+    for (const n of numbers.filter((each) => !isKept(each)))
+      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(1000), tombstone(ballot(1000)));
+    await pass(120);
+    expect(store.spaceView()).toMatchObject({ level: 'ample', isStalled: false, lastRejection: null });
+    disk.crash();
+    const recovered = await openStoreOrThrow(disk.boot());
+    expect(numbers.filter((n) => isStored(recovered, n))).toEqual(numbers.filter(isKept));
+    await recovered.close();
+  });
+
+  test.each([64 * 1024, MIB])('is not exhausted by rewrites that bypass the limit (segments of %i)', async (bytes) => {
+    const { store, pass } = await createFullStore(bytes);
+    const key = buildKeyAt(1000);
+    for (let n = 1000; n < 1200 && !store.spaceView().isStalled; n++) {
+      const body = { bodyId: bodyId(n), bytes: Buffer.alloc(4000) };
+      void store.promise(key, 'file 1', ballot(n), body, 'frees-space');
+      void store.accept(key, 'file 1', ballot(n), buildLiveRecord(ballot(n), bodyId(n), 4000), 'frees-space');
+      await pass(1);
+    }
+    expect(store.spaceView().isStalled).toBe(false);
+  });
+
+  test('writes no more checkpoints while it is idle', async () => {
+    const { store, pass } = await createFullStore();
+    await pass(120);
+    const { checkpoints } = store.maintenanceStats();
+    await pass(120);
+    expect(store.maintenanceStats().checkpoints).toBe(checkpoints);
+  });
+});
