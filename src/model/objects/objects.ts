@@ -1,6 +1,7 @@
 /** The object operations behind every API. Each change is one transaction (transaction.ts) with one plan (plans.ts). */
 import { hash } from 'node:crypto';
 import { formatBallot } from '../../common/domain/ballot.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
@@ -11,6 +12,7 @@ import { getCanonicalId } from '../access/principal.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
+import { NO_STORAGE } from '../buckets/usage.ts';
 import type { Ciphers, EncryptionRequest, ObjectCipher } from '../encryption/object-cipher.ts';
 import type { ChecksumAlgorithm } from '../records/checksums.ts';
 import { signContent } from '../records/content-mac.ts';
@@ -22,10 +24,16 @@ import type {
   ObjectVersion,
   Version,
 } from '../records/object-version.ts';
-import { checkMetadataSize } from '../records/record-codec.ts';
+import { checkMetadataSize, measureMetadata } from '../records/record-codec.ts';
 import type { EventType } from '../records/records.ts';
 import { getDeclaredSize, protectDigests, stageBody, type BodyInput } from '../transaction/body-pipeline.ts';
-import { getAddedVersion, measureVersion, releaseDestroyed, withReservation } from '../transaction/commit-results.ts';
+import {
+  getAddedVersion,
+  measureVersion,
+  releaseDestroyed,
+  requestVersionQuota,
+  withReservation,
+} from '../transaction/commit-results.ts';
 import {
   createBucketCreatedError,
   createGuard,
@@ -107,6 +115,9 @@ export interface ProtectionUpdate {
   readonly freesSpace?: boolean;
 }
 
+/** Rejections by a full disk, index or outbox, from which writes that free space are exempt. */
+const CAPACITY_ERRORS = new Set<ErrorCode>(['DHT_ERR_DISK_FULL', 'DHT_ERR_INDEX_FULL', 'DHT_ERR_OVERLOADED']);
+
 /**
  * Every method throws ModelError if the request is rejected, and DhtError if the cluster fails. `isOutcomeUnknown`
  * tells whether the change may have been committed regardless.
@@ -157,18 +168,17 @@ export class Objects {
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const guard = createGuard(authz, precondition, 'key');
     const identity = await this.#identify(authz.name, request, ['delete', precondition?.id], null);
-    const run = (planGuard: Guard): Promise<Commit | null> =>
+    const run = (planGuard: Guard, freesSpace: boolean): Promise<Commit | null> =>
       this.#run(authz, bucket, {
         plan: (context) => planDelete(context, planGuard, imported),
         event: (change) => `ObjectRemoved:${getDeletionEvent(change)}`,
         identity,
-        // A delete marker frees nothing, unless it replaces the null version.
-        freesSpace: bucket?.versioning !== 'enabled',
+        freesSpace,
         isClientWaiting: request.isClientWaiting,
       });
     const commit = await (bucket === null || bucket.versioning === 'off'
-      ? run(guard)
-      : this.#mark(authz, bucket, guard, run));
+      ? run(guard, true)
+      : this.#mark(authz, bucket, guard, (markGuard) => runMarkerWrite(bucket, markGuard, run)));
     const isMarker = commit !== null && commit.bucket !== null && commit.bucket.versioning !== 'off';
     return {
       marker: isMarker ? getAddedVersion(commit, { kind: 'delete-marker' }, imported) : null,
@@ -203,6 +213,7 @@ export class Objects {
    *
    * @param versionId - Null for the current version.
    * @returns The ID of the version, or null if it does not exist or is a delete marker.
+   * @throws ModelError QuotaExceeded if larger tags or a larger ACL exceed the bucket's metadata limit.
    */
   async updateProtection(
     authz: Authorization,
@@ -210,11 +221,23 @@ export class Objects {
     { event, change, freesSpace = false }: ProtectionUpdate,
   ): Promise<string | null> {
     const guard = createGuard(authz, null, 'version');
-    const commit = await this.#run(authz, await findAuthorizedBucket(this.#deps.buckets, authz), {
-      plan: (context) => planProtect(context, versionId, guard, change),
-      event,
-      freesSpace,
+    const { buckets, quotas } = this.#deps;
+    const bucket = await findAuthorizedBucket(buckets, authz);
+    // The plan can run several times, and only its last run commits.
+    const growth = { latest: 0, reserved: 0 };
+    const commit = await withReservation(quotas, bucket, { amount: NO_STORAGE }, (reservation) => {
+      const changeWithinQuota: typeof change = (version) => {
+        const set = change(version);
+        growth.latest = measureGrowth(version, set);
+        reservation?.add({ ...NO_STORAGE, metadataBytes: Math.max(growth.latest - growth.reserved, 0) });
+        growth.reserved = Math.max(growth.latest, growth.reserved);
+        return set;
+      };
+      const plan: TransactionRequest['plan'] = (context) => planProtect(context, versionId, guard, changeWithinQuota);
+      return this.#run(authz, bucket, { plan, event, freesSpace });
     });
+    if (commit !== null && bucket !== null)
+      quotas.release(bucket, { ...NO_STORAGE, metadataBytes: growth.reserved - growth.latest });
     return commit?.change?.subject?.id ?? null;
   }
 
@@ -231,7 +254,8 @@ export class Objects {
     if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !request.identity?.opId)
       await this.#deps.transactions.check({ name: authz.name, bucket }, guard);
     const amount = measureVersion(authz.name, size ?? 0, request);
-    return await withReservation(this.#deps.quotas, bucket, amount, async (reservation) => {
+    const quota = requestVersionQuota(this.#deps.transactions, { name: authz.name, bucket }, amount, size === null);
+    return await withReservation(this.#deps.quotas, bucket, quota, async (reservation) => {
       const body = await stageBody(this.#deps, authz.name, request.body, cipher, reservation);
       const { checksum, sha256 } = body.digests;
       const { salt } = body.stored;
@@ -306,7 +330,8 @@ export class Objects {
     // Without versioning, the copy replaces its source and takes no additional space.
     const keptBytes = bucket?.versioning === 'off' ? content.size : 0;
     const amount = measureVersion(authz.name, content.size - keptBytes, request);
-    const commit = await withReservation(this.#deps.quotas, bucket, amount, () =>
+    const quota = requestVersionQuota(this.#deps.transactions, { name: authz.name, bucket }, amount);
+    const commit = await withReservation(this.#deps.quotas, bucket, quota, () =>
       this.#run(
         authz,
         bucket,
@@ -329,7 +354,9 @@ export class Objects {
     run: (guard: Guard) => Promise<Commit | null>,
   ): Promise<Commit | null> {
     try {
-      return await withReservation(this.#deps.quotas, bucket, measureVersion(name, 0, null), () => run(guard));
+      return await withReservation(this.#deps.quotas, bucket, { amount: measureVersion(name, 0, null) }, () =>
+        run(guard),
+      );
     } catch (error) {
       if (!(error instanceof ModelError) || error.code !== 'QuotaExceeded') throw error;
       return await run(function* (current, context) {
@@ -354,8 +381,34 @@ export class Objects {
   }
 }
 
+/**
+ * A delete marker frees nothing, and so may bypass the capacity limits only if it replaces the null version. Otherwise
+ * deleting missing keys could use up the space that is reserved for deletes.
+ */
+async function runMarkerWrite(
+  { versioning }: Bucket,
+  guard: Guard,
+  run: (guard: Guard, freesSpace: boolean) => Promise<Commit | null>,
+): Promise<Commit | null> {
+  try {
+    return await run(guard, false);
+  } catch (error) {
+    if (versioning !== 'suspended' || !(error instanceof DhtError) || !CAPACITY_ERRORS.has(error.code)) throw error;
+    return await run(function* (current, context) {
+      yield* guard(current, context);
+      if (current === null || context.head.nullSeq === null) throw error;
+    }, true);
+  }
+}
+
 export function getDeletionEvent({ current }: Change): 'Delete' | 'DeleteMarkerCreated' {
   return current.kind === 'added' ? 'DeleteMarkerCreated' : 'Delete';
+}
+
+/** Returns the bytes that new tags or a new ACL add. A lock has a small fixed size, and no quota may prevent it. */
+function measureGrowth(version: ObjectVersion, set: Partial<ObjectProtection>): number {
+  if (set.tags === undefined && set.acl === undefined) return 0;
+  return measureMetadata({ ...version, protection: { ...version.protection, ...set } }) - measureMetadata(version);
 }
 
 /** A small body is cheap to rewrite, which also gives the copy the checksum that AWS would. */

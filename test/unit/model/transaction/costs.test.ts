@@ -124,6 +124,16 @@ describe('full disks', () => {
     },
   );
 
+  test('reject a delete marker that replaces no null version, with versioning suspended', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    await fixture.put('versioned');
+    await fixture.configure({ versioning: 'suspended' });
+    fixture.registers.isFull = true;
+    for (const key of ['a', 'missing'])
+      await expect(fixture.delete(key)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    expect(await fixture.listVersionBodies()).toEqual(['versioned']);
+  });
+
   test('accept revoking access to versions and buckets', async () => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
     const acl = [{ grantee: { user: 'bob' }, permission: 'READ' }] as const;
