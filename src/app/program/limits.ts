@@ -24,11 +24,14 @@ const MAX_PROBE_CONNECTIONS = 32;
 /** Limit on concurrent TLS handshakes on the peer port. Each handshake can use 250 KiB before authentication. */
 const MAX_HANDSHAKES = 256;
 
-/** Thresholds for disconnecting stalled clients. A download may stall for 30 s (three checks, 10 s apart). */
+/**
+ * Thresholds for disconnecting stalled clients. A download may stall for 100 s: a client that reads 16 KiB/s needs 85 s
+ * to drain a third of Linux's 4 MiB send buffer, and the server sees no progress until then.
+ */
 export const HTTP_STALL_THRESHOLDS: ProgressOptions = {
   intervalMs: 10_000,
   sentBytesMin: 10 * 1024,
-  stalledChecksMax: 3,
+  stalledChecksMax: 10,
 };
 
 /** Returns the connection limit of each port, before the open file limit is applied. */

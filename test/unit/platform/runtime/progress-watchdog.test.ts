@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { beforeEach, describe, expect, test } from '@jest/globals';
+import { HTTP_STALL_THRESHOLDS } from '../../../../src/app/program/limits.ts';
 import { ProgressWatchdog, type WatchedConnection } from '../../../../src/platform/runtime/progress-watchdog.ts';
 
 const MIN_PROGRESS_BYTES = 10_000;
@@ -66,6 +67,18 @@ describe('ProgressWatchdog', () => {
       check();
     }
     expect(socket.isDestroyed).toBe(true);
+  });
+
+  test('keeps a client that reads 16 KiB/s from a full 4 MiB send buffer', () => {
+    const watchdog = new ProgressWatchdog(HTTP_STALL_THRESHOLDS);
+    Object.assign(res, { writableNeedDrain: true });
+    const connection = { socket, exchange: { req, res } } as unknown as WatchedConnection;
+    const burstBytes = 2 ** 22 / 3;
+    for (let ms = 0; ms < 600_000; ms += HTTP_STALL_THRESHOLDS.intervalMs) {
+      socket.bytesWritten = Math.floor(((ms / 1000) * 16 * 1024) / burstBytes) * burstBytes;
+      watchdog.check([connection]);
+    }
+    expect(socket.isDestroyed).toBe(false);
   });
 
   test('keeps a download that progresses in bursts', () => {
