@@ -23,7 +23,8 @@ type WrappedKey = ManagedKey & { readonly wrappedKey: string; readonly keyVersio
 
 /**
  * `nonce` makes the object's key unique, although the client reuses its own key. `keyCheck` is an HMAC of the nonce
- * that recognizes the client's key. With the key's MD5 instead, anyone could forge a record of release 0.2. Both are hex.
+ * that recognizes the client's key. With the key's MD5 instead, anyone could forge a record of release 0.2.
+ * Both are hex.
  */
 interface CustomerKeyCheck {
   readonly kind: 'sse-c';

@@ -9,6 +9,7 @@ import { Documents } from '../../../../src/model/documents/documents.ts';
 import type { EncryptionServices } from '../../../../src/model/encryption/encryption-services.ts';
 import { isProtectedEtag, type Encryption, type ObjectCipher } from '../../../../src/model/encryption/object-cipher.ts';
 import { Identities } from '../../../../src/model/identity/identities.ts';
+import { computePartMac, signContent } from '../../../../src/model/records/content-mac.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
@@ -65,6 +66,23 @@ test.each(LEGACY_OBJECTS)('a new part of an AES-CTR upload with $encryption.kind
   expect(reader.revealChecksum(writer.protectChecksum('checksum'))).toBe('checksum');
   expect(() => writer.encryptBytes(Buffer.from(plaintext), stored.salt)).toThrow('salt');
   expect(writer.satisfies({ kind: 'sse-s3' })).toBe(false);
+});
+
+test('the MACs of versions and parts never change', async () => {
+  const { encryption, salt, etag } = objects.at(-1) as (typeof objects)[0];
+  const cipher = await open(encryption);
+  const checksum = { algorithm: 'CRC32', type: 'COMPOSITE', value: 'checksum' } as const;
+  const fields = { size: 43, etag, checksum, encryption };
+  const upload = { kind: 'upload', uploadId: 'upload', manifestId: 'manifest', partCount: 2 } as const;
+  expect([
+    (await signContent(services.ciphers, name, { ...fields, data: { kind: 'body', salt } }, cipher)).mac,
+    (await signContent(services.ciphers, name, { ...fields, data: upload }, null)).mac,
+    computePartMac({ ...fields, number: 1, salt }, cipher),
+  ]).toEqual([
+    '1eefcaf626026821be65fd687b972c6129d07f4b245ce6ceba9bd096d1093aa0',
+    'keyring:58268731b9a7413029a46e6273a3d0e8c1a0a03821dff302bf1911eb41af8e8e',
+    '287982e96905362d18cac008d176a30e6f1cc44c407140a3129d8a3d7b404596',
+  ]);
 });
 
 test('disabling a registered key blocks the AES-CTR objects that name it', async () => {

@@ -1,9 +1,11 @@
 /** An attacker who has no key rewrites the records of an encrypted object on every replica. */
 import { hash } from 'node:crypto';
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import { KEYRING_NAME } from '../../../../src/model/documents/reserved-names.ts';
 import type { CustomerKey, EncryptionRequest } from '../../../../src/model/encryption/object-cipher.ts';
+import { Keyring } from '../../../../src/model/identity/keyring.ts';
 import type { ObjectContent } from '../../../../src/model/records/object-version.ts';
 import { readAllBytes, type MultipartData } from '../../../../src/model/uploads/upload-data.ts';
 import type { ManifestPart, PartRow } from '../../../../src/model/uploads/upload-records.ts';
@@ -120,6 +122,17 @@ test.each(REQUESTS)('an upload with $kind cannot be completed with a truncated p
   const [name = ''] = listRows(fixture, 'part');
   setValue(fixture, name, { ...(getValue(fixture, name) as PartRow), size: 0 });
   await expect(completeParts(fixture, upload, [1], { customerKey })).rejects.toMatchObject(DAMAGED);
+});
+
+test('without a cluster secret, an SSE-C upload can be completed only with its key', async () => {
+  const fixture = await StoreFixture.create();
+  jest.spyOn(Keyring.prototype, 'isConfigured', 'get').mockReturnValueOnce(false);
+  const upload = await createUpload(fixture, { encryption: SSE_C });
+  await putPart(fixture, upload, 1, 'aa', CUSTOMER_KEY);
+  await expect(completeParts(fixture, upload, [1], {})).rejects.toMatchObject({ code: 'InvalidRequest' });
+  await completeParts(fixture, upload, [1], { customerKey: CUSTOMER_KEY });
+  expect(await read(fixture, CUSTOMER_KEY)).toBe('aa');
+  expect(fixture.registers.listLiveKeys()).not.toContain(KEYRING_NAME);
 });
 
 test('the stored ETags of an SSE-C upload do not reveal that two parts are equal', async () => {
