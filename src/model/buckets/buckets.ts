@@ -114,10 +114,14 @@ export class Buckets {
   }
 
   /** Visits the named buckets that exist, in order. Holds only a few at a time, and yields to the event loop. */
-  async scan(names: readonly string[], visit: (bucket: Bucket) => Promise<void> | void): Promise<void> {
+  async scan(
+    names: readonly string[],
+    visit: (bucket: Bucket) => Promise<void> | void,
+    isDone = (): boolean => false,
+  ): Promise<void> {
     const { clock } = this.#deps;
     let yieldedAt = clock.monotonicNow();
-    for (let at = 0; at < names.length; at += READ_CONCURRENCY)
+    for (let at = 0; at < names.length && !isDone(); at += READ_CONCURRENCY)
       for (const bucket of await Promise.all(names.slice(at, at + READ_CONCURRENCY).map((name) => this.find(name)))) {
         if (bucket !== null) await visit(bucket);
         if (elapsedMs(yieldedAt, clock.monotonicNow()) < SCAN_SLICE_MS) continue;
@@ -131,11 +135,13 @@ export class Buckets {
    *
    * @param summarize - Must not retain the bucket, whose settings can take hundreds of KiB.
    * @param isClientWaiting - False once the client has disconnected; a queued listing then fails.
+   * @param page - Selects the first `limit` such buckets whose names start with `prefix` and follow `after`.
    */
   async listFor<T>(
     principal: Principal,
     summarize: (bucket: Bucket) => Promise<T> | T,
     isClientWaiting: () => boolean,
+    { prefix = '', after = '', limit = Infinity }: { prefix?: string; after?: string; limit?: number } = {},
   ): Promise<readonly T[]> {
     if (principal.kind === 'anonymous') return [];
     const { grants } = principal;
@@ -145,10 +151,12 @@ export class Buckets {
     const summaries: T[] = [];
     await this.#listings.run(user ?? '', 1, async () => {
       if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
-      await this.scan(await this.listNames(), async (bucket) => {
-        if (isAdmin(principal) || bucket.owner === user || isGranted(bucket.name))
+      const names = (await this.listNames()).filter((name) => name.startsWith(prefix) && name > after);
+      const visit = async (bucket: Bucket): Promise<void> => {
+        if (summaries.length < limit && (isAdmin(principal) || bucket.owner === user || isGranted(bucket.name)))
           summaries.push(await summarize(bucket));
-      });
+      };
+      await this.scan(names, visit, () => summaries.length >= limit);
     });
     return summaries;
   }

@@ -12,18 +12,11 @@ export async function listBuckets(request: S3Request): Promise<void> {
   const continuationToken = query.get('continuation-token') ?? '';
   const isInRegion = (query.get('bucket-region') || request.region) === request.region;
   const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
-  const page: ReturnType<typeof summarize>[] = [];
-  let nextToken: string | null = null;
-  const buckets = await store.buckets.listFor(principal, summarize, request.exchange.isClientWaiting);
+  const range = { prefix, after: continuationToken, limit: isInRegion ? limit + 1 : 0 };
+  const buckets = await store.buckets.listFor(principal, summarize, request.exchange.isClientWaiting, range);
   await request.exchange.recheckAccess();
-  for (const bucket of buckets) {
-    if (!isInRegion || !bucket.name.startsWith(prefix) || bucket.name <= continuationToken) continue;
-    if (page.length === limit) {
-      nextToken = page.at(-1)?.name ?? null;
-      break;
-    }
-    page.push(bucket);
-  }
+  const page = buckets.slice(0, limit);
+  const nextToken = buckets.length > limit ? (page.at(-1)?.name ?? null) : null;
   request.respondXml([
     'ListAllMyBucketsResult',
     [
