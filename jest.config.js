@@ -24,6 +24,7 @@ const SLOW_TESTS = [
   'test/integration/node-loss.test.ts',
   'test/integration/object-write-cost.test.ts',
   'test/integration/program.test.ts',
+  'test/simulation/cluster/object-model.test.ts',
   'test/simulation/cluster/system-restore.test.ts',
   'test/simulation/must-fail/explorer-rules.test.ts',
   'test/simulation/must-fail/layout-rules.test.ts',
@@ -40,6 +41,7 @@ const SLOW_TESTS = [
   'test/unit/chaos/cluster-nemesis.test.ts',
   'test/unit/cli/commands/tool-arguments.test.ts',
   'test/unit/kv/replication/listing-costs.test.ts',
+  'test/unit/model/documents/many-records.test.ts',
   'test/unit/model/migration/migration.test.ts',
   'test/unit/model/objects/listing-costs.test.ts',
 ];

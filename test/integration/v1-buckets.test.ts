@@ -71,7 +71,47 @@ test('a transfer moves access from the previous owner to the new one', async () 
 
 test('a transfer requires an administrator, and a bucket and user that exist', async () => {
   expect(await transfer(anna, 'root')).toBe(401);
+  await gateway.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: true, roles: ['see', 'run'] }, 'any');
+  expect(await transfer(anna, 'root')).toBe(401);
   expect(await transfer(ROOT_KEY, 'missing')).toBe(404);
   expect(await transfer(ROOT_KEY, 'anna', 'missing')).toBe(404);
   expect(await getReadStatus(anna)).toBe(200);
+});
+
+test.each([
+  ['PUT', 'Get', 403],
+  ['DELETE', 'Get', 403],
+  ['PUT', 'Put', 200],
+  ['DELETE', 'Put', 204],
+])('%s of a quota with only s3:%sBucketQuota returns %i', async (method, verb, status) => {
+  const credential = await gateway.addUser('bert', [{ resource: 'photos/', rights: ['administer'] }]);
+  const Action = verb === 'Get' ? 's3:PutBucketQuota' : 's3:GetBucketQuota';
+  const Statement = [{ Effect: 'Deny', Principal: '*', Action, Resource: 'arn:aws:s3:::photos' }];
+  const policy = JSON.stringify({ Version: '2012-10-17', Statement });
+  expect((await gateway.send('PUT', '/photos?policy', { body: policy })).status).toBe(204);
+  const body = method === 'PUT' ? '{"bytes":1}' : '';
+  expect((await gateway.send(method, '/v1/buckets/photos/quota', { credential, body })).status).toBe(status);
+});
+
+test.each(['PUT', 'DELETE'])(
+  '%s of a quota does not apply to a bucket that is re-created meanwhile',
+  async (method) => {
+    const { store } = gateway;
+    const quota = { bytes: 100, objects: null };
+    await gateway.send('DELETE', '/photos/in/a');
+    const update = store.buckets.update.bind(store.buckets);
+    store.buckets.update = async (target, change) => {
+      store.buckets.update = update;
+      await store.buckets.delete('photos');
+      await store.buckets.create('photos', { owner: 'root', quota }, false);
+      await update(target, change);
+    };
+    const body = method === 'PUT' ? '{"bytes":1}' : '';
+    expect((await gateway.send(method, '/v1/buckets/photos/quota', { credential: anna, body })).status).toBe(404);
+    expect(await store.buckets.get('photos')).toMatchObject({ quota });
+  },
+);
+
+test('the bucket list omits a bucket whose name only starts that of a granted one', async () => {
+  expect(await listUsage(await gateway.addUser('bert', [{ resource: 'photos2/', rights: ['list'] }]))).toEqual({});
 });

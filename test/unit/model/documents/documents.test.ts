@@ -35,3 +35,12 @@ test('lists names across multiple pages', async () => {
   await documents.write('b/x', 1, { kind: 'none' });
   expect(await documents.listNames('a/')).toEqual(names);
 });
+
+test('concurrent updates through different nodes are all applied', async () => {
+  const registers = new MemoryObjects();
+  await new Documents(registers).write('count', 0, { kind: 'absent' });
+  const increment = (): Promise<unknown> =>
+    new Documents(registers.connect()).update('count', ({ value }) => Number(value) + 1);
+  await Promise.all([increment(), increment(), increment()]);
+  expect(await new Documents(registers).read('count')).toMatchObject({ value: 3 });
+});

@@ -29,3 +29,11 @@ test('retries revoking the previous root key after a failed rotation', async () 
   await requirement.enable('second', shareRootKey);
   expect(previousIds).toEqual([null, 'first', 'first', 'second']);
 });
+
+test('a full disk accepts enabling authentication', async () => {
+  const registers = Object.assign(new MemoryObjects(), { isFull: true });
+  await new AuthRequirement(new Documents(registers)).enable('first', () => Promise.resolve());
+  const requirement = new AuthRequirement(new Documents(registers));
+  await requirement.refresh();
+  expect(requirement.isRequired).toBe(true);
+});

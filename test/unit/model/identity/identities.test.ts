@@ -152,6 +152,59 @@ describe('access keys', () => {
     expect(await new Documents(store).listNames(USER_KEY_PREFIX)).toEqual([]);
   });
 
+  test('a deleted key is invalid at once on the node that deleted it', async () => {
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    // The first use updates the key, which evicts it from the cache.
+    for (let i = 0; i < 2; i++) {
+      await identities.findKey(CREDENTIAL.id);
+      await new Promise(setImmediate);
+    }
+    await identities.deleteKey(CREDENTIAL.id);
+    expect(await identities.findKey(CREDENTIAL.id)).toBeNull();
+  });
+
+  test("deleting a user spares another user's key that an outdated index entry names", async () => {
+    await identities.saveUser({ ...ANNA, name: 'bert' }, 'create');
+    await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
+    await new Documents(store).write(`${USER_KEY_PREFIX}bert/${CREDENTIAL.id}/1`, {}, { kind: 'none' });
+    await identities.deleteUser('bert');
+    expect(await identities.findKey(CREDENTIAL.id)).toMatchObject(CREDENTIAL);
+  });
+
+  test('deleting a user spares the index entry of a key that a new user of that name is creating', async () => {
+    const list = store.list.bind(store);
+    const entry = `${USER_KEY_PREFIX}anna/new-key/1`;
+    store.list = async (request) => {
+      store.list = list;
+      await createNode().saveUser(ANNA, 'create');
+      await new Documents(store).write(entry, {}, { kind: 'none' });
+      return await list(request);
+    };
+    await identities.deleteUser('anna');
+    expect(store.listLiveKeys()).toContain(entry);
+  });
+
+  test('a lookup that read a user before its deletion does not cache the user', async () => {
+    const get = store.get.bind(store);
+    store.get = async (request) => {
+      store.get = get;
+      const outcome = await get(request);
+      await identities.deleteUser('anna');
+      return outcome;
+    };
+    await identities.findUser('anna');
+    expect(await identities.findUser('anna')).toBeNull();
+  });
+
+  test('only one of two concurrent requests creates a key', async () => {
+    const secrets = ['first-secret', 'second-secret'];
+    const results = await Promise.allSettled(
+      secrets.map((secret) => identities.createKey('anna', { credential: { id: 'key', secret }, expiresMs: null })),
+    );
+    const created = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value.secret] : []));
+    expect(created).toEqual([(await createNode().findKey('key'))?.secret]);
+  });
+
   test.each([
     ['a duplicate ID', CREDENTIAL, 'anna', 'DHT_ERR_CONFLICT'],
     ["the root key's ID", { ...CREDENTIAL, id: ROOT.id }, 'anna', 'DHT_ERR_CONFLICT'],

@@ -56,6 +56,24 @@ test('nodes that initialize concurrently agree on one master key', async () => {
     for (const ciphertext of ciphertexts) expect(await keyring.decrypt(ciphertext, 'x')).toBe('hello');
 });
 
+test('a node that pauses while it creates the master key does not replace one that is in use', async () => {
+  const store = new MemoryObjects();
+  let ciphertext = '';
+  store.beforeOperation = async (operation) => {
+    if (operation !== 'update') return;
+    store.beforeOperation = () => Promise.resolve();
+    ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'x');
+  };
+  await createKeyring(store, OLD_KEY).encrypt('late', 'x');
+  expect(await createKeyring(store, OLD_KEY).decrypt(ciphertext, 'x')).toBe('hello');
+});
+
+test('a full disk accepts the master key, which a revocation may be the first to need', async () => {
+  const store = Object.assign(new MemoryObjects(), { isFull: true });
+  await createKeyring(store, OLD_KEY).encrypt('hello', 'x');
+  expect(store.listLiveKeys()).toEqual([KEYRING_NAME]);
+});
+
 test('decryption never creates a missing keyring', async () => {
   const store = new MemoryObjects();
   const keyring = createKeyring(store, OLD_KEY);

@@ -307,6 +307,16 @@ describe('AbortIncompleteMultipartUpload', () => {
     expect(countRows(fixture, 'upload-entry')).toBe(1);
   });
 
+  test('keeps an upload if the rule is disabled after the scan has found it', async () => {
+    const fixture = await setUp(ABORT);
+    await fixture.startUpload('part');
+    fixture.runBefore(isObjectRead, () =>
+      fixture.configure({ lifecycle: [buildLifecycleRule({ ...ABORT, isEnabled: false })] }),
+    );
+    await scanAfter(fixture, 2);
+    expect(countRows(fixture, 'upload-entry')).toBe(1);
+  });
+
   test('keeps an upload if the rule is removed during the scan', async () => {
     const fixture = await setUp(ABORT);
     await fixture.startUpload('data');
@@ -390,6 +400,15 @@ describe('a scan', () => {
     // The usage report is refused.
     await expect(fixture.node.jobs.runScan()).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     expect([await fixture.listVersionBodies(), countRows(fixture, 'upload-entry')]).toEqual([['new'], 0]);
+  });
+
+  test('expires an unversioned object on a full disk', async () => {
+    const fixture = await setUp(EXPIRE, 'off');
+    await fixture.put('data');
+    await fixture.advance(2 * DAY_MS);
+    fixture.registers.isFull = true;
+    await fixture.node.jobs.runScan().catch(() => undefined);
+    expect(await fixture.read()).toBeNull();
   });
 
   test('runs several times in a shortened day', async () => {

@@ -230,6 +230,18 @@ describe('a consumer that is down', () => {
   });
 });
 
+test('a delivery to one latest-state subscription leaves the flag of another one', async () => {
+  const second: Subscription = { ...MIRROR, id: 'second-mirror' };
+  const fixture = await setUp([MIRROR, second]);
+  const delivered = new Consumer(MIRROR, fixture.node);
+  await write(fixture, 0, 1);
+  await fixture.node.jobs.runDueWork();
+  const worker = new JobNode(fixture);
+  const delayed = new Consumer(second, worker);
+  await worker.jobs.runDueWork();
+  expect([delivered.deliveries.length, delayed.deliveries.length]).toEqual([1, 1]);
+});
+
 test('a latest-state subscription is told once, and again if a commit came between', async () => {
   const fixture = await setUp([MIRROR]);
   const consumer = new Consumer(MIRROR, fixture.node);
@@ -254,6 +266,18 @@ describe('a deleted bucket', () => {
     consumer.behave = succeed;
     await fixture.node.buckets.delete(BUCKET);
     expect([consumer.sizes.length, mirror.deliveries.length]).toEqual([51, 1]);
+  });
+
+  test.each([
+    ['an event in a head', FIRST, false],
+    ['a latest-state flag', MIRROR, false],
+    ['an event segment', FIRST, true],
+  ])('is blocked by only %s', async (_, subscription, isSpilled) => {
+    const fixture = await setUp([subscription]);
+    await write(fixture, 0, isSpilled ? 50 : 1);
+    await fixture.delete();
+    if (isSpilled) fixture.registers.entries.delete(`${BUCKET}/a`);
+    await expect(fixture.run(fixture.node.buckets.delete(BUCKET))).rejects.toMatchObject({ code: 'BucketNotEmpty' });
   });
 
   test.each([false, true])('drops the events of a write that lost to it (re-created: %s)', async (isRecreated) => {

@@ -139,11 +139,14 @@ describe('the leftovers of a crash in release 0.2', () => {
     expect(await readVersions(model, 'vers')).toEqual([]);
   });
 
-  test('a superseded null version that is locked gets an ID', async () => {
+  test.each<Attributes>([
+    { 'legal-hold': 'ON' },
+    { 'retention-mode': 'COMPLIANCE', 'retain-until': String(Date.UTC(2100, 0)) },
+  ])('a superseded null version that is locked by %j gets an ID', async (lock) => {
     const cluster = new LegacyCluster();
     await cluster.putBucket('vers', 'enabled', { objectLock: { default: null } });
     await cluster.put('vers/k', 'two', nullVersion(2));
-    await cluster.putNoncurrent('vers/k', 'one', { ...nullVersion(1), 'legal-hold': 'ON' });
+    await cluster.putNoncurrent('vers/k', 'one', { ...nullVersion(1), ...lock });
     await cluster.migrate();
     const model = createTestObjectStore(cluster.registers);
     await expect(deleteVersion(model, 'k', ID1)).rejects.toThrow(/lock/i);
@@ -373,7 +376,7 @@ describe('a write of release 0.2 that reached only a minority of the replicas', 
   test('is migrated if it surfaces between the read of its key and the commit', async () => {
     const cluster = new LegacyCluster();
     await cluster.putBucket('plain', 'off');
-    await cluster.put('plain/k', 'acknowledged');
+    await cluster.put('plain/k', 'old');
     cluster.registers.beforeOperation = async (operation, name) => {
       if (operation !== 'update' || name !== 'plain/k') return;
       cluster.registers.beforeOperation = () => Promise.resolve();
@@ -423,6 +426,101 @@ describe('a write of release 0.2 that reached only a minority of the replicas', 
       expect(cluster.listLegacyNames()).toEqual([]);
     },
   );
+});
+
+test('a suspended bucket keeps its noncurrent versions', async () => {
+  const cluster = new LegacyCluster();
+  await cluster.putBucket('vers', 'suspended');
+  await cluster.put('vers/k', 'two', nullVersion(2));
+  await cluster.putNoncurrent('vers/k', 'one', versioned(1));
+  await cluster.migrate();
+  expect(await readVersions(createTestObjectStore(cluster.registers), 'vers')).toEqual(['k null two', `k ${ID1} one`]);
+});
+
+describe('the migration stops, and keeps the old record,', () => {
+  async function expectStopped(cluster: LegacyCluster, code: string): Promise<void> {
+    const names = cluster.listLegacyNames();
+    await expect(cluster.migrate()).rejects.toMatchObject({ code });
+    expect(cluster.listLegacyNames()).toEqual(names);
+  }
+
+  test('if the cluster already has another keyring', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putDocument('vault', { key: 'old' });
+    await cluster.put(KEYRING_NAME, JSON.stringify({ key: 'new' }));
+    await expectStopped(cluster, 'DHT_ERR_CONFLICT');
+  });
+
+  test('if it cannot be read', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putDocument('user/anna', { name: 'anna' });
+    const get = cluster.registers.get.bind(cluster.registers);
+    cluster.registers.get = async (request) =>
+      request.name === '\0user/anna' ? { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: '' } : get(request);
+    await expectStopped(cluster, 'DHT_ERR_NO_QUORUM');
+  });
+
+  test('if its copy cannot be written', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putDocument('user/anna', { name: 'anna' });
+    cluster.registers.interceptUpdate = ({ name }, apply) =>
+      name.startsWith(USER_PREFIX) ? { kind: 'unknown', code: 'DHT_ERR_OUTCOME_UNKNOWN', detail: '' } : apply();
+    await expectStopped(cluster, 'DHT_ERR_OUTCOME_UNKNOWN');
+  });
+
+  test('if the copy of its body is damaged', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putBucket('vers', 'enabled');
+    await cluster.putNoncurrent('vers/k', 'one', versioned(1));
+    const [name = '', entry] = [...cluster.registers.entries].at(-1) ?? [];
+    entry?.body.fill('x');
+    await expect(cluster.migrate()).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DAMAGED' });
+    expect(cluster.listLegacyNames()).toEqual([name]);
+  });
+});
+
+describe('a node that pauses while another one finishes', () => {
+  /** Migrates, and pauses before the first update of a matching name. */
+  async function pauseBefore(cluster: LegacyCluster, part: string, work: () => Promise<unknown>): Promise<void> {
+    const { registers } = cluster;
+    let hasPaused = false;
+    registers.beforeOperation = async (operation, name) => {
+      if (hasPaused || operation !== 'update' || !name.includes(part)) return;
+      hasPaused = true;
+      await cluster.migrate();
+      await work();
+    };
+    await cluster.migrate().catch((error: unknown) => expect(error).toMatchObject({ code: 'DHT_ERR_CONFLICT' }));
+    expect(hasPaused).toBe(true);
+  }
+
+  test('does not restore a user who has been deleted since', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putDocument('user/anna', { name: 'anna' });
+    const { documents } = createTestObjectStore(cluster.registers);
+    await pauseBefore(cluster, `${USER_PREFIX}anna`, () => documents.remove(`${USER_PREFIX}anna`, { kind: 'none' }));
+    expect(await documents.read(`${USER_PREFIX}anna`)).toBeNull();
+  });
+
+  test('does not restore a reference to an upload that a client has dropped since', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putBucket('vers', 'enabled');
+    const parts = await cluster.putManifest('vers/k', COMPLETED, ['ab', 'cd']);
+    await cluster.put('vers/k', '', { ...versioned(2), ...parts });
+    await cluster.putNoncurrent('vers/k', '', { ...versioned(1), ...parts });
+    const model = createTestObjectStore(cluster.registers);
+    await pauseBefore(cluster, COMPLETED, () => deleteVersion(model, 'k', ID2));
+    await deleteVersion(model, 'k', ID1);
+    await collectGarbage(cluster);
+    expect(cluster.listLegacyNames()).toEqual([]);
+  });
+
+  test('does not restart the migration', async () => {
+    const cluster = new LegacyCluster();
+    await cluster.putDocument('user/anna', { name: 'anna' });
+    await pauseBefore(cluster, `${USER_PREFIX}anna`, () => Promise.resolve(cluster.registers.takeCosts()));
+    expect(cluster.registers.takeCosts()).toMatchObject({ writes: 0, listings: 0 });
+  });
 });
 
 test('the metadata of listed versions is not retained while their key is converted', async () => {
