@@ -7,12 +7,15 @@ import { runCompareBench } from './compare-bench.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
 import { runIndexWriteBench } from './index-write-bench.ts';
 import { runListBench } from './list-bench.ts';
+import { runObjectModelBench } from './object-model-bench.ts';
 import { runPeerBench } from './peer-bench.ts';
 import { formatRow, type Report } from './report.ts';
 import { runRestartBench } from './restart-bench.ts';
 import { runS3Bench } from './s3-bench.ts';
 import { runStoreBench } from './store-bench.ts';
 import { exitWithUsage, parseToolArguments } from '../support/tool-arguments.ts';
+
+const build = (): void => void execSync('npm run --silent build', { stdio: 'inherit' });
 
 const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>> = {
   store: runStoreBench,
@@ -22,8 +25,12 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   peer: runPeerBench,
   list: runListBench,
   s3: runS3Bench,
+  'object-model': (report) => {
+    build();
+    return runObjectModelBench(report);
+  },
   compare: () => {
-    execSync('npm run --silent build', { stdio: 'inherit' });
+    build();
     return runCompareBench(Number(values.rounds), Number(values.seconds));
   },
 };
