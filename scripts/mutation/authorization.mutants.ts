@@ -130,7 +130,11 @@ export const MUTANTS: readonly Mutant[] = [
       ['authorizer: list permission allows reads', '|| version !== null', ''],
       ['authorizer: list permission allows creating objects', "|| OBJECT_PERMISSIONS[query.action] !== 'READ'", ''],
       ['authorizer: any tag key matches', 'EXISTING_TAG + tag === name', 'true'],
-      ['authorizer: conditions on existing tags are deferred', '{ ...request, isProvisional: false }', 'request'],
+      [
+        'authorizer: conditions on existing tags are deferred',
+        'version !== undefined && query.isProvisional',
+        'query.isProvisional',
+      ],
       ['authorizer: the version ID is ignored', 'query.versionId ?? null', 'null'],
     ],
   ),
@@ -245,5 +249,45 @@ export const MUTANTS: readonly Mutant[] = [
         "checkRole(req, 'see', requestId)",
       ],
     ],
+  ),
+  ...createMutants(
+    'src/model/objects/authorizer.ts',
+    ['test/unit/model/transaction/guards.test.ts'],
+    [
+      ['authorizer: any user may delete an object without a key', '|| !isAdmin(query.principal);', ';'],
+      ['authorizer: an object without a key can be written', "query.action === 's3:PutObject' || !isAdmin", '!isAdmin'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/transaction/guards.ts',
+    ['test/unit/model/transaction/guards.test.ts'],
+    [
+      [
+        'recheck: a write ignores that its object is gone',
+        "scope === 'version' && version?.kind !== 'object'",
+        "version?.kind !== 'object'",
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/objects/objects.ts',
+    ['test/unit/model/transaction/guards.test.ts'],
+    [
+      [
+        'recheck: a delete marker over the quota skips its guard',
+        'yield* guard(current, context); if (current?.kind',
+        'if (current?.kind',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/uploads/uploads.ts',
+    ['test/unit/model/uploads/uploads.test.ts'],
+    [['recheck: a completion skips its guard', '{ draft, guard, imported }', '{ draft, *guard() {}, imported }']],
+  ),
+  ...createMutants(
+    'src/model/buckets/buckets.ts',
+    ['test/unit/model/buckets/delete-bucket.test.ts'],
+    [['any user may adopt /v1 objects', '!mayAdopt && (await this.#hasVersions(name, null))', 'false']],
   ),
 ];

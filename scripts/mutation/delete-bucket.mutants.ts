@@ -84,4 +84,54 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
+  ...createMutants(
+    'src/model/buckets/buckets.ts',
+    ['test/unit/model/jobs/outbox.test.ts'],
+    [
+      [
+        'events in a head do not block DeleteBucket',
+        'events.some(({ bucketId }) => bucketId === id) || (bucket',
+        '(bucket',
+      ],
+      ['a latest-state flag does not block DeleteBucket', 'Object.keys(dirty).length > 0', 'false'],
+      [
+        'event segments do not block DeleteBucket',
+        'decodeRow<EventSegment>(record).events.some(({ bucketId }) => bucketId === id)',
+        'false',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/buckets/buckets.ts',
+    ['test/unit/model/transaction/purge.test.ts'],
+    [
+      [
+        'the ID of a later bucket counts as deleted',
+        "|| id > record.id) return 'unknown'; if (id < record.id",
+        ") return 'unknown'; if (id !== record.id",
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/transaction/transaction.ts',
+    ['test/unit/model/transaction/purge.test.ts', 'test/unit/model/buckets/delete-bucket.test.ts'],
+    [
+      [
+        'a purge needs no evidence that the bucket was deleted',
+        "bucket.id)) !== 'deleted') return;",
+        "bucket.id)) === 'live') return;",
+      ],
+      [
+        'a purge destroys the objects of a live bucket',
+        "bucket.id)) !== 'deleted') return;",
+        "bucket.id)) === 'unknown') return;",
+      ],
+      ['a purge overwrites a concurrent write', 'if (!isUnchanged(getLiveRecord(state), snapshot)) return KEEP;', ''],
+      [
+        'a write purges the objects of an unknown bucket',
+        "if (state === 'deleted') return 'purge';",
+        "return 'purge';",
+      ],
+    ],
+  ),
 ];

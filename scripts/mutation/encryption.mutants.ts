@@ -24,4 +24,21 @@ export const MUTANTS: readonly Mutant[] = [
     ['decryption creates a keyring', "use === 'encrypt'", 'true'],
     ['a lost keyring is replaced', 'of [KEY_PREFIX, KMS_KEY_PREFIX]', 'of []'],
   ]),
+  ...createMutants(
+    'src/model/encryption/kms-keys.ts',
+    ['test/unit/model/encryption/ciphers.test.ts'],
+    [
+      ['creating a KMS key replaces its material', "{ kind: 'absent' }", "{ kind: 'none' }"],
+      [
+        'any KMS key is created on first use',
+        'if (isDefault) await this.#insert(DEFAULT_KMS_KEY_ID); return isDefault;',
+        'await this.#insert(toKeyName(id)); return true;',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/identity/keyring.ts',
+    ['test/unit/model/identity/keyring.test.ts'],
+    [['a concurrent creation replaces the master key', "{ kind: 'absent' }", "{ kind: 'none' }"]],
+  ),
 ];

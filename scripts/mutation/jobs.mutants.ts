@@ -72,4 +72,26 @@ export const MUTANTS: readonly Mutant[] = [
       ['reports that leave a gap are added up', '=== cover[0]?.ringSize', '> 0'],
     ],
   ),
+  ...createMutants(
+    'src/model/jobs/scan-pass.ts',
+    ['test/unit/model/jobs/scanner.test.ts'],
+    [
+      ['the uploads of an unknown bucket are aborted', "if (state === 'deleted') await", "if (state !== 'live') await"],
+      ['the uploads of a deleted bucket are kept', "if (state === 'deleted') await", 'if (false) await'],
+      ['the objects of a deleted bucket are kept', "state === 'deleted' && head.current !== null", 'false'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/jobs/outbox.ts',
+    ['test/unit/model/jobs/outbox.test.ts'],
+    [
+      [
+        'a trim deletes a segment that still has events',
+        "events.length === 0 ? { kind: 'delete' }",
+        "true ? { kind: 'delete' }",
+      ],
+      ['a trim clears the flags of other subscriptions', '!isClean || id !== subscription', '!isClean'],
+      ['a failed delivery is trimmed', 'events }).then(() => true)', 'events }).then(() => true, () => true)'],
+    ],
+  ),
 ];

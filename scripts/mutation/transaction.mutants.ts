@@ -64,4 +64,49 @@ export const MUTANTS: readonly Mutant[] = [
     ['a slow upload uses its initial settings', 'this.#run(authz, currentBucket,', 'this.#run(authz, bucket,'],
     ['a self-copy frees quota', 'commit, keptBytes);', 'commit);'],
   ]),
+  ...createMutants(
+    'src/model/transaction/plans.ts',
+    ['test/unit/model/transaction/guards.test.ts', 'test/unit/model/uploads/upload-collector.test.ts'],
+    [
+      [
+        'a delete without a version ID destroys a version while versioning is suspended',
+        "context.bucket.versioning !== 'off';",
+        "context.bucket.versioning === 'enabled';",
+      ],
+      ['a row is taken for a version with another ID', 'version?.id === id ? version : null', 'version'],
+      [
+        'a self-copy restores replaced tags or permissions',
+        'JSON.stringify(found.protection) === JSON.stringify(source.version.protection)',
+        'true',
+      ],
+      ['an upload with references becomes garbage', "refs > 0 ? 'attached'", "refs > 1 ? 'attached'"],
+    ],
+  ),
+  ...createMutants(
+    'src/model/transaction/transaction.ts',
+    ['test/unit/model/transaction/guards.test.ts'],
+    [
+      ['a commit clears the pending changes of a later one', '(isSameVersion ? {', '(true ? {'],
+      ['a body is discarded after an unknown outcome', "|| outcome.kind === 'unknown')", ')'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/transaction/key-registers.ts',
+    ['test/unit/model/transaction/races.test.ts', 'test/unit/model/transaction/version-protection.test.ts'],
+    [
+      [
+        'bookkeeping overwrites a concurrent commit',
+        'isUnchanged(getLiveRecord(state), snapshot) ? replacement : KEEP',
+        'replacement',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/objects/objects.ts',
+    ['test/unit/model/transaction/guards.test.ts', 'test/unit/model/transaction/version-protection.test.ts'],
+    [
+      ['every version delete bypasses GOVERNANCE', 'request.bypassesGovernance ?', 'true ?'],
+      ['a bypass overrides every lock', "? 'governance' : 'none'", "? 'all' : 'none'"],
+    ],
+  ),
 ];

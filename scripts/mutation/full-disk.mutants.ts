@@ -1,0 +1,87 @@
+/** Mutants for the flag that lets a write bypass a full disk. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/model/objects/objects.ts',
+    ['test/unit/model/transaction/guards.test.ts', 'test/unit/model/transaction/costs.test.ts'],
+    [
+      ['an unversioned delete is rejected', 'run(guard, true)', 'run(guard, false)'],
+      ['a delete marker is accepted', 'run(guard, false)', 'run(guard, true)'],
+      ['a version delete is rejected', 'freesSpace: true', 'freesSpace: false'],
+      ['revoking access to an object is rejected', '{ plan, event, freesSpace }', '{ plan, event }'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/transaction/transaction.ts',
+    [
+      'test/unit/model/transaction/costs.test.ts',
+      'test/unit/model/transaction/purge.test.ts',
+      'test/unit/model/jobs/outbox.test.ts',
+    ],
+    [
+      ['every commit is accepted', 'body: body ?? null, freesSpace,', 'body: body ?? null, freesSpace: true,'],
+      ['the row writes of a delete are rejected', 'request.name, request.freesSpace', 'request.name'],
+      ['a purge is rejected', 'freesSpace: true,', 'freesSpace: false,'],
+      ['an outbox backlog blocks deletes', '&& !freesSpace', ''],
+    ],
+  ),
+  ...createMutants(
+    'src/model/transaction/key-registers.ts',
+    ['test/unit/model/transaction/costs.test.ts'],
+    [
+      [
+        'the link for a promoted version is rejected',
+        'name, freesSpace: this.#freesSpace };',
+        'name, freesSpace: false };',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/jobs/lifecycle.ts',
+    ['test/unit/model/jobs/lifecycle.test.ts'],
+    [
+      ['an unversioned expiration is rejected', "|| bucket.versioning !== 'enabled',", ','],
+      ['the expiration of a noncurrent version is rejected', 'freesSpace: !isExpiration ||', 'freesSpace:'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/jobs/outbox.ts',
+    ['test/unit/model/jobs/outbox.test.ts'],
+    [['trimming the outbox is rejected', 'registers, name, true)', 'registers, name)']],
+  ),
+  ...createMutants(
+    'src/model/jobs/work-sources.ts',
+    ['test/unit/model/jobs/work-sweeper.test.ts'],
+    [['crash recovery is rejected', 'registers, name, true)', 'registers, name)']],
+  ),
+  ...createMutants(
+    'src/model/documents/documents.ts',
+    ['test/unit/model/identity/identities.test.ts'],
+    [
+      ['an update of settings is rejected', "freesSpace = condition.kind === 'version'", 'freesSpace = false'],
+      ['a new document is accepted', "freesSpace = condition.kind === 'version'", 'freesSpace = true'],
+      ['deleting a document is rejected', 'freesSpace: true', 'freesSpace: false'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/identity/access-key-store.ts',
+    ['test/unit/model/identity/identities.test.ts'],
+    [['replacing the root key is rejected', "'none', true)", "'none', false)"]],
+  ),
+  ...createMutants(
+    'src/model/identity/auth-requirement.ts',
+    ['test/unit/model/identity/auth-requirement.test.ts'],
+    [['enabling authentication is rejected', 'freesSpace: true', 'freesSpace: false']],
+  ),
+  ...createMutants(
+    'src/model/identity/keyring.ts',
+    ['test/unit/model/encryption/ciphers.test.ts', 'test/unit/model/identity/keyring.test.ts'],
+    [['creating the keyring for a revocation is rejected', 'freesSpace: true', 'freesSpace: false']],
+  ),
+  ...createMutants(
+    'src/model/encryption/kms-keys.ts',
+    ['test/unit/model/encryption/ciphers.test.ts'],
+    [['disabling the unused default KMS key is rejected', 'name === DEFAULT_KMS_KEY_ID };', 'false };']],
+  ),
+];

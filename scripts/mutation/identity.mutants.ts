@@ -1,0 +1,69 @@
+/** Mutants for users, access keys and revocation. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/model/identity/identities.ts',
+    ['test/unit/model/identity/identities.test.ts'],
+    [
+      ['an expired key is valid', 'key.expiresMs <= now', 'false'],
+      ['a new user inherits the keys of a deleted one', '|| getCanonicalId(user) !== (key.userId ?? key.user)', ''],
+      ['a user may take a reserved name', 'RESERVED_USER_NAMES.includes(name) ||', ''],
+      ['a concurrent creation replaces a user', "user, { kind: 'absent' }", "user, { kind: 'none' }"],
+      ["a user's key may have the ID of the root key", 'id === this.#deps.rootKey()?.id ||', ''],
+      ["the root key replaces a user's key", 'existing.user !== ROOT ||', ''],
+      ["a rotation revokes a user's key", '(await this.#keys.read(previousId))?.user === ROOT', 'true'],
+      ['a rotation keeps the previous root key', 'await this.deleteKey(previousId);', ';'],
+      ['a restart revokes the root key', '|| previousId === root.id', ''],
+      ['a rotation keeps the previous secret', '(await this.#decryptSecret(existing)) === root.secret', 'true'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/identity/access-key-store.ts',
+    ['test/unit/model/identity/identities.test.ts'],
+    [
+      ['a concurrent creation replaces a key', "this.#write(key, 'absent', false)", "this.#write(key, 'none', false)"],
+      ['deleting a user deletes the keys of a new one', '(key.userId ?? key.user) !== currentId', 'true'],
+      ['deleting a user deletes the index entries of a new one', 'if (currentId !== null) return;', ''],
+      ["a stale index entry exposes another user's key", 'key.user === user', 'true'],
+      ['a deleted key stays cached', 'this.#cache.invalidate(KEY_PREFIX + id); if (key !== null)', 'if (key !== null)'],
+    ],
+  ),
+  ...createMutants(
+    'src/model/access/principal.ts',
+    ['test/unit/model/access/principal.test.ts'],
+    [
+      [
+        'revocation: a re-created user counts as the same',
+        '|| getCanonicalId(current) !== getCanonicalId(previous)',
+        '',
+      ],
+      ['revocation: a narrower grant suffices', 'resource.startsWith(grant.resource)', 'true'],
+      ['revocation: one of several permissions suffices', 'rights.every(', 'rights.some('],
+      ['revocation: bucket creation is ignored', '(current.mayCreateBuckets || !previous.mayCreateBuckets) &&', ''],
+      ['revocation: roles are ignored', 'previous.roles.every((role) => current.roles.includes(role)) &&', ''],
+    ],
+  ),
+  ...createMutants(
+    'src/model/documents/document-cache.ts',
+    ['test/unit/model/buckets/bucket-settings-propagation.test.ts'],
+    [['cached settings never expire', 'ageMs >= this.#options.maxAgeMs', 'false']],
+  ),
+  ...createMutants(
+    'src/model/documents/document-cache.ts',
+    ['test/unit/model/identity/identities.test.ts'],
+    [['a read from before a change is cached', 'if (this.#pendingReads.get(name) !== read) return value;', '']],
+  ),
+  ...createMutants(
+    'src/model/documents/documents.ts',
+    ['test/unit/model/documents/documents.test.ts'],
+    [
+      ['a conditional delete is unconditional', 'isMet && state.record', 'state.record'],
+      [
+        'an update overwrites a concurrent one',
+        "{ kind: 'version', versions: [document.version] }",
+        "{ kind: 'none' }",
+      ],
+    ],
+  ),
+];
