@@ -24,6 +24,7 @@ const SLOW_TESTS = [
   'test/integration/node-loss.test.ts',
   'test/integration/object-write-cost.test.ts',
   'test/integration/program.test.ts',
+  'test/simulation/cluster/object-availability.test.ts',
   'test/simulation/cluster/object-model.test.ts',
   'test/simulation/cluster/system-restore.test.ts',
   'test/simulation/must-fail/explorer-rules.test.ts',
