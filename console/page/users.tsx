@@ -4,8 +4,10 @@ import { useState } from 'preact/hooks';
 import type {
   GrantJson as Grant,
   KeyJson as Key,
+  KeyListJson,
   NewKeyJson as NewKey,
   UserJson as User,
+  UserListJson,
 } from '../../src/common/domain/api-types.ts';
 import { apiFetch, fetchJson, sendJson } from './api.ts';
 import { formatCount, formatDate } from './formats.ts';
@@ -22,19 +24,36 @@ const ROLES = {
 } as const;
 const USERS_PATH = '/gateway/v1/users';
 const KEYS_PATH = '/gateway/v1/keys';
+const PAGE_SIZE = 50;
 
 const NEW_USER: User = { name: '', id: '', grants: [], mayCreateBuckets: true, roles: [] };
 
+function listUsers(cursor: string | undefined): Promise<UserListJson> {
+  const after = cursor === undefined ? '' : `&cursor=${encodeURIComponent(cursor)}`;
+  return fetchJson(`${USERS_PATH}?limit=${PAGE_SIZE}${after}`);
+}
+
+/** Requests one user's keys at a time, to stay within the gateway's limit on concurrent requests. */
+async function listKeys(users: readonly User[]): Promise<readonly Key[]> {
+  const keys: Key[] = [];
+  for (const { name } of users)
+    keys.push(...(await fetchJson<KeyListJson>(`${KEYS_PATH}?user=${encodeURIComponent(name)}`)).keys);
+  return keys;
+}
+
 export function Users(): JSX.Element {
-  const users = useRequest(() => fetchJson<{ readonly users: readonly User[] }>(USERS_PATH), []);
-  const keys = useRequest(() => fetchJson<{ readonly keys: readonly Key[] }>(KEYS_PATH), []);
+  // The cursors that led to the current page.
+  const [cursors, setCursors] = useState<readonly string[]>([]);
+  const users = useRequest(() => listUsers(cursors.at(-1)), [cursors]);
+  const keys = useRequest(() => listKeys(users.value?.users ?? []), [users.value]);
+  const nextCursor = users.value?.cursor ?? null;
   const [editedUser, setEditedUser] = useState<User | null>(null);
   const [createdKey, setCreatedKey] = useState<NewKey | null>(null);
   const createKey = async (user: string): Promise<void> => {
     setCreatedKey(await sendJson<NewKey>('POST', `${USERS_PATH}/${encodeURIComponent(user)}/keys`, {}));
     keys.reload();
   };
-  const getUserKeys = (user: string): readonly Key[] => (keys.value?.keys ?? []).filter((key) => key.user === user);
+  const getUserKeys = (user: string): readonly Key[] => (keys.value ?? []).filter((key) => key.user === user);
   const deleteKey = (id: string): void => {
     apiFetch(`${KEYS_PATH}/${encodeURIComponent(id)}`, { method: 'DELETE' })
       .then(() => {
@@ -52,7 +71,9 @@ export function Users(): JSX.Element {
         </button>
       </div>
       <ErrorMessage text={users.error || keys.error} />
-      {users.value?.users.length === 0 && <p class="empty">No users. Create a user to issue access keys.</p>}
+      {users.value?.users.length === 0 && cursors.length === 0 && (
+        <p class="empty">No users. Create a user to issue access keys.</p>
+      )}
       <ul class="users">
         {(users.value?.users ?? []).map((user) => (
           <li key={user.name} class="card">
@@ -94,6 +115,18 @@ export function Users(): JSX.Element {
           </li>
         ))}
       </ul>
+      <div class="toolbar">
+        {cursors.length > 0 && (
+          <button type="button" onClick={() => setCursors(cursors.slice(0, -1))}>
+            Previous page
+          </button>
+        )}
+        {nextCursor !== null && nextCursor !== cursors.at(-1) && (
+          <button type="button" onClick={() => setCursors([...cursors, nextCursor])}>
+            Next page
+          </button>
+        )}
+      </div>
       {editedUser !== null && (
         <UserForm
           user={editedUser}
