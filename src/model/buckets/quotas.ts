@@ -17,6 +17,15 @@ export interface QuotasDeps {
   readonly clock: Clock;
 }
 
+/** What a write is about to store. */
+export interface QuotaRequest {
+  readonly amount: StorageAmount;
+  /** The body's length is unknown, so the reservation will be extended. */
+  readonly isOpenEnded?: boolean;
+  /** Measures the version that the write will destroy. Not called if the write is known to fit without its space. */
+  readonly measureReplaced?: () => Promise<StorageAmount>;
+}
+
 /** Above the largest metadata of one version, so that objects within the object limit always fit. */
 const METADATA_BYTES_PER_OBJECT = 32 * 1024;
 const MIN_METADATA_LIMIT_BYTES = 64 * 2 ** 20;
@@ -55,12 +64,18 @@ export class Quotas {
    *
    * @throws ModelError QuotaExceeded, or DhtError if the bucket's usage cannot be read.
    */
-  async reserve(bucket: Bucket, amount: StorageAmount): Promise<QuotaReservation> {
+  async reserve(
+    bucket: Bucket,
+    { amount, isOpenEnded = false, measureReplaced }: QuotaRequest,
+  ): Promise<QuotaReservation> {
     const ledger = this.#ledgers.get(getLedgerKey(bucket)) ?? new Ledger();
     this.#ledgers.set(getLedgerKey(bucket), ledger);
     if (ledger.readAt === null || elapsedMs(ledger.readAt, this.#deps.clock.monotonicNow()) >= SETTINGS_CACHE.freshMs)
       await (ledger.refresh ??= this.#refresh(bucket, ledger).finally(() => (ledger.refresh = null)));
-    const reservation = new QuotaReservation(bucket.quota ?? { bytes: null, objects: null }, ledger);
+    const limits = bucket.quota ?? { bytes: null, objects: null };
+    const needsCredit = isOpenEnded || findExceededLimit(limits, ledger.used, amount) !== null;
+    const credit = needsCredit && measureReplaced ? await measureReplaced() : NO_STORAGE;
+    const reservation = new QuotaReservation(limits, ledger, credit);
     reservation.add(amount);
     return reservation;
   }
@@ -92,20 +107,21 @@ export class Quotas {
 export class QuotaReservation {
   readonly #limits: QuotaLimits;
   readonly #ledger: Ledger;
+  /** Counts for this write only. Others must not rely on it, because this write may fail. */
+  readonly #credit: StorageAmount;
   #reserved = NO_STORAGE;
 
-  constructor(limits: QuotaLimits, ledger: Ledger) {
+  /** @param credit - The space that the write frees when it commits. */
+  constructor(limits: QuotaLimits, ledger: Ledger, credit: StorageAmount) {
+    this.#credit = credit;
     this.#limits = limits;
     this.#ledger = ledger;
   }
 
   /** Reserves more space. @throws ModelError QuotaExceeded, which leaves the reservation as it was. */
   add(amount: StorageAmount): void {
-    const { bytes, objects, metadataBytes } = addAmounts(this.#ledger.used, amount);
-    const isOverBytes = amount.bytes > 0 && bytes > (this.#limits.bytes ?? Infinity);
-    const isOverObjects = amount.objects > 0 && objects > (this.#limits.objects ?? Infinity);
-    const isOverMetadata = amount.metadataBytes > 0 && metadataBytes > getMetadataLimit(this.#limits);
-    if (isOverBytes || isOverObjects || isOverMetadata) throw this.#createRejection(isOverMetadata);
+    const exceeded = findExceededLimit(this.#limits, addAmounts(this.#ledger.used, this.#credit, -1), amount);
+    if (exceeded !== null) throw this.#createRejection(exceeded === 'metadataBytes');
     this.#reserved = addAmounts(this.#reserved, amount);
     this.#ledger.pending = addAmounts(this.#ledger.pending, amount);
   }
@@ -137,6 +153,17 @@ export class QuotaReservation {
 export function getMetadataLimit({ bytes, objects }: QuotaLimits): number {
   const proportional = Math.min(bytes ?? Infinity, (objects ?? Infinity) * METADATA_BYTES_PER_OBJECT);
   return Math.max(MIN_METADATA_LIMIT_BYTES, proportional);
+}
+
+/** Returns a limit that `amount` would exceed, or null. A limit to which it adds nothing is ignored. */
+function findExceededLimit(
+  limits: QuotaLimits,
+  used: StorageAmount,
+  amount: StorageAmount,
+): keyof StorageAmount | null {
+  const max = { ...limits, metadataBytes: getMetadataLimit(limits) };
+  const kinds = ['metadataBytes', 'bytes', 'objects'] as const;
+  return kinds.find((kind) => amount[kind] > 0 && used[kind] + amount[kind] > (max[kind] ?? Infinity)) ?? null;
 }
 
 function getLedgerKey({ name, id }: Pick<Bucket, 'name' | 'id'>): string {

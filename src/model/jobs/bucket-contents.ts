@@ -3,13 +3,11 @@ import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
-import type { StorageAmount } from '../buckets/bucket.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeHead, decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
 import { formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
 import { scanRecords, type NamedRecord } from '../records/scan.ts';
-import { measureVersion } from '../transaction/commit-results.ts';
 import { decodeOpenUpload, type Upload } from '../uploads/upload-records.ts';
 import type { JobMetrics } from './job-metrics.ts';
 import { NAME_COST, type Throttle } from './throttle.ts';
@@ -97,13 +95,6 @@ export async function* readUploads(
 ): AsyncGenerator<{ readonly name: string; readonly upload: Upload | null }> {
   for await (const { name, record } of source(`${getTablePrefix('upload')}${bucket}/`, after))
     yield { name, upload: decodeOpenUpload(name, record) };
-}
-
-/** Returns what a version or delete marker counts toward usage. */
-export function measureStoredVersion(name: string, version: Version): StorageAmount {
-  return version.kind === 'object'
-    ? measureVersion(name, version.content.size, version)
-    : measureVersion(name, 0, null);
 }
 
 /** One pass over a bucket's version rows. They are ordered like the heads, so this is a merge join. */

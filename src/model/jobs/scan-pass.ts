@@ -10,17 +10,11 @@ import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { StorageAmount } from '../buckets/bucket.ts';
 import { addAmounts, NO_STORAGE } from '../buckets/usage.ts';
+import { measureStoredVersion } from '../transaction/commit-results.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import type { Upload } from '../uploads/upload-records.ts';
 import type { Uploads } from '../uploads/uploads.ts';
-import {
-  createLocalSource,
-  measureStoredVersion,
-  readKeys,
-  readUploads,
-  type KeyContents,
-  type RecordSource,
-} from './bucket-contents.ts';
+import { createLocalSource, readKeys, readUploads, type KeyContents, type RecordSource } from './bucket-contents.ts';
 import { classifyBucketId, type BucketDirectory, type BucketSummary, type ListedBucket } from './bucket-directory.ts';
 import type { JobMetrics, ScanJob } from './job-metrics.ts';
 import { CandidateFinder, type Candidate, type Lifecycle } from './lifecycle.ts';

@@ -5,8 +5,9 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
 import { addAmounts, BUCKET_USAGE_PREFIX, NO_STORAGE, updateValue, type UsageRecord } from '../buckets/usage.ts';
+import { measureStoredVersion } from '../transaction/commit-results.ts';
 import type { Uploads } from '../uploads/uploads.ts';
-import { createClusterSource, measureStoredVersion, readKeys, readUploads } from './bucket-contents.ts';
+import { createClusterSource, readKeys, readUploads } from './bucket-contents.ts';
 import type { JobMetrics } from './job-metrics.ts';
 import { createThrottle } from './throttle.ts';
 

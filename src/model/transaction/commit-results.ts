@@ -2,12 +2,13 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isOutcomeUnknown } from '../../common/domain/register-update.ts';
 import type { Bucket, StorageAmount } from '../buckets/bucket.ts';
-import type { QuotaReservation, Quotas } from '../buckets/quotas.ts';
+import type { QuotaRequest, QuotaReservation, Quotas } from '../buckets/quotas.ts';
+import { NO_STORAGE } from '../buckets/usage.ts';
 import type { MarkerDraft, ObjectDraft, Version } from '../records/object-version.ts';
 import { measureMetadata } from '../records/record-codec.ts';
 import { assignIdentity } from './next-head.ts';
 import type { ImportedIdentity } from './plans.ts';
-import type { Commit } from './transaction.ts';
+import type { Commit, Transactions } from './transaction.ts';
 
 /** Approximate bytes that a record takes besides its name and metadata. */
 const RECORD_OVERHEAD_BYTES = 256;
@@ -28,14 +29,31 @@ export function measureVersion(
   size: number,
   object: Pick<ObjectDraft, 'metadata' | 'protection'> | null,
 ): StorageAmount {
-  return {
-    bytes: size,
-    objects: object === null ? 0 : 1,
-    // Computed on demand, because most buckets have no quota.
-    get metadataBytes() {
-      return RECORD_OVERHEAD_BYTES + Buffer.byteLength(name) + (object === null ? 0 : measureMetadata(object));
-    },
+  const metadataBytes =
+    RECORD_OVERHEAD_BYTES + Buffer.byteLength(name) + (object === null ? 0 : measureMetadata(object));
+  return { bytes: size, objects: object === null ? 0 : 1, metadataBytes };
+}
+
+/** Returns what a version or delete marker counts toward usage. */
+export function measureStoredVersion(name: string, version: Version): StorageAmount {
+  return version.kind === 'object'
+    ? measureVersion(name, version.content.size, version)
+    : measureVersion(name, 0, null);
+}
+
+/** Returns the quota request for a new version, which replaces the null version unless versioning is enabled. */
+export function requestVersionQuota(
+  transactions: Transactions,
+  target: { readonly name: string; readonly bucket: Bucket | null },
+  amount: StorageAmount,
+  isOpenEnded = false,
+): QuotaRequest {
+  if (target.bucket?.versioning === 'enabled') return { amount };
+  const measureReplaced = async (): Promise<StorageAmount> => {
+    const version = await transactions.findNullVersion(target);
+    return version === null ? NO_STORAGE : measureStoredVersion(target.name, version);
   };
+  return { amount, isOpenEnded, measureReplaced };
 }
 
 /**
@@ -46,11 +64,11 @@ export function measureVersion(
 export async function withReservation<T>(
   quotas: Quotas,
   bucket: Bucket | null,
-  amount: StorageAmount,
+  request: QuotaRequest,
   write: (reservation: QuotaReservation | null) => Promise<T>,
 ): Promise<T> {
   if (bucket === null || bucket.quota === null) return await write(null);
-  const reservation = await quotas.reserve(bucket, amount);
+  const reservation = await quotas.reserve(bucket, request);
   let isStored = true;
   try {
     return await write(reservation);

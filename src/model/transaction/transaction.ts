@@ -27,13 +27,23 @@ import type { Clock } from '../../common/ports/clock.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Ciphers } from '../encryption/object-cipher.ts';
+import type { Version } from '../records/object-version.ts';
 import { decodeHead, encodeHead } from '../records/record-codec.ts';
 import { EMPTY_HEAD, type Head } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
+import { NULL_VERSION_ID } from '../records/seq.ts';
 import { createBucketMismatchError } from './guards.ts';
 import { getLiveRecord, isUnchanged, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
 import { buildNextHead, isOutboxFull, type EventSource } from './next-head.ts';
-import { planDeleteVersion, runPlan, type Change, type Guard, type Plan, type PlanContext } from './plans.ts';
+import {
+  findVersion,
+  planDeleteVersion,
+  runPlan,
+  type Change,
+  type Guard,
+  type Plan,
+  type PlanContext,
+} from './plans.ts';
 
 export interface TransactionDeps {
   readonly registers: Registers;
@@ -108,6 +118,14 @@ export class Transactions {
     if (head.current !== null && head.bucket?.id !== bucket?.id) return;
     const plan = guard(head.current, { head, bucket, nowMs: this.#deps.clock.wallNow() });
     await runPlan(plan, key, this.#deps.ciphers);
+  }
+
+  /** Returns the key's null version in its stored form, or null. It may be gone by the time the caller commits. */
+  async findNullVersion({ name, bucket }: Pick<TransactionRequest, 'name' | 'bucket'>): Promise<Version | null> {
+    const key = new KeyRegisters(this.#deps.registers, name);
+    const { head } = await key.readHead();
+    if (head.bucket !== null && head.bucket.id !== bucket?.id) return null;
+    return await runPlan(findVersion(head, NULL_VERSION_ID), key, this.#deps.ciphers);
   }
 
   /** Destroys the versions that a write left behind when it lost a race with DeleteBucket. Changes no other key. */

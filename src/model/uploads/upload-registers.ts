@@ -1,5 +1,5 @@
 /** Reads and writes the rows of one multipart upload. Every method throws DhtError if it cannot reach a quorum. */
-import type { Ballot } from '../../common/domain/ballot.ts';
+import { maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import {
@@ -28,7 +28,7 @@ import {
 
 export interface StoredPart extends PartId, PartRow {}
 
-type WriteOptions = Pick<UpdateRequest, 'body' | 'isClientWaiting'>;
+type WriteOptions = Pick<UpdateRequest, 'above' | 'body' | 'isClientWaiting'>;
 
 /** Lets one page from a partition hold its share of a listing and the entry that follows it. */
 const PAGE_SLACK = 18;
@@ -120,6 +120,15 @@ export class UploadRegisters {
   async *scanParts(isSpread: boolean): AsyncGenerator<NamedRecord, void> {
     for (const prefix of getPartPrefixes(this.upload, isSpread))
       yield* scanRecords(this.#registers, { prefix, limit: MAX_LIST_PAGE_SIZE });
+  }
+
+  /** Returns a ballot that is at least as high as those of the stored uploads of this part number. */
+  async findPartBallot(number: number): Promise<Ballot> {
+    const prefix = formatPartName(this.upload, { number, unique: '' });
+    let ballot = ZERO_BALLOT;
+    for await (const { record } of scanRecords(this.#registers, { prefix, limit: MAX_LIST_PAGE_SIZE }))
+      ballot = maxBallot(ballot, record.version);
+    return ballot;
   }
 
   scanManifests(): AsyncGenerator<NamedRecord, void> {

@@ -29,7 +29,13 @@ import type { ObjectContent, ObjectDraft, ObjectVersion } from '../records/objec
 import { checkMetadataSize, decodeRow } from '../records/record-codec.ts';
 import { toSeq } from '../records/seq.ts';
 import { getDeclaredSize, protectDigests, stageBody, type BodyInput } from '../transaction/body-pipeline.ts';
-import { getAddedVersion, measureVersion, releaseDestroyed, withReservation } from '../transaction/commit-results.ts';
+import {
+  getAddedVersion,
+  measureVersion,
+  releaseDestroyed,
+  requestVersionQuota,
+  withReservation,
+} from '../transaction/commit-results.ts';
 import { createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
 import { planAbort, planAdd, type ImportedIdentity, type Plan } from '../transaction/plans.ts';
 import type { Transactions } from '../transaction/transaction.ts';
@@ -146,7 +152,7 @@ export class Uploads {
       throw new ModelError('InvalidRequest', 'The headers of the multipart upload are too large.');
     const upload = { ...parameters, name, id, bucket: bucket.name, key: authz.key ?? '', isSpread: false };
     const rows = new UploadRegisters(registers, upload);
-    await withReservation(quotas, bucket, measureUploadRow(upload), async () => {
+    await withReservation(quotas, bucket, { amount: measureUploadRow(upload) }, async () => {
       await rows.insert(formatUploadName(upload), () => record);
       const entry = encodeUploadEntry(parameters);
       await rows.insert(formatUploadName(upload, 'upload-entry'), () => entry).catch(rethrowAsUnknown);
@@ -187,9 +193,11 @@ export class Uploads {
     if (bucket?.id !== upload.bucketId) throw createNoSuchUploadError();
     const rows = new UploadRegisters(registers, upload);
     if (isSpreadPart(number) && !upload.isSpread) await allowSpreading(rows);
+    // Each upload of a part has its own register, so only this orders them when the nodes' clocks differ.
+    const above = await rows.findPartBallot(number);
     const name = formatPartName(upload, { number, unique: random.hex(8) });
     const amount = measureVersion(name, getDeclaredSize(input) ?? 0, null);
-    return await withReservation(quotas, bucket, amount, async (reservation) => {
+    return await withReservation(quotas, bucket, { amount }, async (reservation) => {
       const body = await stageBody(this.#deps, name, input, cipher, reservation, getSaltPrefix(number));
       const { etag, checksum, salt } = body.stored;
       const content = {
@@ -203,6 +211,7 @@ export class Uploads {
         name,
         (ballot) => encodePartRow({ ...signed, seq: toSeq(ballot), modifiedMs: getBallotWallMs(ballot) }),
         {
+          above,
           body: body.staged,
           ...(isClientWaiting && { isClientWaiting }),
         },
@@ -327,7 +336,8 @@ export class Uploads {
     // The parts already count toward the quota.
     const { objects, metadataBytes } = measureVersion(name, 0, draft);
     const amount = { bytes: 0, objects, metadataBytes: metadataBytes + manifest.bytes.length };
-    return await withReservation(quotas, bucket, amount, async () => {
+    const quota = requestVersionQuota(transactions, { name, bucket }, amount);
+    return await withReservation(quotas, bucket, quota, async () => {
       await this.#writeManifest(upload, manifest);
       const stored = await this.#measureForQuota(upload, bucket);
       const commit = await transactions.run({

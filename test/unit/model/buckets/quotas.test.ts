@@ -127,6 +127,38 @@ test('an object quota counts versions and always allows deletes', async () => {
   expect(await recount()).toMatchObject({ bytes: 10, objects: 2 });
 });
 
+describe('an overwrite at the limit', () => {
+  test.each(['off', 'suspended'] as const)('is charged only for its growth with versioning %s', async (versioning) => {
+    await createBucket({ bytes: 100, objects: 2 }, { versioning });
+    expect([await put('a', 80), await put('b', 20)]).toEqual([STORED, STORED]);
+    expect([await put('a', 81), await put('a', 80), await put('a', 70)]).toEqual([FULL, STORED, STORED]);
+    expect([await putStream('a', source(9)), await putStream('a', source(8))]).toEqual([FULL, STORED]);
+    expect([await put('b', 21), await put('c', 0)]).toEqual([FULL, FULL]);
+    expect(await recount()).toMatchObject({ bytes: 100, objects: 2 });
+  });
+
+  test('can be a multipart upload or a copy in place', async () => {
+    await createBucket({ objects: 1 });
+    await put('a', 2 * MIB);
+    const authz = await fixture.authorize('a', fixture.peer);
+    const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+    const found = await fixture.peer.reader.get(authz, options);
+    if (found.kind === 'absent') throw new Error('The object is missing.');
+    await fixture.peer.objects.copy(authz, found, { ...PLAIN_OBJECT, checksumAlgorithm: null });
+    await fixture.complete(await fixture.startUpload('part'));
+    expect([await fixture.read(), await put('b', 0)]).toEqual(['part', FULL]);
+  });
+
+  test('gets no credit for a version that it keeps', async () => {
+    await createBucket({ bytes: 100 }, { versioning: 'enabled' });
+    expect([await put('a', 60), await put('a', 60)]).toEqual([STORED, FULL]);
+    await fixture.configure({ versioning: 'suspended' });
+    expect([await put('a', 60), await put('a', 40)]).toEqual([FULL, STORED]);
+    await fixture.configure({ versioning: 'enabled' });
+    expect(await put('a', 40)).toBe(FULL);
+  });
+});
+
 describe('the metadata limit', () => {
   test.each([
     [{ bytes: 1, objects: null }, 64 * MIB],
@@ -152,6 +184,22 @@ describe('the metadata limit', () => {
     expect(count).toBeLessThan(40);
     expect((await recount())?.metadataBytes).toBeGreaterThan(9_000);
     expect((await recount())?.metadataBytes).toBeLessThanOrEqual(10_000);
+  });
+
+  test('bounds tags and ACLs that are added later, but never blocks their removal or a lock', async () => {
+    await createBucket({ bytes: 100 });
+    for (const key of ['a', 'b']) await fixture.put('', {}, key);
+    await storeUsage({ metadataBytes: 64 * MIB - 1000 });
+    const text = 'x'.repeat(600);
+    const tag = (key: string): Promise<string> => settle(fixture.update(null, { tags: [['name', text]] }, key));
+    expect([await tag('a'), await tag('a'), await tag('b')]).toEqual([STORED, STORED, FULL]);
+    const acl = [{ grantee: { user: text }, permission: 'READ' }] as const;
+    expect(await settle(fixture.update(null, { acl }, 'b'))).toBe(FULL);
+    await fixture.update(null, { tags: [] });
+    expect(await tag('b')).toBe(STORED);
+    await storeUsage({ metadataBytes: 65 * MIB });
+    await fixture.update(null, { tags: [] }, 'b');
+    expect(await fixture.update(null, { retention: { mode: 'COMPLIANCE', untilMs: 1e15 } })).toBe(true);
   });
 
   test('still lets a delete marker hide an object', async () => {

@@ -63,6 +63,18 @@ describe('placement', () => {
   );
 });
 
+test.each([1, 17])('part %d is replaced by a later upload through a node whose clock is behind', async (number) => {
+  const fixture = await StoreFixture.create();
+  const upload = await createUpload(fixture);
+  fixture.registers.hasSharedClock = false;
+  for (const data of ['first', 'second', 'third']) {
+    await putPart(fixture, upload, number, data);
+    fixture.registers.nowMs -= 1000;
+  }
+  await completeParts(fixture, upload, [number]);
+  expect(await fixture.read()).toBe('third');
+});
+
 describe('ListParts', () => {
   test('merges the partitions in 17 range reads, and lists the latest upload of each part', async () => {
     const fixture = await StoreFixture.create();
@@ -314,7 +326,8 @@ describe('quotas', () => {
     const bucket = await fixture.peer.buckets.get(BUCKET);
     const upload = await createUpload(fixture);
     const { metadataBytes } = await fixture.peer.uploads.measure(upload);
-    await fixture.peer.quotas.reserve(bucket, { bytes: 0, objects: 0, metadataBytes: 64 * 2 ** 20 - metadataBytes });
+    const amount = { bytes: 0, objects: 0, metadataBytes: 64 * 2 ** 20 - metadataBytes };
+    await fixture.peer.quotas.reserve(bucket, { amount });
     await expect(createUpload(fixture)).rejects.toMatchObject(EXCEEDED);
     await expect(putPart(fixture, upload, 1, '')).rejects.toMatchObject(EXCEEDED);
     await fixture.peer.uploads.abort(upload);
