@@ -221,7 +221,8 @@ export class Authenticator {
     const joinedHeaders = joinRepeatedHeaders(req);
     const headers = url.startsWith('/') ? joinedHeaders : { ...joinedHeaders, host: getRequestHost(req) };
     try {
-      const request = { ...parseRequestTarget(url), headers, method, hostBucket: this.#getHostBucket(req) };
+      const { path, query } = parseRequestTarget(url);
+      const request = { path, query, headers, method, hostBucket: this.#getHostBucket(req) };
       return parseSignature(request, this.#options.wallNow());
     } catch (error) {
       if (error instanceof S3Error) return error;

@@ -71,10 +71,13 @@ const MAX_SKEW_MS = 15 * 60_000;
 const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;
 const TIMESTAMP = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
 const SHA256 = /^[0-9a-f]{64}$/;
-const EMPTY_SHA256 = hash('sha256', '', 'hex');
+export const EMPTY_SHA256 = hash('sha256', '', 'hex');
 const MAX_REGION_LENGTH = 64;
 const MAX_SIGNING_KEYS = 1024;
 const signingKeys = new Map<string, Buffer>();
+const MAX_MEMOIZED_TEXTS = 256;
+const MAX_MEMOIZED_LENGTH = 512;
+const NO_HEADERS: Readonly<IncomingHttpHeaders> = Object.freeze({});
 
 /** A cheap pre-check. Returns false only if the request is unsigned. */
 export function isPossiblySigned({ headers, url = '' }: Pick<IncomingMessage, 'headers' | 'url'>): boolean {
@@ -93,7 +96,7 @@ export function parseSignature(request: SignedRequest, nowMs: number): Signature
   const has = (parameterName: string): boolean => parameters.some(({ name }) => name === parameterName);
   const isPresignedV4 = has('X-Amz-Signature');
   const isPresignedV2 = has('AWSAccessKeyId') && has('Signature');
-  if ([authorization !== '', isPresignedV4, isPresignedV2].filter(Boolean).length > 1)
+  if (Number(authorization !== '') + Number(isPresignedV4) + Number(isPresignedV2) > 1)
     throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: a query signature or Authorization.');
   if (isPresignedV4) return parseV4Query(request, parameters, nowMs);
   if (isPresignedV2) return parseV2Query(request, parameters, nowMs);
@@ -111,10 +114,17 @@ interface Scope {
   readonly region: string;
 }
 
+interface SignedHeaders {
+  /** Lower case, in the order in which they were signed. */
+  readonly names: ReadonlySet<string>;
+  /** The names joined by ";". */
+  readonly text: string;
+}
+
 interface V4Fields {
   readonly scope: Scope;
   readonly timestamp: string;
-  readonly signedHeaders: readonly string[];
+  readonly signedHeaders: SignedHeaders;
   readonly signature: string;
   readonly payloadHash: string;
   readonly isPresigned: boolean;
@@ -123,25 +133,34 @@ interface V4Fields {
 const OBJECT_HEADERS = /^(?:cache-control|content-(?:disposition|encoding|language|type))$/;
 const V4_QUERY_FIELDS = /^x-amz-(?:algorithm|credential|date|expires|signedheaders|signature|content-sha256)$/;
 
+const parseScopeMemoized = memoize(parseScope);
+const parseSignedHeadersMemoized = memoize(parseSignedHeaders);
+const parseTimestampMemoized = memoize(parseTimestamp);
+
+/** Returns the NAME=VALUE fields of an Authorization header, or null if a name is repeated. */
+function parseAuthorizationFields(authorization: string): ReadonlyMap<string, string> | null {
+  const fields = new Map<string, string>();
+  for (const field of authorization.slice(ALGORITHM.length).split(',')) {
+    const equalsIndex = field.indexOf('=');
+    if (equalsIndex < 0) continue;
+    const name = field.slice(0, equalsIndex).trim();
+    if (fields.has(name)) return null;
+    fields.set(name, field.slice(equalsIndex + 1).trim());
+  }
+  return fields;
+}
+
 function parseV4Header(
   request: SignedRequest,
   parameters: readonly Parameter[],
   authorization: string,
   nowMs: number,
 ): Signature {
-  const entries = authorization
-    .slice(ALGORITHM.length)
-    .split(',')
-    .filter((field) => field.includes('='))
-    .map((field) => {
-      const equalsIndex = field.indexOf('=');
-      return [field.slice(0, equalsIndex).trim(), field.slice(equalsIndex + 1).trim()] as const;
-    });
-  const fields = new Map(entries);
-  const scope = parseScope(fields.get('Credential') ?? '');
-  const signature = fields.get('Signature') ?? '';
-  const signedHeaders = parseSignedHeaders(fields.get('SignedHeaders') ?? '');
-  if (scope === null || !SHA256.test(signature) || signedHeaders === null || fields.size !== entries.length)
+  const fields = parseAuthorizationFields(authorization);
+  const scope = parseScopeMemoized(fields?.get('Credential') ?? '');
+  const signature = fields?.get('Signature') ?? '';
+  const signedHeaders = parseSignedHeadersMemoized(fields?.get('SignedHeaders') ?? '');
+  if (scope === null || !SHA256.test(signature) || signedHeaders === null)
     throw new S3Error(
       'AuthorizationHeaderMalformed',
       'The Authorization header needs Credential=KEY/DATE/REGION/s3/aws4_request, SignedHeaders with host and ' +
@@ -149,7 +168,7 @@ function parseV4Header(
     );
   const { headers } = request;
   const timestamp = getRequestTimestamp(headers);
-  const requestTimeMs = parseTimestamp(timestamp);
+  const requestTimeMs = parseTimestampMemoized(timestamp);
   if (requestTimeMs === null)
     throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
   checkSkew(requestTimeMs, nowMs);
@@ -183,7 +202,7 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   const { headers } = request;
   const headerHash = getHeader(headers, 'x-amz-content-sha256');
   // If the x-amz-content-sha256 header is signed, it must match the query parameter. Otherwise the parameter wins.
-  const signedHeaderHash = signedHeaders.includes('x-amz-content-sha256') ? headerHash : null;
+  const signedHeaderHash = signedHeaders.names.has('x-amz-content-sha256') ? headerHash : null;
   const payloadHash = field('x-amz-content-sha256') || (headerHash ?? UNSIGNED);
   if (signedHeaderHash !== null && signedHeaderHash !== payloadHash)
     throw conflictingValuesError('x-amz-content-sha256');
@@ -203,15 +222,14 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
 
 function createV4Signature(request: SignedRequest, parameters: readonly Parameter[], fields: V4Fields): Signature {
   const { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned } = fields;
-  const queryHeaders = toHeaders([
-    ...selectParameters(parameters, (name) => name.startsWith('x-amz-') && !V4_QUERY_FIELDS.test(name)),
-  ]);
-  rejectUnsignedHeaders(request, new Set(signedHeaders), queryHeaders);
-  if (payloadHash !== UNSIGNED && !SHA256.test(payloadHash) && !STREAMING.test(payloadHash))
+  const queryHeaders = selectV4QueryHeaders(parameters);
+  rejectUnsignedHeaders(request, signedHeaders.names, queryHeaders);
+  const isHashed = SHA256.test(payloadHash);
+  if (!isHashed && payloadHash !== UNSIGNED && !STREAMING.test(payloadHash))
     throw new S3Error('InvalidArgument', `x-amz-content-sha256 must be a hex SHA-256, ${UNSIGNED} or STREAMING-...`);
   const scopeText = formatScope(scope);
   const createPayload = (chain: ChunkSigningContext | null): Payload => {
-    if (SHA256.test(payloadHash)) return { kind: 'hashed', sha256: payloadHash };
+    if (isHashed) return { kind: 'hashed', sha256: payloadHash };
     return STREAMING.test(payloadHash) ? { kind: 'chunked', chain } : { kind: 'unsigned' };
   };
   return {
@@ -229,6 +247,12 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
   };
 }
 
+function selectV4QueryHeaders(parameters: readonly Parameter[]): IncomingHttpHeaders {
+  if (parameters.length === 0) return NO_HEADERS;
+  const isHeader = (name: string): boolean => name.startsWith('x-amz-') && !V4_QUERY_FIELDS.test(name);
+  return toHeaders([...selectParameters(parameters, isHeader)]);
+}
+
 /**
  * Yields each canonical request that a client might have signed, the most common first. Some clients sign the path and
  * query as sent, while others re-encode them per RFC 3986. Some collapse tabs as well as spaces.
@@ -238,11 +262,11 @@ function* generateCanonicalRequests(
   parameters: readonly Parameter[],
   { signedHeaders, payloadHash }: V4Fields,
 ): Generator<Buffer> {
+  let headerLines = '';
   // Some clients sign the Expect header, but proxies strip it. Restore its only defined value.
-  const getHeaderValue = (name: string): string =>
-    getHeader(headers, name) ?? (name === 'expect' ? '100-continue' : '');
-  const headerLines = signedHeaders.map((name) => `${name}:${getHeaderValue(name)}\n`).join('');
-  const tail = `${headerLines.replace(/ {2,}/g, ' ')}\n${signedHeaders.join(';')}\n${payloadHash}`;
+  for (const name of signedHeaders.names)
+    headerLines += `${name}:${getHeader(headers, name) ?? (name === 'expect' ? '100-continue' : '')}\n`;
+  const tail = `${headerLines.replace(/ {2,}/g, ' ')}\n${signedHeaders.text}\n${payloadHash}`;
   const tails = tail.includes('\t') ? [tail, tail.replace(/[ \t]+/g, ' ')] : [tail];
   const encodings = /[\x80-\xff]/.test(tail) ? HEADER_ENCODINGS : HEADER_ENCODINGS.slice(0, 1);
   const targets = [
@@ -259,6 +283,7 @@ function* generateCanonicalRequests(
 }
 
 function buildCanonicalQuery(parameters: readonly Parameter[], encode: (text: string) => string): string {
+  if (parameters.length === 0) return '';
   return parameters
     .map(({ rawName, rawValue }) => [encode(rawName), encode(rawValue)] as const)
     .sort(([a, x], [b, y]) => (a < b ? -1 : a > b ? 1 : x < y ? -1 : x > y ? 1 : 0))
@@ -299,10 +324,11 @@ function rejectUnsignedHeaders(
 /**
  * Returns null if the list lacks "host" or has duplicates, which could make the canonical request quadratic in size.
  */
-function parseSignedHeaders(text: string): readonly string[] | null {
-  const names = text.toLowerCase().split(';');
-  const unique = new Set(names);
-  return unique.has('host') && unique.size === names.length ? names : null;
+function parseSignedHeaders(list: string): SignedHeaders | null {
+  const text = list.toLowerCase();
+  const listedNames = text.split(';');
+  const names = new Set(listedNames);
+  return names.has('host') && names.size === listedNames.length ? { names, text } : null;
 }
 
 /** Any region is accepted. The service must be s3, so that a signature made for another service cannot be replayed. */
@@ -337,7 +363,7 @@ function deriveSigningKey(secret: string, { date, region }: Scope): Buffer {
 }
 
 function signV4(key: Buffer, canonical: Buffer, timestamp: string, scopeText: string): string {
-  const text = [ALGORITHM, timestamp, scopeText, hash('sha256', canonical, 'hex')].join('\n');
+  const text = `${ALGORITHM}\n${timestamp}\n${scopeText}\n${hash('sha256', canonical, 'hex')}`;
   return createHmac('sha256', key).update(text).digest('hex');
 }
 
@@ -519,6 +545,20 @@ export function parseFormSignature(field: (name: string) => string | null): Pick
 
 // ------------------------------------------------------------------------------------------------------------- shared
 
+/** Caches the results of a pure parser, for the inputs that a client repeats in every request. */
+function memoize<T extends object | number | null>(parse: (text: string) => T): (text: string) => T {
+  const results = new Map<string, T>();
+  return (text) => {
+    if (text.length > MAX_MEMOIZED_LENGTH) return parse(text);
+    let result = results.get(text);
+    if (result === undefined) {
+      if (results.size >= MAX_MEMOIZED_TEXTS) results.clear();
+      results.set(text, (result = parse(text)));
+    }
+    return result;
+  };
+}
+
 export function constantTimeEqual(actual: string, expected: string): boolean {
   const a = Buffer.from(actual);
   const b = Buffer.from(expected);
@@ -537,6 +577,7 @@ const EMPTY_BODY_CHECKSUMS = new Map(
  * which the AWS SDK for JavaScript adds to presigned uploads.
  */
 function addQueryHeaders(headers: IncomingHttpHeaders, queryHeaders: IncomingHttpHeaders): IncomingHttpHeaders {
+  if (queryHeaders === NO_HEADERS) return headers;
   const isPlaceholder = (name: string, value: string): boolean =>
     name === 'x-amz-sdk-checksum-algorithm' || EMPTY_BODY_CHECKSUMS.get(name) === value;
   const added = Object.entries(queryHeaders).filter(([name, value]) => !isPlaceholder(name, String(value)));
@@ -544,6 +585,7 @@ function addQueryHeaders(headers: IncomingHttpHeaders, queryHeaders: IncomingHtt
 }
 
 function parseParameters(query: string): readonly Parameter[] {
+  if (query === '') return [];
   return query
     .split('&')
     .filter((parameter) => parameter !== '')

@@ -150,15 +150,14 @@ const OVERRIDABLE_HEADERS = (
 /** Returns the response headers of GetObject and HeadObject, except Content-Length and the checksum. */
 export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, version: ObjectVersion): string[] {
   const { content, metadata, modifiedMs } = version;
-  return [
-    ...['etag', `"${content.etag}"`, 'last-modified', formatHttpDate(modifiedMs), 'accept-ranges', 'bytes'],
-    ...buildMetadataHeaders(request, metadata),
-    ...buildProtectionHeaders(request, bucket, version),
-    ...buildVersionHeader(bucket, version.id),
-    // Expiration rules apply to the current version only.
-    ...(request.query.has('versionId') ? [] : buildExpirationHeader(request, bucket, version)),
-    ...buildEncryptionHeaders(request, content.encryption),
-  ];
+  const headers = ['etag', `"${content.etag}"`, 'last-modified', formatHttpDate(modifiedMs), 'accept-ranges', 'bytes'];
+  headers.push(...buildMetadataHeaders(request, metadata));
+  headers.push(...buildProtectionHeaders(request, bucket, version));
+  headers.push(...buildVersionHeader(bucket, version.id));
+  // Expiration rules apply to the current version only.
+  if (!request.query.has('versionId')) headers.push(...buildExpirationHeader(request, bucket, version));
+  headers.push(...buildEncryptionHeaders(request, content.encryption));
+  return headers;
 }
 
 function buildMetadataHeaders({ query }: S3Request, { contentType, user, headers: stored }: ObjectMetadata): string[] {

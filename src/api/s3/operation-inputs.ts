@@ -69,8 +69,8 @@ export function selectInputs(
   };
   const headers: IncomingHttpHeaders = {};
   for (const name in request.headers) if (isDeclared(name)) headers[name] = request.headers[name];
-  const query = new Map<string, string>();
-  for (const [name, value] of request.query) if (isDeclared(`?${name}`)) query.set(name, value);
+  const query =
+    request.query.size === 0 ? request.query : new Map([...request.query].filter(([name]) => isDeclared(`?${name}`)));
   // Node.js decodes only chunked encoding. Data in any other transfer encoding would be stored undecoded.
   const transferEncoding = request.headers['transfer-encoding'];
   if (transferEncoding !== undefined && transferEncoding.toLowerCase() !== 'chunked')

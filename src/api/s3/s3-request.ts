@@ -47,6 +47,9 @@ export interface S3Service {
 
 /** Early headers cannot carry a new version's ID, so they wait for as long as a 30-second client timeout allows. */
 const VERSIONED_KEEP_ALIVE_DELAY_MS = 20_000;
+const EMPTY_QUERY: Query = new Map();
+/** Printable ASCII except "#" and "%", which decodes to itself. */
+const UNESCAPED_TEXT = /^[ !"$&-~]*$/;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export class S3Request {
@@ -329,7 +332,7 @@ export function parseKey(key: string, maxBytes = MAX_OBJECT_KEY_BYTES): string {
 }
 
 export function parseQuery(query: string): Query {
-  return new Map(parseParameters(query));
+  return query === '' ? EMPTY_QUERY : new Map(parseParameters(query));
 }
 
 /** Returns the decoded parameters in order, including repeated ones. */
@@ -352,6 +355,7 @@ export function parseParameters(query: string): readonly (readonly [name: string
  * @throws S3Error InvalidURI.
  */
 export function decodeText(encoded: string): string {
+  if (UNESCAPED_TEXT.test(encoded)) return encoded;
   const bytes = percentDecode(encoded);
   if (typeof bytes === 'string') throw new S3Error('InvalidURI', bytes);
   if (bytes.includes(0)) throw new S3Error('InvalidURI', 'The URI contains a NUL byte.');

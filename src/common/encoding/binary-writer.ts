@@ -5,6 +5,9 @@
 import type { Ballot } from '../domain/ballot.ts';
 import { setHex, setU32, setU64 } from './bytes.ts';
 
+/** Up to this length, a loop copies text faster than a call into C++. */
+const MAX_LOOP_COPY_BYTES = 32;
+
 export class BinaryWriter {
   #buffer: Buffer;
   #length = 0;
@@ -89,8 +92,8 @@ export class BinaryWriter {
     this.u16(bytes);
     const offset = this.#reserve(bytes);
     const buffer = this.#buffer;
-    const isAscii = bytes === value.length;
-    if (isAscii) for (let i = 0; i < bytes; i++) buffer[offset + i] = value.charCodeAt(i);
+    const isShortAscii = bytes === value.length && bytes <= MAX_LOOP_COPY_BYTES;
+    if (isShortAscii) for (let i = 0; i < bytes; i++) buffer[offset + i] = value.charCodeAt(i);
     else buffer.write(value, offset, bytes, 'utf8');
   }
 

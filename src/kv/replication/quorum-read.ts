@@ -140,15 +140,18 @@ export class QuorumRead {
   /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
   #rankReplicas(view: ClusterView, sets: ReplicaSets): readonly NodeId[] {
     const order = rankReplicas(view, sets);
-    const isDegraded = (id: NodeId): boolean => view.unreachable.has(id) || view.overload.slow.has(id);
-    const reachable = order.filter((id) => id !== view.self && !isDegraded(id));
-    const first = reachable.length > 1 ? this.#context.random.intBelow(reachable.length) : 0;
-    return [
-      ...(order.includes(view.self) && !isDegraded(view.self) ? [view.self] : []),
-      ...reachable.slice(first),
-      ...reachable.slice(0, first),
-      ...order.filter(isDegraded),
-    ];
+    const ranked: NodeId[] = [];
+    const healthy: NodeId[] = [];
+    const degraded: NodeId[] = [];
+    for (const id of order) {
+      if (view.unreachable.has(id) || view.overload.slow.has(id)) degraded.push(id);
+      else if (id === view.self) ranked.push(id);
+      else healthy.push(id);
+    }
+    const first = healthy.length > 1 ? this.#context.random.intBelow(healthy.length) : 0;
+    for (let i = 0; i < healthy.length; i++) ranked.push(healthy[(first + i) % healthy.length] as NodeId);
+    for (const id of degraded) ranked.push(id);
+    return ranked;
   }
 
   #queryRemaining(round: Round): void {

@@ -62,12 +62,12 @@ export interface AccessRequest {
   /** Null if the bucket does not exist. */
   readonly settings: BucketAccess | null;
   /** Null if the object does not exist; undefined if it has not been read yet. */
-  readonly object?: ObjectAccess | null;
+  readonly object?: ObjectAccess | null | undefined;
   /**
    * A serialized snapshot of the object's owner, ACL and tags. Null if the object does not exist; undefined if not read
    * yet.
    */
-  readonly objectSnapshot?: string | null;
+  readonly objectSnapshot?: string | null | undefined;
   readonly conditionValues: ConditionValues;
   readonly sharedBudget?: PolicyRequest['sharedBudget'];
   /**
@@ -78,7 +78,7 @@ export interface AccessRequest {
    * Set for a secondary action of an already authorized request. With `upload-option`, the action sets the ACL, tags or
    * lock of the object being uploaded. With `unless-denied`, the action is allowed unless a policy denies it.
    */
-  readonly mode?: 'upload-option' | 'unless-denied';
+  readonly mode?: 'upload-option' | 'unless-denied' | undefined;
 }
 
 class IssuedAuthorization {

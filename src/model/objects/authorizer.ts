@@ -134,16 +134,21 @@ function toAccessRequest(
     const tags = version === null ? [] : version?.protection.tags;
     return tags?.flatMap(([tag, value]) => (EXISTING_TAG + tag === name ? [value] : []));
   };
-  const request = {
-    ...query,
+  // Every request passes through here, and a literal with a fixed shape is much cheaper than spreading the query.
+  return {
+    principal: query.principal,
+    action: query.action,
+    mode: query.mode,
+    sharedBudget: query.sharedBudget,
+    // Unknown object tags never count in the client's favor, because the handler would not authorize again.
+    isProvisional: version !== undefined && query.isProvisional === true,
     bucket: bucket?.name ?? null,
     key,
     settings: bucket?.access ?? null,
     conditionValues,
+    object: version && toObjectAccess(version),
+    objectSnapshot: version && snapshotAccess(version),
   };
-  // Unknown object tags never count in the client's favor, because the handler would not authorize again.
-  if (version === undefined) return { ...request, isProvisional: false };
-  return { ...request, object: version && toObjectAccess(version), objectSnapshot: version && snapshotAccess(version) };
 }
 
 function toListingQuery({ principal, conditionValues }: Omit<AccessQuery, 'action'>, prefix: string): AccessQuery {

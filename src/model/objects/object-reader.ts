@@ -85,34 +85,30 @@ export class ObjectReader {
     const stored = checkAccess(authz, await this.#read(name, authz.bucketId ?? null, options.versionId, options));
     if (stored?.version.kind !== 'object') return toAbsent(stored);
     const { register, revision } = stored;
-    const { encryption, data, size } = stored.version.content;
+    const { encryption } = stored.version.content;
     const needsCipher = encryption !== null || options.customerKey !== null;
     const cipher = needsCipher ? await this.#deps.ciphers.open(name, encryption, options.customerKey) : null;
     if (cipher !== null) await verifyContent(this.#deps.ciphers, name, stored.version.content, cipher);
     const version =
       cipher === null ? stored.version : await revealDigests(this.#deps.ciphers, name, stored.version, cipher);
+    const { sha256, body, open } = this.#openData(name, stored.version, register, cipher);
     const { isStalePossible } = register;
-    const found = {
-      kind: 'found',
-      name,
-      version,
-      revision,
-      isStalePossible,
-      requestedVersionId: options.versionId,
-      cipher,
-    } as const;
+    const requestedVersionId = options.versionId;
+    return { kind: 'found', name, version, revision, isStalePossible, requestedVersionId, cipher, sha256, body, open };
+  }
+
+  #openData(
+    name: string,
+    { content: { data, size } }: ObjectVersion,
+    register: FoundRegister,
+    cipher: ObjectCipher | null,
+  ): Pick<FoundObject, 'sha256' | 'body' | 'open'> {
     if (data.kind === 'upload')
-      return {
-        ...found,
-        sha256: null,
-        body: null,
-        open: (range) => this.#deps.uploadData.open(name, data, range, cipher),
-      };
-    if (cipher === null)
-      return { ...found, sha256: register.record.body.sha256, body: register.body, open: register.open };
+      return { sha256: null, body: null, open: (range) => this.#deps.uploadData.open(name, data, range, cipher) };
+    if (cipher === null) return { sha256: register.record.body.sha256, body: register.body, open: register.open };
     const { salt = '' } = data;
     const body = register.body && cipher.decryptBytes(register.body, salt);
-    return { ...found, sha256: null, body, open: (range) => cipher.decryptRange(register.open, size, salt, range) };
+    return { sha256: null, body, open: (range) => cipher.decryptRange(register.open, size, salt, range) };
   }
 
   /** Returns object metadata only. Does not require the SSE-C key. */

@@ -49,7 +49,18 @@ export function encodePlaceholderHead(head: Head): RegisterWrite {
 export function decodeHead(record: LiveRecord): Head {
   if (record.value === undefined) return EMPTY_HEAD;
   const stored = decodeRow<Partial<Omit<Head, 'current'>> & { readonly current?: StoredVersion | null }>(record);
-  return { ...EMPTY_HEAD, ...stored, current: stored.current ? fromStored(stored.current, record) : null };
+  // Every read decodes a head, and spreading parsed JSON over the defaults is several times slower than a literal.
+  return {
+    current: stored.current ? fromStored(stored.current, record) : null,
+    revision: stored.revision ?? EMPTY_HEAD.revision,
+    nullSeq: stored.nullSeq ?? EMPTY_HEAD.nullSeq,
+    isArchivable: stored.isArchivable ?? EMPTY_HEAD.isArchivable,
+    hasAliases: stored.hasAliases ?? EMPTY_HEAD.hasAliases,
+    bucket: stored.bucket ?? EMPTY_HEAD.bucket,
+    pending: stored.pending ?? EMPTY_HEAD.pending,
+    events: stored.events ?? EMPTY_HEAD.events,
+    dirty: stored.dirty ?? EMPTY_HEAD.dirty,
+  };
 }
 
 export function encodeVersionRow({ stamp, version }: VersionRow, body: RegisterWrite['body']): RegisterWrite {

@@ -122,6 +122,17 @@ describe('Signature Version 4', () => {
     expect(verifyRequest(invalidRequest, NOW)).toBe(code);
   });
 
+  test('a verified request does not vouch for another with the same credential', () => {
+    const { authorization = '' } = GET.headers;
+    const verifyWith = (headers: IncomingHttpHeaders): string =>
+      verifyRequest({ ...GET, headers: { ...GET.headers, ...headers } }, NOW);
+    expect(verifyWith({})).toBe('match');
+    expect(verifyWith({ range: 'bytes=0-8' })).toBe('no match');
+    expect(verifyWith({ authorization: authorization.replace('us-east-1', 'us-east-2') })).toBe('no match');
+    expect(verifyWith({ authorization: `${authorization},SignedHeaders=host` })).toBe('AuthorizationHeaderMalformed');
+    expect(verifyWith({})).toBe('match');
+  });
+
   test('allows at most 15 minutes of clock skew', () => {
     for (const sign of [-1, 1]) {
       expect(verifyRequest(GET, NOW + sign * 15 * MINUTE_MS)).toBe('match');

@@ -29,7 +29,7 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   const result = evaluateReadConditions(request, version);
   if (result === 'not-modified') return request.respond(304, buildNotModifiedHeaders(request, bucket, version));
   if (result === 'failed') throw createPreconditionFailedError();
-  const part = await selectPart(request, lookup);
+  const part = request.query.has('partNumber') ? await selectPart(request, lookup) : null;
   const rangeHeader = isRangeApplicable(request, version) ? request.header('range') : null;
   const selection = part ?? resolveByteRange(rangeHeader ?? undefined, size);
   if (selection.kind === 'unsatisfiable')
@@ -40,13 +40,10 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
   const isPartial = selection.kind === 'part' && range.length > 0;
   const checksum = part !== null ? part.checksum : isPartial ? null : version.content.checksum;
-  const headers = [
-    ...request.getCommonHeaders(),
-    ...buildObjectResponseHeaders(request, bucket, version),
-    ...(isChecksumRequested(request) ? buildChecksumHeaders(checksum) : []),
-    'content-length',
-    String(range.length),
-  ];
+  const headers = request.getCommonHeaders();
+  headers.push(...buildObjectResponseHeaders(request, bucket, version));
+  if (isChecksumRequested(request)) headers.push(...buildChecksumHeaders(checksum));
+  headers.push('content-length', String(range.length));
   if (isPartial) headers.push('content-range', `bytes ${range.offset}-${range.offset + range.length - 1}/${size}`);
   if (part !== null && part.count > 0) headers.push('x-amz-mp-parts-count', String(part.count));
   await sendBody(request, lookup, range, isPartial ? 206 : 200, headers);
@@ -94,9 +91,8 @@ function parsePartNumber({ query }: S3Request, { data }: ObjectContent): number 
   throw new S3Error('InvalidPart', 'The requested part number is not satisfiable');
 }
 
-/** Resolves the partNumber parameter to a byte range. Returns null if it is absent. */
-async function selectPart(request: S3Request, object: FoundObject): Promise<PartSelection | null> {
-  if (!request.query.has('partNumber')) return null;
+/** Resolves the partNumber parameter to a byte range. */
+async function selectPart(request: S3Request, object: FoundObject): Promise<PartSelection> {
   const { content } = object.version;
   const number = parsePartNumber(request, content);
   const parts = await readObjectParts(request, object);
