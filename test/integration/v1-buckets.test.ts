@@ -1,6 +1,6 @@
 /** Bucket usage and ownership transfer through /v1. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import type { BucketListJson } from '../../src/common/domain/api-types.ts';
+import type { BucketListJson, UserJson } from '../../src/common/domain/api-types.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
@@ -33,6 +33,14 @@ test('the bucket list has the usage of buckets without a quota', async () => {
   expect(await listUsage(ROOT_KEY)).toEqual({ empty: null, photos: null });
   await gateway.store.jobs.runScan();
   expect(await listUsage(ROOT_KEY)).toEqual({ empty: [0, 0], photos: [5, 1] });
+});
+
+test('the bucket list shows the owner only to an administrator', async () => {
+  const get = async (path: string, credential: Credential): Promise<unknown> =>
+    JSON.parse((await gateway.send('GET', path, { credential })).text);
+  const { id } = (await get('/v1/users/anna', ROOT_KEY)) as UserJson;
+  expect(await get('/v1/buckets', ROOT_KEY)).toMatchObject({ buckets: [{ owner: id }] });
+  expect(await get('/v1/buckets', anna)).toMatchObject({ buckets: [{ owner: null }] });
 });
 
 test('the bucket list hides usage from a user who may list only a prefix', async () => {

@@ -15,7 +15,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
-import { ANONYMOUS, createAdminUser, getPrincipalName, ROOT_USER } from '../../model/access/principal.ts';
+import { ANONYMOUS, createAdminUser, getPrincipalName, isAdmin, ROOT_USER } from '../../model/access/principal.ts';
 import type { Bucket, Usage } from '../../model/buckets/bucket.ts';
 import type { UsageLookup } from '../../model/buckets/usage.ts';
 import type { Identities } from '../../model/identity/identities.ts';
@@ -143,6 +143,7 @@ async function listBuckets(
   const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => ({
     name: bucket.name,
     created: new Date(bucket.createdMs).toISOString(),
+    owner: isAdmin(caller.principal) ? bucket.owner : null,
     // `may` (the allowed actions) and `folders` (the listable prefixes) are public field names.
     may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
     folders: findListablePrefixes(store, caller, bucket),

@@ -1,6 +1,7 @@
 /** `dht user` and `dht key`: manage users, grants and access keys. `rights` is the API's field name for permissions. */
 import type { Command } from 'commander';
 import {
+  bucketListSchema,
   keyListSchema,
   newKeySchema,
   userListSchema,
@@ -69,9 +70,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
   user
     .command('remove <name>')
     .description('delete a user and its access keys')
-    .action(async (name: string) => {
-      await new NodeClient(context).callGateway('DELETE', toUserPath(name));
-    });
+    .action((name: string) => removeUser(context, name));
 }
 
 export function registerKeyCommands(program: Command, context: CommandContext): void {
@@ -109,6 +108,26 @@ async function listUsers(context: CommandContext): Promise<void> {
     return `${name}  ${permissions.join('; ') || 'no permissions'}`;
   });
   printResult(context, users, lines);
+}
+
+async function removeUser(context: CommandContext, name: string): Promise<void> {
+  const client = new NodeClient(context);
+  const { id } = await client.callGatewayJson(userSchema, 'GET', toUserPath(name));
+  await client.callGateway('DELETE', toUserPath(name));
+  // Listed after the deletion, so that a slow or failed listing cannot delay the revocation of access.
+  try {
+    const { buckets } = await client.callGatewayJson(bucketListSchema, 'GET', '/v1/buckets');
+    const owned = buckets.filter(({ owner }) => owner === id).map((bucket) => bucket.name);
+    if (owned.length === 0) return;
+    printNotice(
+      context.deps.terminal,
+      `deleted ${name}, who still owns these buckets: ${owned.join(', ')}. ` +
+        'To assign a new owner: dht bucket transfer BUCKET USER',
+    );
+  } catch (error) {
+    const reason = getErrorMessage(error);
+    printNotice(context.deps.terminal, `deleted ${name}, but could not check for buckets that it owns: ${reason}`);
+  }
 }
 
 async function grantPermissions(

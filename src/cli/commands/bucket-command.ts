@@ -4,7 +4,7 @@ import { bucketListSchema, quotaSchema, type QuotaJson, type UsageJson } from '.
 import type { CommandContext } from './command-context.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser, parseByteSize } from './option-parsers.ts';
-import { formatBytes, printResult } from './output.ts';
+import { formatBytes, formatObjectCount, printResult } from './output.ts';
 
 interface QuotaFlags {
   readonly size?: number;
@@ -64,7 +64,7 @@ async function listBuckets(context: CommandContext): Promise<void> {
 }
 
 function formatUsage({ bytes, objects }: UsageJson): string {
-  return `${formatBytes(bytes)}, ${objects} ${objects === 1 ? 'object' : 'objects'}`;
+  return `${formatBytes(bytes)}, ${formatObjectCount(objects)}`;
 }
 
 export async function fetchBucketNames(client: NodeClient): Promise<readonly string[]> {
@@ -92,7 +92,7 @@ function formatQuota({ bytes, objects, used }: QuotaJson): string {
     return used === null ? 'no quota' : `no quota, ${formatUsage(used)}, as of ${used.counted}`;
   return [
     ...(bytes === null ? [] : [`${used ? `${formatBytes(used.bytes)} of ` : ''}${formatBytes(bytes)}`]),
-    ...(objects === null ? [] : [`${used ? `${used.objects} of ` : ''}${objects} objects`]),
+    ...(objects === null ? [] : [`${used ? `${used.objects} of ` : ''}${formatObjectCount(objects)}`]),
     used === null ? 'usage not measured yet' : `as of ${used.counted}`,
   ].join(', ');
 }

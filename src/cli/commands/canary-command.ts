@@ -9,7 +9,7 @@ import type { CommandContext } from './command-context.ts';
 import { resolveGatewayToken, resolveGatewayUrls } from './connection-settings.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 import { createIntegerParser, MAX_PORT } from './option-parsers.ts';
-import { escapeControlCharacters, printResult } from './output.ts';
+import { formatObjectCount, escapeControlCharacters, printResult } from './output.ts';
 
 /** Each object adds up to 150 bytes to the canary's state object, which is saved before every write. */
 const MAX_OBJECTS = 10_000;
@@ -87,9 +87,12 @@ async function runCleanup(context: CommandContext, options: CanaryOptions): Prom
     const outcome = await step();
     removed += outcome.removed;
     if (outcome.kind === 'incomplete')
-      throw new CommandFailure(EXIT.UNKNOWN, `cleanup failed after removing ${removed} objects: ${outcome.reason}`);
+      throw new CommandFailure(
+        EXIT.UNKNOWN,
+        `cleanup failed after removing ${formatObjectCount(removed)}: ${outcome.reason}`,
+      );
   }
-  printResult(context, { removed }, [`${removed} objects removed`]);
+  printResult(context, { removed }, [`${formatObjectCount(removed)} removed`]);
 }
 
 async function resolveCanaryOptions(context: CommandContext, flags: CanaryFlags): Promise<CanaryOptions> {

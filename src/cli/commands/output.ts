@@ -20,6 +20,10 @@ export function formatBytes(bytes: number): string {
   return `${(bytes / 1024 ** exponent).toFixed(exponent === 0 ? 0 : 1)} ${BYTE_UNITS[exponent] ?? ''}`;
 }
 
+export function formatObjectCount(count: number): string {
+  return `${count} ${count === 1 ? 'object' : 'objects'}`;
+}
+
 /** Returns one line per row, with each column padded to its widest cell. */
 export function formatTable(rows: readonly (readonly string[])[]): string[] {
   const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];

@@ -76,6 +76,7 @@ export type UsageJson = InferJson<typeof usageSchema>;
 export const bucketSummarySchema = z.object({
   name: string,
   created: timestamp,
+  owner: string.nullable().describe('The canonical ID of the owner. Null unless the caller has the admin role.'),
   may: s3Actions,
   folders: strings.describe('Prefixes that the caller may list. "" is the whole bucket.'),
   used: usageSchema

@@ -50,6 +50,7 @@ test('shows the quota with its usage, and clears it', async () => {
     request: ['GET', '/v1/buckets/photos/quota', null],
   });
   expect((await run({ ...QUOTA, objects: null, used: null })).stdout).toBe('10.0 GiB, usage not measured yet\n');
+  expect((await run({ bytes: null, objects: 1, used: null })).stdout).toBe('1 object, usage not measured yet\n');
   expect((await run({ bytes: null, objects: null, used: null })).stdout).toBe('no quota\n');
   expect((await run({ ...QUOTA, bytes: null, objects: null })).stdout).toBe(
     'no quota, 512.0 MiB, 3 objects, as of 2026-12-20T10:00:00Z\n',
@@ -63,7 +64,7 @@ test('lists buckets with their usage, if it is known', async () => {
     { name: 'logs', created, used: QUOTA.used },
     { name: 'photos', created, used: null },
   ];
-  const response = { buckets: listed.map((bucket) => ({ ...bucket, may: [], folders: [''] })) };
+  const response = { buckets: listed.map((bucket) => ({ ...bucket, owner: null, may: [], folders: [''] })) };
   expect((await runBucket(response, 'list')).stdout).toBe('logs    512.0 MiB, 3 objects\nphotos\n');
   expect(JSON.parse((await runBucket(response, 'list', '--json')).stdout)).toEqual(listed);
 });

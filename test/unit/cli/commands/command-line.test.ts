@@ -686,7 +686,7 @@ describe('dht canary', () => {
       EXIT.OK,
     );
     expect(adapters.requests.every(({ headers }) => headers['authorization'] === 'Bearer t')).toBe(true);
-    expect(adapters.stdout).toBe('1 objects removed\n');
+    expect(adapters.stdout).toBe('1 object removed\n');
   });
 
   test.each([
@@ -825,6 +825,28 @@ describe('dht user', () => {
     };
     expect(await run(['user', 'grant', 'anna', 'photos/2026/', 'backup'])).toBe(EXIT.OK);
     expect(adapters.stderr.includes('read-only until you enable versioning')).toBe(warns);
+  });
+
+  test.each([
+    [anna.id, /^dht: deleted anna, who still owns these buckets: logs, photos\. .*dht bucket transfer BUCKET USER\n$/],
+    ['another user', /^$/],
+  ])('remove names the buckets that the user still owns (owner: %s)', async (owner, notice) => {
+    const bucket = { created: '2026-12-01T10:00:00Z', may: [], folders: [''], used: null };
+    const buckets = [
+      { ...bucket, name: 'logs', owner },
+      { ...bucket, name: 'namesake', owner: 'anna' },
+      { ...bucket, name: 'photos', owner },
+    ];
+    adapters.handler = ({ url }) => jsonResponse(200, url.endsWith('/v1/buckets') ? { buckets } : anna);
+    expect(await run(['user', 'remove', 'anna'])).toBe(EXIT.OK);
+    expect(adapters.stderr).toMatch(notice);
+  });
+
+  test('remove succeeds even if the buckets cannot be listed', async () => {
+    adapters.handler = ({ url }) => (url.endsWith('/v1/buckets') ? jsonResponse(403, {}) : jsonResponse(200, anna));
+    expect(await run(['user', 'remove', 'anna'])).toBe(EXIT.OK);
+    expect(adapters.requests.map(({ method }) => method)).toContain('DELETE');
+    expect(adapters.stderr).toMatch(/deleted anna, but could not check for buckets/);
   });
 
   test('revoke exits with 4 if there is no such grant', async () => {
