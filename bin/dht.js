@@ -7,9 +7,9 @@
  * pool reads its size on first use, so it is set before the program loads. An existing value takes precedence.
  *
  * V8 is configured to count buffers against the global heap limit; otherwise streaming large objects triggers constant
- * garbage collection. A 40% heap growth factor and an 8 MiB semi-space save 60 MiB at the same throughput. glibc is
- * limited to two malloc arenas to reduce fragmentation. The semi-space size and the arena count are read only at
- * process start, so `dht node` re-executes itself under the same PID.
+ * garbage collection. A 40% heap growth factor and a 16 MiB semi-space keep the heap small; at 8 MiB, small requests
+ * cost up to 10% more CPU. glibc is limited to two malloc arenas to reduce fragmentation. The semi-space size and the
+ * arena count are read only at process start, so `dht node` re-executes itself under the same PID.
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
@@ -35,7 +35,7 @@ if (!existsSync(main)) fail('not built yet. Run "npm run build" or "npm start" f
 
 process.env.UV_THREADPOOL_SIZE ??= '16';
 process.env.MALLOC_ARENA_MAX ??= '2';
-if (process.argv[2] === 'node' && canReexec()) reexec('--max-semi-space-size=8');
+if (process.argv[2] === 'node' && canReexec()) reexec('--max-semi-space-size=16');
 if (nodeMajor >= 26) setFlagsFromString('--external-memory-accounted-in-global-limit');
 setFlagsFromString('--heap-growing-percent=40');
 await import(main.href);

@@ -176,7 +176,7 @@ export class RealCluster {
         // The same V8 flags as bin/dht.js.
         '--external-memory-accounted-in-global-limit',
         '--heap-growing-percent=40',
-        '--max-semi-space-size=8',
+        '--max-semi-space-size=16',
         entryPoint ?? this.#program,
         'node',
         '--host',
