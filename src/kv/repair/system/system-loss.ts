@@ -17,8 +17,8 @@ import { SystemHolder, type HolderContext } from './system-holder.ts';
 
 export const SYSTEM_LOSS_DETAIL =
   'No survivor has an intact copy of the buckets, users and keyring. Bring back another node, or run dht recover ' +
-  '--accept-data-loss --accept-system-record-loss to continue without the unreadable records. Authentication may then ' +
-  'be required even if it was not before. See docs/operations/recovery.md.';
+  '--accept-data-loss --accept-system-record-loss to continue without the unreadable records. Authentication may ' +
+  'then be required even if it was not before. See docs/operations/recovery.md.';
 
 /** Below every real write, so that the real record wins if a survivor has it. */
 const FALLBACK_BALLOT: Ballot = { ...ZERO_BALLOT, hlc: 1 };
@@ -59,8 +59,8 @@ async function dropIntactSlices(holder: SystemHolder, slices: readonly number[])
 }
 
 /**
- * Replaces the unreadable slices of this node's copy with empty ones. If it is then unknown whether the cluster required
- * authentication, the copy says that it did.
+ * Replaces the unreadable slices of this node's copy with empty ones. If it is then unknown whether the cluster
+ * required authentication, the copy says that it did.
  *
  * @throws DhtError if the file cannot be written. The previous copy then stays.
  */
