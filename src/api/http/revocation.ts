@@ -7,6 +7,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../common/ports/clock.ts';
 import { getAudit } from './audit-log.ts';
+import { RequestLocal } from './request-local.ts';
 
 /** Resolves to false if the access has been revoked. */
 type AccessCheck = () => Promise<boolean>;
@@ -18,7 +19,7 @@ export const RECHECK_INTERVAL_MS = 2_000;
  */
 const MAX_FAILED_RECHECKS = 15;
 
-const checksByRequest = new WeakMap<IncomingMessage, Map<string, AccessCheck>>();
+const checksByRequest = new RequestLocal<Map<string, AccessCheck>>();
 
 /** Periodically reruns the request's access checks while `isInFlight` returns true. Call it before authentication. */
 export function closeOnRevocation(
@@ -30,6 +31,8 @@ export function closeOnRevocation(
   if (res.closed) return;
   const checks = new Map<string, AccessCheck>();
   checksByRequest.set(req, checks);
+  // A small body has usually arrived already, and then needs no timer.
+  if (!isInFlight()) return;
   let failures = 0;
   const recheck = async (): Promise<void> => {
     if (!isInFlight()) return;
@@ -51,11 +54,11 @@ export function closeOnRevocation(
  * @param handle - Must include authentication.
  */
 export async function runWithRevocationChecks(req: IncomingMessage, handle: () => Promise<void>): Promise<void> {
-  if (!checksByRequest.has(req)) checksByRequest.set(req, new Map());
+  if (checksByRequest.get(req) === undefined) checksByRequest.set(req, new Map());
   try {
     await handle();
   } finally {
-    checksByRequest.delete(req);
+    checksByRequest.set(req, undefined);
   }
 }
 

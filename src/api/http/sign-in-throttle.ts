@@ -36,14 +36,19 @@ export interface Attempt {
   readonly isDelegated?: boolean;
 }
 
+/** The credentials with which a connection has authenticated, and for which it is not throttled. */
+interface Exemption extends Pick<Attempt, 'mechanism' | 'keyId'> {
+  readonly client: string;
+  readonly user: string;
+}
+
 export class SignInThrottle {
   readonly #clock: Clock;
   readonly #failures: Counter;
   readonly #throttled: Counter;
   /** The monotonic time at which each token bucket will be full again, in LRU order. */
   readonly #fullAt = new Map<string, number>();
-  /** The token bucket and user for which each connection is exempt from throttling. */
-  readonly #exemptions = new WeakMap<IncomingMessage['socket'], string>();
+  readonly #exemptions = new WeakMap<IncomingMessage['socket'], Exemption>();
 
   constructor(clock: Clock, meter: Meter) {
     this.#clock = clock;
@@ -69,11 +74,13 @@ export class SignInThrottle {
     req: IncomingMessage,
     { mechanism, keyId, isValid, user = '', isDelegated = false }: Attempt,
   ): Promise<void> {
-    const bucket = `${getClientKey(getRemoteClient(req).address ?? undefined)} ${mechanism} ${keyId}`;
+    const client = getClientKey(getRemoteClient(req).address ?? undefined);
+    const exemption = this.#exemptions.get(req.socket);
     // The exemption is per user. Otherwise an attacker could sign in as one user and then make an unthrottled guess at
     // another user's secret.
-    const exemption = `${bucket} ${user}`;
-    if (isValid && this.#exemptions.get(req.socket) === exemption) return;
+    const isSameUser = exemption?.keyId === keyId && exemption.user === user;
+    if (isValid && isSameUser && exemption.mechanism === mechanism && exemption.client === client) return;
+    const bucket = `${client} ${mechanism} ${keyId}`;
     if (!isValid) this.#exemptions.delete(req.socket);
     const { burst, intervalMs, maxDelayMs } = LIMITS[mechanism];
     const now = this.#clock.monotonicNow();
@@ -91,7 +98,7 @@ export class SignInThrottle {
       await new Promise<void>((resolve) => {
         this.#clock.after(delayMs, resolve);
       });
-    if (isValid && !isDelegated) this.#exemptions.set(req.socket, exemption);
+    if (isValid && !isDelegated) this.#exemptions.set(req.socket, { client, mechanism, keyId, user });
   }
 
   #charge(bucket: string, fullAt: number): void {

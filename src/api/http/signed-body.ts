@@ -2,15 +2,14 @@
 import { hash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { collectBody, hasRequestBody, type BodyOutcome } from './body-collector.ts';
-import { EMPTY_SHA256, type Payload } from './signature.ts';
+import { collectBody, type BodyOutcome } from './body-collector.ts';
+import { RequestLocal } from './request-local.ts';
+import type { Payload } from './signature.ts';
 
-const payloads = new WeakMap<IncomingMessage, Payload>();
+const payloads = new RequestLocal<Payload>();
 
 /** Records how the request's signature covers its body. */
 export function setExpectedPayload(req: IncomingMessage, payload: Payload): void {
-  // Most requests are reads, for which the entry would be pure overhead.
-  if (payload.kind === 'hashed' && payload.sha256 === EMPTY_SHA256 && !hasRequestBody(req)) return;
   if (payload.kind !== 'unsigned') payloads.set(req, payload);
 }
 

@@ -97,7 +97,7 @@ function listGranteeIds(acl: Acl | null): readonly string[] {
 }
 
 function parseGrantHeaders(request: S3Request): readonly RequestedGrant[] {
-  return GRANT_HEADERS.flatMap(([header, permission]) =>
+  return GRANT_HEADERS.filter(([header]) => request.header(header) !== null).flatMap(([header, permission]) =>
     (request.header(header) ?? '')
       .split(',')
       .filter((text) => text.trim() !== '')

@@ -30,7 +30,10 @@ export interface ExpectedChecksum {
 const PREFIX = 'x-amz-checksum-';
 /** Defined by S3 but not implemented. They are recognized so that they can be rejected instead of ignored. */
 const UNSUPPORTED_ALGORITHMS = ['XXHASH64', 'XXHASH3', 'XXHASH128'];
-const ALL_ALGORITHMS = [...CHECKSUM_ALGORITHMS, ...UNSUPPORTED_ALGORITHMS];
+const CHECKSUM_HEADERS = [...CHECKSUM_ALGORITHMS, ...UNSUPPORTED_ALGORITHMS].map((name) => ({
+  name,
+  header: toChecksumHeaderName(name),
+}));
 /** AWS SDKs send the first; POST forms and minio-go send the second. */
 const ALGORITHM_HEADERS = ['x-amz-sdk-checksum-algorithm', 'x-amz-checksum-algorithm'];
 
@@ -68,10 +71,11 @@ export function parseChecksumType(request: HeaderSource): ChecksumType | null {
 
 /** Returns the single x-amz-checksum-ALGORITHM header with its value unvalidated, or null if there is none. */
 export function parseChecksumHeader(request: HeaderSource): ChecksumValue | null {
-  const checksums = ALL_ALGORITHMS.flatMap((name) => {
-    const value = request.header(toChecksumHeaderName(name));
-    return value === null ? [] : [{ algorithm: requireAlgorithm(name), value }];
-  });
+  const checksums: ChecksumValue[] = [];
+  for (const { name, header } of CHECKSUM_HEADERS) {
+    const value = request.header(header);
+    if (value !== null) checksums.push({ algorithm: requireAlgorithm(name), value });
+  }
   if (checksums.length > 1) throw createMultipleChecksumsError();
   return checksums[0] ?? null;
 }

@@ -11,11 +11,17 @@ import { S3Error } from '../http/s3-error.ts';
 import type { S3Request } from './s3-request.ts';
 
 const SSE_HEADER = 'x-amz-server-side-encryption';
-const SSE_C_PREFIX = `${SSE_HEADER}-customer`;
-const COPY_SOURCE_SSE_C_PREFIX = 'x-amz-copy-source-server-side-encryption-customer';
+const SSE_C_HEADERS = {
+  object: formatCustomerKeyHeaders(`${SSE_HEADER}-customer`),
+  'copy-source': formatCustomerKeyHeaders('x-amz-copy-source-server-side-encryption-customer'),
+};
 const ALGORITHM = 'AES256';
 export const KMS_ALGORITHM = 'aws:kms';
 const KMS_KEY_ID_HEADER = `${SSE_HEADER}-aws-kms-key-id`;
+
+function formatCustomerKeyHeaders(prefix: string): Readonly<Record<'algorithm' | 'key' | 'md5', string>> {
+  return { algorithm: `${prefix}-algorithm`, key: `${prefix}-key`, md5: `${prefix}-key-md5` };
+}
 
 /**
  * Returns a KMS key ID, or the default ID if `text` is empty.
@@ -33,10 +39,10 @@ export function parseKmsKeyId(text: string): string {
  * @throws S3Error InvalidArgument or InvalidEncryptionAlgorithmError.
  */
 export function parseCustomerKey(request: S3Request, target: 'object' | 'copy-source' = 'object'): CustomerKey | null {
-  const prefix = target === 'object' ? SSE_C_PREFIX : COPY_SOURCE_SSE_C_PREFIX;
-  const algorithm = request.header(`${prefix}-algorithm`);
-  const encodedKey = request.header(`${prefix}-key`);
-  const md5 = request.header(`${prefix}-key-md5`);
+  const headers = SSE_C_HEADERS[target];
+  const algorithm = request.header(headers.algorithm);
+  const encodedKey = request.header(headers.key);
+  const md5 = request.header(headers.md5);
   if (algorithm === null && encodedKey === null && md5 === null) return null;
   if (algorithm === null)
     throw new S3Error(
@@ -96,6 +102,6 @@ export function buildEncryptionHeaders(
   if (encryption === null) return [];
   if (encryption.kind === 'sse-s3') return [SSE_HEADER, ALGORITHM];
   if (encryption.kind === 'sse-kms') return [SSE_HEADER, KMS_ALGORITHM, KMS_KEY_ID_HEADER, encryption.keyId];
-  const md5 = request.header(`${SSE_C_PREFIX}-key-md5`);
-  return md5 === null ? [] : [`${SSE_C_PREFIX}-algorithm`, ALGORITHM, `${SSE_C_PREFIX}-key-md5`, md5];
+  const md5 = request.header(SSE_C_HEADERS.object.md5);
+  return md5 === null ? [] : [SSE_C_HEADERS.object.algorithm, ALGORITHM, SSE_C_HEADERS.object.md5, md5];
 }

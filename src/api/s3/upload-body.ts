@@ -53,15 +53,16 @@ export async function withUploadBody<T>(
   const body = new UploadBody(request, maxBytes, expected);
   if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
     throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
-  const input = { checksumAlgorithm: expected?.algorithm ?? null, verify: body.verify };
+  const checksumAlgorithm = expected?.algorithm ?? null;
+  const { verify } = body;
   if (body.size !== null && body.size <= MAX_INLINE_BODY_BYTES) {
     const data = await body.readInlineBody();
-    if (data !== null) return await write({ ...input, data });
+    if (data !== null) return await write({ data, checksumAlgorithm, verify });
     request.exchange.metrics.recordAbort('upload');
     return null;
   }
   try {
-    return await write({ ...input, data: body });
+    return await write({ data: body, checksumAlgorithm, verify });
   } catch (error) {
     throw body.toTruncationError(error);
   } finally {

@@ -3,7 +3,7 @@
  * are zero. Typical messages need a single allocation.
  */
 import type { Ballot } from '../domain/ballot.ts';
-import { setHex, setU32, setU64 } from './bytes.ts';
+import { setU32, setU64 } from './bytes.ts';
 
 /** Up to this length, a loop copies text faster than a call into C++. */
 const MAX_LOOP_COPY_BYTES = 32;
@@ -66,7 +66,8 @@ export class BinaryWriter {
   /** Writes a hex string as `byteCount` raw bytes: 16 for IDs, 20 for keys, 32 for SHA-256. */
   hex(value: string, byteCount: number): void {
     const offset = this.#reserve(byteCount);
-    setHex(this.#buffer, offset, value, byteCount);
+    if (value.length !== 2 * byteCount || this.#buffer.write(value, offset, byteCount, 'hex') !== byteCount)
+      throw new RangeError(`expected ${byteCount} bytes of hex: ${value}`);
   }
 
   zeros(byteCount: number): void {

@@ -253,7 +253,7 @@ export class Objects {
     // A retry must reach the Paxos round, because its own earlier attempt may be what fails the precondition.
     if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !request.identity?.opId)
       await this.#deps.transactions.check({ name: authz.name, bucket }, guard);
-    const amount = measureVersion(authz.name, size ?? 0, request);
+    const amount = bucket?.quota ? measureVersion(authz.name, size ?? 0, request) : NO_STORAGE;
     const quota = requestVersionQuota(this.#deps.transactions, { name: authz.name, bucket }, amount, size === null);
     return await withReservation(this.#deps.quotas, bucket, quota, async (reservation) => {
       const body = await stageBody(this.#deps, authz.name, request.body, cipher, reservation);

@@ -32,7 +32,9 @@ export function encodeHead(head: Head, body: RegisterWrite['body']): RegisterCha
   const { current } = head;
   const hasWork = head.pending.length > 0 || hasUndeliveredChanges(head);
   if (current === null && !hasWork) return { kind: 'delete' };
-  const value = JSON.stringify({ ...omitDefaults(head, EMPTY_HEAD), current: current && toStored(current) });
+  const stored: Partial<Record<keyof Head, unknown>> = omitDefaults(head, EMPTY_HEAD);
+  stored.current = current && toStored(current);
+  const value = JSON.stringify(stored);
   return toWrite(value, current, body, hasWork, current?.kind !== 'object');
 }
 

@@ -23,7 +23,7 @@ export function findMembershipKind(type: number): MessageKind | null {
 
 const CODECS_BY_TYPE: readonly (MessageEntry<PeerMessage> | undefined)[] = indexCodecsByType();
 /** Large enough for the header and fields of a typical Paxos ACCEPT message. */
-const INITIAL_BUFFER_BYTES = 512;
+const INITIAL_BUFFER_BYTES = 896;
 
 /** Size limits for the frame decoder, indexed by frame type. */
 export const FRAME_LIMITS: readonly (FrameLimits | undefined)[] = CODECS_BY_TYPE.map((codec, type) =>
