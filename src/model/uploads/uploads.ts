@@ -97,7 +97,7 @@ export interface PartWrite {
 export interface CompleteUpload extends ExpectedObject {
   /** In strictly ascending order of their numbers. */
   readonly parts: readonly RequestedPart[];
-  /** As on AWS, an SSE-C upload needs its key only if it has a checksum algorithm or this request has a checksum. */
+  /** As on AWS, an SSE-C upload needs its key only if the parts have checksums. */
   readonly customerKey?: CustomerKey | null;
   readonly precondition?: Precondition | null;
   readonly isClientWaiting?: IsClientWaiting;
@@ -358,7 +358,7 @@ export class Uploads {
     const numbers = new Set(request.parts.map(({ number }) => number));
     const stored = await new UploadRegisters(this.#deps.registers, upload).findParts(numbers);
     const parts = request.parts.flatMap(({ number }) => stored.get(number) ?? []);
-    const cipher = await this.#openForCompletion(upload, request);
+    const cipher = await this.#openForCompletion(upload, parts, request);
     const revealed = await this.#revealParts(upload, parts, cipher, verifyPart);
     checkParts(upload, request.parts, revealed, Boolean(request.imported));
     const digests = digestObject(upload, revealed, request);
@@ -382,7 +382,7 @@ export class Uploads {
     const { upload } = found;
     const manifest = await this.#deps.uploadData.readManifest(upload, manifestId);
     if (manifest === null) throw createNoSuchUploadError();
-    const cipher = await this.#openForCompletion(upload, request);
+    const cipher = await this.#openForCompletion(upload, manifest.parts, request);
     const parts = await this.#revealParts(upload, manifest.parts, cipher);
     checkSameParts(request.parts, parts);
     const draft = toDraft(upload, digestObject(upload, parts, request), manifestId, parts.length);
@@ -393,17 +393,16 @@ export class Uploads {
   }
 
   async #openForCompletion(
-    { name, encryption, checksum: checksumKind }: Upload,
-    { parts, checksum = null, customerKey = null }: CompleteUpload,
+    { name, encryption }: Upload,
+    parts: readonly ManifestPart[],
+    { customerKey = null }: CompleteUpload,
   ): Promise<ObjectCipher | null> {
-    // The AWS SDKs add a checksum to every part by default. It can stay encrypted unless something depends on it.
-    const needsChecksums = checksumKind !== null || checksum !== null || parts.some((part) => part.checksum !== null);
-    const isKeyOptional = encryption?.kind === 'sse-c' && !needsChecksums;
+    const isKeyOptional = encryption?.kind === 'sse-c' && parts.every(({ checksum }) => checksum === null);
     return isKeyOptional && customerKey === null ? null : await this.#deps.ciphers.open(name, encryption, customerKey);
   }
 
   /**
-   * @param cipher - Without it, the parts are returned without their checksums.
+   * @param cipher - Required if any part has an encrypted checksum.
    * @param verify - Checks each stored part, if there is a cipher.
    */
   async #revealParts<Part extends ManifestPart>(

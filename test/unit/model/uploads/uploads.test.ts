@@ -340,20 +340,6 @@ describe('encryption', () => {
   const customerKey = { key, md5: hash('md5', key, 'base64') };
   const requests = [{ kind: 'sse-s3' }, { kind: 'sse-kms', keyId: 'aws/s3' }, { kind: 'sse-c', customerKey }] as const;
 
-  test('completing an SSE-C upload without a checksum algorithm needs the key only to verify a checksum', async () => {
-    const fixture = await StoreFixture.create();
-    const upload = await createUpload(fixture, { encryption: { kind: 'sse-c', customerKey } });
-    const body = { data: Buffer.from('data'), checksumAlgorithm: 'CRC32' } as const;
-    const part = await fixture.peer.uploads.putPart(upload, 1, { body, customerKey });
-    for (const request of [{ parts: [{ number: 1, ...part }] }, { checksum: part.checksum }])
-      await expect(completeParts(fixture, upload, [1], request)).rejects.toThrow('customer key');
-    const { id, content } = await completeParts(fixture, upload, [1], {});
-    expect(await completeParts(fixture, upload, [1], {})).toMatchObject({ id, content: { etag: content.etag } });
-    const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey } as const;
-    const found = await fixture.peer.reader.get(await fixture.authorize('a'), options);
-    expect(found).toMatchObject({ version: { content: { size: 4 } } });
-  });
-
   test.each(requests)('with $kind, no register reveals a digest of the plaintext', async (encryption) => {
     const fixture = await StoreFixture.create();
     const partKey = encryption.kind === 'sse-c' ? customerKey : null;
