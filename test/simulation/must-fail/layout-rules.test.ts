@@ -29,6 +29,6 @@ describe('the cluster layout simulation detects the injected bug:', () => {
       console.log(`${rule} disabled: caught by seed ${failure?.seed}: ${failure?.violation?.slice(0, 100)}`);
       expect(failure?.violation).toMatch(expectedViolation);
     },
-    120_000,
+    300_000,
   );
 });

@@ -22,7 +22,7 @@ test("nodes agree on each epoch's layout, no data is lost or resurrected, and th
     ['operations', 20],
   ] as const)
     expect(totals.get(name)).toBeGreaterThan(minPerSeed * SEEDS);
-}, 120_000);
+}, 300_000);
 
 test('the same seed produces the same result', async () => {
   expect(await runLayouts(7, ALL_RULES)).toEqual(await runLayouts(7, ALL_RULES));

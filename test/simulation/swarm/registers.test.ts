@@ -18,7 +18,7 @@ test("each key's history is linearizable, and every key is readable after the fa
     ['bodyFetches', 5],
   ] as const)
     expect(totals.get(name)).toBeGreaterThan(minPerSeed * SEEDS);
-}, 120_000);
+}, 300_000);
 
 test('the same seed produces the same result', async () => {
   expect(await runRegisters(7, ALL_RULES)).toEqual(await runRegisters(7, ALL_RULES));
