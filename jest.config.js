@@ -23,6 +23,7 @@ const SLOW_TESTS = [
   'test/integration/multipart-availability.test.ts',
   'test/integration/node-loss.test.ts',
   'test/integration/object-write-cost.test.ts',
+  'test/integration/offline-export.test.ts',
   'test/integration/program.test.ts',
   'test/simulation/cluster/object-availability.test.ts',
   'test/simulation/cluster/object-model.test.ts',

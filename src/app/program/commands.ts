@@ -41,6 +41,11 @@ export async function runCommand(): Promise<void> {
       files: new NodeLocalFiles(),
       input: () => process.stdin,
       http: new NodeHttpClient({ bytesMax: MAX_RESPONSE_BYTES }),
+      loadOfflineExport: async () => {
+        const { createOfflineExport } = await import('./offline-export.ts');
+        const log = createLogger((line) => terminal.printToStderr(line), { level: 'info', format: 'text', fields: {} });
+        return createOfflineExport({ clock, random, log });
+      },
       processes: new NodeChildProcesses(),
       ports: new NodeLocalPorts(),
       clock,

@@ -19,7 +19,7 @@ import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { ObjectModel } from '../../model/object-model.ts';
-import { type ClusterSecret, deriveSecret } from '../../platform/runtime/cluster-secret.ts';
+import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 
 export interface GatewayServicesDeps {
   /** Returns null until the node has started and may serve clients. */
@@ -55,8 +55,7 @@ export function createGatewayServices(
     rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
   const wrappingKeys = (): readonly Buffer[] => {
     const secrets = clusterSecret()?.accepted ?? (rootKey === null ? [] : [Buffer.from(rootKey.secret)]);
-    // 'vault' is the keyring's key-derivation label. Stored keys depend on it.
-    return secrets.map((secret) => deriveSecret(secret, 'vault'));
+    return secrets.map(deriveWrappingKey);
   };
   const documents = new Documents(registers);
   const encryption = createEncryptionServices({ documents, clock, random: random.fork('encryption'), wrappingKeys });

@@ -4,6 +4,7 @@ import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { LocalPorts } from '../../common/ports/local-ports.ts';
 import type { MetricsServer } from '../../common/ports/metrics-server.ts';
+import type { OfflineExport } from '../../common/ports/offline-export.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Terminal } from '../../common/ports/terminal.ts';
 
@@ -13,6 +14,8 @@ export interface CommandDeps {
   /** Opens stdin. */
   readonly input: () => AsyncIterable<Uint8Array>;
   readonly http: HttpClient;
+  /** Loads the storage engine and the object model, which only `dht export` needs. */
+  readonly loadOfflineExport: () => Promise<OfflineExport>;
   readonly processes: ChildProcesses;
   readonly ports: LocalPorts;
   readonly clock: Clock;

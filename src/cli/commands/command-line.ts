@@ -9,6 +9,7 @@ import type { CommandContext, CommandDeps, CommandOptions, GlobalFlags } from '.
 import { registerCompletionCommand } from './completion-command.ts';
 import { registerDevCommand } from './dev-command.ts';
 import { CommandFailure, createUsageError, EXIT, type ExitCode } from './exit-code.ts';
+import { registerExportCommand } from './export-command.ts';
 import { registerGetCommand } from './get-command.ts';
 import { registerKmsCommands } from './kms-command.ts';
 import { registerLsCommand } from './ls-command.ts';
@@ -102,6 +103,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
       throw createUsageError('"node" must be the first argument: dht node [settings...]');
     });
   registerDevCommand(program, context);
+  registerExportCommand(program, context);
   program.commandsGroup('Objects:');
   for (const register of [registerPutCommand, registerGetCommand, registerLsCommand, registerRmCommand])
     register(program, context);

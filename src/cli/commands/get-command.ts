@@ -6,6 +6,7 @@ import type { CommandContext } from './command-context.ts';
 import { Download, type DownloadSink } from './download.ts';
 import { FileSink, StreamSink, throwSaveError } from './download-sinks.ts';
 import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
+import { toPathSegments } from './key-path.ts';
 import { NodeClient } from './node-client.ts';
 import { formatBytes, ResultWriter } from './output.ts';
 import { TransferProgress } from './transfer-progress.ts';
@@ -43,10 +44,10 @@ async function downloadObject(context: CommandContext, key: string, output: stri
   }
 }
 
-/** Maps a key to a file in the current directory. Keys are not normalized: "a//b" must not overwrite "a/b". */
+/** Maps a key to a file in the current directory. */
 async function resolveLocalPath({ deps }: CommandContext, key: string): Promise<FileTarget> {
-  const segments = key.split('/');
-  if (segments.some((segment) => ['', '.', '..'].includes(segment)))
+  const segments = toPathSegments(key);
+  if (segments === null)
     throw new CommandFailure(EXIT.ERROR, `${key}: the key is not a valid relative path; specify a file with -o`);
   return await deps.files.resolveTarget(segments).catch(throwSaveError);
 }

@@ -61,6 +61,11 @@ export function deriveSecret(secret: Uint8Array, label: string): Buffer {
   return Buffer.from(hkdfSync('sha256', secret, SALT, label, DERIVED_BYTES));
 }
 
+/** The key that wraps the keyring. Stored keyrings depend on the label. */
+export function deriveWrappingKey(secret: Uint8Array): Buffer {
+  return deriveSecret(secret, 'vault');
+}
+
 /** The bearer token of the admin port. */
 export function deriveAdminToken(secret: ClusterSecret): string {
   return deriveSecret(secret.active, 'admin').toString('hex');

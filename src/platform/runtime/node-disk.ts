@@ -240,6 +240,16 @@ export class NodeDisk implements Disk {
   }
 }
 
+/** Whether a running process holds the directory's lock. Unlike `lock`, this writes nothing. */
+export async function isDirectoryLocked(directory: string): Promise<boolean> {
+  const directoryHandle = await fs.open(directory, constants.O_RDONLY);
+  try {
+    return await isListening(path.join(getSocketDirectory(directory, directoryHandle.fd), LOCK_NAME));
+  } finally {
+    await directoryHandle.close();
+  }
+}
+
 /** Returns a path to the directory that is short enough to hold a Unix socket. */
 function getSocketDirectory(directory: string, fd: number): string {
   const relative = path.relative(process.cwd(), directory);

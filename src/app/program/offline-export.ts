@@ -1,0 +1,67 @@
+/** Assembles the object model's read path on the data directories of stopped nodes, for `dht export`. */
+import { resolve } from 'node:path';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { OfflineCluster, OfflineClusterOptions, OfflineExport } from '../../common/ports/offline-export.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { createOfflineRegisters } from '../../kv/offline/offline-registers.ts';
+import { StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
+import { Documents } from '../../model/documents/documents.ts';
+import { createEncryptionServices, type EncryptionServices } from '../../model/encryption/encryption-services.ts';
+import type { Ciphers } from '../../model/encryption/object-cipher.ts';
+import { ObjectExport } from '../../model/export/object-export.ts';
+import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/export-directory.ts';
+import { isDirectoryLocked, NodeDisk } from '../../platform/runtime/node-disk.ts';
+
+export interface OfflineExportDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+export function createOfflineExport(deps: OfflineExportDeps): OfflineExport {
+  return {
+    openCluster: (options) => openCluster(deps, options),
+    checkOutput: checkExportDirectory,
+    createOutput: (path) => NodeExportDirectory.create(path),
+  };
+}
+
+async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptions): Promise<OfflineCluster> {
+  const { clusterSecret, rootSecretKey } = options;
+  const rootSecrets = rootSecretKey === null ? [] : [Buffer.from(rootSecretKey)];
+  const secrets = clusterSecret === null ? rootSecrets : parseClusterSecret(clusterSecret).accepted;
+  const nodes = await StoppedNodes.open(
+    { ...deps, disk: new NodeDisk(), isLocked: isDirectoryLocked },
+    options.directories.map((directory) => resolve(directory)),
+  );
+  const registers = createOfflineRegisters(nodes, deps.log);
+  const createServices = (keys: readonly Buffer[]): EncryptionServices =>
+    createEncryptionServices({ ...deps, documents: new Documents(registers), wrappingKeys: () => keys });
+  const ciphers = await findCiphers(secrets.map((secret) => createServices([deriveWrappingKey(secret)])));
+  if (ciphers === null && clusterSecret !== null) {
+    await nodes.close();
+    throw new DhtError('DHT_ERR_SETTING_INVALID', "the cluster secret does not decrypt this cluster's keyring");
+  }
+  return {
+    objects: new ObjectExport({ ...deps, registers, ciphers: ciphers ?? createServices([]).ciphers }),
+    nodes: nodes.stores.map(({ identity }) => identity.name),
+    coverage: nodes.measureCoverage(),
+    checkStillStopped: () => nodes.checkStillStopped(),
+    close: () => nodes.close(),
+  };
+}
+
+/**
+ * Returns the first ciphers whose secret is not wrong. Each has one secret, because a keyring with two would try to
+ * rewrap the master key. A lost keyring is reported later, for each object that needs it.
+ */
+async function findCiphers(candidates: readonly EncryptionServices[]): Promise<Ciphers | null> {
+  for (const { keyring, ciphers } of candidates) {
+    const error: unknown = await keyring.derive('decrypt').catch((cause: unknown) => cause);
+    if (!(error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED')) return ciphers;
+  }
+  return null;
+}

@@ -1,0 +1,188 @@
+/**
+ * Read-only registers over the stores of stopped nodes. The value of a register is the record with the highest accepted
+ * ballot among its replicas, which is what a quorum read would write back (R8).
+ */
+import { compareBallots, equalBallots, formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
+import { encodeCursor, getResumeBound, parseCursor } from '../../common/domain/list-cursor.ts';
+import { compareNames } from '../../common/domain/name-order.ts';
+import type {
+  BodyReader,
+  ByteRange,
+  GetOutcome,
+  GetRequest,
+  ListedObject,
+  ListOutcome,
+  ListRequest,
+} from '../../common/domain/object-operation.ts';
+import { isSystemName } from '../../common/domain/partition.ts';
+import type { NotApplied, Registers } from '../../common/domain/register-update.ts';
+import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
+import { getSlice } from '../../common/encoding/system-record-encoding.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
+import type { RegisterSummary } from '../../storage/register-store.ts';
+import { FailoverReader, type OpenCopy } from './failover-reader.ts';
+import type { StoppedNodes } from './stopped-nodes.ts';
+
+/** What one replica, or one copy of the system records, holds for a register. */
+interface Candidate extends Pick<RegisterSummary, 'accepted' | 'version' | 'kind' | 'size' | 'isHidden'> {
+  readonly load: () => Promise<ObjectRecord>;
+  /** Set for a copy of the system records, which includes the body. */
+  readonly openBody?: OpenCopy;
+}
+
+const READ_ONLY: NotApplied = { kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: 'the cluster is stopped' };
+const CORRUPT_RECORD = { code: 'DHT_ERR_DATA_DAMAGED', detail: 'its record is corrupt in every directory' } as const;
+
+/** Every write fails. Listings support no delimiter. */
+export function createOfflineRegisters(nodes: StoppedNodes, log: Log): Registers {
+  const merged = new MergedStores(nodes, log);
+  const reject = (): Promise<NotApplied> => Promise.resolve(READ_ONLY);
+  return {
+    get: (request) => merged.get(request),
+    list: (request) => merged.list(request),
+    put: reject,
+    putStream: reject,
+    delete: reject,
+    update: reject,
+    stage: reject,
+    copyBody: reject,
+    discardBody: () => undefined,
+    serialize: () => Promise.reject(new DhtError(READ_ONLY.code, READ_ONLY.detail)),
+  };
+}
+
+class MergedStores {
+  readonly #nodes: StoppedNodes;
+  readonly #log: Log;
+
+  constructor(nodes: StoppedNodes, log: Log) {
+    this.#nodes = nodes;
+    this.#log = log;
+  }
+
+  async get({ name, wantBody }: GetRequest): Promise<GetOutcome> {
+    const copies = isSystemName(name) ? await this.#readSystemCopies(name) : [];
+    const winners = selectWinners([...this.#findCandidates(name), ...copies]);
+    if (winners[0]?.kind !== 'object') return { kind: 'absent' };
+    const record = await this.#load(name, winners);
+    if (record === null) return { kind: 'unavailable', ...CORRUPT_RECORD };
+    const open = (range: ByteRange): BodyReader => this.#openBody(name, record, range, winners);
+    try {
+      const { where, size } = record.body;
+      const body = wantBody && where === 'inline' ? await readAll(open({ offset: 0, length: size })) : null;
+      return { kind: 'found', record, body, open, isStalePossible: false };
+    } catch (error) {
+      if (!(error instanceof DhtError)) throw error;
+      return { kind: 'unavailable', code: error.code, detail: error.message };
+    }
+  }
+
+  async list({ prefix, delimiter, limit, cursor, from = null, ...options }: ListRequest): Promise<ListOutcome> {
+    const position = cursor === null ? null : parseCursor(cursor);
+    if (delimiter !== null || (cursor !== null && position?.kind !== 'name'))
+      return { kind: 'failed', code: 'DHT_ERR_REQUEST_INVALID', detail: 'unsupported delimiter or cursor' };
+    const start = position === null ? from : getResumeBound(position);
+    const pages = this.#nodes.stores.map(({ state }) => state.scanNames(prefix, start, limit));
+    const allNames = [...new Set(pages.flatMap(({ entries }) => entries.map(({ name }) => name)))].sort(compareNames);
+    // Each page is complete up to the first `limit` names of the union.
+    const names = allNames.slice(0, limit);
+    const objects: ListedObject[] = [];
+    for (const name of names) {
+      const winners = selectWinners(this.#findCandidates(name));
+      const [winner] = winners;
+      if (winner?.kind !== 'object' || (winner.isHidden && options.includesHidden !== true)) continue;
+      const record = options.records === 'all' ? await this.#load(name, winners) : undefined;
+      if (record === null) return { kind: 'failed', ...CORRUPT_RECORD };
+      const modified = new Date(getBallotWallMs(winner.version)).toISOString();
+      const etag = `"${formatBallot(winner.version)}"`;
+      objects.push({ name, size: winner.size, etag, modified, ...(record && { record }) });
+    }
+    const isLast = allNames.length <= limit && pages.every((page) => page.isLast);
+    const next = isLast ? null : encodeCursor({ kind: 'name', text: names.at(-1) ?? '' });
+    return { kind: 'page', objects, commonPrefixes: [], cursor: next };
+  }
+
+  /**
+   * A previous replica misses later deletes, whose tombstones may have been purged. It therefore counts only where the
+   * current replicas lack a quorum, and only if none of them has purged a newer tombstone (R12).
+   */
+  #findCandidates(name: string): readonly Candidate[] {
+    const { keyBits } = this.#nodes.layout;
+    const key = objectKey(name, keyBits);
+    const { current, previous, hasQuorum } = this.#nodes.getReplicas(getNamePosition(name, keyBits));
+    const collect = (stores: typeof current): Candidate[] =>
+      stores.flatMap((store) => {
+        const summary = store.state.getSummary(key);
+        return summary === null || summary.kind === 'none' ? [] : [{ ...summary, load: () => store.load(key) }];
+      });
+    const candidates = collect(current);
+    if (hasQuorum) return candidates;
+    const mayBePurged = ({ accepted }: Candidate): boolean =>
+      candidates.length === 0 && current.some(({ state }) => compareBallots(accepted, state.getWatermark(key)) <= 0);
+    return [...candidates, ...collect(previous).filter((candidate) => !mayBePurged(candidate))];
+  }
+
+  /** Buckets, KMS keys and the keyring are never deleted, so an old copy cannot resurrect one. */
+  async #readSystemCopies(name: string): Promise<readonly Candidate[]> {
+    const { stores, layout } = this.#nodes;
+    const key = objectKey(name, layout.keyBits);
+    const candidates: Candidate[] = [];
+    for (const { systemCopy } of stores) {
+      const slice = await systemCopy.readSlice(layout.clusterId, getSlice(key)).catch(this.#warn(name));
+      const found = slice?.records.find((candidate) => candidate.key === key);
+      if (found === undefined) continue;
+      const { accepted, record, body } = found;
+      const copy = { read: (offset: number) => Promise.resolve(body.subarray(offset)), close: () => Promise.resolve() };
+      candidates.push({
+        accepted,
+        version: record.version,
+        kind: record.kind,
+        size: body.length,
+        isHidden: false,
+        load: () => Promise.resolve(record),
+        openBody: () => Promise.resolve(copy),
+      });
+    }
+    return candidates;
+  }
+
+  async #load(name: string, winners: readonly Candidate[]): Promise<LiveRecord | null> {
+    for (const { load } of winners) {
+      const record = await load().catch(this.#warn(name));
+      if (record?.kind === 'object') return record;
+    }
+    return null;
+  }
+
+  /** A body is immutable, so any store that has its ID will do. */
+  #openBody(name: string, { body }: LiveRecord, range: ByteRange, winners: readonly Candidate[]): BodyReader {
+    const key = objectKey(name, this.#nodes.layout.keyBits);
+    const sources = [
+      ...this.#nodes.stores.map((store) => () => store.openBody(key, body)),
+      ...winners.flatMap(({ openBody }) => openBody ?? []),
+    ];
+    return new FailoverReader(body, range, sources, this.#warn(name));
+  }
+
+  #warn(name: string): (error: unknown) => undefined {
+    return (error) => {
+      this.#log.warn('Skipping a damaged replica', { register: name, detail: formatDiskError(error) });
+    };
+  }
+}
+
+/** Returns the candidate with the highest ballot, and then the others with its version. They hold the same value. */
+function selectWinners(candidates: readonly Candidate[]): readonly Candidate[] {
+  const sorted = candidates.toSorted((a, b) => compareBallots(b.accepted, a.accepted));
+  const [newest] = sorted;
+  return newest === undefined ? [] : sorted.filter(({ version }) => equalBallots(version, newest.version));
+}
+
+async function readAll(reader: BodyReader): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) chunks.push(chunk);
+  return Buffer.concat(chunks);
+}

@@ -1,0 +1,175 @@
+/** Opens the data directories of stopped nodes, and determines which of them are replicas of each token range. */
+import { compareLineage, isRecoveryLayout } from '../../cluster/layout/lineage.ts';
+import { findReplicaSets, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { getRangeShare } from '../../cluster/ring/shares.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { RingCoverage } from '../../common/ports/offline-export.ts';
+import { formatDiskError, getDiskErrorCode } from '../../storage/bodies/disk-errors.ts';
+import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
+import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
+import { majoritySize } from '../register/joint-quorum.ts';
+
+export interface StoppedNodesDeps extends ReadOnlyStoreDeps {
+  /** Whether a process holds the directory's lock. Must not modify the directory. */
+  readonly isLocked: (directory: string) => Promise<boolean>;
+}
+
+export interface RangeReplicas {
+  /** The stores of the range's replicas in the newest layout. */
+  readonly current: readonly ReadOnlyStore[];
+  /** All other stores. Any registers that they have for the range are stale. */
+  readonly previous: readonly ReadOnlyStore[];
+  /** Whether `current` intersects every write quorum. */
+  readonly hasQuorum: boolean;
+}
+
+export class StoppedNodes {
+  readonly stores: readonly ReadOnlyStore[];
+  /** The newest layout in any of the stores. */
+  readonly layout: Layout;
+  readonly #replicas: ReadonlyMap<ReplicaSets, RangeReplicas>;
+
+  /**
+   * Skips a corrupt directory with a warning, because the others may hold all of its data.
+   *
+   * @param paths - Absolute. Each is the directory of one node, or contains such directories.
+   * @throws DhtError DHT_ERR_DATA_DIR_IN_USE if a node is running, or DHT_ERR_SETTING_INVALID if the directories have
+   *   another format, are not those of one cluster, or are all unusable.
+   */
+  static async open(deps: StoppedNodesDeps, paths: readonly string[]): Promise<StoppedNodes> {
+    const directories = new Set<string>();
+    for (const path of paths)
+      for (const directory of await findDirectories(deps.disk, path)) directories.add(directory);
+    for (const directory of directories) if (await deps.isLocked(directory)) throw createRunningError(directory);
+    const stores: ReadOnlyStore[] = [];
+    try {
+      for (const directory of directories) {
+        const store = await openStore(deps, directory);
+        if (store !== null) stores.push(store);
+      }
+      return new StoppedNodes(stores);
+    } catch (error) {
+      for (const store of stores) await store.close();
+      throw error;
+    }
+  }
+
+  private constructor(stores: readonly ReadOnlyStore[]) {
+    checkDistinct(stores);
+    const layout = findNewestLayout(stores);
+    this.stores = stores;
+    this.layout = layout;
+    this.#replicas = new Map(getAllReplicaSets(layout).map((sets, i) => [sets, this.#classify(sets, i)]));
+  }
+
+  getReplicas(position: Position): RangeReplicas {
+    return this.#replicas.get(findReplicaSets(this.layout, position)) as RangeReplicas;
+  }
+
+  measureCoverage(): RingCoverage {
+    const sumShares = (matches: (replicas: RangeReplicas) => boolean): number =>
+      [...this.#replicas]
+        .filter(([, replicas]) => matches(replicas))
+        .reduce((sum, [sets]) => sum + getRangeShare(sets, this.layout.keyBits), 0);
+    const nodeIds = new Set(this.stores.map(({ identity }) => identity.nodeId));
+    return {
+      noQuorumShare: sumShares(({ hasQuorum }) => !hasQuorum),
+      noReplicaShare: sumShares(({ current }) => current.length === 0),
+      missingNodes: this.layout.members.filter(({ nodeId }) => !nodeIds.has(nodeId)).map(({ name }) => name),
+    };
+  }
+
+  /** @throws DhtError DHT_ERR_DATA_DIR_IN_USE if a node has been started since its directory was opened. */
+  async checkStillStopped(): Promise<void> {
+    for (const store of this.stores) if (await store.hasRestarted()) throw createRunningError(store.directory);
+  }
+
+  async close(): Promise<void> {
+    for (const store of this.stores) await store.close();
+  }
+
+  #classify({ old, all }: ReplicaSets, rangeIndex: number): RangeReplicas {
+    const startEpochs = this.layout.ranges[rangeIndex]?.replicaStartEpochs;
+    // A node that stopped before it regained the range still has the registers of its earlier membership (L10).
+    const current = this.stores.filter(
+      ({ identity: { nodeId }, state }) =>
+        all.includes(nodeId) && (state.node.layout?.epoch ?? 0) >= (startEpochs?.get(nodeId) ?? 0),
+    );
+    // Every write reaches a majority of `old` (R4). During a recovery, any survivor may hold the only copy (L12).
+    const needed = isRecoveryLayout(this.layout) ? old.length : old.length - majoritySize(old.length) + 1;
+    return {
+      current,
+      previous: this.stores.filter((store) => !current.includes(store)),
+      hasQuorum: current.filter(({ identity }) => old.includes(identity.nodeId)).length >= Math.max(needed, 1),
+    };
+  }
+}
+
+async function findDirectories(disk: Disk, path: string): Promise<readonly string[]> {
+  const isNodeDirectory = (directory: string): Promise<boolean> =>
+    hasIdentityFile(disk, directory).catch((error: unknown) => {
+      // The root of a volume has a lost+found that only root may read.
+      if (getDiskErrorCode(error) === 'ENOTDIR' || directory.endsWith('/lost+found')) return false;
+      throw createInvalidError(`cannot read ${directory}: ${formatDiskError(error)}`);
+    });
+  if (await isNodeDirectory(path)) return [path];
+  const directories: string[] = [];
+  for (const name of await disk.list(path).catch(() => []))
+    if (await isNodeDirectory(`${path}/${name}`)) directories.push(`${path}/${name}`);
+  if (directories.length === 0)
+    throw createInvalidError(`${path} is not a data directory: neither it nor a subdirectory contains node.json`);
+  return directories;
+}
+
+async function openStore(deps: StoppedNodesDeps, directory: string): Promise<ReadOnlyStore | null> {
+  deps.log.info('Loading the index', { directory });
+  const outcome = await ReadOnlyStore.open(deps, directory).catch(
+    (error: unknown) => ({ kind: 'corrupt', file: directory, detail: formatDiskError(error) }) as const,
+  );
+  if (outcome.kind === 'legacy-format')
+    throw createInvalidError(
+      `${directory} has data of release 0.2 or earlier; start the cluster with this release to migrate it first`,
+    );
+  if (outcome.kind === 'unsupported-version')
+    throw createInvalidError(`${directory} has format ${outcome.version}; use the release that wrote it`);
+  if (outcome.kind === 'corrupt') {
+    deps.log.warn('Skipping an unreadable data directory', { file: outcome.file, detail: outcome.detail });
+    return null;
+  }
+  if (outcome.store.state.node.layout !== null) return outcome.store;
+  deps.log.warn('Skipping the data directory of a node that has not joined a cluster', { directory });
+  await outcome.store.close();
+  return null;
+}
+
+/** Two copies of one node must not count as two replicas. */
+function checkDistinct(stores: readonly ReadOnlyStore[]): void {
+  for (const [first, second] of Map.groupBy(stores, ({ identity }) => identity.nodeId).values())
+    if (first !== undefined && second !== undefined)
+      throw createInvalidError(`${first.directory} and ${second.directory} belong to the same node; omit one`);
+}
+
+function findNewestLayout(stores: readonly ReadOnlyStore[]): Layout {
+  const [newest, ...others] = stores
+    .flatMap(({ directory, state: { node } }) => (node.layout === null ? [] : [{ directory, layout: node.layout }]))
+    .sort((a, b) => b.layout.epoch - a.layout.epoch);
+  if (newest === undefined) throw createInvalidError('none of the data directories is usable');
+  for (const { directory, layout } of others) {
+    const lineage = compareLineage(layout, newest.layout);
+    const pair = `${newest.directory} and ${directory}`;
+    if (lineage === 'foreign') throw createInvalidError(`${pair} belong to different clusters`);
+    if (lineage === 'forked') throw createInvalidError(`${pair} diverged in a recovery; export them separately`);
+  }
+  return newest.layout;
+}
+
+function createRunningError(directory: string): DhtError {
+  return new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is in use by a running node; stop the node first`);
+}
+
+function createInvalidError(detail: string): DhtError {
+  return new DhtError('DHT_ERR_SETTING_INVALID', detail);
+}
