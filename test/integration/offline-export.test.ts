@@ -3,6 +3,7 @@ import { hash, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
 import { createOfflineExport } from '../../src/app/program/offline-export.ts';
 import { runCommandLine } from '../../src/cli/commands/command-line.ts';
@@ -236,6 +237,23 @@ test('reads around corruption, and leaves no file for an object that it cannot r
     'photos/large': hash('sha256', LARGE),
     'photos/small': hash('sha256', 'an inline body'),
   });
+});
+
+test('reads a corrupt record from another replica, but never an older one in its place', async () => {
+  await fixture.put('old', {}, 'outdated');
+  await fixture.put('data', { tags: [['tag', 'on both nodes']] }, 'shared');
+  await replicate([1]);
+  await fixture.put('new', { tags: [['tag', 'on one node']] }, 'outdated');
+  await replicate([0]);
+  // Without a checkpoint, the log replay would reject the whole directory.
+  stores[0]?.requestCheckpoint();
+  const logDirectory = path.join(getDirectory(0), 'log');
+  while (!(await fs.readdir(logDirectory)).some((name) => name.endsWith('.ckpt'))) await sleep(10);
+  await stopNodes();
+  for (const text of ['on both nodes', 'on one node']) await corrupt(0, Buffer.from(text));
+  const { code, failures } = await runExport([0, 1]);
+  expect([code, failures]).toEqual([1, { 'photos/outdated': 'its record is corrupt in every directory that has it' }]);
+  expect(await hashFiles(path.join(root, 'out', BUCKET))).toEqual({ shared: hash('sha256', 'data') });
 });
 
 test('without a quorum, exports what it finds and reports the share of the ring', async () => {

@@ -34,7 +34,10 @@ interface Candidate extends Pick<RegisterSummary, 'accepted' | 'version' | 'kind
 }
 
 const READ_ONLY: NotApplied = { kind: 'not-applied', code: 'DHT_ERR_NOT_READY', detail: 'the cluster is stopped' };
-const CORRUPT_RECORD = { code: 'DHT_ERR_DATA_DAMAGED', detail: 'its record is corrupt in every directory' } as const;
+const CORRUPT_RECORD = {
+  code: 'DHT_ERR_DATA_DAMAGED',
+  detail: 'its record is corrupt in every directory that has it',
+} as const;
 
 /** Every write fails. Listings support no delimiter. */
 export function createOfflineRegisters(nodes: StoppedNodes, log: Log): Registers {
