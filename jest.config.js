@@ -20,6 +20,7 @@ const SLOW_TESTS = [
   'test/integration/fuzz/peer-requests.test.ts',
   'test/integration/http-clients.test.ts',
   'test/integration/kubernetes-tokens.test.ts',
+  'test/integration/misconfigured-node.test.ts',
   'test/integration/multipart-availability.test.ts',
   'test/integration/node-loss.test.ts',
   'test/integration/object-write-cost.test.ts',

@@ -101,7 +101,8 @@ function parseValues(flags: ReadonlyMap<Setting, string>, environment: Environme
     SETTINGS.map((setting) => [setting.key, flags.get(setting) ?? (environment[setting.environment] || undefined)]),
   );
   const result = settingsSchema.safeParse(input);
-  if (result.success) return result.data;
+  if (result.success)
+    return { ...result.data, explicitKeys: Object.keys(input).filter((key) => input[key] !== undefined) };
   const setting = SETTINGS.find(({ key }) => key === result.error.issues[0]?.path[0]);
   if (setting === undefined) throw result.error;
   const name = flags.has(setting) ? `--${setting.flag ?? ''}` : setting.environment;

@@ -289,7 +289,10 @@ export const settingsSchema = z.object({
   }),
 });
 
-export type NodeSettings = Readonly<z.output<typeof settingsSchema>>;
+export type NodeSettings = Readonly<z.output<typeof settingsSchema>> & {
+  /** The settings that come from a flag or a variable instead of their default. */
+  readonly explicitKeys?: readonly string[];
+};
 
 export const DEFAULT_SETTINGS: NodeSettings = settingsSchema.parse({});
 

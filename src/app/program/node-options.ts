@@ -15,6 +15,7 @@ export function toNodeOptions(
   acceptedConnectionsMax: number,
 ): NodeOptions {
   const { host, port, replicas, keyBits, tokens, candidates } = settings;
+  const isExplicit = (key: keyof NodeSettings): boolean => settings.explicitKeys?.includes(key) === true;
   return {
     address: { host, port },
     advertise: settings.advertise === null ? null : formatAddress(getAdvertisedAddress(settings)),
@@ -24,6 +25,11 @@ export function toNodeOptions(
     bootstrapExpect: settings.bootstrapExpect,
     isAutoJoinDisabled: settings.noJoin,
     ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
+    explicitRing: {
+      ...(isExplicit('replicas') && { replicas }),
+      ...(isExplicit('tokens') && { tokensPerNode: tokens }),
+      ...(isExplicit('candidates') && { candidatesPerToken: candidates }),
+    },
     zone: settings.zone,
     weight: 1,
     // `outAfter` is the public setting for how many seconds a member may be down before it is removed automatically.

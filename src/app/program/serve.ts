@@ -3,12 +3,14 @@ import { EXIT } from '../../cli/commands/exit-code.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { getBindInterfaces, isLoopback } from '../config/parse-settings.ts';
 import { assertNever } from '../../common/domain/assert.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { ALL_RULES } from '../../common/domain/rules.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
+import { rejectChangedHostName } from '../../node/lifecycle/previous-identity.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
@@ -192,10 +194,14 @@ function startBackgroundWork(
   };
   const provisionWhenReady = (): void => {
     if (!node.readiness().isOk) return void clock.after(READY_POLL_MS, provisionWhenReady);
-    provision().catch((error: unknown) => {
-      log.warn('Cannot create initial users and buckets yet; retrying', { detail: String(error) });
-      clock.after(RETRY_MS, provisionWhenReady);
-    });
+    provision().then(
+      () => node.setKeyringFailure(null),
+      (error: unknown) => {
+        if (error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED') node.setKeyringFailure(error.message);
+        else log.warn('Cannot create initial users and buckets yet; retrying', { detail: String(error) });
+        clock.after(RETRY_MS, provisionWhenReady);
+      },
+    );
   };
   // Another node may enable authentication later by starting with a root key.
   const pollAuthMode = (): void => {
@@ -245,7 +251,7 @@ interface StartDeps {
   readonly secret: ClusterSecret | null;
 }
 
-function startNode(
+async function startNode(
   settings: NodeSettings,
   { clock, random, log, meter, connections, installation, secret }: StartDeps,
   onStartupBlocked: (detail: string | null) => void,
@@ -266,7 +272,8 @@ function startNode(
   };
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
   const options = toNodeOptions(settings, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax);
-  return withPortHint('--port', DhtNode.start(deps, options, onStartupBlocked));
+  await rejectChangedHostName(deps.disk, options);
+  return await withPortHint('--port', DhtNode.start(deps, options, onStartupBlocked));
 }
 
 /** Logs when the node becomes ready, and warns about common reasons why it does not. */

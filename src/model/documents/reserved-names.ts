@@ -9,6 +9,7 @@
  *   user-key/NAME/ID/TIME  index of the access keys by user; TIME is the key's creation time
  *   kms-key/HASH           KMS key, by the SHA-256 of its name
  *   revoked-sessions/ID    signed-out console sessions of an access key
+ *   removal-lease          the member that an operator is removing
  *   auth-required          present if the cluster requires authentication
  *   keyring                the wrapped master key
  */
@@ -25,5 +26,6 @@ export const USER_ID_PREFIX = `${SYSTEM_PREFIX}user-id/`;
 export const KEY_PREFIX = `${SYSTEM_PREFIX}key/`;
 export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
 export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;
+export const REMOVAL_LEASE_NAME = `${SYSTEM_PREFIX}removal-lease`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;

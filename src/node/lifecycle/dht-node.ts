@@ -17,6 +17,7 @@ import { assertLimits } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
+import { Documents } from '../../model/documents/documents.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import type {
@@ -84,10 +85,10 @@ export class DhtNode implements NodeService {
       getTermination: () => this.#termination,
     };
     this.#status = new StatusReporter(context, () => this.#commands.isLeaving);
-    this.#commands = new MembershipCommands(context, this.#status, () => {
+    this.objects = createClientOperations(context, this.#status);
+    this.#commands = new MembershipCommands(context, this.#status, new Documents(this.objects), () => {
       this.#terminate({ kind: 'left' });
     });
-    this.objects = createClientOperations(context, this.#status);
     const { meter, clock } = deps;
     const readIfStarted = <T>(read: (components: NodeComponents) => T): (() => T | null) => {
       return () => (this.#componentsOrNull === null ? null : read(this.#componentsOrNull));
@@ -243,6 +244,11 @@ export class DhtNode implements NodeService {
     this.#ports = ports;
   }
 
+  /** Reports why this node cannot unwrap the keyring, in the log and the cluster status. Null clears the report. */
+  setKeyringFailure(reason: string | null): void {
+    this.#components.configuration.setKeyringFailure(reason);
+  }
+
   /** Whether this node is the only member of its cluster. */
   get isSingleNode(): boolean {
     const layout = this.#components.member.driver.current()?.layout;
@@ -258,7 +264,8 @@ export class DhtNode implements NodeService {
   }
 
   ring(): RingView {
-    return this.#status.getRingView();
+    const ring = this.#status.getRingView();
+    return { ...ring, warnings: [...this.#components.configuration.listWarnings(), ...ring.warnings] };
   }
 
   repair(): RepairView {

@@ -1,11 +1,14 @@
 import { findMember } from '../../cluster/ring/placement.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { SYSTEM_LOSS_DETAIL } from '../../kv/repair/system/system-loss.ts';
+import type { Documents } from '../../model/documents/documents.ts';
 import type { JoinOutcome, LeaveOutcome, RecoverOutcome } from '../status/node-service.ts';
 import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
+import { acquireRemovalLease } from './removal-lease.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
 /** Extra time after which a join fails even if the membership state machine has not reported a timeout. */
@@ -19,15 +22,17 @@ const JOIN_GRACE_MS = 2_000;
 export class MembershipCommands {
   readonly #node: NodeContext;
   readonly #status: StatusReporter;
+  readonly #documents: Documents;
   readonly #onLeft: () => void;
   #recoverWaiter: ((outcome: RecoverOutcome) => void) | null = null;
   #joinWaiters: ((outcome: JoinOutcome) => void)[] = [];
   #isLeaving = false;
 
   /** @param onLeft - Called when the node has left the cluster and handed off all its data. */
-  constructor(node: NodeContext, status: StatusReporter, onLeft: () => void) {
+  constructor(node: NodeContext, status: StatusReporter, documents: Documents, onLeft: () => void) {
     this.#node = node;
     this.#status = status;
+    this.#documents = documents;
     this.#onLeft = onLeft;
   }
 
@@ -88,7 +93,7 @@ export class MembershipCommands {
       });
       this.#joinWaiters.push((outcome) => {
         timer.cancel();
-        resolve(outcome);
+        resolve(this.#explainJoinTimeout(outcome, seeds));
       });
       if (seeds.length === 0) driver.dispatch({ kind: 'bootstrap' });
       else
@@ -100,6 +105,12 @@ export class MembershipCommands {
           timeoutMs,
         });
     });
+  }
+
+  #explainJoinTimeout(outcome: JoinOutcome, seeds: readonly string[]): JoinOutcome {
+    if (outcome.kind !== 'failed' || outcome.code !== 'DHT_ERR_NO_SEED_ANSWERED') return outcome;
+    const mismatch = this.#components.configuration.describeSecretMismatch(seeds);
+    return mismatch === null ? outcome : { ...outcome, detail: `${outcome.detail}. ${mismatch}` };
   }
 
   async leave(): Promise<LeaveOutcome> {
@@ -123,17 +134,19 @@ export class MembershipCommands {
   }
 
   async remove(name: string): Promise<LeaveOutcome> {
-    const { refusal: rejection } = await this.#status.preview({ kind: 'remove', name });
+    const { clock } = this.#node.deps;
+    const getLayout = (): Layout => this.#status.requireClusterView().layout;
+    const layout = getLayout();
+    const { refusal } = await this.#status.preview({ kind: 'remove', name });
+    const member = assertDefined(
+      layout.members.find((candidate) => candidate.name === name),
+      'the previewed member',
+    );
+    const rejection =
+      refusal ?? (await acquireRemovalLease({ documents: this.#documents, clock, getLayout }, member.nodeId, layout));
     if (rejection !== null) return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: rejection };
-    const member = this.#status.requireClusterView().layout.members.find((candidate) => candidate.name === name);
-    if (member === undefined) return { kind: 'leaving' };
     if (member.nodeId === this.#components.store.nodeId) return await this.leave();
-    if (!this.#components.removals.begin(member.nodeId, this.#node.deps.clock.monotonicNow()))
-      return {
-        kind: 'failed',
-        code: 'DHT_ERR_CONFLICT',
-        detail: 'Another member is being removed. Wait for it to finish.',
-      };
+    this.#components.removals.begin(member.nodeId, clock.monotonicNow());
     this.#node.deps.log.info('Removing member', { member: name });
     return { kind: 'leaving' };
   }

@@ -4,10 +4,12 @@
  * reference to the core is resolved lazily.
  */
 import { assertDefined } from '../../common/domain/assert.ts';
+import type { Layout } from '../../common/domain/layout.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import type { PeerClient } from '../../rpc/peer/peer-client.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
 import { SystemRecords } from '../../kv/repair/system/system-records.ts';
@@ -19,6 +21,7 @@ import type { LocalStore } from '../../storage/local-store.ts';
 import { Scrub } from '../../storage/scrub.ts';
 import { SystemCopyFile } from '../../storage/system-copy-file.ts';
 import type { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
+import { ConfigurationCheck } from './configuration-check.ts';
 import { buildCore, type NodeCore } from './node-core.ts';
 import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
@@ -37,6 +40,7 @@ export interface NodeComponents extends Omit<NodeCore, 'replication' | 'router'>
   readonly caller: PeerCaller;
   readonly eventLog: EventLog;
   readonly removals: PendingRemovals;
+  readonly configuration: ConfigurationCheck;
   readonly history: CapacityHistory;
   /** Closes all connections and the store. */
   readonly close: () => Promise<void>;
@@ -110,6 +114,7 @@ export async function assembleNode(
     coordinator: replication.coordinator,
     eventLog: new EventLog(store.bootCount),
     removals: new PendingRemovals(core.member.driver),
+    configuration: createConfigurationCheck(deps, options, names.name, { member: core.member, caller }),
     history,
     close: async () => {
       // On a full volume, the components stopped below may be blocked on a log write.
@@ -119,6 +124,21 @@ export async function assembleNode(
       await closeStorage(storage);
     },
   };
+}
+
+function createConfigurationCheck(
+  { log }: NodeDeps,
+  { explicitRing }: NodeOptions,
+  name: string,
+  { member, caller }: { readonly member: RingMember; readonly caller: PeerClient },
+): ConfigurationCheck {
+  const getLayout = (): Layout | null => member.driver.current()?.layout ?? null;
+  const getJoinFailure = (): string | null => {
+    const { kind, detail } = member.membership.state;
+    return kind === 'failed' ? detail : null;
+  };
+  const getSecretMismatches = (): readonly string[] => caller.secretMismatches;
+  return new ConfigurationCheck({ log, getLayout, getJoinFailure, getSecretMismatches }, name, explicitRing);
 }
 
 async function closeStorage({ store, diskMonitor }: NodeStorage): Promise<void> {

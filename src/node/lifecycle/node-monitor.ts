@@ -81,6 +81,7 @@ export class NodeMonitor {
     );
     this.#components.removals.resend(now);
     this.#components.history.sampleIfDue();
+    this.#components.configuration.logNewProblems();
     const view = this.#components.member.driver.current();
     const isPartitioned = view !== null && view.unreachable.size >= view.layout.members.length / 2;
     // After a process pause or a healed partition, this node may have missed writes.

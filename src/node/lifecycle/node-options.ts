@@ -57,6 +57,8 @@ export interface NodeOptions {
   /** Wait for an explicit join command instead of bootstrapping a cluster. */
   readonly isAutoJoinDisabled: boolean;
   readonly ring: RingOptions;
+  /** The values of `ring` that the operator set. A node with other `keyBits` than its cluster cannot run at all. */
+  readonly explicitRing?: Partial<Omit<RingOptions, 'keyBits'>>;
   readonly zone: string;
   readonly weight: number;
   /** The --out-after setting: how long a member may be down before it is removed. Null disables automatic removal. */

@@ -149,7 +149,8 @@ function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
     case 'foreign':
       throw new DhtError(
         'DHT_ERR_DATA_DIR_FOREIGN',
-        `${directory} belongs to ${outcome.name} with ${outcome.keyBits} key bits`,
+        `${directory} belongs to ${outcome.name} with ${outcome.keyBits} key bits. To use it, start the node under ` +
+          `that name with --key-bits ${outcome.keyBits}`,
       );
     case 'unsupported-version':
       throw new DhtError('DHT_ERR_DATA_DIR_NEWER', `${directory} has format version ${outcome.version}`);

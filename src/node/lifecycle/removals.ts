@@ -9,7 +9,7 @@ import type { MembershipDriver } from '../../cluster/membership/driver/membershi
 import { findMember } from '../../cluster/ring/placement.ts';
 
 /** Allows for several voting rounds, even with one voter down. */
-const REMOVAL_TIMEOUT_MS = 60_000;
+export const REMOVAL_TIMEOUT_MS = 60_000;
 
 export class PendingRemovals {
   readonly #driver: Pick<MembershipDriver, 'current' | 'dispatch'>;
@@ -19,14 +19,10 @@ export class PendingRemovals {
     this.#driver = driver;
   }
 
-  /**
-   * Starts a removal. Returns false if another removal is pending, since the caller's safety checks assume only one.
-   */
-  begin(nodeId: NodeId, now: MonotonicMs): boolean {
-    if ([...this.#requestedAt.keys()].some((other) => other !== nodeId)) return false;
+  /** Starts a removal. The caller must hold the removal lease. */
+  begin(nodeId: NodeId, now: MonotonicMs): void {
     this.#requestedAt.set(nodeId, now);
     this.resend(now);
-    return true;
   }
 
   /** Resends pending removals. Call about once per second. */

@@ -219,8 +219,10 @@ export class StatusReporter {
         detail: membership.state.detail,
       };
     // A restarted node blocks replica requests until peers confirm that its log has lost no writes (protocol R16).
-    if (driver.layoutBarrier() !== null && !confirmation.isConfirmed)
-      return { state: 'starting', detail: confirmation.waitReason };
+    if (driver.layoutBarrier() !== null && !confirmation.isConfirmed) {
+      const mismatch = this.#components.configuration.describeSecretMismatch();
+      return { state: 'starting', detail: confirmation.waitReason + (mismatch === null ? '' : `. ${mismatch}`) };
+    }
     return { state: 'serving', detail: `serving in epoch ${view.layout.epoch}` };
   }
 

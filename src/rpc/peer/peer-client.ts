@@ -12,8 +12,9 @@ import { CallDeadlines, type PendingCall } from './pending-call.ts';
 import type { CallOutcome, PeerCaller, PeerTarget, RequestHandler } from './peer-caller.ts';
 import type { PeerOptions } from './peer-options.ts';
 import { RemotePeer, type RemotePeerDeps } from './remote-peer.ts';
+import { SecretMismatches } from './secret-mismatches.ts';
 
-export interface PeerClientDeps extends Omit<RemotePeerDeps, 'deadlines'> {
+export interface PeerClientDeps extends Omit<RemotePeerDeps, 'deadlines' | 'secretMismatches'> {
   readonly local: LocalNode;
   /** Handles calls to the local node. */
   readonly handler: RequestHandler;
@@ -30,9 +31,14 @@ export class PeerClient implements PeerCaller {
 
   constructor(deps: PeerClientDeps, options: PeerOptions) {
     this.#deadlines = new CallDeadlines({ clock: deps.clock, meters: deps.meters });
-    this.#deps = { ...deps, deadlines: this.#deadlines };
+    this.#deps = { ...deps, deadlines: this.#deadlines, secretMismatches: new SecretMismatches() };
     this.#handler = deps.handler;
     this.#options = options;
+  }
+
+  /** The addresses whose latest handshake failed because the cluster secrets differ. */
+  get secretMismatches(): readonly string[] {
+    return this.#deps.secretMismatches.addresses;
   }
 
   call<K extends RequestKind>(

@@ -20,14 +20,17 @@ import {
 import type { CloseReason } from './frame-stream.ts';
 import type { PendingCall } from './pending-call.ts';
 import type { PeerOptions } from './peer-options.ts';
+import type { SecretMismatches } from './secret-mismatches.ts';
 
 export interface RemotePeerDeps extends ClientConnectionDeps {
   readonly random: Random;
+  readonly secretMismatches: SecretMismatches;
 }
 
 export class RemotePeer {
   readonly #deps: RemotePeerDeps;
   readonly #options: PeerOptions;
+  readonly #advertise: string;
   readonly #address: NodeAddress | null;
   readonly #pools: PoolsByChannel;
   readonly #allPools: readonly ConnectionPool[];
@@ -42,6 +45,7 @@ export class RemotePeer {
     this.#deps = deps;
     this.#options = options;
     this.#onEmpty = onEmpty;
+    this.#advertise = advertise;
     this.#address = parseAddress(advertise);
     this.#pools = createConnectionPools(options);
     this.#allPools = Object.values(this.#pools).flat();
@@ -137,6 +141,7 @@ export class RemotePeer {
       onReady: () => {
         this.#dialFailureCount = 0;
         this.#dialNotBefore = null;
+        this.#deps.secretMismatches.record(this.#advertise, false);
         this.#sendWaiting(pool);
       },
       onDrain: () => {
@@ -166,6 +171,7 @@ export class RemotePeer {
       (0.5 + random.float() / 2);
     this.#dialNotBefore = plusMs(clock.monotonicNow(), backoffMs);
     this.#lastFailure = formatCloseReason(reason);
+    this.#deps.secretMismatches.record(this.#advertise, reason.code === 'DHT_ERR_PEER_UNAUTHENTICATED');
   }
 
   #failWaiting({ waiting }: ConnectionPool, reason: CloseReason): void {

@@ -1,5 +1,8 @@
 /** Operator commands for removing members and for reporting streaming throughput. */
 import { expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { Documents } from '../../../src/model/documents/documents.ts';
+import { REMOVAL_LEASE_NAME } from '../../../src/model/documents/reserved-names.ts';
 import { buildStreamingPut } from '../../support/builders.ts';
 import { runOnNodes } from './run-scenario.ts';
 
@@ -59,11 +62,51 @@ test('a newly joined node reports its streaming throughput, including large obje
   });
 });
 
-test('rejects the second of two concurrent removals if removing both members would be unsafe', async () => {
-  await runOnNodes(4, async (scenario, [adminNode]) => {
-    if (adminNode === undefined) throw new Error('no node');
-    const { service } = scenario.getInstance(adminNode);
-    const outcomes = await Promise.all(NODE_NAMES.slice(2, 4).map((name) => service.remove(name)));
-    expect(outcomes).toMatchObject([{ kind: 'leaving' }, { kind: 'failed', code: 'DHT_ERR_CONFLICT' }]);
+test.each([
+  ['one node', [0, 2], [0, 3]],
+  ['one node that is itself removed', [0, 0], [0, 3]],
+  ['two nodes', [0, 2], [1, 3]],
+  ['the two removed nodes', [2, 2], [3, 3]],
+] as const)('accepts only one of two concurrent removals through %s', async (_, ...requests) => {
+  await runOnNodes(4, async (scenario, nodes) => {
+    const getService = (index: number) => scenario.getInstance(assertDefined(nodes[index], 'node')).service;
+    const outcomes = await Promise.all(
+      requests.map(([via, member]) => getService(via).remove(assertDefined(NODE_NAMES[member], 'name'))),
+    );
+    expect(outcomes.map(({ kind }) => kind).sort()).toEqual(['failed', 'leaving']);
+    await scenario.waitUntil(() => getService(1).ring().members.length < 4, 'a member has been removed');
+    // Leaves time for a second removal to start.
+    await scenario.sleep(3_000);
+    expect(getService(1).ring()).toMatchObject({ phase: 'stable', replicationFactor: 3, members: { length: 3 } });
+  });
+});
+
+test('accepts the next removal as soon as the previous one has finished', async () => {
+  await runOnNodes(5, async (scenario, [first, second]) => {
+    const services = [first, second].map((node) => scenario.getInstance(assertDefined(node, 'node')).service);
+    for (const [node, name, remaining] of [
+      [first, 'node:5', 4],
+      [second, 'node:4', 3],
+    ] as const) {
+      const { service } = scenario.getInstance(assertDefined(node, 'node'));
+      expect(await service.remove(name)).toEqual({ kind: 'leaving' });
+      await scenario.waitUntil(
+        () => services.every((other) => other.ring().members.length === remaining),
+        `${name} has been removed`,
+      );
+    }
+  });
+});
+
+test('a removal that never started blocks other removals only until its lease expires', async () => {
+  await runOnNodes(4, async (scenario, [node]) => {
+    const { service } = scenario.getInstance(assertDefined(node, 'node'));
+    const nodeId = service.ring().members.find(({ name }) => name === 'node:3')?.nodeId;
+    const writeLease = (expiresAtMs: number): Promise<boolean> =>
+      new Documents(service.objects).write(REMOVAL_LEASE_NAME, { nodeId, expiresAtMs }, { kind: 'none' });
+    await writeLease(Number.MAX_SAFE_INTEGER);
+    expect(await service.remove('node:4')).toMatchObject({ detail: 'node:3 is being removed. Wait for it to finish.' });
+    await writeLease(0);
+    expect(await service.remove('node:4')).toEqual({ kind: 'leaving' });
   });
 });

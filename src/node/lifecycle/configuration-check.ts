@@ -1,0 +1,117 @@
+/**
+ * Finds configuration mistakes that show only at run time, and reports them in the log and in the cluster status.
+ *
+ * None of them terminates the node. It cannot tell whether its own secret or its peer's is wrong, and without the
+ * keyring it can still serve unencrypted objects.
+ */
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { NodeOptions } from './node-options.ts';
+
+const BOOTSTRAP_FLAGS = [
+  ['replicas', '--replicas'],
+  ['tokensPerNode', '--tokens'],
+  ['candidatesPerToken', '--candidates'],
+] as const;
+const MAX_LISTED_PEERS = 5;
+
+export interface ConfigurationCheckDeps {
+  readonly log: Log;
+  readonly getLayout: () => Layout | null;
+  /** Returns the addresses whose latest handshake failed because the cluster secrets differ. */
+  readonly getSecretMismatches: () => readonly string[];
+  /** Returns why this node has given up joining a cluster, or null. */
+  readonly getJoinFailure: () => string | null;
+}
+
+interface Problem {
+  readonly level: 'warn' | 'error';
+  readonly message: string;
+  readonly code?: ErrorCode;
+  readonly detail: string;
+}
+
+export class ConfigurationCheck {
+  readonly #deps: ConfigurationCheckDeps;
+  readonly #name: string;
+  readonly #explicitRing: NonNullable<NodeOptions['explicitRing']>;
+  #keyringFailure: string | null = null;
+  #loggedDetails: readonly string[] = [];
+
+  /** @param name - This node's `host:port`. */
+  constructor(deps: ConfigurationCheckDeps, name: string, explicitRing: NodeOptions['explicitRing'] = {}) {
+    this.#deps = deps;
+    this.#name = name;
+    this.#explicitRing = explicitRing;
+  }
+
+  /** @param reason - Why this node cannot unwrap the keyring, or null if it can. */
+  setKeyringFailure(reason: string | null): void {
+    this.#keyringFailure = reason;
+  }
+
+  listWarnings(): readonly string[] {
+    return this.#findProblems().map(({ detail }) => detail);
+  }
+
+  /** Logs the problems that have appeared since the previous call. */
+  logNewProblems(): void {
+    const problems = this.#findProblems();
+    for (const { level, message, ...fields } of problems)
+      if (!this.#loggedDetails.includes(fields.detail)) this.#deps.log[level](message, fields);
+    this.#loggedDetails = problems.map(({ detail }) => detail);
+  }
+
+  /**
+   * Names the peers that reject this node's cluster secret. Returns null if there are none.
+   *
+   * @param peers - The addresses to consider. By default, those of the members, or all if there is no cluster yet.
+   */
+  describeSecretMismatch(peers?: readonly string[]): string | null {
+    const mismatches = this.#deps.getSecretMismatches();
+    if (mismatches.length === 0) return null;
+    const relevant = peers ?? this.#deps.getLayout()?.members.map(({ advertise }) => advertise) ?? mismatches;
+    const names = mismatches.filter((address) => relevant.includes(address)).sort();
+    if (names.length === 0) return null;
+    const overflow = names.length > MAX_LISTED_PEERS ? ` and ${names.length - MAX_LISTED_PEERS} more` : '';
+    return (
+      `The cluster secret of ${this.#name} does not match that of ${names.slice(0, MAX_LISTED_PEERS).join(', ')}` +
+      `${overflow}. Restart the node that has the wrong secret with the cluster's secret (--cluster-secret-file or ` +
+      'DHT_CLUSTER_SECRET).'
+    );
+  }
+
+  #findProblems(): readonly Problem[] {
+    const problems: Problem[] = [];
+    const mismatch = this.describeSecretMismatch();
+    if (mismatch !== null) {
+      const code = 'DHT_ERR_PEER_UNAUTHENTICATED';
+      problems.push({ level: 'error', message: 'Cluster secret mismatch', code, detail: mismatch });
+    }
+    if (this.#keyringFailure !== null) {
+      const detail =
+        `${this.#name} has a wrong or missing cluster secret, so it cannot use access keys or encrypted objects. ` +
+        this.#keyringFailure;
+      problems.push({ level: 'error', message: 'Cannot unwrap the keyring', code: 'DHT_ERR_SECRET_NEEDED', detail });
+    }
+    const joinFailure = this.#deps.getJoinFailure();
+    if (joinFailure !== null) {
+      const detail = `${this.#name} failed to join: ${joinFailure}.`;
+      problems.push({ level: 'error', message: 'Failed to join the cluster', detail });
+    }
+    return [...problems, ...this.#findIgnoredSettings()];
+  }
+
+  #findIgnoredSettings(): readonly Problem[] {
+    const layout = this.#deps.getLayout();
+    return BOOTSTRAP_FLAGS.flatMap(([key, flag]): Problem[] => {
+      const value = this.#explicitRing[key];
+      if (layout === null || value === undefined || value === layout[key]) return [];
+      const detail =
+        `${this.#name} was started with ${flag} ${value}, but the cluster uses ${layout[key]}. ` +
+        `The setting applies only at bootstrap; remove it or set it to ${layout[key]}.`;
+      return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
+    });
+  }
+}

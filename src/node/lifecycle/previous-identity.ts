@@ -1,0 +1,76 @@
+/**
+ * Stops a node whose host name has changed from bootstrapping an empty cluster beside its own data. The node directory
+ * is named `<host>_<port>`, so under a new host name the node would otherwise appear to be new.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { formatAddress, isSameAddress, parseAddress } from '../../common/domain/node-address.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import { getDiskErrorCode } from '../../storage/bodies/disk-errors.ts';
+import { hasIdentityFile, readIdentity } from '../../storage/volume/identity-file.ts';
+import type { NodeOptions } from './node-options.ts';
+import { getNodeDirectory } from './node-storage.ts';
+
+export type BootstrapOptions = Pick<
+  NodeOptions,
+  'address' | 'advertise' | 'dataDirectory' | 'join' | 'bootstrapExpect' | 'isAutoJoinDisabled'
+>;
+
+/**
+ * Rejects the start of a new node that may bootstrap a cluster, if a sibling directory has the same port and another
+ * host. The directories of running nodes and of seeds belong to other nodes and are ignored.
+ *
+ * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN, naming the previous identity.
+ */
+export async function rejectChangedHostName(disk: Disk, options: BootstrapOptions): Promise<void> {
+  const { address, dataDirectory } = options;
+  if (!mayBootstrap(options)) return;
+  const entries = await disk.list(dataDirectory).catch((): string[] => []);
+  if (await isNodeDirectory(disk, getNodeDirectory(dataDirectory, address))) return;
+  for (const entry of entries.filter((name) => name.endsWith(`_${address.port}`))) {
+    const directory = `${dataDirectory}/${entry}`;
+    if (!(await isNodeDirectory(disk, directory))) continue;
+    const host = (await readHost(disk, directory)) ?? entry.slice(0, entry.lastIndexOf('_'));
+    const name = formatAddress({ host, port: address.port });
+    if (isOtherSeed(name, options) || (await isInUse(disk, directory))) continue;
+    throw new DhtError(
+      'DHT_ERR_DATA_DIR_FOREIGN',
+      `${directory} holds the data of node ${name}, but this node is named ${formatAddress(address)} and would ` +
+        `bootstrap a new, empty cluster. To serve that data, start with --host ${host}. To create a new cluster, use ` +
+        'a different --data-dir. Nothing was changed',
+    );
+  }
+}
+
+function mayBootstrap(options: BootstrapOptions): boolean {
+  const { join, bootstrapExpect, isAutoJoinDisabled } = options;
+  if (join.length === 0) return !isAutoJoinDisabled;
+  return join.slice(0, bootstrapExpect).some((seed) => isSelf(seed, options));
+}
+
+function isSelf(seed: string, { address, advertise }: BootstrapOptions): boolean {
+  return isSameAddress(seed, formatAddress(address)) || (advertise !== null && isSameAddress(seed, advertise));
+}
+
+function isOtherSeed(name: string, options: BootstrapOptions): boolean {
+  return options.join.some((seed) => isSameAddress(seed, name) && !isSelf(seed, options));
+}
+
+/** A directory that cannot be listed counts as a node's, since it may hold data. */
+function isNodeDirectory(disk: Disk, directory: string): Promise<boolean> {
+  return hasIdentityFile(disk, directory).catch((error: unknown) => getDiskErrorCode(error) !== 'ENOTDIR');
+}
+
+/** Returns null if the identity file is unreadable. The directory name is lossy for IPv6 hosts. */
+async function readHost(disk: Disk, directory: string): Promise<string | null> {
+  const outcome = await readIdentity(disk, directory).catch(() => null);
+  return outcome?.kind === 'identity' ? (parseAddress(outcome.identity.name)?.host ?? null) : null;
+}
+
+async function isInUse(disk: Disk, directory: string): Promise<boolean> {
+  try {
+    await (await disk.lock(directory)).release();
+    return false;
+  } catch (error) {
+    return error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_IN_USE';
+  }
+}
