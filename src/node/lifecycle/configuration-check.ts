@@ -92,7 +92,7 @@ export class ConfigurationCheck {
     if (this.#keyringFailure !== null) {
       const detail =
         `${this.#name} has a wrong or missing cluster secret, so it cannot use access keys or encrypted objects. ` +
-        this.#keyringFailure;
+        `Restart it with the cluster's secret. ${this.#keyringFailure}`;
       problems.push({ level: 'error', message: 'Cannot unwrap the keyring', code: 'DHT_ERR_SECRET_NEEDED', detail });
     }
     const joinFailure = this.#deps.getJoinFailure();

@@ -62,16 +62,17 @@ test('a newly joined node reports its streaming throughput, including large obje
   });
 });
 
-test.each([
+// Each request holds the index of the node that receives it and the index of the member to remove.
+test.each<[string, [number, number], [number, number]]>([
   ['one node', [0, 2], [0, 3]],
   ['one node that is itself removed', [0, 0], [0, 3]],
   ['two nodes', [0, 2], [1, 3]],
   ['the two removed nodes', [2, 2], [3, 3]],
-] as const)('accepts only one of two concurrent removals through %s', async (_, ...requests) => {
+])('accepts only one of two concurrent removals through %s', async (_, first, second) => {
   await runOnNodes(4, async (scenario, nodes) => {
     const getService = (index: number) => scenario.getInstance(assertDefined(nodes[index], 'node')).service;
     const outcomes = await Promise.all(
-      requests.map(([via, member]) => getService(via).remove(assertDefined(NODE_NAMES[member], 'name'))),
+      [first, second].map(([via, member]) => getService(via).remove(assertDefined(NODE_NAMES[member], 'name'))),
     );
     expect(outcomes.map(({ kind }) => kind).sort()).toEqual(['failed', 'leaving']);
     await scenario.waitUntil(() => getService(1).ring().members.length < 4, 'a member has been removed');
