@@ -370,7 +370,11 @@ const USER_AND_BUCKET_PATHS: Paths = {
     delete: {
       summary: 'Delete a user and its access keys',
       parameters: [USER_NAME],
-      responses: { 204: response('Deleted.'), ...USER_NOT_FOUND },
+      responses: {
+        204: response('Deleted.'),
+        400: problemResponse('The root user cannot be deleted.'),
+        ...USER_NOT_FOUND,
+      },
     },
   },
   '/v1/users/{name}/keys': {
@@ -397,7 +401,11 @@ const USER_AND_BUCKET_PATHS: Paths = {
     delete: {
       summary: 'Delete an access key (effective on all nodes within seconds)',
       parameters: [pathParameter('The access key ID.')],
-      responses: { 204: response('Deleted.'), 404: problemResponse('The access key does not exist.') },
+      responses: {
+        204: response('Deleted.'),
+        400: problemResponse('The root key cannot be deleted.'),
+        404: problemResponse('The access key does not exist.'),
+      },
     },
   },
   '/v1/buckets': {

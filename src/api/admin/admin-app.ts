@@ -58,6 +58,9 @@ export interface AdminDeps extends HealthDeps {
   readonly adminKeyId: () => string | null;
 }
 
+/** The routes that diagnose or recover a cluster, and so must accept the root key without a quorum. */
+const RECOVERY_PATHS = ['/v1/ring', '/v1/node', '/v1/events', '/metrics'];
+
 export function createAdminApp(deps: AdminDeps, { version }: { readonly version: string }): RequestListener {
   const { requestIds, metrics, clock } = deps;
   const app = createExpressApp(requestIds);
@@ -65,6 +68,10 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   app.use((req, res, next) => {
     if (req.path === '/v1/events') closeOnRevocation(clock, req, res, () => true);
     else if (hasRequestBody(req)) closeOnRevocation(clock, req, res);
+    next();
+  });
+  app.use(RECOVERY_PATHS, (req, _res, next) => {
+    deps.access.markRecovery(req);
     next();
   });
   for (const [path, check] of createHealthChecks(deps)) {

@@ -18,7 +18,7 @@ import {
   type User,
 } from '../../model/access/principal.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { S3Error, type S3Code } from './s3-error.ts';
 import { getAudit, redactKeyId, type AuditLog, type RequestAudit } from './audit-log.ts';
@@ -58,7 +58,7 @@ export interface AuthenticatorOptions {
   /** Returns the token derived from the cluster secret, or null if no secret is available. */
   readonly operatorToken: () => string | null;
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
-  readonly findKey: (id: string) => Promise<ResolvedAccessKey | null>;
+  readonly findKey: (id: string, freshness?: Freshness) => Promise<ResolvedAccessKey | null>;
   readonly wallNow: () => number;
   /** Returns the bucket of a virtual-hosted-style request, or "". */
   readonly hostBucket?: (req: IncomingMessage) => string;
@@ -100,6 +100,7 @@ export class Authenticator {
   readonly #options: AuthenticatorOptions;
   readonly #preAuthenticated = new WeakMap<IncomingMessage, { readonly user: User; readonly reload: LoadUser }>();
   readonly #externalRequests = new WeakSet<IncomingMessage>();
+  readonly #recoveryRequests = new WeakSet<IncomingMessage>();
 
   constructor(log: Log, options: AuthenticatorOptions) {
     this.#log = log;
@@ -127,6 +128,11 @@ export class Authenticator {
   /** Marks a request forwarded from an externally reachable port. It is treated as if the admin port were exposed. */
   markExposed(req: IncomingMessage): void {
     this.#externalRequests.add(req);
+  }
+
+  /** Marks a request that must work without a quorum. A root key is then valid unless it is known to be revoked. */
+  markRecovery(req: IncomingMessage): void {
+    this.#recoveryRequests.add(req);
   }
 
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
@@ -170,7 +176,7 @@ export class Authenticator {
         new S3Error('AccessDenied', 'The request is signed for a bucket.'),
       );
     // Only admin routes wait for `resolveAuthMode`: health and status must work before the cluster is readable.
-    const result = await (role === 'own'
+    const result = await (role === 'own' && !this.#isOperatorToken(parseAuthorizationToken(req)?.token)
       ? this.authenticate(req, requestId)
       : this.#authenticateAndAudit(req, requestId));
     const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
@@ -211,6 +217,16 @@ export class Authenticator {
     return detail === null ? createIdentity(AUTH_DISABLED_USER) : rejectCrossSite(detail);
   }
 
+  #isOperatorToken(token: string | undefined): boolean {
+    const expected = this.#options.operatorToken();
+    return token !== undefined && expected !== null && isSameToken(token, expected);
+  }
+
+  #getKeyFinder(req: IncomingMessage): AuthenticatorOptions['findKey'] {
+    const { findKey } = this.#options;
+    return this.#recoveryRequests.has(req) ? (id) => findKey(id, 'last-known') : findKey;
+  }
+
   #getHostBucket(req: IncomingMessage): string {
     return this.#options.hostBucket?.(req) ?? '';
   }
@@ -232,7 +248,8 @@ export class Authenticator {
 
   async #verifySignature(req: IncomingMessage, signature: Signature): Promise<RequestIdentity | AuthRejection> {
     const { keyId, isPresigned, unverifiedPayload } = signature;
-    const key = await findAndAuditKey(req, keyId, this.#options.findKey);
+    const findKey = this.#getKeyFinder(req);
+    const key = await findAndAuditKey(req, keyId, findKey);
     if (key === null) {
       // S3 clients always sign, so an unknown key is accepted when authentication is disabled.
       if (!this.#options.isAuthDisabled())
@@ -264,15 +281,14 @@ export class Authenticator {
         ),
       );
     applySignature(req, signature, payload);
-    abortOnKeyRevocation(req, key, this.#options.findKey);
+    abortOnKeyRevocation(req, key, findKey);
     return { kind: 'accepted', principal: key.user, payload, isPresigned };
   }
 
   /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
   async #authenticateToken(req: IncomingMessage, credential: PresentedToken): Promise<User | null> {
-    const { user, keyId } = await this.#findTokenUser(credential, (id) =>
-      findAndAuditKey(req, id, this.#options.findKey),
-    );
+    const findKey = this.#getKeyFinder(req);
+    const { user, keyId } = await this.#findTokenUser(credential, (id) => findAndAuditKey(req, id, findKey));
     // A token from the tokens file is accepted with any Basic user name. Throttling must therefore ignore the name, or
     // an attacker could evade it by varying the name.
     const attempt = {
@@ -281,8 +297,7 @@ export class Authenticator {
       isValid: user !== null,
     } as const;
     if (!this.#options.isAuthDisabled()) await this.throttle?.check(req, { ...attempt, user: user?.name });
-    if (user !== null)
-      recheckUser(req, user, async () => (await this.#findTokenUser(credential, this.#options.findKey)).user);
+    if (user !== null) recheckUser(req, user, async () => (await this.#findTokenUser(credential, findKey)).user);
     return user;
   }
 
@@ -294,10 +309,8 @@ export class Authenticator {
     { token, name }: PresentedToken,
     findKey: AuthenticatorOptions['findKey'],
   ): Promise<{ readonly user: User | null; readonly keyId: string }> {
-    const { operatorToken, gatewayTokens } = this.#options;
-    const expectedOperatorToken = operatorToken();
-    if (expectedOperatorToken !== null && isSameToken(token, expectedOperatorToken))
-      return { user: createAdminUser(OPERATOR), keyId: '' };
+    const { gatewayTokens } = this.#options;
+    if (this.#isOperatorToken(token)) return { user: createAdminUser(OPERATOR), keyId: '' };
     // A secret key must be sent as "ID:SECRET". For a token from the tokens file, the "ID:" prefix is optional.
     const colonIndex = name === null ? token.indexOf(':') : -1;
     const id = name ?? token.slice(0, Math.max(colonIndex, 0));

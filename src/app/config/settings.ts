@@ -166,7 +166,7 @@ export const settingsSchema = z.object({
   rootAccessKey: setting(ACCESS_KEY, null, {
     help:
       'Root access key, which has full access and is used to create other users and keys. Setting it enables ' +
-      'authentication. Use the same value on all nodes.',
+      'authentication. Use the same value on all nodes: a new key permanently revokes the previous one.',
     isEnvironmentOnly: true,
   }),
   rootSecretKey: setting(SECRET_KEY, null, { help: 'Secret key for DHT_ROOT_ACCESS_KEY.', isEnvironmentOnly: true }),
@@ -177,7 +177,7 @@ export const settingsSchema = z.object({
   }),
   usersFile: setting(FILE, null, {
     help:
-      'File of users to create at startup if they do not exist: a JSON array of {"name", "grants": ' +
+      'File of users to create at startup, each only once: a JSON array of {"name", "grants": ' +
       '[{"resource": "photos/", "rights": ["list", "read"]}], "keys": [{"accessKey", "secretKey"}]}. "rights" ' +
       'lists the permissions.',
   }),

@@ -38,6 +38,7 @@ export interface GatewayServicesDeps {
 
 export interface GatewayServices extends S3Service {
   readonly identities: Identities;
+  readonly findAccessKey: Identities['findKey'];
   readonly authRequirement: AuthRequirement;
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
@@ -53,12 +54,28 @@ export function createGatewayServices(
   const { rootAccessKey, rootSecretKey } = settings;
   const rootKey =
     rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
-  const wrappingKeys = (): readonly Buffer[] => {
-    const secrets = clusterSecret()?.accepted ?? (rootKey === null ? [] : [Buffer.from(rootKey.secret)]);
-    return secrets.map(deriveWrappingKey);
-  };
   const documents = new Documents(registers);
-  const encryption = createEncryptionServices({ documents, clock, random: random.fork('encryption'), wrappingKeys });
+  const localReplica = createLazyReplica(node);
+  const authRequirement = new AuthRequirement({
+    documents,
+    localReplica,
+    clock,
+    random: random.fork('root key'),
+    log,
+    rootKey,
+  });
+  const formerKeys = (): readonly Buffer[] =>
+    rootKey === null ? [] : [deriveWrappingKey(Buffer.from(rootKey.secret))];
+  // The other nodes could not read a keyring that was created with a revoked root key.
+  const wrappingKeys = (): readonly Buffer[] =>
+    clusterSecret()?.accepted.map(deriveWrappingKey) ?? (authRequirement.isRootKeyRevoked ? [] : formerKeys());
+  const encryption = createEncryptionServices({
+    documents,
+    clock,
+    random: random.fork('encryption'),
+    wrappingKeys,
+    formerKeys,
+  });
   const { keyring, kmsKeys, ciphers } = encryption;
   const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
   const store = new ObjectModel(
@@ -68,7 +85,7 @@ export function createGatewayServices(
       random: random.fork('objects'),
       log,
       meter,
-      localReplica: createLazyReplica(node),
+      localReplica,
       isSingleNode,
       ciphers,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
@@ -82,19 +99,20 @@ export function createGatewayServices(
     random: random.fork('access keys'),
     log,
     rootKey: () => rootKey,
+    isRootKeyRevoked: (key, freshness) => authRequirement.isRevoked(key, freshness),
     isTokenName: (name) => findTokenKey(name, tokens()) !== null,
   });
   return {
     store,
     identities,
-    authRequirement: new AuthRequirement(documents),
+    authRequirement,
     keyring,
     kmsKeys,
     wrappingKeys,
     region: settings.s3Region,
     findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
     getDisplayName: (id) => identities.getDisplayName(id),
-    findAccessKey: async (id) => findTokenKey(id, tokens()) ?? (await identities.findKey(id)),
+    findAccessKey: async (id, freshness) => findTokenKey(id, tokens()) ?? (await identities.findKey(id, freshness)),
   };
 }
 

@@ -1,9 +1,16 @@
-/** Creates the users and access keys listed in --users-file. Existing ones are left unchanged. */
+/**
+ * Creates the users and access keys listed in --users-file. Each entry is applied once per cluster and leaves a
+ * permanent marker, so that a restart does not undo a later change or deletion.
+ */
 import { z } from 'zod';
 import type { User } from '../../model/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { parseUser } from '../../api/v1/user-routes.ts';
 import type { Credential, Identities } from '../../model/identity/identities.ts';
+import type { Keyring } from '../../model/identity/keyring.ts';
+import type { Documents } from '../../model/documents/documents.ts';
+import { PROVISIONED_PREFIX } from '../../model/documents/reserved-names.ts';
+import type { Log } from '../../common/ports/log.ts';
 
 /** `parseUser` validates the remaining fields, as it does for the users API. */
 const usersFileSchema = z.array(
@@ -12,6 +19,13 @@ const usersFileSchema = z.array(
     keys: z.array(z.object({ accessKey: z.string(), secretKey: z.string() })).default([]),
   }),
 );
+
+export interface InitialUsersDeps {
+  readonly identities: Identities;
+  readonly keyring: Keyring;
+  readonly documents: Documents;
+  readonly log: Log;
+}
 
 export interface InitialUser {
   readonly user: User;
@@ -45,21 +59,48 @@ export function parseInitialUsers(text: string): readonly InitialUser[] {
 }
 
 /**
- * Creates the missing users and keys. Idempotent.
+ * Applies the entries that no node has applied yet. Idempotent.
  *
  * @throws DhtError if the cluster is unavailable; the caller should retry.
  */
-export async function createInitialUsers(
-  identities: Pick<Identities, 'findUser' | 'saveUser' | 'listUserKeys' | 'createKey'>,
-  users: readonly InitialUser[],
-): Promise<void> {
+export async function createInitialUsers(deps: InitialUsersDeps, users: readonly InitialUser[]): Promise<void> {
+  const { identities, documents, log } = deps;
   for (const { user, keys } of users) {
-    if ((await identities.findUser(user.name)) === null) await ignoreConflict(identities.saveUser(user, 'create'));
-    const existingKeys = keys.length === 0 ? [] : await identities.listUserKeys(user.name);
-    for (const credential of keys)
-      if (!existingKeys.some(({ id }) => id === credential.id))
-        await ignoreConflict(identities.createKey(user.name, { credential, expiresMs: null }));
+    await applyOnce(documents, `${PROVISIONED_PREFIX}user/${user.name}`, async () => {
+      if ((await identities.readUser(user.name)) === null) await ignoreConflict(identities.saveUser(user, 'create'));
+    });
+    if ((await identities.readUser(user.name)) === null) {
+      log.warn('Ignoring a deleted user in --users-file', { user: user.name });
+      continue;
+    }
+    for (const key of keys) {
+      await applyOnce(documents, await toKeyMarker(deps, key), () => applyKey(deps, user.name, key));
+      const stored = await identities.readKey(key.id);
+      if (stored?.user !== user.name || stored.secret !== key.secret)
+        log.warn('Ignoring a deleted or changed access key in --users-file', { user: user.name, accessKeyId: key.id });
+    }
   }
+}
+
+/** Creates the key, or rotates its secret if the stored one also came from the file. */
+async function applyKey(deps: InitialUsersDeps, user: string, credential: Credential): Promise<void> {
+  const { identities, documents } = deps;
+  const stored = await identities.readKey(credential.id);
+  if (stored === null) await ignoreConflict(identities.createKey(user, { credential, expiresMs: null }));
+  else if (stored.user === user && (await documents.read(await toKeyMarker(deps, stored))) !== null)
+    await identities.replaceSecret(stored, credential.secret);
+}
+
+async function applyOnce(documents: Documents, marker: string, apply: () => Promise<void>): Promise<void> {
+  if ((await documents.read(marker)) !== null) return;
+  await apply();
+  // A later revocation depends on the marker, so a full disk must accept it.
+  await documents.write(marker, {}, { kind: 'absent' }, { freesSpace: true });
+}
+
+/** The name is an HMAC under the master key, so it reveals nothing about the secret. */
+async function toKeyMarker({ keyring }: InitialUsersDeps, { id, secret }: Credential): Promise<string> {
+  return `${PROVISIONED_PREFIX}key/${(await keyring.derive('encrypt', 'users file', id, secret)).toString('hex')}`;
 }
 
 /** Every node creates the same users at startup, so losing the race is not an error. */

@@ -52,6 +52,8 @@ const READY_POLL_MS = 50;
 const RETRY_MS = 2_000;
 /** Interval between checks of whether authentication has been enabled for the cluster. */
 const AUTH_POLL_MS = 30_000;
+/** Interval between checks of whether this node's root key has been revoked. */
+const ROOT_KEY_POLL_MS = 2_000;
 /** Sampling interval for event loop delay, which the node uses to assess its own health. */
 const HEALTH_SAMPLE_MS = 200;
 const MAX_USERS_FILE_BYTES = 1024 * 1024;
@@ -181,14 +183,12 @@ function startBackgroundWork(
 ): void {
   const { store, keyring, identities, authRequirement } = services;
   const provision = async (): Promise<void> => {
+    // This comes first, because a new root key must not revoke the one that the keyring is still wrapped with.
     await keyring.rewrap();
-    if (rootAccessKey !== null)
-      await authRequirement.enable(rootAccessKey, async (previousId) => {
-        // The root access key is shared with other nodes in encrypted form, and decrypting it requires the cluster
-        // secret.
-        if (hasSecret) await identities.shareRootKey(previousId);
-      });
-    await createInitialUsers(identities, initialUsers);
+    if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
+    // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
+    await authRequirement.enable(hasSecret ? identities : null);
+    await createInitialUsers({ identities, keyring, documents: store.documents, log }, initialUsers);
     for (const name of buckets)
       if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
   };
@@ -203,16 +203,17 @@ function startBackgroundWork(
       },
     );
   };
-  // Another node may enable authentication later by starting with a root key.
+  // Another node may enable authentication, or revoke this node's root key, by starting with a new root key.
   const pollAuthMode = (): void => {
-    clock.after(AUTH_POLL_MS, () => {
+    clock.after(rootAccessKey === null ? AUTH_POLL_MS : ROOT_KEY_POLL_MS, () => {
       authRequirement
         .refresh()
         .catch(() => undefined)
         .finally(pollAuthMode);
     });
   };
-  if (rootAccessKey === null && gatewayTokensFile === null && !anonymous) pollAuthMode();
+  void authRequirement.restore();
+  if (rootAccessKey !== null || (gatewayTokensFile === null && !anonymous)) pollAuthMode();
   store.start();
   void node.whenTerminated.then(() => store.stop());
   void whenUpgraded.then(provisionWhenReady);

@@ -187,7 +187,7 @@ function createAuthenticator({
         ? authRequirement.refresh()
         : null,
     gatewayTokens: () => state.tokens.current ?? [],
-    findKey: (id) => services.findAccessKey(id),
+    findKey: (id, freshness) => services.findAccessKey(id, freshness),
     wallNow: () => clock.wallNow(),
     hostBucket,
     throttle,

@@ -18,7 +18,7 @@ import {
   resolveGatewayUrl,
 } from './connection-settings.ts';
 import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
-import { parseJsonResponse, toStatusError } from './node-response.ts';
+import { HttpStatusError, parseJsonResponse, toStatusError } from './node-response.ts';
 import { printNotice } from './output.ts';
 import { readWithRetries, writeWithRetries } from './retries.ts';
 
@@ -147,15 +147,22 @@ export class NodeClient {
     return pages;
   }
 
-  /** Sends a GET to the admin port. The privileged admin token is sent only if the user's token is rejected. */
+  /**
+   * Sends a GET to the admin port. The privileged admin token is sent only if the node rejects the user's token, or
+   * responds with 503, as it does if it needs a quorum to verify that token.
+   */
   async getAdmin<T>(schema: z.ZodType<T>, path: string): Promise<T> {
     const origin = resolveAdminUrl(this.#context);
-    const response = await this.#read(origin + path, await this.#getUserAuth()).catch(async (error: unknown) => {
-      const isUnauthorized = error instanceof CommandFailure && error.code === 'DHT_ERR_UNAUTHORIZED';
-      const adminAuth = isUnauthorized ? await this.#getAdminAuth() : null;
-      if (adminAuth === null) throw error;
-      return await this.#read(origin + path, adminAuth);
-    });
+    const userAuth = await this.#getUserAuth();
+    let adminAuth: Headers | null = null;
+    const response = await readWithRetries(this.#context.deps.clock, () =>
+      this.#send('GET', origin + path, adminAuth ?? userAuth).catch(async (error: unknown) => {
+        if (adminAuth !== null || !isAuthenticationFailure(error)) throw error;
+        adminAuth = await this.#getAdminAuth();
+        if (adminAuth === null) throw error;
+        return await this.#send('GET', origin + path, adminAuth);
+      }),
+    );
     return parseJsonResponse(schema, response, origin);
   }
 
@@ -285,6 +292,11 @@ export class NodeClient {
       `still waiting for ${origin} after ${SLOW_RESPONSE_WARNING_MS / 1000} s; "dht status" shows cluster health`,
     );
   }
+}
+
+function isAuthenticationFailure(error: unknown): boolean {
+  if (!(error instanceof HttpStatusError) || error.problem === null) return false;
+  return error.code === 'DHT_ERR_UNAUTHORIZED' || error.response.status === 503;
 }
 
 function createRequest(method: Method, url: string, headers: Headers, json?: object): HttpRequest {

@@ -10,7 +10,8 @@
  *   kms-key/HASH           KMS key, by the SHA-256 of its name
  *   revoked-sessions/ID    signed-out console sessions of an access key
  *   removal-lease          the member that an operator is removing
- *   auth-required          present if the cluster requires authentication
+ *   provisioned/...        the users and access keys of --users-file that have been applied
+ *   auth-required          present if the cluster requires authentication; lists the revoked root keys
  *   keyring                the wrapped master key
  */
 import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
@@ -28,4 +29,5 @@ export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
 export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;
 export const REMOVAL_LEASE_NAME = `${SYSTEM_PREFIX}removal-lease`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
+export const PROVISIONED_PREFIX = `${SYSTEM_PREFIX}provisioned/`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;

@@ -78,6 +78,15 @@ export class AccessKeyStore {
     await this.#write(key, 'none', true);
   }
 
+  /** Does nothing if the key has been deleted or given another secret since it was read. */
+  async replaceSecret({ id, secret: previousSecret }: StoredKey, secret: string): Promise<void> {
+    await this.#deps.documents.update(KEY_PREFIX + id, (document) => {
+      const key = parseKey(document);
+      return key.secret === previousSecret ? { ...key, secret } : null;
+    });
+    this.#cache.invalidate(KEY_PREFIX + id);
+  }
+
   async delete(id: string): Promise<void> {
     const { documents } = this.#deps;
     const key = await this.read(id);

@@ -1,45 +1,123 @@
 /**
- * Tracks whether the cluster requires authentication. A node that is configured with a root access key stores this
- * requirement in the cluster, so that nodes without a root key also reject unauthenticated requests.
+ * Tracks whether the cluster requires authentication, and which root keys it has revoked. A node that is configured
+ * with a root key stores the requirement in the cluster, so that nodes without one also reject anonymous requests.
+ *
+ * A root key that the cluster has not seen before replaces the current one, which is revoked permanently. Each node
+ * saves what it has read, so that the revocations also hold after a restart without a quorum.
+ *
+ * @see docs/operations/credentials.md
  */
+import { scrypt } from 'node:crypto';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { LocalReplica } from '../../common/ports/local-replica.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Documents } from '../documents/documents.ts';
 import { AUTH_REQUIRED_NAME } from '../documents/reserved-names.ts';
+import type { Credential, Freshness } from './identities.ts';
+
+export interface AuthRequirementDeps {
+  readonly documents: Documents;
+  readonly localReplica: Pick<LocalReplica, 'readState' | 'writeState'>;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  /** The root key in this node's configuration. */
+  readonly rootKey: Credential | null;
+}
+
+/** Stores the root key for the nodes that are started without one. */
+export interface RootKeySharing {
+  readSharedRootKey(id: string): Promise<Credential | null>;
+  /** Stores this node's root key, and deletes the previous one. */
+  shareRootKey(previousId: string | null): Promise<void>;
+}
+
+/** All property names are part of the stored format. A record of release 0.2 has only `root`. */
+interface AuthRecord {
+  /** The ID of the root key that was last shared. */
+  readonly root?: string;
+  /** Of all fingerprints. */
+  readonly salt?: string;
+  /** The fingerprint of the current root key. */
+  readonly current?: string;
+  /** The fingerprints of all earlier root keys. */
+  readonly revoked?: readonly string[];
+}
+
+type Revocations = Pick<AuthRecord, 'salt' | 'revoked'>;
+
+const SALT_BYTES = 16;
+const FINGERPRINT_BYTES = 16;
+/** How long a request that must work without a quorum waits for one. */
+const QUORUM_WAIT_MS = 1_000;
 
 export class AuthRequirement {
-  readonly #documents: Documents;
+  readonly #deps: AuthRequirementDeps;
+  /** Has one entry per configured or stored root key, never one that a client chose. */
+  readonly #fingerprints = new Map<string, Promise<string>>();
   #isRequired: boolean | null = null;
+  #isRootKeyRevoked = false;
+  #revocations: Revocations | null = null;
+  #readAt: MonotonicMs | null = null;
   #pendingRefresh: Promise<void> | null = null;
+  #savedText: string | null = null;
+  #lastSave: Promise<void> = Promise.resolve();
 
-  constructor(documents: Documents) {
-    this.#documents = documents;
+  constructor(deps: AuthRequirementDeps) {
+    this.#deps = deps;
   }
 
-  /** Null until the first successful read. */
+  /** Null until the record has been read, from the cluster or from this node's saved copy. */
   get isRequired(): boolean | null {
     return this.#isRequired;
   }
 
-  /**
-   * Permanently enables authentication. Safe to retry after a failure.
-   *
-   * @param publishKey - Publishes the new root key and revokes the previous key. The previous ID stays stored until
-   *   this succeeds.
-   * @throws DhtError, or any error from `publishKey`.
-   */
-  async enable(rootKeyId: string, publishKey: (previousId: string | null) => Promise<void>): Promise<void> {
-    const existing = await this.#documents.read(AUTH_REQUIRED_NAME);
-    // Both writes revoke access, so a full disk must accept them.
-    const options = { freesSpace: true };
-    if (existing === null) await this.#documents.write(AUTH_REQUIRED_NAME, {}, { kind: 'absent' }, options);
-    this.#isRequired = true;
-    const { root = null } = (existing?.value ?? {}) as { readonly root?: string };
-    await publishKey(root);
-    if (root !== rootKeyId)
-      await this.#documents.write(AUTH_REQUIRED_NAME, { root: rootKeyId }, { kind: 'none' }, options);
+  /** Whether the root key in this node's configuration is known to be revoked. */
+  get isRootKeyRevoked(): boolean {
+    return this.#isRootKeyRevoked;
+  }
+
+  /** @throws DhtError if `freshness` is "current" and no quorum is available. */
+  async isRevoked(key: Credential, freshness: Freshness): Promise<boolean> {
+    const ageMs = this.#readAt === null ? Infinity : elapsedMs(this.#readAt, this.#deps.clock.monotonicNow());
+    if (ageMs >= SETTINGS_CACHE.maxAgeMs) await (freshness === 'current' ? this.refresh() : this.#tryRefresh());
+    return await this.#isListed(key);
   }
 
   /**
-   * Rereads the setting. Concurrent callers share one read.
+   * Permanently enables authentication and makes this node's root key the current one, unless that key is revoked. Does
+   * nothing without a root key. Safe to retry after a failure.
+   *
+   * @param sharing - Null if the root key cannot be shared.
+   * @throws DhtError
+   */
+  async enable(sharing: RootKeySharing | null): Promise<void> {
+    const { documents, rootKey } = this.#deps;
+    if (rootKey === null) return;
+    const { root = null, salt, current } = await this.#createRecord();
+    this.#isRequired = true;
+    const fingerprint = await this.#getFingerprint(rootKey, salt);
+    // A record of release 0.2 has no fingerprint, so the shared key is the only trace of the previous root key.
+    const legacyKey = current === undefined && root !== null ? await sharing?.readSharedRootKey(root) : null;
+    const legacy = legacyKey ? await this.#getFingerprint(legacyKey, salt) : undefined;
+    const record = await this.#update((stored) =>
+      rotate(mergeRevocations(stored, this.#revocations), fingerprint, legacy),
+    );
+    await this.#apply(record);
+    await this.#lastSave;
+    if (record.current !== fingerprint || this.#isRootKeyRevoked) return;
+    await sharing?.shareRootKey(record.root ?? null);
+    if (record.root !== rootKey.id)
+      await documents.update(AUTH_REQUIRED_NAME, ({ value }) =>
+        (value as AuthRecord).current === fingerprint ? { ...(value as AuthRecord), root: rootKey.id } : null,
+      );
+  }
+
+  /**
+   * Rereads the record. Concurrent callers share one read.
    *
    * @throws DhtError if no quorum is available.
    */
@@ -50,9 +128,114 @@ export class AuthRequirement {
     return this.#pendingRefresh;
   }
 
-  async #read(): Promise<void> {
-    const document = await this.#documents.read(AUTH_REQUIRED_NAME);
-    // The record is never deleted, so it can only have been lost, in a recovery from an older copy.
-    this.#isRequired = document !== null || this.#isRequired === true;
+  /** Loads what this node knew before its restart. Never rejects. */
+  async restore(): Promise<void> {
+    const text = this.#revocations === null ? await this.#deps.localReplica.readState('auth-state') : null;
+    if (text === null || this.#revocations !== null) return;
+    this.#savedText = text;
+    await this.#apply(JSON.parse(text) as Revocations);
   }
+
+  async #tryRefresh(): Promise<void> {
+    await this.restore();
+    await new Promise<void>((resolve) => {
+      const timer = this.#deps.clock.after(QUORUM_WAIT_MS, resolve);
+      const finish = (): void => {
+        timer.cancel();
+        resolve();
+      };
+      this.refresh().then(finish, finish);
+    });
+  }
+
+  async #read(): Promise<void> {
+    const readAt = this.#deps.clock.monotonicNow();
+    const document = await this.#deps.documents.read(AUTH_REQUIRED_NAME);
+    await this.restore();
+    // The record is never deleted, so it can only have been lost, in a recovery from an older copy.
+    if (document === null) this.#isRequired ??= false;
+    else await this.#apply(document.value as AuthRecord);
+    this.#readAt = readAt;
+  }
+
+  /** Returns the record, after creating it or adding a salt if necessary. */
+  async #createRecord(): Promise<AuthRecord & { readonly salt: string }> {
+    const { documents, random } = this.#deps;
+    await this.restore();
+    // If a recovery has lost the record, the known revocations apply only with their salt.
+    const salt = this.#revocations?.salt ?? random.hex(SALT_BYTES);
+    // The write revokes access, so a full disk must accept it.
+    if ((await documents.read(AUTH_REQUIRED_NAME)) === null)
+      await documents.write(AUTH_REQUIRED_NAME, { salt }, { kind: 'absent' }, { freesSpace: true });
+    return { salt, ...(await this.#update((stored) => (stored.salt === undefined ? { ...stored, salt } : null))) };
+  }
+
+  async #update(change: (record: AuthRecord) => AuthRecord | null): Promise<AuthRecord> {
+    return (await this.#deps.documents.update(AUTH_REQUIRED_NAME, ({ value }) => change(value as AuthRecord))) ?? {};
+  }
+
+  async #apply(record: AuthRecord): Promise<void> {
+    const { rootKey, log } = this.#deps;
+    const { salt, revoked = [] } = mergeRevocations(record, this.#revocations);
+    this.#isRequired = true;
+    this.#revocations = { ...(salt !== undefined && { salt }), revoked };
+    this.#save(JSON.stringify(this.#revocations));
+    if (rootKey === null || !(await this.#isListed(rootKey)) || this.#isRootKeyRevoked) return;
+    this.#isRootKeyRevoked = true;
+    log.error('The configured root key has been revoked', {
+      accessKeyId: rootKey.id,
+      detail: 'restart this node with the current root key, or with a new one; see docs/operations/credentials.md',
+    });
+  }
+
+  /** Saves in the background, so that a slow disk does not delay requests. The next refresh retries a failure. */
+  #save(text: string): void {
+    if (text === this.#savedText) return;
+    this.#savedText = text;
+    this.#lastSave = this.#lastSave
+      .then(() => this.#deps.localReplica.writeState('auth-state', text))
+      .catch((error: unknown) => {
+        this.#savedText = null;
+        this.#deps.log.debug('Failed to save the revoked root keys', { detail: String(error) });
+      });
+  }
+
+  async #isListed(key: Credential): Promise<boolean> {
+    const { salt, revoked = [] } = this.#revocations ?? {};
+    return salt !== undefined && revoked.length > 0 && revoked.includes(await this.#getFingerprint(key, salt));
+  }
+
+  #getFingerprint(key: Credential, salt: string): Promise<string> {
+    const cacheKey = [salt, key.id, key.secret].join('\n');
+    const fingerprint = this.#fingerprints.get(cacheKey) ?? computeFingerprint(key, salt);
+    this.#fingerprints.set(cacheKey, fingerprint);
+    return fingerprint;
+  }
+}
+
+/** Returns the record with `fingerprint` as its current key, or null if that key is already current or is revoked. */
+function rotate(record: AuthRecord, fingerprint: string, legacy: string | undefined): AuthRecord | null {
+  const { current = legacy, revoked = [] } = record;
+  if (record.current === fingerprint || revoked.includes(fingerprint)) return null;
+  const replaced = current === undefined || current === fingerprint ? [] : [current];
+  return { ...record, current: fingerprint, revoked: [...new Set([...revoked, ...replaced])] };
+}
+
+/** Adds the known revocations, which a slow read or a recovery from an older copy would otherwise undo. */
+function mergeRevocations(record: AuthRecord, known: Revocations | null): AuthRecord {
+  if (known?.salt === undefined || (record.salt ?? known.salt) !== known.salt) return record;
+  return { ...record, salt: known.salt, revoked: [...new Set([...(record.revoked ?? []), ...(known.revoked ?? [])])] };
+}
+
+/**
+ * Uses a password hash, because an operator chooses the secret. An HMAC would need the master key, which is unreadable
+ * without a quorum, or the cluster secret, which changes.
+ */
+function computeFingerprint({ id, secret }: Credential, salt: string): Promise<string> {
+  return new Promise((resolve, reject) => {
+    scrypt(`${id}:${secret}`, salt, FINGERPRINT_BYTES, (error, bytes) => {
+      if (error === null) resolve(bytes.toString('hex'));
+      else reject(error);
+    });
+  });
 }

@@ -5,7 +5,7 @@
  * Owners, ACLs and policies refer to a user by canonical ID, which is random and never reused. A user created by
  * release 0.2 keeps the ID that it had: its name, followed by "~N" if it was the Nth user of that name.
  *
- * The root key comes from the node's configuration, so it works without a quorum and cannot be deleted.
+ * The root key comes from the node's configuration, so it cannot be deleted, only replaced (auth-requirement.ts).
  */
 import { USER_PERMISSIONS } from '../access/actions.ts';
 import {
@@ -31,6 +31,12 @@ export interface Credential {
   readonly id: string;
   readonly secret: string;
 }
+
+/**
+ * How recent the revocation status of a root key must be. "current" is at most five seconds old and needs a quorum.
+ * "last-known" falls back to what this node read last, and is only for diagnosing and recovering the cluster.
+ */
+export type Freshness = 'current' | 'last-known';
 
 export interface ResolvedAccessKey extends Credential {
   readonly user: User;
@@ -62,6 +68,7 @@ export interface IdentitiesDeps {
   readonly random: Random;
   readonly log: Log;
   readonly rootKey: () => Credential | null;
+  readonly isRootKeyRevoked?: (key: Credential, freshness: Freshness) => Promise<boolean>;
   /** Whether a gateway token has this name. */
   readonly isTokenName?: (name: string) => boolean;
 }
@@ -94,10 +101,11 @@ export class Identities {
     this.#keys = new AccessKeyStore(deps);
   }
 
-  /** Returns the access key, or null if it does not exist or has expired. */
-  async findKey(id: string): Promise<ResolvedAccessKey | null> {
+  /** Returns the access key, or null if it does not exist, has expired or is a revoked root key. */
+  async findKey(id: string, freshness: Freshness = 'current'): Promise<ResolvedAccessKey | null> {
     const root = this.#deps.rootKey();
-    if (root !== null && root.id === id) return { ...root, user: createAdminUser(ROOT) };
+    if (root !== null && root.id === id && (await this.#deps.isRootKeyRevoked?.(root, freshness)) !== true)
+      return { ...root, user: createAdminUser(ROOT) };
     if (!KEY_ID.test(id)) return null;
     const key = await this.#keys.getCached(id);
     const now = this.#deps.clock.wallNow();
@@ -106,6 +114,8 @@ export class Identities {
     // A key can outlive its user if deleting the user failed midway. A new user of that name must not inherit the key.
     if (user === null || getCanonicalId(user) !== (key.userId ?? key.user)) return null;
     const secret = await this.#decryptSecret(key);
+    // A revoked root key is still stored if its rotation was interrupted.
+    if (key.user === ROOT && (await this.#deps.isRootKeyRevoked?.({ id, secret }, freshness)) === true) return null;
     this.#keys.recordUse(key, now);
     // Omit `createdMs` for the root key, so that the result matches that of nodes with a configured root key.
     return { id, secret, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
@@ -177,6 +187,7 @@ export class Identities {
    */
   async deleteUser(name: string): Promise<void> {
     if (!USER_NAME.test(name)) return;
+    if (name === ROOT) throw rootKeyDeletionError();
     // Delete the user first, because that invalidates all of the user's keys at once.
     await this.#deps.documents.remove(USER_PREFIX + name, { kind: 'none' });
     this.#users.invalidate(USER_PREFIX + name);
@@ -205,10 +216,7 @@ export class Identities {
     const { id, secret } = credential ?? this.#generateCredential();
     if (!KEY_ID.test(id))
       throw invalidRequestError('An access key ID must have 3 to 128 characters: letters, digits and _ . -.');
-    if (secret.length < MIN_SECRET_LENGTH || secret.length > MAX_SECRET_LENGTH || /[^\x21-\x7e]/.test(secret))
-      throw invalidRequestError(
-        `A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`,
-      );
+    validateSecret(secret);
     // The cache could still contain a deleted user of the same name.
     const owner = await this.readUser(user);
     this.#users.invalidate(USER_PREFIX + user);
@@ -219,6 +227,29 @@ export class Identities {
     if (id === this.#deps.rootKey()?.id || !(await this.#keys.insert(key)))
       throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} already exists.`);
     return { id, secret };
+  }
+
+  /** Returns a stored key and the name of its user, even if the key has expired. Bypasses the cache. */
+  async readKey(id: string): Promise<(Credential & { readonly user: string }) | null> {
+    const key = KEY_ID.test(id) ? await this.#keys.read(id) : null;
+    return key && { id, secret: await this.#decryptSecret(key), user: key.user };
+  }
+
+  /**
+   * Replaces the secret of a key, unless it has been deleted or no longer has the previous secret.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID
+   */
+  async replaceSecret({ id, secret: previousSecret }: Credential, secret: string): Promise<void> {
+    validateSecret(secret);
+    const key = await this.#keys.read(id);
+    if (key !== null && (await this.#decryptSecret(key)) === previousSecret)
+      await this.#keys.replaceSecret(key, await this.#deps.keyring.encrypt(secret, toSecretContext(id)));
+  }
+
+  async readSharedRootKey(id: string): Promise<Credential | null> {
+    const key = await this.readKey(id);
+    return key?.user === ROOT ? key : null;
   }
 
   /**
@@ -234,12 +265,20 @@ export class Identities {
       existing !== null && (existing.user !== ROOT || (await this.#decryptSecret(existing)) === root.secret);
     if (!isStored) await this.#keys.replace(await this.#encryptKey(createAdminUser(ROOT), root, null));
     if (previousId === null || previousId === root.id) return;
-    if ((await this.#keys.read(previousId))?.user === ROOT) await this.deleteKey(previousId);
+    if ((await this.#keys.read(previousId))?.user === ROOT) await this.#keys.delete(previousId);
   }
 
-  /** Revokes an access key and its console sessions. Takes effect on every node within five seconds. */
+  /**
+   * Revokes an access key and its console sessions. Takes effect on every node within five seconds.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID for the root key, which the nodes' configuration would keep valid.
+   */
   async deleteKey(id: string): Promise<void> {
-    if (KEY_ID.test(id)) await this.#keys.delete(id);
+    if (!KEY_ID.test(id)) return;
+    const key = await this.#keys.read(id);
+    const isRoot = key === null ? id === this.#deps.rootKey()?.id : key.user === ROOT;
+    if (isRoot && (await this.findKey(id)) !== null) throw rootKeyDeletionError();
+    await this.#keys.delete(id);
   }
 
   async #encryptKey(owner: User, { id, secret }: Credential, expiresMs: number | null): Promise<StoredKey> {
@@ -281,6 +320,17 @@ function toSecretContext(id: string): string {
 
 function toKeyView({ id, user, createdMs, expiresMs, lastUsedMs }: StoredKey): KeyView {
   return { id, user, createdMs, expiresMs, lastUsedMs };
+}
+
+function validateSecret(secret: string): void {
+  if (secret.length < MIN_SECRET_LENGTH || secret.length > MAX_SECRET_LENGTH || /[^\x21-\x7e]/.test(secret))
+    throw invalidRequestError(
+      `A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`,
+    );
+}
+
+function rootKeyDeletionError(): DhtError {
+  return invalidRequestError('The root key cannot be deleted. To revoke it, restart a node with a new root key.');
 }
 
 function invalidRequestError(detail: string): DhtError {

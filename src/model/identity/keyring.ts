@@ -1,7 +1,8 @@
 /**
  * Envelope encryption for stored secrets. SigV4 verification needs the secret itself, so a hash cannot be stored
  * instead. Secrets are encrypted with AES-256-GCM under a random master key, which is wrapped with a key derived from
- * the cluster secret. Rotating the cluster secret only rewraps the master key.
+ * the cluster secret. Rotating the cluster secret only rewraps the master key. During a rotation it is wrapped with
+ * both secrets, so that dropping either one loses nothing.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -18,6 +19,14 @@ export interface KeyringDeps {
   readonly random: Random;
   /** 32-byte keys derived from the cluster secrets, the active one first. Empty if no secret is configured. */
   readonly wrappingKeys: () => readonly Buffer[];
+  /** Keys that may have wrapped the master key before the cluster had a secret. They are used only to unwrap it. */
+  readonly formerKeys?: () => readonly Buffer[];
+}
+
+/** The master key, wrapped once per cluster secret. All property names are part of the stored format. */
+interface StoredKeyring {
+  readonly key: string;
+  readonly secondKey?: string;
 }
 
 /** Only an encryption may create the master key. A new key would not decrypt anything, and would hide the loss. */
@@ -41,7 +50,7 @@ export class Keyring {
     return this.#deps.wrappingKeys().length > 0;
   }
 
-  /** Rewraps the master key under the active cluster secret, if it is still wrapped under a previous secret. */
+  /** Wraps the master key with the configured secrets, and with no other. */
   async rewrap(): Promise<void> {
     if ((await this.#deps.documents.read(KEYRING_NAME)) !== null) await this.#getMasterKey('decrypt');
   }
@@ -84,49 +93,71 @@ export class Keyring {
 
   async #loadMasterKey(use: KeyUse): Promise<Buffer> {
     const { documents, wrappingKeys } = this.#deps;
-    const [activeKey, ...previousKeys] = wrappingKeys();
-    if (activeKey === undefined)
+    const keys = wrappingKeys();
+    if (keys.length === 0)
       throw new DhtError(
         'DHT_ERR_SECRET_NEEDED',
         'Access keys and server-side encryption require a cluster secret. Set --cluster-secret-file on each node.',
       );
     let document = await documents.read(KEYRING_NAME);
     if (document === null) {
-      if (use === 'encrypt') await this.#createMasterKey(activeKey);
+      if (use === 'encrypt') await this.#createMasterKey(keys);
       // Another node may have created the keyring meanwhile.
       document = await documents.read(KEYRING_NAME);
     }
     if (document === null)
       throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The keyring is missing, but stored secrets depend on it.');
-    return await this.#unwrapMasterKey(document, activeKey, previousKeys);
+    return await this.#unwrapMasterKey(document, keys);
   }
 
   /** Does nothing if a master key exists, or if stored keys show that one has existed. */
-  async #createMasterKey(activeKey: Buffer): Promise<void> {
+  async #createMasterKey(keys: readonly Buffer[]): Promise<void> {
     const { documents, random } = this.#deps;
     for (const prefix of [KEY_PREFIX, KMS_KEY_PREFIX])
       if ((await documents.listNames(prefix, { limit: 1 })).length > 0) return;
-    const key = wrap(activeKey, Buffer.from(random.hex(MASTER_KEY_BYTES), 'hex'), MASTER_KEY_CONTEXT, random);
+    const keyring = this.#wrapMasterKey(Buffer.from(random.hex(MASTER_KEY_BYTES), 'hex'), keys);
     // Revoking a root key or disabling the default KMS key can be the first use of the keyring.
-    await documents.write(KEYRING_NAME, { key }, { kind: 'absent' }, { freesSpace: true });
+    await documents.write(KEYRING_NAME, keyring, { kind: 'absent' }, { freesSpace: true });
   }
 
-  async #unwrapMasterKey(document: Document, activeKey: Buffer, previousKeys: readonly Buffer[]): Promise<Buffer> {
-    const { documents, random } = this.#deps;
-    const wrappedKey = String((document.value as { readonly key?: unknown }).key);
-    const key = unwrap(activeKey, wrappedKey, MASTER_KEY_CONTEXT);
-    if (key !== null) return key;
-    for (const previousKey of previousKeys) {
-      const masterKey = unwrap(previousKey, wrappedKey, MASTER_KEY_CONTEXT);
-      if (masterKey === null) continue;
-      const value = { key: wrap(activeKey, masterKey, MASTER_KEY_CONTEXT, random) };
-      await documents.write(KEYRING_NAME, value, { kind: 'version', versions: [document.version] });
-      return masterKey;
-    }
-    throw new DhtError(
-      'DHT_ERR_SECRET_NEEDED',
-      'The keyring is wrapped with a previous cluster secret. Temporarily add that secret as the second line ' +
-        'of --cluster-secret-file.',
-    );
+  /** Unwraps the master key, and leaves it wrapped with exactly the configured secrets. */
+  async #unwrapMasterKey(document: Document, keys: readonly Buffer[]): Promise<Buffer> {
+    const { documents, formerKeys } = this.#deps;
+    const masterKey = unwrapWithAny(document, [...keys, ...(formerKeys?.() ?? [])]);
+    if (masterKey === null)
+      throw new DhtError(
+        'DHT_ERR_SECRET_NEEDED',
+        'The keyring is wrapped with a previous cluster secret. Temporarily add that secret as the second line ' +
+          'of --cluster-secret-file. If the cluster had no secret, restore the previous root key. See ' +
+          'docs/operations/credentials.md.',
+      );
+    if (!isWrappedWith(document, keys))
+      await documents.update(KEYRING_NAME, (current) =>
+        isWrappedWith(current, keys) ? null : this.#wrapMasterKey(masterKey, keys),
+      );
+    return masterKey;
   }
+
+  #wrapMasterKey(masterKey: Buffer, keys: readonly Buffer[]): StoredKeyring {
+    const [key = '', secondKey] = keys.map((each) => wrap(each, masterKey, MASTER_KEY_CONTEXT, this.#deps.random));
+    return { key, ...(secondKey !== undefined && { secondKey }) };
+  }
+}
+
+function listWrappedKeys({ value }: Document): readonly string[] {
+  const { key, secondKey } = value as Partial<StoredKeyring>;
+  return [key, secondKey].filter((wrapped) => typeof wrapped === 'string');
+}
+
+function unwrapWithAny(document: Document, keys: readonly Buffer[]): Buffer | null {
+  const results = listWrappedKeys(document).flatMap((wrapped) =>
+    keys.map((key) => unwrap(key, wrapped, MASTER_KEY_CONTEXT)),
+  );
+  return results.find((masterKey) => masterKey !== null) ?? null;
+}
+
+function isWrappedWith(document: Document, keys: readonly Buffer[]): boolean {
+  return (
+    listWrappedKeys(document).length === keys.length && keys.every((key) => unwrapWithAny(document, [key]) !== null)
+  );
 }

@@ -50,7 +50,7 @@ export function parseClusterSecret(text: string): ClusterSecret {
     );
   }
   if (secrets.every((secret) => isGuessable(secret.toString('utf8'), MIN_CLUSTER_SECRET_BYTES / 2))) {
-    const rotationHint = 'to rotate the secret of a running cluster, see docs/reference/cli.md';
+    const rotationHint = 'to rotate the secret of a running cluster, see docs/operations/credentials.md';
     throw new DhtError('DHT_ERR_SETTING_INVALID', `the cluster secret is too weak; ${GENERATE_HINT} (${rotationHint})`);
   }
   return { active, accepted: secrets };

@@ -7,6 +7,7 @@
  *   log/000001.seg   log segments (see log-format.ts)
  *   log/*.ckpt       checkpoints (see checkpoint-format.ts)
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
+ *   auth-state       revoked root keys (see model/identity/auth-requirement.ts)
  *   lock             held while a process uses the directory
  *
  * Unrecoverable data fails startup. The store never starts empty in a directory that had data.

@@ -2,7 +2,11 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { Identities } from '../../../../src/model/identity/identities.ts';
 import { Keyring } from '../../../../src/model/identity/keyring.ts';
-import { createInitialUsers, parseInitialUsers } from '../../../../src/app/program/initial-users.ts';
+import {
+  createInitialUsers,
+  parseInitialUsers,
+  type InitialUsersDeps,
+} from '../../../../src/app/program/initial-users.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
@@ -16,17 +20,24 @@ const USERS_JSON = JSON.stringify([
 ]);
 
 let identities: Identities;
+let deps: InitialUsersDeps;
 
 beforeEach(() => {
   const [clock, random, documents] = [new NodeClock(), new NodeRandom(), new Documents(new MemoryObjects())];
   const keyring = new Keyring({ documents, random, wrappingKeys: () => [Buffer.alloc(32, 1)] });
   identities = new Identities({ documents, keyring, clock, random, log: silentLog, rootKey: () => null });
+  deps = { identities, keyring, documents, log: silentLog };
 });
+
+/** Starts a node whose file has this secret for Anna's key. */
+const startNode = (secret = ANNA_KEY.secretKey): Promise<void> =>
+  createInitialUsers(deps, parseInitialUsers(USERS_JSON.replace(ANNA_KEY.secretKey, secret)));
+const findSecret = async (): Promise<string | undefined> => (await identities.findKey(ANNA_KEY.accessKey))?.secret;
 
 describe('--users-file', () => {
   test('creates users and keys when several nodes start concurrently', async () => {
     const users = parseInitialUsers(USERS_JSON);
-    await Promise.all([createInitialUsers(identities, users), createInitialUsers(identities, users)]);
+    await Promise.all([createInitialUsers(deps, users), createInitialUsers(deps, users)]);
     expect((await identities.listUsers()).items.map(({ name }) => name).toSorted()).toEqual(['anna', 'bert']);
     expect(await identities.findKey(ANNA_KEY.accessKey)).toMatchObject({
       secret: ANNA_KEY.secretKey,
@@ -36,9 +47,41 @@ describe('--users-file', () => {
 
   test('leaves existing users unchanged', async () => {
     await identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
-    await createInitialUsers(identities, parseInitialUsers(USERS_JSON));
+    await createInitialUsers(deps, parseInitialUsers(USERS_JSON));
     expect(await identities.findUser('anna')).toMatchObject({ grants: [] });
     expect((await identities.listUserKeys('anna')).map(({ id }) => id)).toEqual([ANNA_KEY.accessKey]);
+  });
+
+  test('does not recreate a deleted user, and still applies later entries', async () => {
+    await createInitialUsers(deps, parseInitialUsers(USERS_JSON).slice(0, 1));
+    await identities.deleteUser('anna');
+    await startNode('a-new-secret');
+    expect((await identities.listUsers()).items.map(({ name }) => name)).toEqual(['bert']);
+    expect(await findSecret()).toBeUndefined();
+  });
+
+  test('recreates a deleted key only with a new secret', async () => {
+    await startNode();
+    await identities.deleteKey(ANNA_KEY.accessKey);
+    await startNode();
+    expect(await findSecret()).toBeUndefined();
+    await startNode('a-new-secret');
+    expect(await findSecret()).toBe('a-new-secret');
+  });
+
+  test('rotates a key whose secret has changed in the file, and an old file does not undo that', async () => {
+    await startNode();
+    await Promise.all([startNode('a-new-secret'), startNode('a-new-secret')]);
+    await startNode();
+    expect(await findSecret()).toBe('a-new-secret');
+  });
+
+  test('never replaces a secret that was set through the API', async () => {
+    await identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
+    const credential = { id: ANNA_KEY.accessKey, secret: 'set-through-the-api' };
+    await identities.createKey('anna', { credential, expiresMs: null });
+    await startNode();
+    expect(await findSecret()).toBe(credential.secret);
   });
 
   test.each([

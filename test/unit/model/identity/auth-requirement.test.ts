@@ -1,39 +1,145 @@
-import { expect, test } from '@jest/globals';
+import { beforeEach, describe, expect, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
+import { AUTH_REQUIRED_NAME } from '../../../../src/model/documents/reserved-names.ts';
 import { AuthRequirement } from '../../../../src/model/identity/auth-requirement.ts';
+import { Identities, type Credential, type Freshness } from '../../../../src/model/identity/identities.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
+import { MemoryReplica } from '../../../support/memory-replica.ts';
+import { RecordingLog } from '../../../support/recording-log.ts';
+import { ManualClock } from '../../../support/replica-cluster.ts';
+import { createTestEncryption } from '../../../support/test-encryption.ts';
 
-test('keeps requiring authentication if a recovery loses the record', async () => {
-  const registers = new MemoryObjects();
-  const documents = new Documents(registers);
-  await new AuthRequirement(documents).enable('root', () => Promise.resolve());
-  const requirement = new AuthRequirement(documents);
-  await requirement.refresh();
+const OLD = { id: 'root', secret: 'secret-of-old-root' };
+const NEW_ID = { id: 'next', secret: 'secret-of-new-root' };
+const NEW_SECRET = { ...NEW_ID, id: OLD.id };
+
+let registers: MemoryObjects;
+let clock: ManualClock;
+
+beforeEach(() => {
+  registers = new MemoryObjects();
+  clock = new ManualClock();
+});
+
+/** Pass the `localReplica` of an earlier node to restart that node. */
+function createNode(rootKey: Credential | null, localReplica = new MemoryReplica(registers)) {
+  const deps = { documents: new Documents(registers), clock, random: new NodeRandom(), log: new RecordingLog() };
+  const requirement = new AuthRequirement({ ...deps, localReplica, rootKey });
+  const identities = new Identities({
+    ...deps,
+    keyring: createTestEncryption(registers).keyring,
+    rootKey: () => rootKey,
+    isRootKeyRevoked: (key, freshness) => requirement.isRevoked(key, freshness),
+  });
+  const accepts = async ({ id, secret }: Credential, freshness?: Freshness): Promise<boolean> =>
+    (await identities.findKey(id, freshness))?.secret === secret;
+  return { ...deps, requirement, identities, localReplica, accepts };
+}
+
+async function startNode(...args: Parameters<typeof createNode>): Promise<ReturnType<typeof createNode>> {
+  const node = createNode(...args);
+  await node.requirement.enable(node.identities);
+  return node;
+}
+
+function loseQuorum(): void {
+  registers.beforeOperation = () => Promise.reject(new Error('no quorum'));
+}
+
+describe.each([
+  ['a new ID', NEW_ID],
+  ['a new secret', NEW_SECRET],
+])('after a rotation to %s', (_kind, next) => {
+  test('running, restarted and new nodes accept only the new key', async () => {
+    const running = await startNode(OLD);
+    expect(await running.accepts(OLD)).toBe(true);
+    const rotated = await startNode(next);
+    const restarted = await startNode(OLD);
+    clock.nowMs += 5_000;
+    for (const node of [running, rotated, restarted, createNode(OLD), createNode(null)])
+      expect([await node.accepts(OLD), await node.accepts(next)]).toEqual([false, true]);
+    expect(restarted.log.lines.filter(({ level }) => level === 'error')).toHaveLength(1);
+    expect((await rotated.identities.listKeys()).items.map(({ id }) => id)).toEqual([next.id]);
+  });
+
+  test('the key that release 0.2 stored is revoked', async () => {
+    const legacy = createNode(OLD);
+    await legacy.documents.write(AUTH_REQUIRED_NAME, { root: OLD.id }, { kind: 'none' });
+    await legacy.identities.shareRootKey(null);
+    await startNode(next);
+    const restarted = await startNode(OLD);
+    expect([await restarted.accepts(OLD), await restarted.accepts(next)]).toEqual([false, true]);
+  });
+
+  test('that is interrupted, the old key is revoked and a retry shares the new one', async () => {
+    await startNode(OLD);
+    const { requirement, identities } = createNode(next);
+    const fail = (): Promise<never> => Promise.reject(new Error('no quorum'));
+    await expect(requirement.enable({ readSharedRootKey: fail, shareRootKey: fail })).rejects.toThrow('no quorum');
+    expect(await createNode(null).accepts(OLD)).toBe(false);
+    await requirement.enable(identities);
+    expect(await createNode(null).accepts(next)).toBe(true);
+    expect((await identities.listKeys()).items.map(({ id }) => id)).toEqual([next.id]);
+  });
+});
+
+test('a third key recovers from a mistaken rotation, and both earlier keys stay revoked', async () => {
+  for (const key of [OLD, NEW_SECRET, NEW_ID, OLD, NEW_SECRET]) await startNode(key);
+  for (const key of [OLD, NEW_SECRET]) expect(await createNode(key).accepts(key)).toBe(false);
+  expect(await createNode(null).accepts(NEW_ID)).toBe(true);
+});
+
+test('nodes that start concurrently with the same key do not revoke it', async () => {
+  for (const node of await Promise.all([1, 2, 3].map(() => startNode(OLD)))) expect(await node.accepts(OLD)).toBe(true);
+});
+
+test('without a quorum, the configured key is valid only for recovery', async () => {
+  const { localReplica } = await startNode(OLD);
+  loseQuorum();
+  const restarted = createNode(OLD, localReplica);
+  expect(await restarted.accepts(OLD, 'last-known')).toBe(true);
+  await expect(restarted.accepts(OLD)).rejects.toThrow('no quorum');
+});
+
+test('recovery does not wait for a read that hangs', async () => {
+  registers.beforeOperation = () => new Promise(() => undefined);
+  expect(await clock.runUntilSettled(createNode(OLD).accepts(OLD, 'last-known'))).toBe(true);
+});
+
+test('a revocation and the requirement survive a restart without a quorum', async () => {
+  await startNode(OLD);
+  const { localReplica } = await startNode(NEW_ID);
+  loseQuorum();
+  expect(await createNode(OLD, localReplica).requirement.isRevoked(OLD, 'last-known')).toBe(true);
+  const { requirement } = createNode(null, localReplica);
+  await requirement.restore();
+  expect(requirement.isRequired).toBe(true);
+});
+
+test.each(['loses', 'rolls back'])('a revocation survives a recovery that %s the record', async (effect) => {
+  await startNode(OLD);
+  const olderCopy = effect === 'loses' ? [] : [...registers.entries];
+  const { localReplica } = await startNode(NEW_ID);
   registers.entries.clear();
-  await requirement.refresh();
-  expect(requirement.isRequired).toBe(true);
+  for (const [name, entry] of olderCopy) registers.entries.set(name, entry);
+  const restarted = createNode(OLD, localReplica);
+  expect(await restarted.accepts(OLD)).toBe(false);
+  expect(restarted.requirement.isRequired).toBe(true);
+  await startNode(NEW_ID, localReplica);
+  expect(await (await startNode(OLD)).accepts(OLD)).toBe(false);
 });
 
-test('retries revoking the previous root key after a failed rotation', async () => {
-  const documents = new Documents(new MemoryObjects());
-  const previousIds: (string | null)[] = [];
-  const shareRootKey = (id: string | null): Promise<void> => {
-    previousIds.push(id);
-    return previousIds.length === 2 ? Promise.reject(new Error('no quorum')) : Promise.resolve();
-  };
-  await new AuthRequirement(documents).enable('first', shareRootKey);
-  const requirement = new AuthRequirement(documents);
-  await expect(requirement.enable('second', shareRootKey)).rejects.toThrow('no quorum');
-  expect(requirement.isRequired).toBe(true);
-  await requirement.enable('second', shareRootKey);
-  await requirement.enable('second', shareRootKey);
-  expect(previousIds).toEqual([null, 'first', 'first', 'second']);
+test('the root key and its user cannot be deleted', async () => {
+  const { identities } = await startNode(OLD);
+  for (const remove of [() => identities.deleteKey(OLD.id), () => identities.deleteUser('root')])
+    await expect(remove()).rejects.toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
+  expect(await createNode(null).accepts(OLD)).toBe(true);
 });
 
-test('a full disk accepts enabling authentication', async () => {
-  const registers = Object.assign(new MemoryObjects(), { isFull: true });
-  await new AuthRequirement(new Documents(registers)).enable('first', () => Promise.resolve());
-  const requirement = new AuthRequirement(new Documents(registers));
-  await requirement.refresh();
-  expect(requirement.isRequired).toBe(true);
+test('a full disk accepts enabling authentication and rotating the key', async () => {
+  registers.isFull = true;
+  for (const key of [OLD, NEW_ID]) await startNode(key);
+  const node = createNode(OLD);
+  expect([await node.accepts(OLD), node.requirement.isRequired]).toEqual([false, true]);
 });

@@ -48,6 +48,32 @@ test('rewraps the master key when the cluster secret is rotated', async () => {
   });
 });
 
+test.each([
+  ['skips the swap', [OLD_KEY, NEW_KEY], NEW_KEY],
+  ['is abandoned after the swap', [NEW_KEY, OLD_KEY], OLD_KEY],
+])('loses nothing if a rotation %s', async (_case, bothKeys, finalKey) => {
+  const store = new MemoryObjects();
+  const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  await createKeyring(store, ...bothKeys).rewrap();
+  expect(await createKeyring(store, finalKey).decrypt(ciphertext, 'key a')).toBe('hello');
+});
+
+test('a wrong secret changes nothing', async () => {
+  const store = new MemoryObjects();
+  const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  await expect(createKeyring(store, NEW_KEY).encrypt('hello', 'key b')).rejects.toThrow('second line');
+  expect(await createKeyring(store, NEW_KEY, OLD_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
+});
+
+test('the first cluster secret takes over from the root secret key', async () => {
+  const store = new MemoryObjects();
+  const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  const deps = { documents: new Documents(store), random: new NodeRandom() };
+  await new Keyring({ ...deps, wrappingKeys: () => [NEW_KEY], formerKeys: () => [OLD_KEY] }).rewrap();
+  await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
+  expect(await createKeyring(store, NEW_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
+});
+
 test('nodes that initialize concurrently agree on one master key', async () => {
   const store = new MemoryObjects();
   const keyrings = [1, 2, 3].map(() => createKeyring(store, OLD_KEY));
