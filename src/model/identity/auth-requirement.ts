@@ -7,7 +7,7 @@
  *
  * @see docs/operations/credentials.md
  */
-import { scrypt } from 'node:crypto';
+import { scryptSync } from 'node:crypto';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
@@ -56,8 +56,8 @@ const QUORUM_WAIT_MS = 1_000;
 
 export class AuthRequirement {
   readonly #deps: AuthRequirementDeps;
-  /** Has one entry per configured or stored root key, never one that a client chose. */
-  readonly #fingerprints = new Map<string, Promise<string>>();
+  /** Each takes about 50 ms to compute. There is one per configured or stored root key; clients cannot add any. */
+  readonly #fingerprints = new Map<string, string>();
   #isRequired: boolean | null = null;
   #isRootKeyRevoked = false;
   #revocations: Revocations | null = null;
@@ -84,7 +84,7 @@ export class AuthRequirement {
   async isRevoked(key: Credential, freshness: Freshness): Promise<boolean> {
     const ageMs = this.#readAt === null ? Infinity : elapsedMs(this.#readAt, this.#deps.clock.monotonicNow());
     if (ageMs >= SETTINGS_CACHE.maxAgeMs) await (freshness === 'current' ? this.refresh() : this.#tryRefresh());
-    return await this.#isListed(key);
+    return this.#isListed(key);
   }
 
   /**
@@ -99,14 +99,14 @@ export class AuthRequirement {
     if (rootKey === null) return;
     const { root = null, salt, current } = await this.#createRecord();
     this.#isRequired = true;
-    const fingerprint = await this.#getFingerprint(rootKey, salt);
+    const fingerprint = this.#getFingerprint(rootKey, salt);
     // A record of release 0.2 has no fingerprint, so the shared key is the only trace of the previous root key.
     const legacyKey = current === undefined && root !== null ? await sharing?.readSharedRootKey(root) : null;
-    const legacy = legacyKey ? await this.#getFingerprint(legacyKey, salt) : undefined;
+    const legacy = legacyKey ? this.#getFingerprint(legacyKey, salt) : undefined;
     const record = await this.#update((stored) =>
       rotate(mergeRevocations(stored, this.#revocations), fingerprint, legacy),
     );
-    await this.#apply(record);
+    this.#apply(record);
     await this.#lastSave;
     if (record.current !== fingerprint || this.#isRootKeyRevoked) return;
     await sharing?.shareRootKey(record.root ?? null);
@@ -133,7 +133,7 @@ export class AuthRequirement {
     const text = this.#revocations === null ? await this.#deps.localReplica.readState('auth-state') : null;
     if (text === null || this.#revocations !== null) return;
     this.#savedText = text;
-    await this.#apply(JSON.parse(text) as Revocations);
+    this.#apply(JSON.parse(text) as Revocations);
   }
 
   async #tryRefresh(): Promise<void> {
@@ -154,7 +154,7 @@ export class AuthRequirement {
     await this.restore();
     // The record is never deleted, so it can only have been lost, in a recovery from an older copy.
     if (document === null) this.#isRequired ??= false;
-    else await this.#apply(document.value as AuthRecord);
+    else this.#apply(document.value as AuthRecord);
     this.#readAt = readAt;
   }
 
@@ -174,13 +174,13 @@ export class AuthRequirement {
     return (await this.#deps.documents.update(AUTH_REQUIRED_NAME, ({ value }) => change(value as AuthRecord))) ?? {};
   }
 
-  async #apply(record: AuthRecord): Promise<void> {
+  #apply(record: AuthRecord): void {
     const { rootKey, log } = this.#deps;
     const { salt, revoked = [] } = mergeRevocations(record, this.#revocations);
     this.#isRequired = true;
     this.#revocations = { ...(salt !== undefined && { salt }), revoked };
     this.#save(JSON.stringify(this.#revocations));
-    if (rootKey === null || !(await this.#isListed(rootKey)) || this.#isRootKeyRevoked) return;
+    if (rootKey === null || !this.#isListed(rootKey) || this.#isRootKeyRevoked) return;
     this.#isRootKeyRevoked = true;
     log.error('The configured root key has been revoked', {
       accessKeyId: rootKey.id,
@@ -200,12 +200,12 @@ export class AuthRequirement {
       });
   }
 
-  async #isListed(key: Credential): Promise<boolean> {
+  #isListed(key: Credential): boolean {
     const { salt, revoked = [] } = this.#revocations ?? {};
-    return salt !== undefined && revoked.length > 0 && revoked.includes(await this.#getFingerprint(key, salt));
+    return salt !== undefined && revoked.length > 0 && revoked.includes(this.#getFingerprint(key, salt));
   }
 
-  #getFingerprint(key: Credential, salt: string): Promise<string> {
+  #getFingerprint(key: Credential, salt: string): string {
     const cacheKey = [salt, key.id, key.secret].join('\n');
     const fingerprint = this.#fingerprints.get(cacheKey) ?? computeFingerprint(key, salt);
     this.#fingerprints.set(cacheKey, fingerprint);
@@ -231,11 +231,6 @@ function mergeRevocations(record: AuthRecord, known: Revocations | null): AuthRe
  * Uses a password hash, because an operator chooses the secret. An HMAC would need the master key, which is unreadable
  * without a quorum, or the cluster secret, which changes.
  */
-function computeFingerprint({ id, secret }: Credential, salt: string): Promise<string> {
-  return new Promise((resolve, reject) => {
-    scrypt(`${id}:${secret}`, salt, FINGERPRINT_BYTES, (error, bytes) => {
-      if (error === null) resolve(bytes.toString('hex'));
-      else reject(error);
-    });
-  });
+function computeFingerprint({ id, secret }: Credential, salt: string): string {
+  return scryptSync(`${id}:${secret}`, salt, FINGERPRINT_BYTES).toString('hex');
 }
