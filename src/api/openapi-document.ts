@@ -86,6 +86,7 @@ const SCHEMAS = {
   Ring: api.ringSchema,
   Preview: api.previewSchema,
   Explanation: api.explanationSchema,
+  FsckPage: api.fsckPageSchema,
   Listing: api.listPageSchema,
   User: api.userSchema,
   UserList: api.userListSchema,
@@ -481,6 +482,18 @@ const STATUS_PATHS: Paths = {
           'text/event-stream': { schema: ref('Event') },
         }),
         503: problemResponse('The node is starting, or too many event streams are open.'),
+      },
+    },
+  },
+  '/v1/fsck': {
+    get: {
+      summary: 'Check one page of object versions for damage (requires the admin role, "own")',
+      parameters: queryParameters(requests.fsckQuery),
+      responses: {
+        200: jsonResponse('The findings, and the cursor of the next page.', 'FsckPage'),
+        400: problemResponse('A parameter is invalid.'),
+        404: problemResponse('The prefix matches neither a bucket nor an object.'),
+        503: problemResponse('The keys cannot be listed, because a token range has no quorum or the node is starting.'),
       },
     },
   },

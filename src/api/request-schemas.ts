@@ -112,6 +112,12 @@ export const filesPageQuery = z.object({
     .describe('The cursor of the previous page.'),
 });
 
+export const fsckQuery = z.object({
+  prefix: percentEncoded(MAX_OBJECT_NAME_BYTES).default('').describe('BUCKET/, BUCKET/PREFIX, or "" for all objects.'),
+  deep: z.enum(['true', 'false']).default('false').describe('Also read every byte of every replica.'),
+  cursor: z.string().optional().describe('The cursor of the previous page, which must have the same prefix and deep.'),
+});
+
 export const previewQuery = z
   .object({
     add: percentEncoded(MAX_MEMBER_BYTES).optional().describe('The host of the new node. May be empty.'),

@@ -33,8 +33,21 @@ describe('admin API', () => {
     '/v1/node?files=true&limit=0',
     '/v1/node?files=true&limit=10001',
     '/v1/node?files=true&cursor=%00',
+    '/v1/fsck?deep=yes',
+    '/v1/fsck?prefix=%00',
+    '/v1/fsck?cursor=e30',
   ])('rejects %s', async (route) => {
     expect(await readProblem(await fixture.fetchAdmin(route))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
+  });
+
+  test('checks objects, but not while their records are being migrated', async () => {
+    await fixture.fetchObject('plain', { method: 'PUT', body: 'abc' });
+    const page = { versions: 1, bytes: 3, findings: [], lastKey: null, cursor: null };
+    expect(await (await fixture.fetchAdmin('/v1/fsck?prefix=pl&deep=true')).json()).toEqual(page);
+    expect((await fixture.fetchAdmin('/v1/fsck?prefix=typo/')).status).toBe(404);
+    fixture.maintenanceReason = 'migrating';
+    expect((await fixture.fetchAdmin('/v1/fsck')).status).toBe(503);
+    fixture.maintenanceReason = null;
   });
 
   test('returns the hash ring, and URL-decodes the lookup key exactly once', async () => {

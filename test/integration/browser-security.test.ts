@@ -156,6 +156,7 @@ describe('cross-site request protection', () => {
     ['admin', 'HEAD', '/v1/node'],
     ['admin', 'GET', '/v1/ring'],
     ['admin', 'GET', '/v1/ring/lookup?name=here'],
+    ['admin', 'GET', '/v1/fsck'],
     ['admin', 'GET', '/v1/events'],
     ['admin', 'GET', '/metrics'],
     ['admin', 'GET', '/v1/openapi.json'],

@@ -211,6 +211,12 @@ export class FakeNode implements NodeService {
     };
   }
 
+  checkReplicas(...[, record]: Parameters<NodeService['checkReplicas']>): ReturnType<NodeService['checkReplicas']> {
+    return Promise.resolve([
+      { node: 'localhost:7400', isReachable: true, hasRecord: true, sha256: record.body.sha256 },
+    ]);
+  }
+
   explainPlacement(name: string): Promise<ExplainView> {
     return Promise.resolve({
       name,

@@ -181,6 +181,7 @@ export class HttpFixture {
       {
         ...deps,
         metrics: meter,
+        store,
         platform: PLATFORM,
         signInLinks,
         adminKeyId: () => rootKey?.id ?? null,

@@ -79,6 +79,7 @@ describe('permanent node loss', () => {
       expect((await fetch(survivor.objectUrl(KEYS[0] as string))).status).toBe(503);
       const recovery = await runCli(survivor, 'recover', '--accept-data-loss');
       expect(recovery).toMatchObject({ exitCode: 0 });
+      expect(recovery.text).toMatch(/Checked 30 versions .*: 0 damaged, 0 unavailable/);
       await waitUntil(async () => (await survivor.ring()).members.length === 1, 20_000, 'the cluster has one member');
       await expectAllObjects(survivor);
       expect((await runCli(survivor, 'status')).text).toContain('recovered with possible data loss');

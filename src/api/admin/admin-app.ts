@@ -5,9 +5,11 @@
  */
 import type { IncomingMessage, RequestListener } from 'node:http';
 import type { Router } from 'express';
-import type { ExplanationJson, NodeJson, SignInLinkJson } from '../../common/domain/api-types.ts';
+import type { ExplanationJson, FsckPageJson, NodeJson, SignInLinkJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Log } from '../../common/ports/log.ts';
+import { checkPage } from '../../model/fsck/fsck.ts';
+import type { ObjectModel } from '../../model/object-model.ts';
 import type { JoinOutcome, LeaveOutcome, NodeService, RecoverOutcome } from '../../node/status/node-service.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
 import type { Authenticator } from '../http/authenticator.ts';
@@ -30,6 +32,7 @@ import { collectSignedBody } from '../http/signed-body.ts';
 import { serveOpenApi } from '../openapi-document.ts';
 import {
   filesPageQuery,
+  fsckQuery,
   joinBody,
   MAX_MEMBER_BYTES,
   nodeQuery,
@@ -50,6 +53,7 @@ export interface MetricsSource {
 export interface AdminDeps extends HealthDeps {
   readonly log: Log;
   readonly metrics: MetricsSource;
+  readonly store: ObjectModel;
   readonly requestIds: RequestIds;
   readonly access: Authenticator;
   readonly platform: DeploymentPlatform;
@@ -116,12 +120,14 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const getCapacity = jsonHandler({}, (node) => node.capacity());
   const getPreview = jsonHandler({}, (node, request) => previewChange(platform, node, request));
   const getPlacement = jsonHandler({}, (node, { req }) => explainPlacement(node, req));
+  const getFsckPage = jsonHandler({}, (node, { req }) => checkObjects(deps, node, req));
 
   router.route('/v1/ring').all(requireViewer).get(getRing).all(rejectUnlessGet);
   router.route('/v1/ring/capacity').all(requireViewer).get(getCapacity).all(rejectUnlessGet);
   router.route('/v1/ring/preview').all(requireRole('run', deps)).get(getPreview).all(rejectUnlessGet);
   // Requires the admin role, because it exposes the keys, sizes and digests of objects in any bucket.
   router.route('/v1/ring/lookup').all(requireRole('own', deps)).get(getPlacement).all(rejectUnlessGet);
+  router.route('/v1/fsck').all(requireRole('own', deps)).get(getFsckPage).all(rejectUnlessGet);
   router
     .route('/v1/events')
     .all(requireViewer)
@@ -196,6 +202,16 @@ function explainPlacement(node: NodeService, req: IncomingMessage): Promise<Expl
   const parsed = parseObjectName(getRawQueryValue(parseRequestTarget(req.url ?? '').query, 'name') ?? '');
   if (parsed.kind === 'rejected') throw new DhtError(parsed.code, parsed.detail);
   return node.explainPlacement(parsed.name);
+}
+
+function checkObjects(deps: AdminDeps, node: NodeService, req: IncomingMessage): Promise<FsckPageJson> {
+  const { prefix, deep, cursor = null } = validateQuery(fsckQuery, req);
+  // Records that await migration would be reported as damaged.
+  const reason = deps.maintenanceReason();
+  if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', reason);
+  const { buckets, ciphers, uploadData } = deps.store;
+  const services = { registers: node.objects, replicas: node, buckets, ciphers, uploadData, clock: deps.clock };
+  return checkPage(services, { prefix, isDeep: deep === 'true', cursor });
 }
 
 function createSignInLink(deps: AdminDeps, req: IncomingMessage): SignInLinkJson {

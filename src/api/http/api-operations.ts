@@ -36,6 +36,7 @@ const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^POST \/v1\/kms\/keys\/(?<targetKmsKey>[^/]+)\/rotate$/, 'RotateKmsKey'],
   [/^POST \/v1\/kms\/keys\/(?<targetKmsKey>[^/]+)\/disable$/, 'DisableKmsKey'],
   [/^POST \/v1\/kms\/keys\/(?<targetKmsKey>[^/]+)\/enable$/, 'EnableKmsKey'],
+  [/^GET \/v1\/fsck$/, 'CheckObjects'],
   [/^POST \/v1\/node\/join$/, 'JoinCluster'],
   [/^POST \/v1\/node\/leave$/, 'LeaveCluster'],
   [/^POST \/v1\/ring\/remove$/, 'RemoveMember'],

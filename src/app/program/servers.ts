@@ -224,11 +224,12 @@ function createApps(
     getProgramCommand(),
     () => state.node?.view().port ?? settings.port,
   );
+  const { store } = context.services;
   const admin = createAdminApp(
-    { ...health, ...common, metrics: meter, platform, signInLinks, adminKeyId: findAdminKeyId },
+    { ...health, ...common, metrics: meter, store, platform, signInLinks, adminKeyId: findAdminKeyId },
     { version },
   );
-  const { documents } = context.services.store;
+  const { documents } = store;
   const consoleApp = createConsoleApp(
     { ...common, random: random.fork('console sessions'), documents, gateway, admin, signInLinks },
     {

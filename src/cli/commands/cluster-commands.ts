@@ -10,7 +10,10 @@ import { z } from 'zod';
 import { explanationSchema, nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
 import type { ExplanationJson } from '../../common/domain/api-types.ts';
 import type { CommandContext } from './command-context.ts';
+import { EXIT, ReportedFailure } from './exit-code.ts';
+import { runFsck } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
+import { createIntegerParser } from './option-parsers.ts';
 import { formatBytes, formatTable, printResult } from './output.ts';
 
 // Only the displayed fields are required, so that the CLI also works with nodes of other versions.
@@ -32,6 +35,16 @@ const statusSchema = ringSchema
     removal: z.string().optional(),
     warnings: z.array(z.string()),
   });
+
+interface RecoverOptions {
+  readonly acceptDataLoss?: boolean;
+  readonly acceptSystemRecordLoss?: boolean;
+  readonly fsck: boolean;
+  /** In seconds. */
+  readonly wait: number;
+}
+
+const MAX_WAIT_SECONDS = 7 * 24 * 3600;
 
 export function registerClusterCommands(program: Command, context: CommandContext): void {
   program
@@ -65,11 +78,22 @@ export function registerClusterCommands(program: Command, context: CommandContex
     .description('report the data at risk from removing permanently lost nodes')
     .option('--accept-data-loss', 'remove those nodes')
     .option('--accept-system-record-loss', 'even if buckets, users or the keyring are lost')
-    .action(async (options: { acceptDataLoss?: boolean; acceptSystemRecordLoss?: boolean }) => {
-      const body = { acceptDataLoss: false, ...options };
-      const ring = await new NodeClient(context).postAdmin(statusSchema, '/v1/ring/recover', body);
-      printResult(context, ring, ['Recovery complete.', '', ...formatStatus(ring)]);
-    });
+    .option('--no-fsck', 'do not wait for the rebalance and check the objects')
+    .option('--wait <seconds>', 'how long to wait for the rebalance', createIntegerParser(0, MAX_WAIT_SECONDS), 600)
+    .action((options: RecoverOptions) => recover(context, options));
+}
+
+async function recover(context: CommandContext, { fsck, wait, ...accepted }: RecoverOptions): Promise<void> {
+  const body = { acceptDataLoss: false, ...accepted };
+  const ring = await new NodeClient(context).postAdmin(statusSchema, '/v1/ring/recover', body);
+  if (!fsck || !context.flags.json) printResult(context, ring, ['Recovery complete.', '', ...formatStatus(ring)]);
+  if (!fsck) return;
+  await runFsck(context, { prefix: '', isDeep: false, parent: ring, waitSeconds: wait }).catch((error: unknown) => {
+    if (!(error instanceof ReportedFailure)) throw error;
+    // The other exit codes of the check would claim that nothing was changed.
+    const message = `the recovery succeeded, but "dht fsck" did not pass: ${error.message}`;
+    throw new ReportedFailure(EXIT.ERROR, message, error.code);
+  });
 }
 
 async function showStatus(context: CommandContext): Promise<void> {

@@ -8,8 +8,9 @@ import { registerClusterCommands } from './cluster-commands.ts';
 import type { CommandContext, CommandDeps, CommandOptions, GlobalFlags } from './command-context.ts';
 import { registerCompletionCommand } from './completion-command.ts';
 import { registerDevCommand } from './dev-command.ts';
-import { CommandFailure, createUsageError, EXIT, type ExitCode } from './exit-code.ts';
 import { registerExportCommand } from './export-command.ts';
+import { CommandFailure, createUsageError, EXIT, ReportedFailure, type ExitCode } from './exit-code.ts';
+import { registerFsckCommand } from './fsck-command.ts';
 import { registerGetCommand } from './get-command.ts';
 import { registerKmsCommands } from './kms-command.ts';
 import { registerLsCommand } from './ls-command.ts';
@@ -45,7 +46,8 @@ export async function runCommandLine(
     const { message, code, exitCode, failures } = toCommandFailure(error);
     deps.terminal.printToStderr(`dht: ${escapeControlCharacters(message)}\n`);
     const details = { message, code, exitCode, ...(failures.length > 0 && { failures }) };
-    if (argv.includes('--json')) deps.terminal.print(`${JSON.stringify({ error: details })}\n`);
+    if (argv.includes('--json') && !(error instanceof ReportedFailure))
+      deps.terminal.print(`${JSON.stringify({ error: details })}\n`);
     return exitCode;
   }
 }
@@ -111,6 +113,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   for (const register of [registerBucketCommands, registerUserCommands, registerKeyCommands, registerKmsCommands])
     register(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
+  registerFsckCommand(program, context);
   registerCanaryCommand(program, context);
   registerCompletionCommand(program.commandsGroup('Other:'), context);
   program

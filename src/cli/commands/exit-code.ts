@@ -49,6 +49,9 @@ export class CommandFailure extends Error {
   }
 }
 
+/** A failure that the command's own output describes, so `--json` must not print a second document. */
+export class ReportedFailure extends CommandFailure {}
+
 export function createUsageError(message: string): CommandFailure {
   return new CommandFailure(EXIT.USAGE, `${message} (see "dht help")`);
 }

@@ -282,6 +282,28 @@ export const explanationSchema = z.object({
 });
 export type ExplanationJson = InferJson<typeof explanationSchema>;
 
+/** Most severe first. */
+export const FSCK_STATUSES = ['damaged', 'unavailable', 'unverifiable', 'under-replicated'] as const;
+
+const fsckFindingSchema = z.object({
+  bucket: string.nullable().describe('Null for a /v1 name that does not start with a valid bucket name.'),
+  key: string,
+  versionId: string.nullable().describe("Null if the key's versions cannot be read."),
+  status: z.enum(FSCK_STATUSES),
+  cause: string.describe('A stable identifier, such as "part-missing".'),
+  detail: string,
+});
+export type FsckFindingJson = InferJson<typeof fsckFindingSchema>;
+
+export const fsckPageSchema = z.object({
+  versions: int.describe('Versions, including delete markers, whose check ended in this page.'),
+  bytes: int.describe('Object bytes that this page covers, not counting replicas.'),
+  findings: z.array(fsckFindingSchema),
+  lastKey: string.nullable().describe('The full name at which the page ends, or null for the last page.'),
+  cursor: nextCursor,
+});
+export type FsckPageJson = InferJson<typeof fsckPageSchema>;
+
 export const previewSchema = z.object({
   /** The node to add or remove. */
   name: string,

@@ -15,9 +15,12 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import { Documents } from '../../model/documents/documents.ts';
+import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import type {
@@ -274,6 +277,10 @@ export class DhtNode implements NodeService {
 
   explainPlacement(name: string): Promise<ExplainView> {
     return this.#status.explain(name);
+  }
+
+  checkReplicas(name: string, record: LiveRecord, range: ByteRange): Promise<readonly ReplicaReport[]> {
+    return this.#status.checkReplicas({ name, record, range });
   }
 
   capacity(): Promise<CapacityView> {

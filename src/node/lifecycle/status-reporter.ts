@@ -7,6 +7,7 @@ import { getNamePosition, computeNodeKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import { getRingSize } from '../../common/domain/ring-position.ts';
+import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
 import { toAddressView } from '../status/address-view.ts';
 import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
 import { planChange, previewChange } from '../status/change-preview.ts';
@@ -28,6 +29,7 @@ import type {
   ChangeRequest,
 } from '../status/node-service.ts';
 import { buildRepairReport } from '../status/repair-report.ts';
+import { checkReplicas, type ReplicaQuery } from '../status/replica-check.ts';
 import { isLive, buildRingReport } from '../status/ring-report.ts';
 import { buildStorageView } from '../status/storage-view.ts';
 import type { NodeComponents } from './node-assembly.ts';
@@ -150,6 +152,10 @@ export class StatusReporter {
       { callTimeoutMs: OPERATION_DEADLINE_MS },
       name,
     );
+  }
+
+  async checkReplicas(query: ReplicaQuery): Promise<readonly ReplicaReport[]> {
+    return await checkReplicas(this.#components.caller, this.requireClusterView(), query);
   }
 
   async capacity(): Promise<CapacityView> {

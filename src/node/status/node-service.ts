@@ -8,6 +8,7 @@
 import type { ExplanationJson, NodeJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
+import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
 
 export type NodeView = Omit<NodeJson, keyof FilesPage>;
 export type NodeState = NodeView['state'];
@@ -120,7 +121,7 @@ export interface RingEventSource {
   subscribe(listener: (event: RingEvent) => void): () => void;
 }
 
-export interface NodeService {
+export interface NodeService extends ReplicaChecker {
   readonly objects: Registers;
   readonly events: RingEventSource;
   view(): NodeView;

@@ -1,0 +1,80 @@
+/** Classifies what a check observed. Pure. docs/operations/fsck.md describes the causes. */
+import { FSCK_STATUSES, type FsckFindingJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
+
+const STATUS_BY_CAUSE = {
+  'bucket-unknown': 'damaged',
+  'record-invalid': 'damaged',
+  'upload-detached': 'damaged',
+  'manifest-missing': 'damaged',
+  'part-missing': 'damaged',
+  'data-missing': 'damaged',
+  'data-corrupt': 'damaged',
+  'key-lost': 'damaged',
+  'no-quorum': 'unavailable',
+  'kms-key-disabled': 'unverifiable',
+  'secret-missing': 'unverifiable',
+  'sse-c': 'unverifiable',
+  'replica-missing': 'under-replicated',
+  'replica-unreachable': 'under-replicated',
+} as const satisfies Record<string, FsckFindingJson['status']>;
+
+export type Cause = keyof typeof STATUS_BY_CAUSE;
+export const CAUSES = Object.keys(STATUS_BY_CAUSE) as Cause[];
+
+export interface Problem {
+  readonly cause: Cause;
+  readonly detail: string;
+}
+
+export function getStatus({ cause }: Problem): FsckFindingJson['status'] {
+  return STATUS_BY_CAUSE[cause];
+}
+
+/** Returns the more severe problem, or the first if they are equally severe. */
+export function pickWorse(first: Problem | null, second: Problem | null): Problem | null {
+  if (first === null || second === null) return first ?? second;
+  return FSCK_STATUSES.indexOf(getStatus(second)) < FSCK_STATUSES.indexOf(getStatus(first)) ? second : first;
+}
+
+/**
+ * Converts the error of a read to a problem. Rethrows an error that no stored data or outage explains.
+ *
+ * @param damage - The cause if the error reports damaged data.
+ */
+export function toProblem(error: unknown, damage: Cause = 'record-invalid'): Problem {
+  if (error instanceof SyntaxError) return { cause: 'record-invalid', detail: 'A record is not valid JSON.' };
+  if (!(error instanceof DhtError || error instanceof ModelError)) throw error;
+  const causes: Partial<Record<typeof error.code, Cause>> = {
+    DHT_ERR_DATA_DAMAGED: damage,
+    DHT_ERR_SECRET_NEEDED: 'secret-missing',
+    KmsKeyNotFound: 'key-lost',
+    KmsKeyDisabled: 'kms-key-disabled',
+  };
+  return { cause: causes[error.code] ?? 'no-quorum', detail: error.message };
+}
+
+/**
+ * @param label - Names the register in the detail, such as "part 3".
+ * @param sha256 - The digest that the replicas must report, or null if they must only agree.
+ */
+export function judgeReplicas(label: string, reports: readonly ReplicaReport[], sha256: string | null): Problem | null {
+  const intact = reports.filter((report) => report.sha256 !== null && report.sha256 === (sha256 ?? report.sha256));
+  const unreachable = reports.filter(({ isReachable }) => !isReachable);
+  const lacking = reports.filter((report) => report.isReachable && !(report.hasRecord && intact.includes(report)));
+  const list = (replicas: readonly ReplicaReport[]): string => replicas.map(({ node }) => node).join(', ');
+  if (intact.length === 0 && unreachable.length > 0)
+    return { cause: 'no-quorum', detail: `No reachable replica has ${label}. No reply from ${list(unreachable)}.` };
+  if (intact.length === 0)
+    return reports.some((report) => report.sha256 !== null)
+      ? { cause: 'data-corrupt', detail: `No replica of ${label} matches its SHA-256.` }
+      : { cause: 'data-missing', detail: `No replica has a readable copy of ${label}.` };
+  if (intact.some((report) => report.sha256 !== intact[0]?.sha256))
+    return { cause: 'data-corrupt', detail: `The replicas of ${label} differ.` };
+  if (lacking.length > 0)
+    return { cause: 'replica-missing', detail: `No intact replica of ${label} on ${list(lacking)}.` };
+  if (unreachable.length === 0) return null;
+  return { cause: 'replica-unreachable', detail: `No reply from ${list(unreachable)} for ${label}.` };
+}

@@ -1,0 +1,62 @@
+/** Implements ReplicaChecker. It avoids `inspect`, which hashes the whole body in one call, whatever its size. */
+import { createHash } from 'node:crypto';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { freeBody } from '../../common/domain/body-memory.ts';
+import { getNamePosition } from '../../common/domain/hasher.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
+import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+
+export interface ReplicaQuery {
+  readonly name: string;
+  readonly record: LiveRecord;
+  readonly range: ByteRange;
+}
+
+type Contents = Pick<ReplicaReport, 'hasRecord' | 'sha256'>;
+
+const CALL_TIMEOUT_MS = 10_000;
+
+export async function checkReplicas(
+  caller: PeerCaller,
+  { layout, unreachable }: ClusterView,
+  query: ReplicaQuery,
+): Promise<ReplicaReport[]> {
+  const sets = findReplicaSets(layout, getNamePosition(query.name, layout.keyBits));
+  const reports = sets.all.map(async (nodeId): Promise<ReplicaReport[]> => {
+    const { name: node = nodeId, advertise = '' } = findMember(layout, nodeId) ?? {};
+    const contents = unreachable.has(nodeId) ? null : await readReplica(caller, { nodeId, advertise }, query);
+    if (contents === null) return [{ node, isReachable: false, hasRecord: false, sha256: null }];
+    const isExpected = sets.old.includes(nodeId);
+    if (!isExpected && contents.sha256 === null) return [];
+    return [{ node, isReachable: true, hasRecord: contents.hasRecord || !isExpected, sha256: contents.sha256 }];
+  });
+  return (await Promise.all(reports)).flat();
+}
+
+/** Returns null if the replica does not reply. */
+async function readReplica(caller: PeerCaller, target: PeerTarget, query: ReplicaQuery): Promise<Contents | null> {
+  const { name, record, range } = query;
+  const entries = [{ name, version: record.version }];
+  const described = await caller.call<'describe'>(target, { kind: 'describe', entries }, CALL_TIMEOUT_MS);
+  if (described.kind !== 'reply' || described.reply.kind !== 'describe-reply') return null;
+  const hasRecord = described.reply.records[0]?.kind === 'object';
+  const { bodyId, size, where } = record.body;
+  const digest = createHash('sha256');
+  const end = range.offset + range.length;
+  for (let offset = range.offset; offset < end; offset += CHUNK_BYTES) {
+    const length = Math.min(CHUNK_BYTES, end - offset);
+    const request = { kind: 'body-fetch', bodyId, name, offset, length } as const;
+    const fetched = await caller.call<'body-fetch'>(target, request, CALL_TIMEOUT_MS);
+    if (fetched.kind !== 'reply' || fetched.reply.kind !== 'body-fetch-reply') return null;
+    const { body } = fetched.reply;
+    if (body?.length !== length || fetched.reply.size !== size) return { hasRecord, sha256: null };
+    digest.update(body);
+    // An inline body may be shared with a cache.
+    if (where === 'file') freeBody(body);
+  }
+  return { hasRecord, sha256: digest.digest('hex') };
+}
