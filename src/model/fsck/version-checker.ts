@@ -87,7 +87,7 @@ export class VersionChecker {
   }
 
   /** Yields the checks, always in the same order. They may run concurrently. */
-  async *listChecks(): AsyncGenerator<Check> {
+  async *listChecks(): AsyncGenerator<Check, void, void> {
     const version = this.#version;
     if (version.kind !== 'object') return yield this.#createCheck(0, () => this.#checkRecord(this.#holder));
     const { content } = version;
@@ -171,7 +171,7 @@ export class VersionChecker {
     return this.#observe(target, (register) => this.#checkReplicas(target, register, 0, Infinity));
   }
 
-  *#listBodyChecks(target: Target, content: ObjectContent, body: Body): Generator<Check> {
+  *#listBodyChecks(target: Target, content: ObjectContent, body: Body): Generator<Check, void, void> {
     const { isDeep, windowBytes } = this.#options;
     let offset = 0;
     do {
@@ -233,7 +233,7 @@ export class VersionChecker {
       const { name, found } = register;
       const isRecent = clock.wallNow() - getBallotWallMs(found.record.version) < RECENT_WRITE_MS;
       const isCatchingUp = problem.cause === 'replica-missing' && isRecent && attempt < MAX_ATTEMPTS;
-      if (isCatchingUp) await new Promise<void>((resolve) => void clock.after(CATCH_UP_DELAY_MS, resolve));
+      if (isCatchingUp) await sleep(clock, CATCH_UP_DELAY_MS);
       register = await target.read();
       const isUnchanged = register?.name === name && equalBallots(register.found.record.version, found.record.version);
       if (isUnchanged && !isCatchingUp) return problem;
@@ -273,4 +273,10 @@ async function drain(reader: BodyReader): Promise<void> {
   } finally {
     reader.cancel();
   }
+}
+
+function sleep(clock: Clock, delayMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    clock.after(delayMs, resolve);
+  });
 }
