@@ -94,6 +94,9 @@ const SCHEMAS = {
   NewKey: api.newKeySchema,
   KmsKey: api.kmsKeySchema,
   KmsKeyList: api.kmsKeyListSchema,
+  Target: api.targetSchema,
+  TargetList: api.targetListSchema,
+  ReplicationPage: api.replicationPageSchema,
   BucketList: api.bucketListSchema,
   Permissions: api.permissionsSchema,
   Quota: api.quotaSchema,
@@ -346,6 +349,50 @@ const KMS_PATHS: Paths = {
   '/v1/kms/keys/{name}/rotate': { post: changeKmsKey('Add a key version for new writes') },
   '/v1/kms/keys/{name}/disable': { post: changeKmsKey('Disable a KMS key (effective on all nodes within seconds)') },
   '/v1/kms/keys/{name}/enable': { post: changeKmsKey('Enable a KMS key') },
+};
+
+const TARGET_NAME = pathParameter('The name of the replication target.');
+
+const REPLICATION_PATHS: Paths = {
+  '/v1/targets': {
+    get: {
+      summary: 'List replication targets',
+      responses: { 200: jsonResponse('The targets, without their secret keys.', 'TargetList') },
+    },
+  },
+  '/v1/targets/{name}': {
+    put: {
+      summary: 'Check and register a replication target',
+      parameters: [TARGET_NAME],
+      requestBody: jsonBody(requests.putTargetBody),
+      responses: {
+        200: jsonResponse('The target.', 'Target'),
+        409: problemResponse('The target already exists.'),
+        501: problemResponse('No secret is configured for encrypting keys.'),
+      },
+    },
+    delete: {
+      summary: 'Unregister a replication target',
+      parameters: [TARGET_NAME],
+      responses: {
+        204: response('Deleted.'),
+        404: problemResponse('The target does not exist.'),
+        409: problemResponse('A bucket is replicated to the target.'),
+      },
+    },
+  },
+  '/v1/buckets/{name}/replication/verify': {
+    post: {
+      summary: 'Compare one page of a bucket with its replication destination',
+      parameters: [pathParameter('The name of the bucket.')],
+      requestBody: jsonBody(requests.verifyReplicationBody, false),
+      responses: {
+        200: jsonResponse('The differences in this page.', 'ReplicationPage'),
+        404: problemResponse('The bucket does not exist or has no enabled replication rule.'),
+        409: problemResponse('The target cannot be read.'),
+      },
+    },
+  },
 };
 
 const USER_AND_BUCKET_PATHS: Paths = {
@@ -604,6 +651,7 @@ const healthCheck = (summary: string, failure?: string): OpenApiOperation => ({
 const PATHS: Readonly<Record<ApiPort, Paths>> = {
   gateway: {
     ...withDefaults({ ...OBJECT_PATHS, ...USER_AND_BUCKET_PATHS, ...KMS_PATHS }, UNAVAILABLE, 'gatewayToken'),
+    ...withDefaults(REPLICATION_PATHS, UNAVAILABLE, 'gatewayToken'),
     '/v1/openapi.json': { get: OPEN_API },
   },
   admin: {

@@ -80,6 +80,30 @@ export const putQuotaBody = z
 
 export const putOwnerBody = z.object({ user: z.string().describe('The name of the new owner.') });
 
+/** A user name and password in the URL would be stored and listed in plaintext. */
+const endpoint = z
+  .string()
+  .max(300)
+  .refine(
+    (text) => /^https?:\/\/[^/?#@\\\s]+\/?$/.test(text) && URL.canParse(text),
+    'Expected https://HOST[:PORT] or http://HOST[:PORT], without a path or credentials',
+  );
+
+export const putTargetBody = z.strictObject({
+  endpoint,
+  region: z
+    .string()
+    .regex(/^[\w-]{1,64}$/, 'Expected a region such as us-east-1')
+    .default('us-east-1'),
+  accessKey: z.string().regex(/^[!-+.0-~-]{1,256}$/, 'Expected printable ASCII without spaces, commas or slashes'),
+  secretKey: z.string().min(1).max(1024),
+  replace: z.boolean().default(false).describe('Replace the target if it exists.'),
+});
+
+export const verifyReplicationBody = z
+  .object({ cursor: z.string().max(4096).nullable().default(null).describe('The cursor of the previous page.') })
+  .prefault({});
+
 export const permissionsQuery = z.object({
   prefix: percentEncoded(MAX_OBJECT_NAME_BYTES).default('').describe('The key prefix to evaluate.'),
 });

@@ -16,6 +16,7 @@ import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
+import { BucketReplication } from '../../src/model/bucket-replication/bucket-replication.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
 import { createTestEncryption } from '../support/test-encryption.ts';
@@ -28,6 +29,7 @@ import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import type { TlsIdentity } from '../../src/platform/runtime/tls-identity.ts';
 import { createLogger } from '../../src/platform/runtime/logger.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import type { ProgressOptions } from '../../src/platform/runtime/progress-watchdog.ts';
 import { FakeNode } from './fake-node.ts';
@@ -139,8 +141,20 @@ export class HttpFixture {
       log,
       rootKey: () => rootKey,
     });
+    const http = new NodeHttpClient({ bytesMax: 2 ** 20 });
     const objects = {
       store,
+      replication: new BucketReplication({
+        store,
+        registers,
+        keyring,
+        http,
+        clock,
+        random: new NodeRandom(),
+        log,
+        meter,
+        isSingleNode: () => true,
+      }),
       region: 'us-east-1',
       findUser: (name: string) => identities.findUser(name),
       getDisplayName: (id: string) => identities.getDisplayName(id),

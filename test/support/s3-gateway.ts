@@ -5,6 +5,7 @@
 import { request, type IncomingHttpHeaders } from 'node:http';
 import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
 import type { Grant } from '../../src/model/access/principal.ts';
+import { BucketReplication } from '../../src/model/bucket-replication/bucket-replication.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { createGatewayApp } from '../../src/api/gateway-app.ts';
 import { Authenticator } from '../../src/api/http/authenticator.ts';
@@ -15,9 +16,11 @@ import { Identities, type Credential } from '../../src/model/identity/identities
 import type { KmsKeys } from '../../src/model/encryption/kms-keys.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { ObjectModel } from '../../src/model/object-model.ts';
 import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
+import type { HttpClient } from '../../src/common/ports/http-client.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { MemoryReplica } from './memory-replica.ts';
 import { RecordingMeter } from './recording-meter.ts';
@@ -61,13 +64,14 @@ export class S3Gateway {
   readonly registers: MemoryObjects;
   readonly identities: Identities;
   readonly kmsKeys: KmsKeys;
+  readonly replication: BucketReplication;
   /** The express routes, such as "GET /path". */
   readonly routes: readonly string[];
   readonly #server: HttpServer;
   readonly store: ObjectModel;
 
   private constructor(
-    parts: Pick<S3Gateway, 'registers' | 'identities' | 'kmsKeys' | 'routes'> & {
+    parts: Pick<S3Gateway, 'registers' | 'identities' | 'kmsKeys' | 'replication' | 'routes'> & {
       readonly server: HttpServer;
       readonly store: ObjectModel;
     },
@@ -75,12 +79,14 @@ export class S3Gateway {
     this.registers = parts.registers;
     this.identities = parts.identities;
     this.kmsKeys = parts.kmsKeys;
+    this.replication = parts.replication;
     this.routes = parts.routes;
     this.#server = parts.server;
     this.store = parts.store;
   }
 
-  static async start(): Promise<S3Gateway> {
+  /** @param http - The client through which replication reaches its targets. */
+  static async start(http: Pick<HttpClient, 'send'> = new NodeHttpClient({ bytesMax: 2 ** 20 })): Promise<S3Gateway> {
     const [registers, clock, random, log] = [new MemoryObjects(), new NodeClock(), new NodeRandom(), silentLog];
     const documents = new Documents(registers);
     const { keyring, kmsKeys, ciphers } = createTestEncryption(registers, { clock, random });
@@ -111,7 +117,18 @@ export class S3Gateway {
     const requestIds = new RequestIds(random);
     const findUser = (name: string): ReturnType<Identities['findUser']> => identities.findUser(name);
     const getDisplayName = (id: string): Promise<string> => identities.getDisplayName(id);
-    const service = { store, region: 'us-east-1', findUser, getDisplayName, findAccessKey: key };
+    const replication = new BucketReplication({
+      store,
+      registers,
+      keyring,
+      http,
+      clock,
+      random,
+      log,
+      meter: new RecordingMeter(),
+      isSingleNode: () => true,
+    });
+    const service = { store, replication, region: 'us-east-1', findUser, getDisplayName, findAccessKey: key };
     const app = createGatewayApp(
       {
         clock,
@@ -135,7 +152,7 @@ export class S3Gateway {
       ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
-    return new S3Gateway({ registers, identities, kmsKeys, routes, server, store });
+    return new S3Gateway({ registers, identities, kmsKeys, replication, routes, server, store });
   }
 
   /** The Host header that clients sign. */
@@ -145,6 +162,7 @@ export class S3Gateway {
 
   async stop(): Promise<void> {
     this.store.stop();
+    this.replication.stop();
     await this.#server.close(0);
   }
 

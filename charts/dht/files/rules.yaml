@@ -386,6 +386,16 @@ groups:
           summary: "Events are not being delivered."
           description: "{{ $labels.instance }} has changes that a subscription has not received for more than 15 minutes."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtOutboxBacklog.md
+      - alert: DhtBucketReplicationIncomplete
+        expr: |
+          sum by (namespace, job) (increase(dht_jobs_bucket_replication_total{job="dht",result="failed"}[10m])) > 0 or sum by (namespace, job) (increase(dht_jobs_bucket_replication_total{job="dht",result="skipped"}[25h])) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Objects are missing from the off-site copy."
+          description: "Bucket replication in {{ $labels.namespace }} keeps failing, or has skipped objects that it cannot replicate."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtBucketReplicationIncomplete.md
       - alert: DhtLifecycleBacklog
         expr: |
           max by (namespace, job, instance) (dht_jobs_scan_age_seconds{job="dht"}) > 86400 or max by (namespace, job, instance) (dht_jobs_backlog_items{job="dht",kind=~"lifecycle|orphans"}) > 0

@@ -55,6 +55,7 @@ const TEXT_FIELDS = [
   'targetUser',
   'targetAccessKeyId',
   'targetKmsKey',
+  'replicationTarget',
   'member',
 ] as const;
 

@@ -29,6 +29,11 @@ import {
   getBucketPolicyStatus,
   putBucketPolicy,
 } from './operations/bucket-policy.ts';
+import {
+  deleteBucketReplication,
+  getBucketReplication,
+  putBucketReplication,
+} from './operations/bucket-replication.ts';
 import { deleteBucketTagging, getBucketTagging, putBucketTagging } from './operations/bucket-tagging.ts';
 import { getBucketVersioning, putBucketVersioning } from './operations/bucket-versioning.ts';
 import { completeMultipartUpload } from './operations/complete-multipart-upload.ts';
@@ -289,6 +294,22 @@ export const OPERATIONS: readonly Operation[] = [
     'DELETE /BUCKET?encryption',
     onResource('s3:PutEncryptionConfiguration', deleteBucketEncryption),
   ),
+  define(
+    'GetBucketReplication',
+    'GET /BUCKET?replication',
+    onResource('s3:GetReplicationConfiguration', getBucketReplication),
+  ),
+  define(
+    'PutBucketReplication',
+    'PUT /BUCKET?replication',
+    onResource('s3:PutReplicationConfiguration', putBucketReplication),
+    BODY_HEADERS,
+  ),
+  define(
+    'DeleteBucketReplication',
+    'DELETE /BUCKET?replication',
+    onResource('s3:PutReplicationConfiguration', deleteBucketReplication),
+  ),
 
   // Configuration that cannot be set. Clients read it at startup, so these return the defaults of a new bucket.
   define(
@@ -305,11 +326,6 @@ export const OPERATIONS: readonly Operation[] = [
     'GetBucketNotificationConfiguration',
     'GET /BUCKET?notification',
     onResource('s3:GetBucketNotification', UNIMPLEMENTED_CONFIGURATION.notification),
-  ),
-  define(
-    'GetBucketReplication',
-    'GET /BUCKET?replication',
-    onResource('s3:GetReplicationConfiguration', UNIMPLEMENTED_CONFIGURATION.replication),
   ),
   define(
     'GetBucketRequestPayment',
@@ -444,7 +460,7 @@ const UNIMPLEMENTED_SUBRESOURCES = {
   '/BUCKET': [
     ...['abac', 'accelerate', 'analytics', 'default-storage-class', 'intelligent-tiering', 'inventory', 'logging'],
     ...['metadataAnnotationTable', 'metadataConfiguration', 'metadataInventoryTable', 'metadataJournalTable'],
-    ...['metadataTable', 'metrics', 'notification', 'replication', 'requestPayment', 'session', 'website'],
+    ...['metadataTable', 'metrics', 'notification', 'requestPayment', 'session', 'website'],
   ],
   '/BUCKET/KEY': ['annotation', 'encryption', 'part', 'renameObject', 'restore', 'select', 'torrent'],
 };

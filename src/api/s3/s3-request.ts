@@ -7,6 +7,7 @@ import type { Authorization } from '../../model/access/decision.ts';
 import type { ConditionValues } from '../../model/access/policy.ts';
 import { getCanonicalId, type Principal, type User } from '../../model/access/principal.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
@@ -35,6 +36,7 @@ export type Query = ReadonlyMap<string, string>;
 
 export interface S3Service {
   readonly store: ObjectModel;
+  readonly replication: BucketReplication;
   readonly region: string;
   /** Returns the user or gateway token with this name, or null. */
   readonly findUser: (name: string) => Promise<User | null>;

@@ -93,6 +93,28 @@ const ENCRYPTION_RULE = element({
   BlockedEncryptionTypes: element({ EncryptionType: repeated('token', 0, 2) }),
 });
 
+const REPLICATION_RULE = element({
+  ID: 'string',
+  Priority: 'integer',
+  Status: required('token'),
+  Prefix: 'string',
+  Filter: element({ Prefix: 'string', Tag: 'unsupported', And: 'unsupported' }),
+  DeleteMarkerReplication: element({ Status: required('token') }),
+  ExistingObjectReplication: element({ Status: required('token') }),
+  SourceSelectionCriteria: 'unsupported',
+  Destination: required(
+    element({
+      Bucket: required('token'),
+      Account: 'unsupported',
+      StorageClass: 'unsupported',
+      AccessControlTranslation: 'unsupported',
+      EncryptionConfiguration: 'unsupported',
+      ReplicationTime: 'unsupported',
+      Metrics: 'unsupported',
+    }),
+  ),
+});
+
 const DEFAULT_RETENTION = element({
   Mode: required('token'),
   Days: 'integer',
@@ -128,6 +150,7 @@ export const XML_SCHEMAS = {
     BlockPublicPolicy: 'boolean',
     RestrictPublicBuckets: 'boolean',
   }),
+  ReplicationConfiguration: element({ Role: 'token', Rule: repeated(REPLICATION_RULE, 1, 100) }),
   Retention: element({
     Mode: 'token',
     RetainUntilDate: 'token',

@@ -6,6 +6,7 @@ import type { Registers } from '../../common/domain/register-update.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
 import { findTokenKey, type BearerToken } from '../../api/http/bearer-tokens.ts';
 import type { S3Service } from '../../api/s3/s3-request.ts';
+import { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
 import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
@@ -20,6 +21,10 @@ import type { Random } from '../../common/ports/random.ts';
 import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
+import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
+
+/** Large enough for a listing page in which every key has the maximum length. */
+const MAX_TARGET_RESPONSE_BYTES = 4 * 2 ** 20;
 
 export interface GatewayServicesDeps {
   /** Returns null until the node has started and may serve clients. */
@@ -102,8 +107,20 @@ export function createGatewayServices(
     isRootKeyRevoked: (key, freshness) => authRequirement.isRevoked(key, freshness),
     isTokenName: (name) => findTokenKey(name, tokens()) !== null,
   });
+  const replication = new BucketReplication({
+    store,
+    registers,
+    keyring,
+    clock,
+    random: random.fork('bucket replication'),
+    log,
+    meter,
+    isSingleNode,
+    http: new NodeHttpClient({ bytesMax: MAX_TARGET_RESPONSE_BYTES }),
+  });
   return {
     store,
+    replication,
     identities,
     authRequirement,
     keyring,

@@ -216,6 +216,8 @@ function startBackgroundWork(
   if (rootAccessKey !== null || (gatewayTokensFile === null && !anonymous)) pollAuthMode();
   store.start();
   void node.whenTerminated.then(() => store.stop());
+  services.replication.start();
+  void node.whenTerminated.then(() => services.replication.stop());
   void whenUpgraded.then(provisionWhenReady);
 }
 

@@ -4,22 +4,17 @@
  *
  * @see S3 API Reference; "Authenticating Requests (AWS Signature Version 4)"
  */
-import aws4 from 'aws4';
-import sax from 'sax';
-import { NoResponseError, type HttpRequest, type HttpResponse } from '../../common/ports/http-client.ts';
+import { NoResponseError, type HttpResponse } from '../../common/ports/http-client.ts';
+import { signWithAccessKey, type AccessKey, type S3Request } from '../../common/s3-client/signing.ts';
+import { getChildText, parseXml, type XmlElement } from '../../common/s3-client/xml-response.ts';
+
+export type { AccessKey, S3Request };
 
 /** Minimum size in bytes of every part of a multipart upload except the last. */
 export const MIN_PART_BYTES = 5 * 2 ** 20;
 
-export interface AccessKey {
-  readonly id: string;
-  readonly secret: string;
-}
-
 /** A token without a name has no access key ID, so it is sent as a bearer token instead of being used for SigV4. */
 export type S3Credential = AccessKey | { readonly bearerToken: string };
-
-export type S3Request = Omit<HttpRequest, 'idleTimeoutMs'>;
 
 export interface S3ClientOptions {
   readonly bucket: string;
@@ -69,12 +64,6 @@ export interface StagedUpload {
 }
 
 type Fields = Readonly<Record<string, string>>;
-
-interface XmlElement {
-  readonly name: string;
-  readonly children: XmlElement[];
-  text: string;
-}
 
 export class S3Client {
   readonly #options: S3ClientOptions;
@@ -274,20 +263,8 @@ export class S3Client {
 export function signRequest(request: S3Request, credential: S3Credential, nowMs: number): S3Request {
   if ('bearerToken' in credential)
     return { ...request, headers: { ...request.headers, authorization: `Bearer ${credential.bearerToken}` } };
-  const { method, url, body } = request;
-  const { host, pathname, search } = new URL(url);
-  const headers = {
-    ...request.headers,
-    'x-amz-date': new Date(nowMs).toISOString().replace(/[-:]|\.\d{3}/g, ''),
-    ...(body !== null && { 'content-type': 'application/octet-stream' }),
-  };
-  const payload = body === null ? {} : { body: Buffer.from(body.buffer, body.byteOffset, body.length) };
-  const signed = aws4.sign(
-    { service: 's3', region: 'us-east-1', method, host, path: pathname + search, headers, ...payload },
-    { accessKeyId: credential.id, secretAccessKey: credential.secret },
-  );
-  const entries = Object.entries(signed.headers ?? {}).map(([name, value]) => [name.toLowerCase(), String(value)]);
-  return { ...request, headers: Object.fromEntries(entries) as Fields };
+  const headers = { ...request.headers, ...(request.body !== null && { 'content-type': 'application/octet-stream' }) };
+  return signWithAccessKey({ ...request, headers }, credential, 'us-east-1', nowMs);
 }
 
 function toWriteSuccess({ headers }: HttpResponse, etag: string | null): S3WriteResult {
@@ -302,33 +279,4 @@ function toWriteFailure(failure: S3Failure): S3WriteResult {
 /** A 2xx response without the expected result, such as a proxy's page, leaves the outcome unknown. */
 function toUnexpectedResponse({ status }: HttpResponse): S3Failure {
   return { kind: 'unknown', code: null, reason: `${status} without the expected S3 result` };
-}
-
-function getChildText(element: XmlElement, childName: string): string {
-  return element.children.find(({ name }) => name === childName)?.text ?? '';
-}
-
-/** Returns the root element, or null if the body is not XML. */
-function parseXml(body: Buffer): XmlElement | null {
-  const document: XmlElement = { name: '', children: [], text: '' };
-  const openElements = [document];
-  const parser = sax.parser(true);
-  parser.onopentag = ({ name }) => {
-    const element = { name, children: [], text: '' };
-    openElements.at(-1)?.children.push(element);
-    openElements.push(element);
-  };
-  parser.onclosetag = () => openElements.pop();
-  parser.ontext = (text) => {
-    (openElements.at(-1) ?? document).text += text;
-  };
-  parser.onerror = (error) => {
-    throw error;
-  };
-  try {
-    parser.write(body.toString('utf8')).close();
-  } catch {
-    return null;
-  }
-  return document.children[0] ?? null;
 }

@@ -204,7 +204,10 @@ async function addKey(context: CommandContext, user: string, { expires, keyFile 
 }
 
 /** Keys are imported from a file because command-line arguments are visible to other local users. */
-async function readKeyFile({ deps }: CommandContext, file: string): Promise<{ accessKey: string; secretKey: string }> {
+export async function readKeyFile(
+  { deps }: CommandContext,
+  file: string,
+): Promise<{ accessKey: string; secretKey: string }> {
   const bytes = await deps.files.read(file, MAX_KEY_FILE_BYTES).catch((error: unknown) => {
     throw new CommandFailure(EXIT.USAGE, `cannot read --key-file: ${getErrorMessage(error)}`);
   });

@@ -17,6 +17,7 @@ import { registerLsCommand } from './ls-command.ts';
 import { collectValues } from './option-parsers.ts';
 import { escapeControlCharacters, printResult } from './output.ts';
 import { registerPutCommand } from './put-command.ts';
+import { registerReplicationCommands } from './replication-commands.ts';
 import { registerRmCommand } from './rm-command.ts';
 
 const EXIT_CODE_HELP = `
@@ -112,6 +113,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   program.commandsGroup('Buckets, users and keys:');
   for (const register of [registerBucketCommands, registerUserCommands, registerKeyCommands, registerKmsCommands])
     register(program, context);
+  registerReplicationCommands(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
   registerFsckCommand(program, context);
   registerCanaryCommand(program, context);

@@ -66,6 +66,27 @@ export type KmsKeyJson = InferJson<typeof kmsKeySchema>;
 export const kmsKeyListSchema = z.object({ keys: z.array(kmsKeySchema), cursor: nextCursor });
 export type KmsKeyListJson = InferJson<typeof kmsKeyListSchema>;
 
+export const targetSchema = z.object({ name: string, endpoint: string, region: string, accessKey: string });
+export type TargetJson = InferJson<typeof targetSchema>;
+
+export const targetListSchema = z.object({
+  targets: z.array(targetSchema.extend({ buckets: strings.describe('The buckets that are replicated to it.') })),
+});
+export type TargetListJson = InferJson<typeof targetListSchema>;
+
+const replicationDifferenceSchema = z.object({
+  key: string,
+  kind: z.enum(['missing', 'outdated', 'not-replicable', 'not-deleted', 'foreign']),
+});
+export type ReplicationDifferenceJson = InferJson<typeof replicationDifferenceSchema>;
+
+export const replicationPageSchema = z.object({
+  objects: int.describe('The number of source objects that this page compared.'),
+  differences: z.array(replicationDifferenceSchema),
+  cursor: nextCursor,
+});
+export type ReplicationPageJson = InferJson<typeof replicationPageSchema>;
+
 const usageSchema = z.object({
   bytes: int.describe('Includes noncurrent versions and the parts of open multipart uploads.'),
   objects: int.describe('Includes noncurrent versions.'),

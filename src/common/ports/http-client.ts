@@ -1,8 +1,8 @@
-/** The HTTP client interface of the CLI and the canary. Uploads and downloads are streamed with backpressure. */
+/** The HTTP client interface of the CLI, the canary and bucket replication. Streams apply backpressure. */
 import type { BodyReader, BodySource } from '../domain/object-operation.ts';
 
 export interface HttpRequest {
-  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
+  readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
   /** The path is sent verbatim, without normalization. */
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;

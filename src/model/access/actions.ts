@@ -42,11 +42,13 @@ const ACTIONS = {
   's3:PutBucketOwnershipControls': 'administer',
   's3:GetEncryptionConfiguration': 'administer',
   's3:PutEncryptionConfiguration': 'administer',
+  's3:GetReplicationConfiguration': 'list',
+  // No permission is enough for this action. decision.ts reserves it for administrators.
+  's3:PutReplicationConfiguration': 'administer',
   // These settings cannot be changed. S3 clients read them at startup, so the server returns the defaults.
   's3:GetAccelerateConfiguration': 'list',
   's3:GetBucketLogging': 'list',
   's3:GetBucketNotification': 'list',
-  's3:GetReplicationConfiguration': 'list',
   's3:GetBucketRequestPayment': 'list',
   's3:GetBucketWebsite': 'list',
   's3:GetObject': 'read',
@@ -88,7 +90,7 @@ const UNIMPLEMENTED_ACTIONS =
   'GetInventoryConfiguration GetMetricsConfiguration GetObjectTorrent GetObjectVersionForReplication ' +
   'GetObjectVersionTorrent InitiateReplication ObjectOwnerOverrideToBucketOwner PutAccelerateConfiguration ' +
   'PutAnalyticsConfiguration PutBucketLogging PutBucketNotification PutBucketRequestPayment PutBucketWebsite ' +
-  'PutIntelligentTieringConfiguration PutInventoryConfiguration PutMetricsConfiguration PutReplicationConfiguration ' +
+  'PutIntelligentTieringConfiguration PutInventoryConfiguration PutMetricsConfiguration ' +
   'ReplicateDelete ReplicateObject ReplicateTags RestoreObject';
 
 export const KNOWN_ACTIONS: readonly string[] = [

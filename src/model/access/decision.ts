@@ -143,6 +143,8 @@ const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTaggi
 export function decide(request: AccessRequest): Decision {
   const { principal, action, settings } = request;
   if (isAdmin(principal)) return allow(request, 'user');
+  // Replication writes with a target's access key, which may reach the backups of other users' buckets.
+  if (action === 's3:PutReplicationConfiguration') return DENIED;
   const id = getCanonicalId(principal);
   // Deny anonymous clients instead of returning a misleading empty list.
   if (action === 's3:ListAllMyBuckets') return id === null ? DENIED : allow(request, 'user');

@@ -7,6 +7,7 @@ import type { ManagedKey } from '../encryption/object-cipher.ts';
 import type { RetentionMode, Tags } from '../records/object-version.ts';
 import type { Seq } from '../records/seq.ts';
 import type { LifecycleRule } from './lifecycle-rules.ts';
+import type { ReplicationConfig } from './replication-rules.ts';
 
 export interface CorsRule {
   readonly id: string | null;
@@ -83,6 +84,8 @@ export interface BucketSettings {
   /** Null if the bucket has no quota. */
   readonly quota: QuotaLimits | null;
   readonly subscriptions: readonly Subscription[];
+  /** Absent or null if the bucket is not replicated. */
+  readonly replication?: ReplicationConfig | null;
 }
 
 interface BucketIdentity {

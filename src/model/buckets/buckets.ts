@@ -27,6 +27,7 @@ import { getTablePrefix } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import { toSeq, type Seq } from '../records/seq.ts';
 import { isBucketName, newBucket, toBucket, type Bucket, type BucketRecord, type BucketSettings } from './bucket.ts';
+import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
 
 export interface BucketsDeps {
   readonly documents: Documents;
@@ -351,7 +352,9 @@ export class Buckets {
     for await (const { record } of scanRecords(this.#deps.registers, heads)) {
       const { current, bucket, events, dirty } = decodeHead(record);
       if (current !== null && (bucket === null || bucket.id === id)) return true;
-      if (events.some(({ bucketId }) => bucketId === id) || (bucket?.id === id && Object.keys(dirty).length > 0))
+      // A dead target must not keep the bucket alive. It misses only deletes, and so keeps more than it should.
+      const isDirty = Object.keys(dirty).some((subscription) => subscription !== REPLICATION_SUBSCRIPTION);
+      if (events.some(({ bucketId }) => bucketId === id) || (bucket?.id === id && isDirty))
         throw createUndeliveredEventsError();
     }
     return false;

@@ -8,6 +8,9 @@
  *   key/ID                 access key
  *   user-key/NAME/ID/TIME  index of the access keys by user; TIME is the key's creation time
  *   kms-key/HASH           KMS key, by the SHA-256 of its name
+ *   target/NAME            replication target
+ *   resync/BUCKET          progress of the comparison of a replicated bucket with its destination
+ *   replication-lease/...  held during a comparison or a large transfer
  *   revoked-sessions/ID    signed-out console sessions of an access key
  *   removal-lease          the member that an operator is removing
  *   provisioned/...        the users and access keys of --users-file that have been applied
@@ -28,6 +31,9 @@ export const KEY_PREFIX = `${SYSTEM_PREFIX}key/`;
 export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
 export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;
 export const REMOVAL_LEASE_NAME = `${SYSTEM_PREFIX}removal-lease`;
+export const TARGET_PREFIX = `${SYSTEM_PREFIX}target/`;
+export const RESYNC_PREFIX = `${SYSTEM_PREFIX}resync/`;
+export const REPLICATION_LEASE_PREFIX = `${SYSTEM_PREFIX}replication-lease/`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
 export const PROVISIONED_PREFIX = `${SYSTEM_PREFIX}provisioned/`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;

@@ -117,6 +117,11 @@ export class Jobs {
     this.#outbox.register(subscriptionId, consumer);
   }
 
+  /** @see Outbox.markChanged */
+  markChanged(bucket: Bucket, key: string, subscriptionId: string): Promise<boolean> {
+    return this.#outbox.markChanged(bucket, key, subscriptionId);
+  }
+
   /** @throws DhtError DHT_ERR_OVERLOADED if the bucket has too many undelivered events. Usually served from a cache. */
   checkBacklog(bucket: Bucket): Promise<void> {
     return this.#backlog.check(bucket.name);

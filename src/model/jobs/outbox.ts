@@ -4,13 +4,14 @@
  * Source: protocol#outbox.
  */
 import { LRUCache } from 'lru-cache';
+import type { Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { KEEP, type RegisterChange, type Registers, type RegisterState } from '../../common/domain/register-update.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
-import { decodeHead, decodeRow, encodeRow } from '../records/record-codec.ts';
+import { decodeHead, decodeRow, encodeHead, encodeRow } from '../records/record-codec.ts';
 import type { EventSegment, Head, OutboxEvent } from '../records/records.ts';
 import { formatRowName, getTablePrefix, parseRowName } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
@@ -111,6 +112,25 @@ export class Outbox {
       if (batch.snapshot !== null) return;
       if (lastId !== '') from = { id: lastId, isInclusive: false };
     }
+  }
+
+  /**
+   * Sets a key's flag for a `latest-state` subscription, as a commit would. Returns false, and changes nothing, if the
+   * key has no head that was written in this bucket.
+   *
+   * @throws DhtError
+   */
+  async markChanged(bucket: Bucket, key: string, subscription: string): Promise<boolean> {
+    const change = (state: RegisterState, ballot: Ballot): RegisterChange => {
+      const record = getLiveRecord(state);
+      const head = record && decodeHead(record);
+      if (head?.bucket?.id !== bucket.id) return KEEP;
+      return encodeHead({ ...head, dirty: { ...head.dirty, [subscription]: toSeq(ballot) } }, 'current');
+    };
+    const name = `${bucket.name}/${key}`;
+    const outcome = await this.#deps.registers.update({ name, change, opId: null, isIdempotent: true });
+    if (outcome.kind === 'written' || outcome.kind === 'kept') return outcome.kind === 'written';
+    throw new DhtError(outcome.code, outcome.detail);
   }
 
   /** Tries for a few seconds to deliver the changes of a bucket that has no objects. Never rejects. */

@@ -92,7 +92,7 @@ export class NodeHttpClient implements HttpClient {
     };
   }
 
-  /** Imports undici on first use, so that `dht node` never loads it. */
+  /** Imports undici on first use, so that `dht node` loads it only for bucket replication. */
   async #createAgent(): Promise<Agent> {
     const undici = await import('undici');
     const connector = undici.buildConnector(this.#options.connect ?? {});

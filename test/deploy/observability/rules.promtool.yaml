@@ -305,6 +305,24 @@ tests:
       - { series: 'dht_jobs_backlog_age_seconds{namespace="s",job="dht",instance="a",kind="outbox"}', values: '0+60x14 0x110' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtOutboxBacklog",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtBucketReplicationIncomplete fires on failures
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_bucket_replication_total{namespace="s",job="dht",instance="a",result="failed"}', values: '0+1x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtBucketReplicationIncomplete",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtBucketReplicationIncomplete fires on a skipped object
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_bucket_replication_total{namespace="s",job="dht",instance="a",result="skipped"}', values: '0x10 1x110' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtBucketReplicationIncomplete",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtBucketReplicationIncomplete does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_bucket_replication_total{namespace="s",job="dht",instance="a",result="failed"}', values: '0+1x10 10x110' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtBucketReplicationIncomplete",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtLifecycleBacklog fires on dht_jobs_backlog_items
     interval: 1m
     input_series:

@@ -11,7 +11,10 @@ export const IGNORED_INPUTS: readonly Exemption[] = [
   [/\.OptionalObjectAttributes$/, 'RestoreStatus is the only value, and no object is ever archived.'],
   [/^CopyObject\.AnnotationDirective$/, 'Annotations cannot be created, so there are none to copy or to exclude.'],
   [/\.ConfirmRemoveSelfBucketAccess$/, 'The bucket owner can always replace the policy and cannot be locked out.'],
-  [/^PutObjectLockConfiguration\.Token$/, 'AWS no longer requires the token to enable Object Lock.'],
+  [
+    /^Put(?:ObjectLockConfiguration|BucketReplication)\.Token$/,
+    'AWS no longer requires the token to enable Object Lock.',
+  ],
   [/\.DisplayName$/, 'Informational. AWS ignores it as well.'],
 ];
 
@@ -22,7 +25,12 @@ export const OMITTED_OUTPUTS: readonly Exemption[] = [
   [/Transitions\[\]/, 'Lifecycle transitions are rejected.'],
   [/\.MFADelete$/, 'MFA Delete cannot be enabled.'],
   [/\.Restore$|\.RestoreStatus\.|\.ArchiveStatus$/, 'No object is ever archived.'],
-  [/\.ReplicationStatus$/, 'Bucket replication cannot be enabled.'],
+  [/\.ReplicationStatus$/, 'The replication status of single objects is not tracked.'],
+  [
+    /^GetBucketReplication\..*\.(?:Filter\.(?:Tag|And)\.|SourceSelectionCriteria\.|Destination\.(?!Bucket$))/,
+    'The corresponding input is rejected.',
+  ],
+  [/^GetBucketReplication\..*Rules\[\]\.Prefix$/, 'The deprecated Prefix is read back as a Filter.'],
   [/\.MissingMeta$/, 'Metadata can only be set through headers, so all of it can be returned in headers.'],
   [/\.BucketArn$|\.BucketLocation(?:Type|Name)$|^PutObject\.Size$/, 'Returned only for directory buckets.'],
   [/\.AccessPointAlias$/, 'There are no access points. An absent header means false.'],
@@ -36,7 +44,7 @@ export const OMITTED_OUTPUTS: readonly Exemption[] = [
     'Reading a delete marker fails. The header is on the error response, which s3-inputs.test.ts checks.',
   ],
   [
-    /^GetBucket(?:AccelerateConfiguration|Logging|NotificationConfiguration|Replication|Website)\./,
+    /^GetBucket(?:AccelerateConfiguration|Logging|NotificationConfiguration|Website)\./,
     'This configuration cannot be set.',
   ],
 ];

@@ -88,6 +88,21 @@ const lifecycleScenario = (rule: Shape): ScenarioFactory =>
   configScenario('GetBucketLifecycleConfiguration', {
     LifecycleConfiguration: { Rules: [{ ...EXPIRATION_RULE, ...rule }] },
   });
+const toReplication = (rule: Shape): Shape => ({
+  ReplicationConfiguration: {
+    Role: 'role',
+    Rules: [
+      {
+        ...rule,
+        ID: 'rule',
+        Status: 'Enabled',
+        Destination: { Bucket: 'arn:aws:s3:::self/empty' },
+        DeleteMarkerReplication: { Status: 'Enabled' },
+        ExistingObjectReplication: { Status: 'Enabled' },
+      },
+    ],
+  },
+});
 const aclScenarios = (readOperation: string, target: Shape): ScenarioFactory[] => {
   const grantScenario = (Grantee: Shape): ScenarioFactory =>
     configScenario(
@@ -170,7 +185,13 @@ const SCENARIOS: Readonly<Record<string, readonly ScenarioFactory[]>> = {
   PutPublicAccessBlock: [
     configScenario('GetPublicAccessBlock', { PublicAccessBlockConfiguration: { BlockPublicAcls: false } }),
   ],
-  GetBucketReplication: [],
+  PutBucketReplication: [configScenario('GetBucketReplication', toReplication({ Filter: { Prefix: 'a' } }))],
+  GetBucketReplication: [
+    async (s3) => {
+      await s3('PutBucketReplication', { Bucket, ...toReplication({ Prefix: 'a' }) });
+      return { input: { Bucket } };
+    },
+  ],
   GetBucketWebsite: [],
 
   GetObject: READ_SCENARIOS,
@@ -253,7 +274,7 @@ const SAMPLES: readonly (readonly [path: RegExp, values: readonly unknown[]])[] 
   [/(?:^|\.)(?:Days|Years|NoncurrentDays|DaysAfterInitiation|NewerNoncurrentVersions|MaxAgeSeconds)$/, [7]],
   [/Duration(?:Days|Years)$|ObjectSize\w*$|(?:^|\.|IfMatch)Size$|^WriteOffsetBytes$|^ContentLength$/, [2]],
   [/^Max|^PartNumberMarker$/, [1, 0]],
-  [/PartNumber$/, [2]],
+  [/PartNumber$|\.Priority$|\.Minutes$/, [2]],
   [/IfModifiedSince$/, ['now']],
   [/Since$|Time$/, [new Date('2001-01-01')]],
   [/Date$|^Expires$|^ResponseExpires$/, [new Date('2095-01-01')]],

@@ -7,7 +7,7 @@
 import { S3ServiceException } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { OPERATIONS } from '../../../src/api/s3/s3-operations.ts';
-import { S3Gateway } from '../../support/s3-gateway.ts';
+import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 import { invoke, listPaths, MODEL_OPERATIONS, withMember, type Shape } from './api-model.ts';
 import { IGNORED_INPUTS, OMITTED_OUTPUTS, type Exemption } from './exemptions.ts';
 import {
@@ -58,6 +58,10 @@ beforeAll(async () => {
   versionId = await createFixture(s3);
   // The default KMS key is created on first use, and must survive `restoreFixture`.
   await gateway.store.ciphers.create('bucket/target', { kind: 'sse-kms', keyId: 'aws/s3' });
+  const connection = { endpoint: `http://${gateway.host}`, region: 'us-east-1', key: ROOT_KEY };
+  await gateway.replication.targets.add('self', connection, false);
+  // A backfill would write to the fixture during later scenarios.
+  gateway.replication.stop();
   const { entries } = gateway.registers;
   const stored = [...entries];
   restoreFixture = async () => {

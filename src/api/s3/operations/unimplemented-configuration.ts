@@ -15,7 +15,6 @@ export const UNIMPLEMENTED_CONFIGURATION = {
   accelerate: createGetHandler(() => ['AccelerateConfiguration', []]),
   logging: createGetHandler(() => ['BucketLoggingStatus', []]),
   notification: createGetHandler(() => ['NotificationConfiguration', []]),
-  replication: alwaysFail('ReplicationConfigurationNotFoundError', 'The replication configuration was not found'),
   requestPayment: createGetHandler(() => ['RequestPaymentConfiguration', [['Payer', 'BucketOwner']]]),
   website: alwaysFail('NoSuchWebsiteConfiguration', 'The specified bucket does not have a website configuration'),
 };

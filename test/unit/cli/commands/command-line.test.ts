@@ -781,6 +781,35 @@ describe('dht kms', () => {
   });
 });
 
+describe('dht replication verify', () => {
+  test.each([
+    [[], EXIT.OK, 'compared 4 objects; differences: 0\n'],
+    [[{ key: 'a', kind: 'missing' }], EXIT.ERROR, 'missing  a\n'],
+  ])('reads every page, and reports %j with exit code %d', async (differences, exitCode, output) => {
+    adapters.handler = () => {
+      const isFirst = adapters.requests.length === 1;
+      return jsonResponse(200, {
+        objects: 2,
+        ...(isFirst ? { differences, cursor: 'c' } : { differences: [], cursor: null }),
+      });
+    };
+    expect(await run(['replication', 'verify', 'photos'])).toBe(exitCode);
+    expect([adapters.requests.length, adapters.stdout]).toEqual([2, output]);
+  });
+});
+
+describe('dht target remove --dry-run', () => {
+  test.each([
+    [[], EXIT.OK],
+    [['photos'], EXIT.CONFLICT],
+  ])('only reads, for a target that is used by %j', async (buckets, exitCode) => {
+    const target = { name: 'a', endpoint: 'https://a', region: 'r', accessKey: 'k', buckets };
+    adapters.handler = () => jsonResponse(200, { targets: [target] });
+    expect(await run(['target', 'remove', 'a', '--dry-run'])).toBe(exitCode);
+    expect(adapters.requests.map(({ method }) => method)).toEqual(['GET']);
+  });
+});
+
 describe('dht user', () => {
   const anna = {
     name: 'anna',

@@ -1,0 +1,102 @@
+/** Source: [S3] PutBucketReplication, "Replication configuration file elements". */
+import { isBucketName } from '../../../model/buckets/bucket.ts';
+import type { ReplicationConfig, ReplicationRule } from '../../../model/buckets/replication-rules.ts';
+import { S3Error } from '../../http/s3-error.ts';
+import { createGetHandler, readConfiguration } from '../bucket-configuration.ts';
+import { invalidArgument, type ResourceHandler } from '../s3-request.ts';
+import { malformedXml, type XmlElement, type XmlNode } from '../xml.ts';
+
+const ARN_PREFIX = 'arn:aws:s3:::';
+const MAX_ID_LENGTH = 255;
+/** All bucket settings share one size-limited record. */
+const MAX_CONFIG_BYTES = 8 * 1024;
+
+export const getBucketReplication = createGetHandler(
+  ({ replication = null }) =>
+    replication && [
+      'ReplicationConfiguration',
+      [['Role', replication.role], ...replication.rules.map((rule) => formatRule(rule, replication))],
+    ],
+  ['ReplicationConfigurationNotFoundError', 'The replication configuration was not found'],
+);
+
+export const putBucketReplication: ResourceHandler = async (request, _authz, bucket) => {
+  const root = await readConfiguration(request, 'ReplicationConfiguration');
+  const elements = root.childrenNamed('Rule');
+  const destination = parseDestination(elements);
+  const configuredMs = request.exchange.wallNow();
+  // Writing the same rule again must not leave out the objects that were written since it was first set.
+  const getSinceMs = (prefix: string): number =>
+    bucket.replication?.rules.find((rule) => rule.isEnabled && rule.prefix === prefix)?.sinceMs ?? configuredMs;
+  const rules = elements.map((element) => parseRule(element, getSinceMs));
+  checkRules(rules);
+  const config = { role: root.childText('Role') ?? '', destination, rules, configuredMs };
+  if (Buffer.byteLength(JSON.stringify(config)) > MAX_CONFIG_BYTES)
+    throw new S3Error('MaxMessageLengthExceeded', `The replication rules are limited to ${MAX_CONFIG_BYTES} bytes.`);
+  await request.service.replication.configure(bucket, config);
+  request.respond(200);
+};
+
+export const deleteBucketReplication: ResourceHandler = async (request, _authz, bucket) => {
+  await request.service.replication.unconfigure(bucket);
+  request.respond(204);
+};
+
+function parseDestination(rules: readonly XmlElement[]): ReplicationConfig['destination'] {
+  const [arn = '', ...others] = new Set(
+    rules.map((rule) => rule.requireChild('Destination').childText('Bucket') ?? ''),
+  );
+  if (others.length > 0) throw new S3Error('NotImplemented', 'All replication rules must have the same destination.');
+  const [, target = '', bucket = ''] = /^arn:aws:s3:::([^/]+)\/(.+)$/.exec(arn) ?? [];
+  if (!isBucketName(bucket))
+    throw invalidArgument('Bucket', arn, `The destination must have the form ${ARN_PREFIX}TARGET/BUCKET.`);
+  return { target, bucket };
+}
+
+function parseRule(rule: XmlElement, getSinceMs: (prefix: string) => number): ReplicationRule {
+  const filter = rule.child('Filter');
+  if (filter !== null && rule.child('Prefix') !== null) throw malformedXml('A rule cannot have both Prefix and Filter');
+  const prefix = (filter ?? rule).childText('Prefix') ?? '';
+  const id = rule.childText('ID');
+  if (id !== null && id.length > MAX_ID_LENGTH)
+    throw invalidArgument('ID', id, `A rule ID has at most ${MAX_ID_LENGTH} characters.`);
+  const deletes = rule.child('DeleteMarkerReplication');
+  const existing = rule.child('ExistingObjectReplication');
+  return {
+    id,
+    priority: rule.childInteger('Priority', 0) ?? 0,
+    isEnabled: parseStatus(rule),
+    prefix,
+    replicatesDeletes: deletes !== null && parseStatus(deletes),
+    sinceMs: existing === null || parseStatus(existing) ? null : getSinceMs(prefix),
+  };
+}
+
+function parseStatus(element: XmlElement): boolean {
+  return element.childEnum('Status', ['Enabled', 'Disabled']) === 'Enabled';
+}
+
+function checkRules(rules: readonly ReplicationRule[]): void {
+  for (const [index, a] of rules.entries())
+    for (const b of rules.slice(0, index)) {
+      if (a.id !== null && a.id === b.id) throw invalidArgument('ID', a.id, 'Rule IDs must be unique.');
+      if (a.priority === b.priority && (a.prefix.startsWith(b.prefix) || b.prefix.startsWith(a.prefix)))
+        throw new S3Error('InvalidRequest', 'Rules with overlapping prefixes must have different priorities.');
+    }
+}
+
+function formatRule(rule: ReplicationRule, { destination }: ReplicationConfig): XmlNode {
+  const formatStatus = (isEnabled: boolean): XmlNode => ['Status', isEnabled ? 'Enabled' : 'Disabled'];
+  return [
+    'Rule',
+    [
+      rule.id === null ? null : ['ID', rule.id],
+      ['Priority', rule.priority],
+      ['Filter', [['Prefix', rule.prefix]]],
+      formatStatus(rule.isEnabled),
+      ['ExistingObjectReplication', [formatStatus(rule.sinceMs === null)]],
+      ['Destination', [['Bucket', `${ARN_PREFIX}${destination.target}/${destination.bucket}`]]],
+      ['DeleteMarkerReplication', [formatStatus(rule.replicatesDeletes)]],
+    ],
+  ];
+}

@@ -1,0 +1,44 @@
+/** Routes for replication targets and verification. All require the admin role, which the public API calls "own". */
+import type { Router } from 'express';
+import type { z } from 'zod';
+import type { TargetJson, TargetListJson } from '../../common/domain/api-types.ts';
+import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
+import type { Authenticator } from '../http/authenticator.ts';
+import { requireRole } from '../http/express-app.ts';
+import { jsonMiddleware, type JsonRequest } from '../http/json-requests.ts';
+import type { RequestIds } from '../http/request-ids.ts';
+import { anyObject, putTargetBody, verifyReplicationBody } from '../request-schemas.ts';
+
+export interface ReplicationRoutesDeps {
+  /** Returns null while the node is starting. */
+  readonly replication: () => BucketReplication | null;
+  readonly access: Authenticator;
+  readonly requestIds: RequestIds;
+}
+
+export function addReplicationRoutes(router: Router, deps: ReplicationRoutesDeps): void {
+  const adminOnly = requireRole('own', deps);
+  const json = jsonMiddleware(deps.requestIds, deps.replication);
+  const removeTarget = json({ schema: anyObject }, (replication, { name }) => replication.removeTarget(name));
+  const verify = json({ schema: verifyReplicationBody }, (replication, { name, body }) =>
+    replication.verify(name, body.cursor),
+  );
+  router.get('/v1/targets', adminOnly, json({ schema: anyObject }, listTargets));
+  router.put('/v1/targets/:name', adminOnly, json({ schema: putTargetBody }, putTarget));
+  router.delete('/v1/targets/:name', adminOnly, removeTarget);
+  router.post('/v1/buckets/:name/replication/verify', adminOnly, verify);
+}
+
+async function listTargets(replication: BucketReplication): Promise<TargetListJson> {
+  const buckets = await replication.listBucketsByTarget();
+  const targets = await replication.targets.list();
+  return { targets: targets.map((target) => ({ ...target, buckets: buckets.get(target.name) ?? [] })) };
+}
+
+function putTarget(
+  { targets }: BucketReplication,
+  { name, body }: JsonRequest<z.infer<typeof putTargetBody>>,
+): Promise<TargetJson> {
+  const key = { id: body.accessKey, secret: body.secretKey };
+  return targets.add(name, { endpoint: new URL(body.endpoint).origin, region: body.region, key }, body.replace);
+}

@@ -1,0 +1,116 @@
+/** `dht target` and `dht replication`: register the destinations of bucket replication, and verify their contents. */
+import type { Command } from 'commander';
+import {
+  replicationPageSchema,
+  targetListSchema,
+  targetSchema,
+  type ReplicationDifferenceJson,
+  type ReplicationPageJson,
+  type TargetJson,
+} from '../../common/domain/api-types.ts';
+import { readKeyFile } from './access-commands.ts';
+import type { CommandContext } from './command-context.ts';
+import { CommandFailure, EXIT } from './exit-code.ts';
+import { NodeClient } from './node-client.ts';
+import { formatObjectCount, printNotice, printResult } from './output.ts';
+
+interface AddFlags {
+  readonly keyFile: string;
+  readonly region: string;
+  readonly replace?: boolean;
+}
+
+const TARGETS_PATH = '/v1/targets';
+const PROGRESS_INTERVAL_MS = 5_000;
+/** With --json. The plain output lists every difference. */
+const MAX_JSON_DIFFERENCES = 1_000;
+
+export function registerReplicationCommands(program: Command, context: CommandContext): void {
+  const list = (): Promise<void> => listTargets(context);
+  const target = program.command('target').description('manage the targets of bucket replication').action(list);
+  target.command('list').description('list targets and the buckets that are replicated to them').action(list);
+  target
+    .command('add <name> <endpoint>')
+    .description('check and register an S3 endpoint, such as https://s3.example.com')
+    .requiredOption('--key-file <file>', "file containing the target's ACCESS_KEY:SECRET_KEY")
+    .option('--region <region>', 'region for request signatures', 'us-east-1')
+    .option('--replace', 'replace an existing target, for example to rotate its key')
+    .action((name: string, endpoint: string, flags: AddFlags) => addTarget(context, name, endpoint, flags));
+  target
+    .command('remove <name>')
+    .description('unregister a target that no bucket uses; its data is kept')
+    .option('--dry-run', 'only check that the target can be removed')
+    .action((name: string, { dryRun = false }: { dryRun?: boolean }) => removeTarget(context, name, dryRun));
+  program
+    .command('replication')
+    .description('check bucket replication')
+    .command('verify <bucket>')
+    .description('compare a bucket with its copy at the target; exits with 1 if they differ')
+    .action((bucket: string) => verifyBucket(context, bucket));
+}
+
+async function listTargets(context: CommandContext): Promise<void> {
+  const { targets } = await new NodeClient(context).callGatewayJson(targetListSchema, 'GET', TARGETS_PATH);
+  const lines = targets.map((target) => `${formatTarget(target)}  ${target.buckets.join(', ') || 'not in use'}`);
+  printResult(context, targets, lines);
+}
+
+async function addTarget(context: CommandContext, name: string, endpoint: string, flags: AddFlags): Promise<void> {
+  const { keyFile, region, replace = false } = flags;
+  const body = { endpoint, region, replace, ...(await readKeyFile(context, keyFile)) };
+  const target = await new NodeClient(context).callGatewayJson(targetSchema, 'PUT', toTargetPath(name), body);
+  printResult(context, target, [formatTarget(target)]);
+  if (target.endpoint.startsWith('http:'))
+    printNotice(context.deps.terminal, 'this endpoint does not use TLS, so even encrypted objects travel in plaintext');
+}
+
+async function removeTarget(context: CommandContext, name: string, dryRun: boolean): Promise<void> {
+  const client = new NodeClient(context);
+  if (dryRun) {
+    const { targets } = await client.callGatewayJson(targetListSchema, 'GET', TARGETS_PATH);
+    const buckets = targets.find((target) => target.name === name)?.buckets;
+    if (buckets === undefined) throw new CommandFailure(EXIT.ABSENT, `target ${name} does not exist`);
+    if (buckets.length > 0) throw new CommandFailure(EXIT.CONFLICT, `target ${name} is used by ${buckets.join(', ')}`);
+  } else {
+    await client.callGateway('DELETE', toTargetPath(name));
+  }
+  printResult(context, { name, dryRun }, [`${dryRun ? 'would remove' : 'removed'} target ${name}`]);
+}
+
+async function verifyBucket(context: CommandContext, bucket: string): Promise<void> {
+  const { clock, terminal } = context.deps;
+  const listed: ReplicationDifferenceJson[] = [];
+  let [objects, differences, reportedAt] = [0, 0, clock.monotonicNow()];
+  const summarize = (): string => `compared ${formatObjectCount(objects)}; differences: ${differences}`;
+  for await (const page of fetchComparison(new NodeClient(context), bucket)) {
+    objects += page.objects;
+    differences += page.differences.length;
+    listed.push(...page.differences.slice(0, MAX_JSON_DIFFERENCES - listed.length));
+    const lines = page.differences.map(({ kind, key }) => `${kind}  ${key}`);
+    if (!context.flags.json) printResult(context, null, lines);
+    if (clock.monotonicNow() - reportedAt < PROGRESS_INTERVAL_MS) continue;
+    reportedAt = clock.monotonicNow();
+    printNotice(terminal, `${summarize()} so far`);
+  }
+  if (differences === 0) return printResult(context, { bucket, objects, differences }, [summarize()]);
+  const failures = listed.map(({ key, kind }) => ({ name: key, message: kind, code: null }));
+  throw new CommandFailure(EXIT.ERROR, summarize(), null, false, failures);
+}
+
+async function* fetchComparison(client: NodeClient, bucket: string): AsyncGenerator<ReplicationPageJson> {
+  const path = `/v1/buckets/${encodeURIComponent(bucket)}/replication/verify`;
+  let cursor: string | null = null;
+  do {
+    const page: ReplicationPageJson = await client.callGatewayJson(replicationPageSchema, 'POST', path, { cursor });
+    yield page;
+    cursor = page.cursor;
+  } while (cursor !== null);
+}
+
+function toTargetPath(name: string): string {
+  return `${TARGETS_PATH}/${encodeURIComponent(name)}`;
+}
+
+function formatTarget({ name, endpoint, region, accessKey }: TargetJson): string {
+  return `${name}  ${endpoint}  ${region}  ${accessKey}`;
+}

@@ -1,0 +1,178 @@
+/** One-way replication of buckets to other S3 services. Source: protocol#outbox. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { ObjectService } from '../../common/domain/object-operation.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Meter } from '../../common/ports/meter.ts';
+import type { Random } from '../../common/ports/random.ts';
+import type { Bucket, BucketSettings } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import { REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../buckets/replication-rules.ts';
+import { SETTINGS_CACHE } from '../documents/document-cache.ts';
+import type { Documents } from '../documents/documents.ts';
+import type { Jobs } from '../jobs/jobs.ts';
+import type { Listings } from '../objects/listings.ts';
+import type { ObjectReader } from '../objects/object-reader.ts';
+import { getTablePrefix } from '../records/row-names.ts';
+import { scanRecords } from '../records/scan.ts';
+import { comparePage, type ComparisonDeps, type ComparisonPage } from './comparison.ts';
+import { ReplicationMetrics } from './replication-metrics.ts';
+import { isReplicated, Replicator } from './replicator.ts';
+import { Resync } from './resync.ts';
+import { TargetError } from './target-client.ts';
+import { Targets, type TargetsDeps } from './targets.ts';
+import { Transfers } from './transfer.ts';
+
+export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
+  readonly store: {
+    readonly documents: Documents;
+    readonly buckets: Buckets;
+    readonly reader: ObjectReader;
+    readonly listings: Listings;
+    readonly jobs: Jobs;
+  };
+  readonly registers: Pick<ObjectService, 'list'>;
+  readonly random: Random;
+  readonly log: Log;
+  readonly meter: Meter;
+  /** Whether this is the only node in the cluster. */
+  readonly isSingleNode: () => boolean;
+}
+
+/** Every method throws DhtError if the system records have no quorum. */
+export class BucketReplication {
+  readonly targets: Targets;
+  readonly resync: Resync;
+  readonly #deps: BucketReplicationDeps;
+  readonly #sleeper: Sleeper;
+  readonly #comparison: ComparisonDeps;
+
+  constructor(deps: BucketReplicationDeps) {
+    const { documents, buckets, reader, listings, jobs } = deps.store;
+    const sleeper = new Sleeper(deps.clock);
+    const base = {
+      ...deps,
+      documents,
+      buckets,
+      reader,
+      listings,
+      jobs,
+      sleeper,
+      metrics: new ReplicationMetrics(deps),
+    };
+    const targets = new Targets(base);
+    const replicator = new Replicator({ ...base, targets, transfers: new Transfers(base) });
+    const getSettleMs = (): number => (deps.isSingleNode() ? 0 : SETTINGS_CACHE.maxAgeMs);
+    this.targets = targets;
+    this.resync = new Resync({ ...base, targets, replicator, getSettleMs });
+    this.#deps = deps;
+    this.#sleeper = sleeper;
+    this.#comparison = { listings, targets, replicator };
+    jobs.registerConsumer(REPLICATION_SUBSCRIPTION, async ({ bucket, key }) => {
+      if (isReplicated(bucket)) await replicator.replicate(bucket, key);
+    });
+  }
+
+  /** Starts the periodic comparison. Changes are delivered by the outbox. */
+  start(): void {
+    void this.resync.run();
+  }
+
+  stop(): void {
+    this.#sleeper.stop();
+  }
+
+  /**
+   * Stores a configuration and starts its backfill. The caller must have checked that the principal may do so.
+   *
+   * @throws ModelError InvalidRequest if the destination is unknown or unusable, or NoSuchBucket.
+   */
+  async configure(bucket: Bucket, config: ReplicationConfig): Promise<void> {
+    const { target } = config.destination;
+    if (!(await this.targets.exists(target)))
+      throw new ModelError('InvalidRequest', `Target ${target} is not registered. See "dht target add".`);
+    // Disabling all rules must work while the target is down.
+    if (config.rules.some(({ isEnabled }) => isEnabled))
+      await this.#checkDestination(bucket, config).catch((error: unknown) => {
+        if (!(error instanceof TargetError)) throw error;
+        throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
+      });
+    await this.resync.register(bucket.name);
+    await this.#deps.store.buckets.update(bucket, (current) => toSettings(current, config));
+    void this.resync.runIfDue(bucket.name);
+  }
+
+  /** Removes the configuration and discards undelivered changes. The target keeps what it has. */
+  unconfigure(bucket: Bucket): Promise<void> {
+    return this.#deps.store.buckets.update(bucket, (current) => toSettings(current, null));
+  }
+
+  /** Returns the names of the replicated buckets, by target. */
+  async listBucketsByTarget(): Promise<ReadonlyMap<string, readonly string[]>> {
+    const names = new Map<string, string[]>();
+    for (const name of await this.resync.listBucketNames()) {
+      const target = (await this.#deps.store.buckets.findUncached(name))?.replication?.destination.target;
+      if (target !== undefined) names.set(target, [...(names.get(target) ?? []), name]);
+    }
+    return names;
+  }
+
+  /** @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if a bucket uses the target. */
+  async removeTarget(name: string): Promise<void> {
+    const buckets = (await this.listBucketsByTarget()).get(name);
+    if (buckets !== undefined)
+      throw new DhtError(
+        'DHT_ERR_CONFLICT',
+        `Target ${name} is in use. First delete the replication configuration of: ${buckets.join(', ')}.`,
+      );
+    await this.targets.remove(name);
+  }
+
+  /**
+   * Compares one page of a bucket with its destination, and changes neither.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND without an enabled rule, or DHT_ERR_CONFLICT if the target fails.
+   */
+  async verify(name: string, cursor: string | null): Promise<ComparisonPage> {
+    const bucket = await this.#deps.store.buckets.findUncached(name);
+    if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} does not exist.`);
+    if (!isReplicated(bucket) || !bucket.replication.rules.some(({ isEnabled }) => isEnabled))
+      throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
+    return await comparePage(this.#comparison, bucket, cursor).catch((error: unknown) => {
+      if (!(error instanceof TargetError)) throw error;
+      throw new DhtError('DHT_ERR_CONFLICT', `The target cannot be read: ${error.message}`);
+    });
+  }
+
+  /** A cycle would copy each object forever, and could overwrite new data with old. */
+  async #checkDestination({ name }: Bucket, { destination, rules }: ReplicationConfig): Promise<void> {
+    const client = await this.targets.connect(destination);
+    // Without the permission to list, AWS answers HeadObject for a missing key with 403.
+    await client.listKeys(null, 1);
+    if ((await client.listReplicationDestinations()).some((arn) => arn.endsWith(`/${name}`)))
+      throw new TargetError(`it is replicated to a bucket named ${name}, and replication must be one-way`);
+    // An aborted upload tests the permission to write, and leaves nothing behind even under Object Lock.
+    const prefix = rules.find(({ isEnabled }) => isEnabled)?.prefix ?? '';
+    const key = `${prefix}dht-replication-check-${this.#deps.random.hex(8)}`;
+    const { uploadId } = await client.createUpload(key, {});
+    try {
+      const uploads = scanRecords(this.#deps.registers, {
+        prefix: `${getTablePrefix('upload')}${name}/${key}`,
+        limit: 1,
+        includesHidden: true,
+      });
+      if (destination.bucket === name && (await uploads.next()).done !== true)
+        throw new TargetError('it is the source bucket itself');
+    } finally {
+      await client.abortUpload(key, uploadId);
+    }
+  }
+}
+
+function toSettings(bucket: Bucket, config: ReplicationConfig | null): Partial<BucketSettings> {
+  const others = bucket.subscriptions.filter(({ id }) => id !== REPLICATION_SUBSCRIPTION);
+  const own = { id: REPLICATION_SUBSCRIPTION, kind: 'latest-state' } as const;
+  const isActive = config?.rules.some(({ isEnabled }) => isEnabled) === true;
+  return { replication: config, subscriptions: isActive ? [...others, own] : others };
+}

@@ -1,0 +1,70 @@
+/** What the copy of an object looks like at the target, and how to recognize it. Pure. */
+import { isUtf8 } from 'node:buffer';
+import { hash } from 'node:crypto';
+import type { HttpResponse } from '../../common/ports/http-client.ts';
+import { isSignableHeader } from '../../common/s3-client/signing.ts';
+import type { Bucket } from '../buckets/bucket.ts';
+import type { ObjectVersion } from '../records/object-version.ts';
+import { encodeComponent, type Fields } from './target-client.ts';
+
+export const SSE_HEADER = 'x-amz-server-side-encryption';
+/** ETags cannot identify a copy, because they depend on part sizes and on encryption. */
+const SOURCE_HEADER = 'x-amz-meta-dht-source';
+const COPIED_HEADERS = [
+  'cache-control',
+  'content-disposition',
+  'content-encoding',
+  'content-language',
+  'expires',
+] as const;
+
+type TargetHeaders = HttpResponse['headers'];
+
+/** Changes whenever anything that is replicated changes. Of all that, only tags can change within a version. */
+export function formatSourceId(bucket: Bucket, { seq, protection }: ObjectVersion): string {
+  return `${bucket.id}-${seq}-${hash('sha256', JSON.stringify(protection.tags), 'hex').slice(0, 16)}`;
+}
+
+export function isCurrentCopy(copy: TargetHeaders, bucket: Bucket, version: ObjectVersion): boolean {
+  const { size } = version.content;
+  const hasSameSize = Number(copy.get('content-length') ?? size) === size;
+  return hasSameSize && copy.get(SOURCE_HEADER) === formatSourceId(bucket, version);
+}
+
+/** Whether this very bucket wrote the object. An empty successor with the same name must not delete the backup. */
+export function isOwnCopy(copy: TargetHeaders, bucket: Bucket): boolean {
+  return copy.get(SOURCE_HEADER)?.startsWith(`${bucket.id}-`) === true;
+}
+
+/** A proxy or target that normalizes the path would apply the request to another key, or even another bucket. */
+export function hasDotSegment(key: string): boolean {
+  return /(?:^|\/)\.\.?(?:\/|$)/.test(key);
+}
+
+/** Returns why an object cannot be replicated to any target, or null. */
+export function findObstacle(key: string, { content }: ObjectVersion): string | null {
+  if (content.encryption?.kind === 'sse-c') return 'it is encrypted with SSE-C';
+  return hasDotSegment(key) ? 'its key has a "." or ".." segment' : null;
+}
+
+/** Returns the headers of PutObject and CreateMultipartUpload. */
+export function buildCopyHeaders(bucket: Bucket, version: ObjectVersion): Fields {
+  const { metadata, protection, content } = version;
+  const headers = new Map([['content-type', metadata.contentType]]);
+  for (const name of COPIED_HEADERS) headers.set(name, metadata.headers[name] ?? '');
+  headers.set('x-amz-website-redirect-location', metadata.headers['website-redirect-location'] ?? '');
+  headers.set('x-amz-tagging', protection.tags.map((tag) => tag.map(encodeComponent).join('=')).join('&'));
+  // The names of this cluster's KMS keys mean nothing to the target.
+  headers.set(SSE_HEADER, content.encryption === null ? '' : 'AES256');
+  for (const [name, value] of headers) if (value === '') headers.delete(name);
+  for (const [name, value] of metadata.user) headers.set(`x-amz-meta-${name}`, value);
+  headers.set(SOURCE_HEADER, formatSourceId(bucket, version));
+  return Object.fromEntries([...headers].map(([name, value]) => [name, encodeHeader(value)]));
+}
+
+/** Falls back to an encoded word (RFC 2047), as AWS does for such values. */
+function encodeHeader(value: string): string {
+  if (isSignableHeader(value)) return value;
+  const bytes = Buffer.from(value, 'latin1');
+  return `=?${isUtf8(bytes) ? 'UTF-8' : 'ISO-8859-1'}?B?${bytes.toString('base64')}?=`;
+}

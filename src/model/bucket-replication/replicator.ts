@@ -1,0 +1,175 @@
+/** Brings one key at the target to its current state. Source: protocol#outbox. */
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { decide, type Authorization } from '../access/decision.ts';
+import { createAdminUser, ROOT_USER } from '../access/principal.ts';
+import type { Bucket } from '../buckets/bucket.ts';
+import { findReplicationRule, REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../buckets/replication-rules.ts';
+import type { Jobs } from '../jobs/jobs.ts';
+import type { ObjectReader } from '../objects/object-reader.ts';
+import type { ObjectVersion } from '../records/object-version.ts';
+import { BusyError } from './lease.ts';
+import {
+  buildCopyHeaders,
+  findObstacle,
+  formatSourceId,
+  hasDotSegment,
+  isCurrentCopy,
+  isOwnCopy,
+} from './object-copy.ts';
+import type { ReplicationMetrics } from './replication-metrics.ts';
+import { TargetError, type TargetClient } from './target-client.ts';
+import type { Targets } from './targets.ts';
+import type { Transfers } from './transfer.ts';
+
+export type ReplicatedBucket = Bucket & { readonly replication: ReplicationConfig };
+
+export interface ReplicatorDeps {
+  readonly reader: Pick<ObjectReader, 'find' | 'get'>;
+  readonly jobs: Pick<Jobs, 'markChanged'>;
+  readonly targets: Targets;
+  readonly transfers: Transfers;
+  readonly metrics: ReplicationMetrics;
+  readonly sleeper: Sleeper;
+}
+
+/** The outbox stops waiting for a delivery after 30 seconds, so its own limits do not cover long transfers. */
+const MAX_RUNNING_PER_BUCKET = 16;
+const MAX_RUNNING = 128;
+const BUSY_WAIT_MS = 5_000;
+const MAX_ROUNDS = 4;
+/** Errors that concern one object and would recur. Retrying them would slow down the rest of the bucket. */
+const OBJECT_REJECTIONS = new Set([
+  ...['EntityTooLarge', 'InvalidArgument', 'InvalidTag', 'InvalidURI', 'KeyTooLongError', 'MetadataTooLarge'],
+  ...['NotImplemented', 'XMinioInvalidObjectName', 'XMinioInvalidResourceName'],
+]);
+const READ_CURRENT = { versionId: null, customerKey: null, consistency: 'linearizable', wantBody: true } as const;
+
+export class Replicator {
+  readonly #deps: ReplicatorDeps;
+  /** By "bucket/key". The promises never reject. */
+  readonly #running = new Map<string, Promise<unknown>>();
+
+  constructor(deps: ReplicatorDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Resolves once the target has a state that the key had after this call, or the object was reported as not
+   * replicable. A transfer goes on if the caller stops waiting, and a later call finds its result.
+   *
+   * @throws TargetError, BusyError or DhtError. The caller should retry.
+   */
+  async replicate(bucket: ReplicatedBucket, key: string): Promise<void> {
+    const rule = findReplicationRule(bucket.replication, key);
+    if (rule === null) return;
+    const name = `${bucket.name}/${key}`;
+    const previous = this.#running.get(name);
+    if (previous !== undefined) await this.#deps.sleeper.withTimeout(previous, BUSY_WAIT_MS);
+    if (this.#running.has(name) || !this.#hasRoom(bucket)) throw new BusyError('Earlier transfers are still running.');
+    const work = this.#converge(bucket, key, rule.replicatesDeletes).finally(() => this.#running.delete(name));
+    const recordFailure = (error: unknown): void => {
+      if (!(error instanceof BusyError)) this.#deps.metrics.recordProblem('failed', bucket.name, String(error));
+    };
+    this.#running.set(name, work.catch(recordFailure));
+    await work;
+  }
+
+  /** Has the outbox replicate the key. Returns false if the key has no head that could carry the flag. */
+  enqueue(bucket: Bucket, key: string): Promise<boolean> {
+    return this.#deps.jobs.markChanged(bucket, key, REPLICATION_SUBSCRIPTION);
+  }
+
+  /** Returns the key's current object, or null. */
+  async findCurrent(bucket: Bucket, key: string): Promise<ObjectVersion | null> {
+    const found = await this.#deps.reader.find(authorizeRead(bucket, key), null);
+    return found.kind === 'found' ? found.version : null;
+  }
+
+  #hasRoom({ name }: Bucket): boolean {
+    const inBucket = [...this.#running.keys()].filter((running) => running.startsWith(`${name}/`));
+    return this.#running.size < MAX_RUNNING && inBucket.length < MAX_RUNNING_PER_BUCKET;
+  }
+
+  /**
+   * Another node may deliver a newer state and clear the key's flag while this write is in flight. So whoever writes
+   * to the target reads the source again afterward. If it fails to, the periodic comparison finds the old copy.
+   */
+  async #converge(bucket: ReplicatedBucket, key: string, replicatesDeletes: boolean): Promise<void> {
+    const client = await this.#deps.targets.connect(bucket.replication.destination);
+    for (let round = 0; round < MAX_ROUNDS; round++) {
+      const version = await this.findCurrent(bucket, key);
+      const isChanged =
+        version === null
+          ? replicatesDeletes && (await this.#delete(client, bucket, key))
+          : await this.#copy(client, bucket, key, version);
+      if (!isChanged || (await this.#isCurrent(bucket, key, version)) || (await this.enqueue(bucket, key))) return;
+    }
+    throw new BusyError('The key keeps changing.');
+  }
+
+  async #isCurrent(bucket: Bucket, key: string, version: ObjectVersion | null): Promise<boolean> {
+    const current = await this.findCurrent(bucket, key);
+    return (current && formatSourceId(bucket, current)) === (version && formatSourceId(bucket, version));
+  }
+
+  /** Returns whether the target was changed. */
+  async #delete(client: TargetClient, bucket: Bucket, key: string): Promise<boolean> {
+    const copy = hasDotSegment(key) ? null : await client.headObject(key);
+    if (copy === null || !isOwnCopy(copy, bucket)) return false;
+    await client.deleteObject(key);
+    this.#deps.metrics.recordSuccess('deleted');
+    return true;
+  }
+
+  /** Returns false if the target needed no change or cannot take the object. */
+  async #copy(client: TargetClient, bucket: ReplicatedBucket, key: string, version: ObjectVersion): Promise<boolean> {
+    const { reader, transfers, metrics } = this.#deps;
+    const obstacle = findObstacle(key, version);
+    if (obstacle !== null) return this.#skip(bucket, obstacle);
+    const copy = await client.headObject(key);
+    if (copy !== null && isCurrentCopy(copy, bucket, version)) return false;
+    try {
+      const source = await reader.get(authorizeRead(bucket, key), READ_CURRENT);
+      if (source.kind !== 'found' || source.version.seq !== version.seq) return true;
+      const headers = buildCopyHeaders(bucket, version);
+      const isWanted = (): Promise<boolean> => this.#isCurrent(bucket, key, version);
+      await transfers.run({
+        client,
+        targetName: bucket.replication.destination.target,
+        key,
+        source,
+        headers,
+        isWanted,
+      });
+    } catch (error) {
+      if (!isObjectRejection(error)) throw error;
+      return this.#skip(bucket, error.message);
+    }
+    metrics.recordSuccess('copied');
+    return true;
+  }
+
+  #skip(bucket: Bucket, reason: string): false {
+    this.#deps.metrics.recordProblem('skipped', bucket.name, reason);
+    return false;
+  }
+}
+
+export function isReplicated(bucket: Bucket | null): bucket is ReplicatedBucket {
+  return (bucket?.replication ?? null) !== null;
+}
+
+/** Only an administrator can configure replication, so it reads with an administrator's permissions. */
+export function authorizeRead({ name, access }: Bucket, key: string | null): Authorization {
+  const action = key === null ? 's3:ListBucket' : 's3:GetObject';
+  const principal = createAdminUser(ROOT_USER);
+  const decision = decide({ principal, action, bucket: name, key, settings: access, conditionValues: () => [] });
+  if (decision.kind !== 'granted') throw new Error('An administrator may read every bucket.');
+  return decision.authorization;
+}
+
+function isObjectRejection(error: unknown): error is Error {
+  if (error instanceof ModelError) return error.code === 'KmsKeyDisabled';
+  return error instanceof TargetError && OBJECT_REJECTIONS.has(error.code);
+}

@@ -1,0 +1,187 @@
+/** The S3 requests that replication sends to a target, in path style. Nothing is retried here. */
+import { hash } from 'node:crypto';
+import type { Clock } from '../../common/ports/clock.ts';
+import { NoResponseError, type HttpClient, type HttpResponse } from '../../common/ports/http-client.ts';
+import { signWithAccessKey, type AccessKey, type S3Request } from '../../common/s3-client/signing.ts';
+import { getChildText, parseXml, type XmlElement } from '../../common/s3-client/xml-response.ts';
+
+export type Fields = Readonly<Record<string, string>>;
+
+export interface TargetConnection {
+  /** An origin, such as `https://s3.example.com`. */
+  readonly endpoint: string;
+  readonly region: string;
+  readonly key: AccessKey;
+}
+
+export interface TargetClientDeps {
+  readonly http: Pick<HttpClient, 'send'>;
+  readonly clock: Clock;
+}
+
+/** The target rejected a request or did not answer it. The message contains no secret. */
+export class TargetError extends Error {
+  override readonly name = 'TargetError';
+  /** Null if there was no response. */
+  readonly status: number | null;
+  /** The S3 error code, or "". */
+  readonly code: string;
+
+  constructor(message: string, status: number | null = null, code = '') {
+    super(message);
+    this.status = status;
+    this.code = code;
+  }
+}
+
+interface Message {
+  readonly query?: Fields;
+  readonly headers?: Fields;
+  readonly body?: Buffer;
+}
+
+const IDLE_TIMEOUT_MS = 20_000;
+/** A target may assemble a large object before it answers. */
+const WRITE_IDLE_TIMEOUT_MS = 90_000;
+const MAX_ERROR_LENGTH = 300;
+
+/** Every method throws TargetError. */
+export class TargetClient {
+  readonly #deps: TargetClientDeps;
+  readonly #connection: TargetConnection;
+  readonly #bucket: string;
+
+  /** @param bucket - Empty for `checkAccessKey`. */
+  constructor(deps: TargetClientDeps, connection: TargetConnection, bucket: string) {
+    this.#deps = deps;
+    this.#connection = connection;
+    this.#bucket = bucket;
+  }
+
+  /** A key that is limited to one bucket may not list buckets, but AccessDenied shows that its signature is valid. */
+  async checkAccessKey(): Promise<void> {
+    await this.#sendForXml('ListAllMyBucketsResult', 'GET', '', {}).catch((error: unknown) => {
+      if (!(error instanceof TargetError) || error.code !== 'AccessDenied') throw error;
+    });
+  }
+
+  /** Returns the destination ARNs of the bucket's own replication rules, or none if they cannot be read. */
+  async listReplicationDestinations(): Promise<string[]> {
+    const query = { replication: '' };
+    const root = await this.#sendForXml('ReplicationConfiguration', 'GET', '', { query }).catch(() => null);
+    return (root?.children ?? []).flatMap(({ children }) => children.map((child) => getChildText(child, 'Bucket')));
+  }
+
+  /** Returns the object's headers, or null if it does not exist or if the target rejects its key as invalid. */
+  async headObject(key: string): Promise<HttpResponse['headers'] | null> {
+    try {
+      return (await this.#send('HEAD', key, {})).headers;
+    } catch (error) {
+      if (error instanceof TargetError && (error.status === 404 || error.status === 400)) return null;
+      throw error;
+    }
+  }
+
+  /** Returns the response headers. */
+  async putObject(key: string, headers: Fields, body: Buffer): Promise<HttpResponse['headers']> {
+    return (await this.#upload(key, { headers, body })).headers;
+  }
+
+  async deleteObject(key: string, versionId?: string): Promise<void> {
+    await this.#send('DELETE', key, { query: versionId === undefined ? {} : { versionId } });
+  }
+
+  async createUpload(key: string, headers: Fields): Promise<{ uploadId: string; headers: HttpResponse['headers'] }> {
+    const response = await this.#send('POST', key, { query: { uploads: '' }, headers });
+    const root = parseResult(response, 'InitiateMultipartUploadResult');
+    return { uploadId: getChildText(root, 'UploadId'), headers: response.headers };
+  }
+
+  /** Returns the part's ETag. */
+  async uploadPart(key: string, uploadId: string, partNumber: number, body: Buffer): Promise<string> {
+    const { headers } = await this.#upload(key, { query: { uploadId, partNumber: String(partNumber) }, body });
+    return headers.get('etag') ?? '';
+  }
+
+  async completeUpload(key: string, uploadId: string, etags: readonly string[]): Promise<void> {
+    const parts = etags.map((etag, i) => `<Part><PartNumber>${i + 1}</PartNumber><ETag>${etag}</ETag></Part>`);
+    const body = Buffer.from(`<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`);
+    const message = { query: { uploadId }, headers: { 'content-type': 'application/xml' }, body };
+    await this.#sendForXml('CompleteMultipartUploadResult', 'POST', key, message);
+  }
+
+  async abortUpload(key: string, uploadId: string): Promise<void> {
+    await this.#send('DELETE', key, { query: { uploadId } });
+  }
+
+  /** Returns one page of keys. `token` is null for the first page, and `next` is null on the last. */
+  async listKeys(token: string | null, limit: number): Promise<{ keys: string[]; next: string | null }> {
+    const query = {
+      'list-type': '2',
+      'encoding-type': 'url',
+      'max-keys': String(limit),
+      ...(token !== null && { 'continuation-token': token }),
+    };
+    const root = await this.#sendForXml('ListBucketResult', 'GET', '', { query });
+    const isEncoded = getChildText(root, 'EncodingType') === 'url';
+    const keys = root.children
+      .filter(({ name }) => name === 'Contents')
+      .map((entry) => getChildText(entry, 'Key'))
+      .map((key) => (isEncoded ? (new URLSearchParams(`key=${key}`).get('key') ?? '') : key));
+    if (getChildText(root, 'IsTruncated') !== 'true') return { keys, next: null };
+    const next = getChildText(root, 'NextContinuationToken');
+    if (next === '' || next === token) throw new TargetError('the listing has no usable continuation token');
+    return { keys, next };
+  }
+
+  /** Buckets with Object Lock require Content-MD5. */
+  async #upload(key: string, message: Message & { readonly body: Buffer }): Promise<HttpResponse> {
+    const md5 = hash('md5', message.body, 'base64');
+    const headers = { 'content-type': 'application/octet-stream', ...message.headers, 'content-md5': md5 };
+    const response = await this.#send('PUT', key, { ...message, headers });
+    // A proxy's page must not pass for a stored object.
+    if (!response.headers.has('etag')) throw toTargetError(response);
+    return response;
+  }
+
+  async #sendForXml(rootName: string, method: S3Request['method'], key: string, message: Message): Promise<XmlElement> {
+    return parseResult(await this.#send(method, key, message), rootName);
+  }
+
+  async #send(method: S3Request['method'], key: string, message: Message): Promise<HttpResponse> {
+    const { http, clock } = this.#deps;
+    const { endpoint, region, key: accessKey } = this.#connection;
+    const { query = {}, headers = {}, body = null } = message;
+    const path = key === '' ? this.#bucket : `${this.#bucket}/${key.split('/').map(encodeComponent).join('/')}`;
+    const parameters = Object.entries(query).map(([name, value]) => `${name}=${encodeComponent(value)}`);
+    const url = `${endpoint}/${path}${parameters.length === 0 ? '' : '?'}${parameters.join('&')}`;
+    const request = signWithAccessKey({ method, url, headers, body }, accessKey, region, clock.wallNow());
+    const idleTimeoutMs = body === null ? IDLE_TIMEOUT_MS : WRITE_IDLE_TIMEOUT_MS;
+    const response = await http.send({ ...request, idleTimeoutMs }).catch((error: unknown) => {
+      throw error instanceof NoResponseError ? new TargetError(error.message) : error;
+    });
+    if (response.status >= 300) throw toTargetError(response);
+    return response;
+  }
+}
+
+/** Percent-encodes everything except the unreserved characters of RFC 3986. */
+export function encodeComponent(text: string): string {
+  const escape = (character: string): string => `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
+  return encodeURIComponent(text.toWellFormed()).replace(/[!'()*]/g, escape);
+}
+
+/** CompleteMultipartUpload can report an error in the body of a 200 response. */
+function parseResult(response: HttpResponse, rootName: string): XmlElement {
+  const root = parseXml(response.body);
+  if (root?.name !== rootName) throw toTargetError(response);
+  return root;
+}
+
+function toTargetError({ status, body }: HttpResponse): TargetError {
+  const root = parseXml(body);
+  if (root?.name !== 'Error') return new TargetError(`status ${status} without an S3 result`, status);
+  const code = getChildText(root, 'Code');
+  const message = `status ${status} ${code}: ${getChildText(root, 'Message')}`;
+  return new TargetError(message.slice(0, MAX_ERROR_LENGTH), status, code);
+}

@@ -1,0 +1,114 @@
+/** Uploads one object version to a target, one buffered part at a time, so that each request is signed with its body. */
+import { hash } from 'node:crypto';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
+import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { HttpResponse } from '../../common/ports/http-client.ts';
+import { REPLICATION_LEASE_PREFIX } from '../documents/reserved-names.ts';
+import type { FoundObject } from '../objects/object-reader.ts';
+import { Lease, type LeaseDeps } from './lease.ts';
+import { SSE_HEADER } from './object-copy.ts';
+import { TargetError, type Fields, type TargetClient } from './target-client.ts';
+
+export interface Transfer {
+  readonly client: TargetClient;
+  readonly targetName: string;
+  readonly key: string;
+  readonly source: FoundObject;
+  readonly headers: Fields;
+  /** Whether the version is still the one that the target should have. */
+  readonly isWanted: () => Promise<boolean>;
+}
+
+const PART_BYTES = 8 * 2 ** 20;
+const MAX_PARTS = 10_000;
+/** Per node. A target that hangs can hold only half of it. */
+const MEMORY_BYTES = 8 * PART_BYTES;
+
+export class Transfers {
+  readonly #deps: LeaseDeps & { readonly sleeper: Sleeper };
+  readonly #memory: FairSemaphore;
+
+  constructor(deps: LeaseDeps & { readonly sleeper: Sleeper }) {
+    this.#deps = deps;
+    this.#memory = new FairSemaphore(deps.clock, MEMORY_BYTES, MEMORY_BYTES / 2);
+  }
+
+  /** @throws TargetError, BusyError, or DhtError if the source cannot be read. */
+  async run(transfer: Transfer): Promise<void> {
+    const { client, key, source, headers } = transfer;
+    const { size } = source.version.content;
+    if (size > PART_BYTES) return await this.#runWithLease(transfer);
+    const put = (body: Buffer): Promise<HttpResponse['headers']> => client.putObject(key, headers, body);
+    const response = await this.#withBytes(transfer, { offset: 0, length: size }, put);
+    if (isEncryptionHonored(headers, response)) return;
+    await client.deleteObject(key, response.get('x-amz-version-id'));
+    throw createEncryptionError();
+  }
+
+  /** The key's other replicas take over a delivery after a minute, and would each upload the object again. */
+  async #runWithLease(transfer: Transfer): Promise<void> {
+    const { client, key, source, headers } = transfer;
+    const lease = new Lease(this.#deps, REPLICATION_LEASE_PREFIX + hash('sha256', source.name, 'hex'));
+    await lease.hold();
+    let openUploadId: string | null = null;
+    try {
+      const { uploadId, headers: response } = await client.createUpload(key, headers);
+      openUploadId = uploadId;
+      if (!isEncryptionHonored(headers, response)) throw createEncryptionError();
+      const etags = await this.#uploadParts(transfer, uploadId, lease);
+      if (!(await transfer.isWanted())) return;
+      await client.completeUpload(key, uploadId, etags);
+      openUploadId = null;
+    } finally {
+      if (openUploadId !== null) await client.abortUpload(key, openUploadId).catch(() => undefined);
+      await lease.release();
+    }
+  }
+
+  async #uploadParts(transfer: Transfer, uploadId: string, lease: Lease): Promise<string[]> {
+    const { client, key, source } = transfer;
+    const { size } = source.version.content;
+    const partBytes = Math.max(PART_BYTES, Math.ceil(size / MAX_PARTS));
+    const etags: string[] = [];
+    for (let offset = 0; offset < size; offset += partBytes) {
+      await lease.hold();
+      const upload = (body: Buffer): Promise<string> => client.uploadPart(key, uploadId, etags.length + 1, body);
+      etags.push(await this.#withBytes(transfer, { offset, length: Math.min(partBytes, size - offset) }, upload));
+    }
+    return etags;
+  }
+
+  #withBytes<T>({ targetName, source }: Transfer, range: ByteRange, send: (body: Buffer) => Promise<T>): Promise<T> {
+    return this.#memory.run(targetName, range.length, async () => {
+      if (this.#deps.sleeper.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'The node is stopping.');
+      return await send(await readRange(source, range));
+    });
+  }
+}
+
+async function readRange(source: FoundObject, range: ByteRange): Promise<Buffer> {
+  const bytes = Buffer.allocUnsafe(range.length);
+  if (range.length === 0) return bytes;
+  const reader = source.open(range);
+  let length = 0;
+  try {
+    for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) {
+      length += chunk.copy(bytes, length);
+      reader.free?.(chunk);
+    }
+  } finally {
+    reader.cancel();
+  }
+  if (length !== range.length) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The object is shorter than its size.');
+  return bytes;
+}
+
+function isEncryptionHonored(request: Fields, response: HttpResponse['headers']): boolean {
+  return !(SSE_HEADER in request) || response.has(SSE_HEADER);
+}
+
+function createEncryptionError(): TargetError {
+  return new TargetError('the target ignores the request for server-side encryption', null, 'NotImplemented');
+}

@@ -1,0 +1,318 @@
+/** Replicates between two in-memory gateways. The tests run the outbox themselves, and can intercept any request. */
+import { hash, randomBytes } from 'node:crypto';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import type { ReplicationPageJson } from '../../src/common/domain/api-types.ts';
+import { NoResponseError, type HttpRequest, type HttpResponse } from '../../src/common/ports/http-client.ts';
+import { REPLICATION_SUBSCRIPTION } from '../../src/model/buckets/replication-rules.ts';
+import { RESYNC_PREFIX, TARGET_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
+import { createTestObjectStore } from '../support/object-model-factory.ts';
+import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+
+type Interceptor = (request: HttpRequest, forward: () => Promise<HttpResponse>) => Promise<HttpResponse>;
+
+const http = new NodeHttpClient({ bytesMax: 2 ** 20 });
+const PASS: Interceptor = (_request, forward) => forward();
+const OUTAGE: Interceptor = () => Promise.reject(new NoResponseError('connection refused', false));
+const DELETES = '<DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>';
+const SSE = 'x-amz-server-side-encryption';
+const ADMIN = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+
+let source: S3Gateway;
+let target: S3Gateway;
+let intercept: Interceptor;
+
+const rule = (extra = '', arn = 'arn:aws:s3:::offsite/copy', status = 'Enabled'): string =>
+  `<Rule><Status>${status}</Status>${extra}<Destination><Bucket>${arn}</Bucket></Destination></Rule>`;
+const toConfig = (rules: string): string => `<ReplicationConfiguration>${rules}</ReplicationConfiguration>`;
+const putConfig = (rules: string): Promise<S3Response> =>
+  source.send('PUT', '/data?replication', { body: toConfig(rules) });
+const callApi = (method: string, path: string, body: object = {}, key = ADMIN): Promise<Response> =>
+  source.sendWithToken(method, `/v1/${path}`, { key, ...(method !== 'GET' && { body: JSON.stringify(body) }) });
+const describeTarget = ({ host }: S3Gateway): object => ({
+  endpoint: `http://${host}`,
+  accessKey: ROOT_KEY.id,
+  secretKey: ROOT_KEY.secret,
+});
+const deliver = (): Promise<number> => source.store.jobs.runDueWork();
+
+async function put(key: string, body: string | Buffer, headers: Record<string, string> = {}): Promise<void> {
+  expect((await source.send('PUT', `/data/${key}`, { body, headers })).status).toBe(200);
+}
+
+async function readCopy(key: string): Promise<string | null> {
+  const { status, text } = await target.send('GET', `/copy/${key}`);
+  return status === 404 ? null : text;
+}
+
+async function configure(rules = rule(DELETES)): Promise<void> {
+  expect(await putConfig(rules)).toMatchObject({ status: 200 });
+  await source.replication.resync.runIfDue('data');
+}
+
+async function verify(): Promise<string[]> {
+  const differences: string[] = [];
+  let cursor: string | null = null;
+  do {
+    const page = (await (
+      await callApi('POST', 'buckets/data/replication/verify', { cursor })
+    ).json()) as ReplicationPageJson;
+    differences.push(...page.differences.map(({ kind, key }) => `${kind} ${key}`));
+    cursor = page.cursor;
+  } while (cursor !== null);
+  return differences;
+}
+
+async function runDailyComparison(): Promise<void> {
+  await source.store.documents.update(`${RESYNC_PREFIX}data`, ({ value }) => ({ ...(value as object), savedMs: 0 }));
+  await source.replication.resync.runIfDue('data');
+  expect(await deliver()).toBe(0);
+}
+
+beforeEach(async () => {
+  intercept = PASS;
+  source = await S3Gateway.start({ send: (request) => intercept(request, () => http.send(request)) });
+  target = await S3Gateway.start();
+  await source.send('PUT', '/data');
+  await target.send('PUT', '/copy');
+  expect((await callApi('PUT', 'targets/offsite', describeTarget(target))).status).toBe(200);
+});
+afterEach(() => Promise.all([source.stop(), target.stop()]));
+
+describe('targets', () => {
+  test('the secret key is neither listed nor stored in plaintext', async () => {
+    await configure();
+    const view = { name: 'offsite', endpoint: `http://${target.host}`, region: 'us-east-1', accessKey: ROOT_KEY.id };
+    expect(await (await callApi('GET', 'targets')).json()).toEqual({ targets: [{ ...view, buckets: ['data'] }] });
+    const stored = await source.store.documents.read(`${TARGET_PREFIX}offsite`);
+    expect(stored?.value).toMatchObject(view);
+    expect(JSON.stringify(stored?.value)).not.toContain(ROOT_KEY.secret);
+  });
+
+  test.each([
+    { secretKey: 'wrong' },
+    { endpoint: 'http://127.0.0.1:1' },
+    { endpoint: 'http://user:password@127.0.0.1' },
+    { endpoint: 'http://127.0.0.1/bucket' },
+  ])('a target with %j is rejected', async (change) => {
+    expect((await callApi('PUT', 'targets/other', { ...describeTarget(target), ...change })).status).toBe(400);
+    expect(await source.replication.targets.exists('other')).toBe(false);
+  });
+
+  test('a target is replaced only on request, and removed only if unused', async () => {
+    await configure();
+    expect((await callApi('PUT', 'targets/offsite', describeTarget(target))).status).toBe(409);
+    expect((await callApi('PUT', 'targets/offsite', { ...describeTarget(target), replace: true })).status).toBe(200);
+    expect((await callApi('DELETE', 'targets/offsite')).status).toBe(409);
+    expect((await source.send('DELETE', '/data?replication')).status).toBe(204);
+    expect((await callApi('DELETE', 'targets/offsite')).status).toBe(204);
+    expect((await callApi('DELETE', 'targets/offsite')).status).toBe(404);
+  });
+
+  test('even the owner of a bucket can neither use targets nor change replication', async () => {
+    const credential = await source.addUser('anna', [], true);
+    await source.send('PUT', '/own', { credential });
+    for (const method of ['PUT', 'DELETE'])
+      expect((await source.send(method, '/own?replication', { credential, body: toConfig(rule()) })).status).toBe(403);
+    for (const route of [
+      'GET targets',
+      'PUT targets/a',
+      'DELETE targets/offsite',
+      'POST buckets/own/replication/verify',
+    ]) {
+      const [method = '', path = ''] = route.split(' ');
+      expect((await callApi(method, path, {}, `${credential.id}:${credential.secret}`)).status).toBe(401);
+    }
+  });
+});
+
+describe('PutBucketReplication', () => {
+  test.each([
+    ['InvalidArgument', rule('', 'arn:aws:s3:::copy')],
+    ['InvalidRequest', rule('', 'arn:aws:s3:::unknown/copy')],
+    ['InvalidRequest', rule('', 'arn:aws:s3:::offsite/missing')],
+    ['InvalidRequest', rule() + rule('<Prefix>a</Prefix>')],
+    ['NotImplemented', rule() + rule('<Priority>1</Priority>', 'arn:aws:s3:::offsite/other')],
+    ['NotImplemented', rule('<Filter><Tag><Key>a</Key><Value>b</Value></Tag></Filter>')],
+    ['MalformedXML', rule('<Prefix>a</Prefix><Filter/>')],
+  ])('fails with %s for %s', async (code, rules) => {
+    expect((await putConfig(rules)).code).toBe(code);
+    expect((await source.send('GET', '/data?replication')).code).toBe('ReplicationConfigurationNotFoundError');
+  });
+
+  test('rejects cycles', async () => {
+    await callApi('PUT', 'targets/self', describeTarget(source));
+    expect((await putConfig(rule('', 'arn:aws:s3:::self/data'))).text).toContain('the source bucket itself');
+    await configure();
+    await target.replication.targets.add(
+      'back',
+      { endpoint: `http://${source.host}`, region: 'a', key: ROOT_KEY },
+      false,
+    );
+    const body = toConfig(rule('', 'arn:aws:s3:::back/data'));
+    expect((await target.send('PUT', '/copy?replication', { body })).text).toContain('one-way');
+  });
+});
+
+describe('delivery', () => {
+  test('copies bytes, headers, metadata and tags, and follows a change of tags', async () => {
+    await configure();
+    const key = 'a%20b/%C3%A4%2B%25%26%28%29//c';
+    const headers = {
+      'content-type': 'text/x',
+      'cache-control': 'no-store',
+      'content-encoding': 'br',
+      'x-amz-meta-a': 'b',
+    };
+    await put(key, 'text', { ...headers, 'x-amz-tagging': 'a%20b=c%2Bd' });
+    await put('empty', '');
+    const name = Buffer.from('voilà').toString('latin1');
+    const init = { key: ADMIN, body: 'a', headers: { 'x-dht-meta-name': name } };
+    expect((await source.sendWithToken('PUT', '/v1/objects/data/utf8', init)).ok).toBe(true);
+    expect(await deliver()).toBe(0);
+    expect(await target.send('GET', `/copy/${key}`)).toMatchObject({ text: 'text', headers });
+    expect((await target.send('HEAD', '/copy/utf8')).headers['x-amz-meta-name']).toBe(name);
+    expect(await readCopy(`${key}?tagging`)).toContain('<Key>a b</Key><Value>c+d</Value>');
+    await source.send('DELETE', `/data/${key}?tagging`);
+    expect(await verify()).toEqual([`outdated ${decodeURIComponent(key)}`]);
+    await deliver();
+    expect(await readCopy(`${key}?tagging`)).not.toContain('<Key>');
+    expect(await verify()).toEqual([]);
+  });
+
+  test('the matching rule with the highest priority decides, and deletes are optional', async () => {
+    const prefixed = (prefix: string, extra = '', status = 'Enabled'): string =>
+      rule(`<Filter><Prefix>${prefix}</Prefix></Filter>${extra}`, undefined, status);
+    await configure(prefixed('a') + prefixed('ab', `<Priority>1</Priority>${DELETES}`) + prefixed('c', '', 'Disabled'));
+    const keys = ['a', 'ab', 'c', 'd'];
+    for (const key of keys) await put(key, key);
+    await deliver();
+    expect(await Promise.all(keys.map(readCopy))).toEqual(['a', 'ab', null, null]);
+    for (const key of keys) await source.send('DELETE', `/data/${key}`);
+    await deliver();
+    expect(await Promise.all(keys.map(readCopy))).toEqual(['a', null, null, null]);
+  });
+
+  test('a large encrypted object is sent in parts, and a failed upload is aborted and repeated', async () => {
+    await configure();
+    const body = randomBytes(9 * 2 ** 19).toString('hex');
+    await put('large', body, { [SSE]: 'aws:kms' });
+    intercept = (request, forward) => (request.url.includes('partNumber=2') ? OUTAGE : PASS)(request, forward);
+    expect(await deliver()).toBe(1);
+    expect((await target.send('GET', '/copy?uploads')).text).not.toContain('<Upload>');
+    intercept = PASS;
+    expect(await deliver()).toBe(0);
+    const { text, headers } = await target.send('GET', '/copy/large');
+    expect([hash('md5', text), headers[SSE]]).toEqual([hash('md5', body), 'AES256']);
+    expect(headers.etag).toMatch(/-2"$/);
+  });
+
+  test('objects that cannot be replicated are reported and block nothing', async () => {
+    await configure();
+    const key = Buffer.alloc(32, 1);
+    await put('sse-c', 'a', {
+      [`${SSE}-customer-algorithm`]: 'AES256',
+      [`${SSE}-customer-key`]: key.toString('base64'),
+      [`${SSE}-customer-key-md5`]: hash('md5', key, 'base64'),
+    });
+    await put('sse-s3', 'a', { [SSE]: 'AES256' });
+    intercept = async (_request, forward) => {
+      const response = await forward();
+      return { ...response, headers: new Map([...response.headers].filter(([name]) => name !== SSE)) };
+    };
+    expect(await deliver()).toBe(0);
+    expect(await verify()).toEqual(['not-replicable sse-c', 'missing sse-s3']);
+  });
+
+  test('converges after an outage of the target', async () => {
+    await configure();
+    await put('deleted', 'a');
+    await deliver();
+    intercept = OUTAGE;
+    await put('key', 'b');
+    await source.send('DELETE', '/data/deleted');
+    expect(await deliver()).toBe(2);
+    expect((await callApi('POST', 'buckets/data/replication/verify')).status).toBe(409);
+    intercept = PASS;
+    expect(await verify()).toEqual(['missing key', 'not-deleted deleted']);
+    expect(await deliver()).toBe(0);
+    expect([await readCopy('key'), await readCopy('deleted')]).toEqual(['b', null]);
+  });
+
+  test.each([
+    ['an overwrite', 'PUT', 'new'],
+    ['a delete', 'DELETE', null],
+  ])('a delayed write does not undo %s that another node has delivered', async (_name, method, expected) => {
+    await configure();
+    await put('key', 'old');
+    intercept = async (request, forward) => {
+      if (request.method !== 'PUT') return await forward();
+      intercept = PASS;
+      await source.send(method, '/data/key', { body: expected ?? '' });
+      // Like the other node's delivery, this clears the key's flag.
+      const otherNode = createTestObjectStore(source.registers);
+      otherNode.jobs.registerConsumer(REPLICATION_SUBSCRIPTION, () => Promise.resolve());
+      await otherNode.jobs.runDueWork();
+      return await forward();
+    };
+    await deliver();
+    expect(await readCopy('key')).toBe(expected);
+  });
+
+  test('a dead target does not block DeleteBucket, and a new bucket does not delete the copies', async () => {
+    await configure();
+    await put('key', 'a');
+    await deliver();
+    intercept = OUTAGE;
+    await source.send('DELETE', '/data/key');
+    expect((await source.send('DELETE', '/data')).status).toBe(204);
+    intercept = PASS;
+    await source.send('PUT', '/data');
+    await configure();
+    expect(await deliver()).toBe(0);
+    expect(await verify()).toEqual(['foreign key']);
+  });
+});
+
+describe('comparison', () => {
+  test('the backfill includes adopted objects, and resumes after the last finished page', async () => {
+    await source.send('DELETE', '/data');
+    await source.sendWithToken('PUT', '/v1/objects/data/adopted', { key: ADMIN, body: 'a' });
+    await source.send('PUT', '/data');
+    for (let i = 100; i < 305; i++) await put(`k${i}`, 'a');
+    intercept = (request, forward) => (request.url.endsWith('/k304') ? OUTAGE : PASS)(request, forward);
+    await configure();
+    const urls: string[] = [];
+    intercept = (request, forward) => (urls.push(request.url), forward());
+    await source.replication.resync.runIfDue('data');
+    expect(urls.filter((url) => /\/k(?:100|304)$/.test(url))).toEqual([`http://${target.host}/copy/k304`]);
+    expect(await deliver()).toBe(0);
+    expect(await verify()).toEqual([]);
+    expect(await readCopy('adopted')).toBe('a');
+  }, 60_000);
+
+  test('ExistingObjectReplication can be disabled', async () => {
+    await put('old', 'a');
+    await new Promise((resolve) => setTimeout(resolve, 5));
+    await configure(rule('<ExistingObjectReplication><Status>Disabled</Status></ExistingObjectReplication>'));
+    await put('new', 'b');
+    await runDailyComparison();
+    expect([await readCopy('old'), await readCopy('new'), await verify()]).toEqual([null, 'b', []]);
+  });
+
+  test('the daily comparison repairs writes that arrive at the target after their delivery has ended', async () => {
+    await configure();
+    const writes: HttpRequest[] = [];
+    intercept = (request, forward) => (request.method === 'PUT' && writes.push(request), forward());
+    for (const key of ['a', 'b']) await put(key, 'old');
+    await deliver();
+    intercept = PASS;
+    await put('a', 'new');
+    await source.send('DELETE', '/data/b');
+    await deliver();
+    for (const write of writes) await http.send(write);
+    expect(await verify()).toEqual(['outdated a', 'not-deleted b']);
+    await runDailyComparison();
+    expect([await readCopy('a'), await readCopy('b')]).toEqual(['new', null]);
+  });
+});
