@@ -279,13 +279,14 @@ describe('comparison', () => {
     await source.send('DELETE', '/data');
     await source.sendWithToken('PUT', '/v1/objects/data/adopted', { key: ADMIN, body: 'a' });
     await source.send('PUT', '/data');
-    for (let i = 100; i < 305; i++) await put(`k${i}`, 'a');
-    intercept = (request, forward) => (request.url.endsWith('/k304') ? OUTAGE : PASS)(request, forward);
-    await configure();
+    for (let i = 0; i < 200; i++) await put(`filler${i}`, '');
+    await put('z', 'b');
+    intercept = (request, forward) => (request.url.endsWith('/z') ? OUTAGE : PASS)(request, forward);
+    await configure(rule('<Prefix>a</Prefix>') + rule('<Prefix>z</Prefix>'));
     const urls: string[] = [];
     intercept = (request, forward) => (urls.push(request.url), forward());
     await source.replication.resync.runIfDue('data');
-    expect(urls.filter((url) => /\/k(?:100|304)$/.test(url))).toEqual([`http://${target.host}/copy/k304`]);
+    expect(urls).toEqual([`http://${target.host}/copy/z`]);
     expect(await deliver()).toBe(0);
     expect(await verify()).toEqual([]);
     expect(await readCopy('adopted')).toBe('a');

@@ -98,9 +98,10 @@ interface Case {
   readonly init?: BearerRequestInit;
 }
 
-/** Copy operations need two permissions and are tested separately. */
+/** Copy operations need two permissions, and replication needs the admin role. Both are tested separately. */
 const OPERATION_CASES = OPERATIONS.flatMap(({ name, route, handler }): (readonly [string, Case])[] => {
   if (handler.scope !== 'resource' || route.endsWith('x-amz-copy-source')) return [];
+  if (handler.action === 's3:PutReplicationConfiguration') return [];
   const [method = '', path = ''] = route.replace(' with ?list-type', '?list-type=2').split(' ');
   const target = (): string =>
     path
@@ -151,6 +152,11 @@ describe.each<readonly [string, Case]>([
     await response.body?.cancel();
     expect([401, 403]).not.toContain(response.status);
   });
+});
+
+test.each(['PUT', 'DELETE'])('no permission allows %s ?replication', async (method) => {
+  for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('administer')])
+    await expectDenied(method, '/photos?replication', {}, key);
 });
 
 test('CopyObject and UploadPartCopy require read permission on the source', async () => {

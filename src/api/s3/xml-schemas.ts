@@ -98,7 +98,7 @@ const REPLICATION_RULE = element({
   Priority: 'integer',
   Status: required('token'),
   Prefix: 'string',
-  Filter: element({ Prefix: 'string', Tag: 'unsupported', And: 'unsupported' }),
+  Filter: element({ Prefix: 'string', Tag: 'unsupported', And: 'unsupported', Not: 'unsupported' }),
   DeleteMarkerReplication: element({ Status: required('token') }),
   ExistingObjectReplication: element({ Status: required('token') }),
   SourceSelectionCriteria: 'unsupported',

@@ -155,7 +155,7 @@ export class BucketReplication {
     // An aborted upload tests the permission to write, and leaves nothing behind even under Object Lock.
     const prefix = rules.find(({ isEnabled }) => isEnabled)?.prefix ?? '';
     const key = `${prefix}dht-replication-check-${this.#deps.random.hex(8)}`;
-    const { uploadId } = await client.createUpload(key, {});
+    const uploadId = await client.createUpload(key, {});
     try {
       const uploads = scanRecords(this.#deps.registers, {
         prefix: `${getTablePrefix('upload')}${name}/${key}`,

@@ -91,16 +91,16 @@ export class TargetClient {
     await this.#send('DELETE', key, { query: versionId === undefined ? {} : { versionId } });
   }
 
-  async createUpload(key: string, headers: Fields): Promise<{ uploadId: string; headers: HttpResponse['headers'] }> {
-    const response = await this.#send('POST', key, { query: { uploads: '' }, headers });
-    const root = parseResult(response, 'InitiateMultipartUploadResult');
-    return { uploadId: getChildText(root, 'UploadId'), headers: response.headers };
+  /** Returns the upload ID. */
+  async createUpload(key: string, headers: Fields): Promise<string> {
+    const message = { query: { uploads: '' }, headers };
+    return getChildText(await this.#sendForXml('InitiateMultipartUploadResult', 'POST', key, message), 'UploadId');
   }
 
-  /** Returns the part's ETag. */
-  async uploadPart(key: string, uploadId: string, partNumber: number, body: Buffer): Promise<string> {
+  /** Returns the response headers. */
+  async uploadPart(key: string, uploadId: string, partNumber: number, body: Buffer): Promise<HttpResponse['headers']> {
     const { headers } = await this.#upload(key, { query: { uploadId, partNumber: String(partNumber) }, body });
-    return headers.get('etag') ?? '';
+    return headers;
   }
 
   async completeUpload(key: string, uploadId: string, etags: readonly string[]): Promise<void> {

@@ -58,7 +58,7 @@ export class Targets {
     if (!TARGET_NAME.test(name))
       throw new DhtError(
         'DHT_ERR_REQUEST_INVALID',
-        'A target name must have 1 to 63 characters: lowercase letters, digits and hyphens, not starting with a hyphen.',
+        'A target name must have 1 to 63 characters: a-z, 0-9 and hyphens, not starting with a hyphen.',
       );
     await new TargetClient(this.#deps, connection, '').checkAccessKey().catch((error: unknown) => {
       if (!(error instanceof TargetError)) throw error;

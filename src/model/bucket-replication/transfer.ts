@@ -1,4 +1,4 @@
-/** Uploads one object version to a target, one buffered part at a time, so that each request is signed with its body. */
+/** Uploads one object version to a target, one buffered part at a time, so that signatures cover the data. */
 import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
@@ -54,9 +54,8 @@ export class Transfers {
     await lease.hold();
     let openUploadId: string | null = null;
     try {
-      const { uploadId, headers: response } = await client.createUpload(key, headers);
+      const uploadId = await client.createUpload(key, headers);
       openUploadId = uploadId;
-      if (!isEncryptionHonored(headers, response)) throw createEncryptionError();
       const etags = await this.#uploadParts(transfer, uploadId, lease);
       if (!(await transfer.isWanted())) return;
       await client.completeUpload(key, uploadId, etags);
@@ -68,14 +67,18 @@ export class Transfers {
   }
 
   async #uploadParts(transfer: Transfer, uploadId: string, lease: Lease): Promise<string[]> {
-    const { client, key, source } = transfer;
+    const { client, key, source, headers } = transfer;
     const { size } = source.version.content;
     const partBytes = Math.max(PART_BYTES, Math.ceil(size / MAX_PARTS));
     const etags: string[] = [];
     for (let offset = 0; offset < size; offset += partBytes) {
       await lease.hold();
-      const upload = (body: Buffer): Promise<string> => client.uploadPart(key, uploadId, etags.length + 1, body);
-      etags.push(await this.#withBytes(transfer, { offset, length: Math.min(partBytes, size - offset) }, upload));
+      const upload = (body: Buffer): Promise<HttpResponse['headers']> =>
+        client.uploadPart(key, uploadId, etags.length + 1, body);
+      const response = await this.#withBytes(transfer, { offset, length: Math.min(partBytes, size - offset) }, upload);
+      // MinIO confirms encryption for each part, but not when the upload is created.
+      if (!isEncryptionHonored(headers, response)) throw createEncryptionError();
+      etags.push(response.get('etag') ?? '');
     }
     return etags;
   }

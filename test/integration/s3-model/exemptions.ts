@@ -27,7 +27,7 @@ export const OMITTED_OUTPUTS: readonly Exemption[] = [
   [/\.Restore$|\.RestoreStatus\.|\.ArchiveStatus$/, 'No object is ever archived.'],
   [/\.ReplicationStatus$/, 'The replication status of single objects is not tracked.'],
   [
-    /^GetBucketReplication\..*\.(?:Filter\.(?:Tag|And)\.|SourceSelectionCriteria\.|Destination\.(?!Bucket$))/,
+    /^GetBucketReplication\..*\.(?:Filter\.(?:Tag|And|Not)\.|SourceSelectionCriteria\.|Destination\.(?!Bucket$))/,
     'The corresponding input is rejected.',
   ],
   [/^GetBucketReplication\..*Rules\[\]\.Prefix$/, 'The deprecated Prefix is read back as a Filter.'],
