@@ -100,7 +100,8 @@ async function replicate(nodes: readonly number[], isIncluded = (_name: string):
 
 async function putObject(key: string, body: string | Buffer, encryption: EncryptionRequest | null): Promise<void> {
   const { registers, clock } = fixture;
-  const wrappingKeys = (): Buffer[] => [deriveWrappingKey(Buffer.from(SECRET))];
+  // As during a rotation of the cluster secret. The export is given only one of the two.
+  const wrappingKeys = (): Buffer[] => [deriveWrappingKey(Buffer.from(SECRET)), Buffer.alloc(32, 7)];
   const { ciphers } = createEncryptionServices({ ...ports, documents: new Documents(registers), wrappingKeys });
   const model = createTestObjectStore(registers, `writer of ${key}`, clock, { ciphers });
   await model.objects.put(authorizeOwner(BUCKET, key), { ...buildPut(body), encryption });

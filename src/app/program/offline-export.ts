@@ -8,9 +8,9 @@ import type { Random } from '../../common/ports/random.ts';
 import { createOfflineRegisters } from '../../kv/offline/offline-registers.ts';
 import { StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
 import { Documents } from '../../model/documents/documents.ts';
-import { createEncryptionServices, type EncryptionServices } from '../../model/encryption/encryption-services.ts';
-import type { Ciphers } from '../../model/encryption/object-cipher.ts';
+import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import { ObjectExport } from '../../model/export/object-export.ts';
+import type { Keyring } from '../../model/identity/keyring.ts';
 import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/export-directory.ts';
 import { isDirectoryLocked, NodeDisk } from '../../platform/runtime/node-disk.ts';
@@ -38,15 +38,18 @@ async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptio
     options.directories.map((directory) => resolve(directory)),
   );
   const registers = createOfflineRegisters(nodes, deps.log);
-  const createServices = (keys: readonly Buffer[]): EncryptionServices =>
-    createEncryptionServices({ ...deps, documents: new Documents(registers), wrappingKeys: () => keys });
-  const ciphers = await findCiphers(secrets.map((secret) => createServices([deriveWrappingKey(secret)])));
-  if (ciphers === null && clusterSecret !== null) {
+  const { keyring, ciphers } = createEncryptionServices({
+    ...deps,
+    documents: new Documents(registers),
+    wrappingKeys: () => secrets.map(deriveWrappingKey),
+    isReadOnly: true,
+  });
+  if (clusterSecret !== null && (await isSecretWrong(keyring))) {
     await nodes.close();
     throw new DhtError('DHT_ERR_SETTING_INVALID', "the cluster secret does not decrypt this cluster's keyring");
   }
   return {
-    objects: new ObjectExport({ ...deps, registers, ciphers: ciphers ?? createServices([]).ciphers }),
+    objects: new ObjectExport({ ...deps, registers, ciphers }),
     nodes: nodes.stores.map(({ identity }) => identity.name),
     coverage: nodes.measureCoverage(),
     checkStillStopped: () => nodes.checkStillStopped(),
@@ -54,14 +57,8 @@ async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptio
   };
 }
 
-/**
- * Returns the first ciphers whose secret is not wrong. Each has one secret, because a keyring with two would try to
- * rewrap the master key. A lost keyring is reported later, for each object that needs it.
- */
-async function findCiphers(candidates: readonly EncryptionServices[]): Promise<Ciphers | null> {
-  for (const { keyring, ciphers } of candidates) {
-    const error: unknown = await keyring.derive('decrypt').catch((cause: unknown) => cause);
-    if (!(error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED')) return ciphers;
-  }
-  return null;
+/** A lost keyring is reported later, for each object that needs it. */
+async function isSecretWrong(keyring: Keyring): Promise<boolean> {
+  const error: unknown = await keyring.derive('decrypt').catch((cause: unknown) => cause);
+  return error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED';
 }

@@ -21,6 +21,8 @@ export interface KeyringDeps {
   readonly wrappingKeys: () => readonly Buffer[];
   /** Keys that may have wrapped the master key before the cluster had a secret. They are used only to unwrap it. */
   readonly formerKeys?: () => readonly Buffer[];
+  /** Leaves the master key wrapped as it is, for registers that cannot be written. */
+  readonly isReadOnly?: boolean;
 }
 
 /** The master key, wrapped once per cluster secret. All property names are part of the stored format. */
@@ -122,7 +124,7 @@ export class Keyring {
 
   /** Unwraps the master key, and leaves it wrapped with exactly the configured secrets. */
   async #unwrapMasterKey(document: Document, keys: readonly Buffer[]): Promise<Buffer> {
-    const { documents, formerKeys } = this.#deps;
+    const { documents, formerKeys, isReadOnly = false } = this.#deps;
     const masterKey = unwrapWithAny(document, [...keys, ...(formerKeys?.() ?? [])]);
     if (masterKey === null)
       throw new DhtError(
@@ -131,7 +133,7 @@ export class Keyring {
           'of --cluster-secret-file. If the cluster had no secret, restore the previous root key. See ' +
           'docs/operations/credentials.md.',
       );
-    if (!isWrappedWith(document, keys))
+    if (!isReadOnly && !isWrappedWith(document, keys))
       await documents.update(KEYRING_NAME, (current) =>
         isWrappedWith(current, keys) ? null : this.#wrapMasterKey(masterKey, keys),
       );
