@@ -49,6 +49,8 @@ export interface GatewayServices extends S3Service {
   readonly kmsKeys: KmsKeys;
   /** Returns the keys that wrap the keyring, the active one first. */
   readonly wrappingKeys: () => readonly Buffer[];
+  /** Returns the keys that may have wrapped the keyring before the cluster had a secret. */
+  readonly formerKeys: () => readonly Buffer[];
 }
 
 export function createGatewayServices(
@@ -126,6 +128,7 @@ export function createGatewayServices(
     keyring,
     kmsKeys,
     wrappingKeys,
+    formerKeys,
     region: settings.s3Region,
     findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
     getDisplayName: (id) => identities.getDisplayName(id),

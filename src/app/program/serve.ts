@@ -138,6 +138,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   state.node = node;
   const whenUpgraded = completeUpgrade(node, {
     wrappingKeys: services.wrappingKeys,
+    formerKeys: services.formerKeys,
     onMaintenance: (reason) => (state.maintenanceReason = reason),
     clock,
     random: random.fork('migration'),

@@ -11,6 +11,7 @@ import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 
 export interface UpgradeDeps {
   readonly wrappingKeys: () => readonly Buffer[];
+  readonly formerKeys: () => readonly Buffer[];
   /** Called with the reason why the node must reject clients, and with null once it may serve them. */
   readonly onMaintenance: (reason: string | null) => void;
   readonly clock: Clock;
@@ -64,8 +65,9 @@ async function migrate(node: DhtNode, deps: UpgradeDeps): Promise<void> {
   }
 }
 
-function createMigration(node: DhtNode, { wrappingKeys, onMaintenance, clock, random, log }: UpgradeDeps): Migration {
-  const { kmsKeys } = createEncryptionServices({ documents: new Documents(node.objects), clock, random, wrappingKeys });
+function createMigration(node: DhtNode, deps: UpgradeDeps): Migration {
+  const { onMaintenance, clock, log } = deps;
+  const { kmsKeys } = createEncryptionServices({ ...deps, documents: new Documents(node.objects) });
   return new Migration({
     onProgress: (progress) => onMaintenance(`${REASON}: ${progress}`),
     registers: node.objects,
