@@ -63,6 +63,21 @@ async function verify(): Promise<string[]> {
   return differences;
 }
 
+async function enableVersioning(): Promise<void> {
+  const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+  expect((await source.send('PUT', '/data?versioning', { body })).status).toBe(200);
+}
+
+/** Returns a function that rolls the source back to its present state, as a recovery or a snapshot restore can. */
+function takeSnapshot(): () => void {
+  const { entries } = source.registers;
+  const saved = new Map(entries);
+  return () => {
+    entries.clear();
+    for (const [name, entry] of saved) entries.set(name, entry);
+  };
+}
+
 async function runDailyComparison(): Promise<void> {
   await source.store.documents.update(`${RESYNC_PREFIX}data`, ({ value }) => ({ ...(value as object), savedMs: 0 }));
   await source.replication.resync.runIfDue('data');
@@ -241,8 +256,9 @@ describe('delivery', () => {
 
   test.each([
     ['an overwrite', 'PUT', 'new'],
-    ['a delete', 'DELETE', null],
+    ['a delete marker', 'DELETE', null],
   ])('a delayed write does not undo %s that another node has delivered', async (_name, method, expected) => {
+    await enableVersioning();
     await configure();
     await put('key', 'old');
     intercept = async (request, forward) => {
@@ -302,6 +318,7 @@ describe('comparison', () => {
   });
 
   test('the daily comparison repairs writes that arrive at the target after their delivery has ended', async () => {
+    await enableVersioning();
     await configure();
     const writes: HttpRequest[] = [];
     intercept = (request, forward) => (request.method === 'PUT' && writes.push(request), forward());
@@ -315,5 +332,52 @@ describe('comparison', () => {
     expect(await verify()).toEqual(['outdated a', 'not-deleted b']);
     await runDailyComparison();
     expect([await readCopy('a'), await readCopy('b')]).toEqual(['new', null]);
+  });
+});
+
+describe('after the source has lost writes', () => {
+  test('the copy of a lost object is kept and reported', async () => {
+    await configure();
+    const restore = takeSnapshot();
+    await put('key', 'a');
+    await deliver();
+    restore();
+    await runDailyComparison();
+    expect([await readCopy('key'), await verify()]).toEqual(['a', ['not-deleted key']]);
+  });
+
+  test.each([
+    ['version', false, 'PUT', 'outdated key'],
+    ['delete', false, 'DELETE', 'not-deleted key'],
+    ['delete marker', true, 'DELETE', 'not-deleted key'],
+  ])('an older %s leaves the copy alone until the next write', async (_name, isVersioned, method, difference) => {
+    if (isVersioned) await enableVersioning();
+    await configure();
+    await put('key', 'first');
+    await source.send(method, '/data/key');
+    const restore = takeSnapshot();
+    await put('key', 'lost');
+    await deliver();
+    restore();
+    expect(await deliver()).toBe(0);
+    await runDailyComparison();
+    expect([await readCopy('key'), await verify()]).toEqual(['lost', [difference]]);
+    await put('key', 'later');
+    await deliver();
+    expect(await readCopy('key')).toBe('later');
+  });
+
+  test('deleting the current version by ID is not mistaken for a rollback', async () => {
+    await enableVersioning();
+    await configure();
+    const ids: unknown[] = [];
+    for (const body of ['old', 'new'])
+      ids.unshift((await source.send('PUT', '/data/key', { body })).headers['x-amz-version-id']);
+    await deliver();
+    for (const expected of ['old', null]) {
+      await source.send('DELETE', `/data/key?versionId=${String(ids.shift())}`);
+      await deliver();
+      expect(await readCopy('key')).toBe(expected);
+    }
   });
 });

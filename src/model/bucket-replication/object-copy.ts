@@ -1,10 +1,12 @@
 /** What the copy of an object looks like at the target, and how to recognize it. Pure. */
 import { isUtf8 } from 'node:buffer';
 import { hash } from 'node:crypto';
+import { parseBallot } from '../../common/domain/ballot.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { isSignableHeader } from '../../common/s3-client/signing.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import type { ObjectVersion } from '../records/object-version.ts';
+import { toSeq } from '../records/seq.ts';
 import { encodeComponent, type Fields } from './target-client.ts';
 
 export const SSE_HEADER = 'x-amz-server-side-encryption';
@@ -34,6 +36,20 @@ export function isCurrentCopy(copy: TargetHeaders, bucket: Bucket, version: Obje
 /** Whether this very bucket wrote the object. An empty successor with the same name must not delete the backup. */
 export function isOwnCopy(copy: TargetHeaders, bucket: Bucket): boolean {
   return copy.get(SOURCE_HEADER)?.startsWith(`${bucket.id}-`) === true;
+}
+
+/**
+ * Whether this bucket wrote the copy, and the source cannot show a commit that is at least as recent. A recovery or a
+ * snapshot restore keeps the bucket ID, so the copy may then be all that is left of the object.
+ *
+ * @param revision - That of the key's head, or "". The current version's own sequence number would not do, because
+ *   deleting a version promotes an older one.
+ */
+export function isAheadOfSource(copy: TargetHeaders, bucket: Bucket, revision: string): boolean {
+  if (!isOwnCopy(copy, bucket)) return false;
+  const ballot = parseBallot(revision);
+  const seq = copy.get(SOURCE_HEADER)?.split('-').at(-2) ?? '';
+  return ballot === null || seq > toSeq(ballot);
 }
 
 /** A proxy or target that normalizes the path would apply the request to another key, or even another bucket. */

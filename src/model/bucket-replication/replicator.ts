@@ -6,7 +6,7 @@ import { createAdminUser, ROOT_USER } from '../access/principal.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { findReplicationRule, REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../buckets/replication-rules.ts';
 import type { Jobs } from '../jobs/jobs.ts';
-import type { ObjectReader } from '../objects/object-reader.ts';
+import type { FoundMetadata, ObjectReader } from '../objects/object-reader.ts';
 import type { ObjectVersion } from '../records/object-version.ts';
 import { BusyError } from './lease.ts';
 import {
@@ -14,6 +14,7 @@ import {
   findObstacle,
   formatSourceId,
   hasDotSegment,
+  isAheadOfSource,
   isCurrentCopy,
   isOwnCopy,
 } from './object-copy.ts';
@@ -25,7 +26,7 @@ import type { Transfers } from './transfer.ts';
 export type ReplicatedBucket = Bucket & { readonly replication: ReplicationConfig };
 
 export interface ReplicatorDeps {
-  readonly reader: Pick<ObjectReader, 'find' | 'get'>;
+  readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision' | 'get'>;
   readonly jobs: Pick<Jobs, 'markChanged'>;
   readonly targets: Targets;
   readonly transfers: Transfers;
@@ -82,8 +83,12 @@ export class Replicator {
 
   /** Returns the key's current object, or null. */
   async findCurrent(bucket: Bucket, key: string): Promise<ObjectVersion | null> {
+    return (await this.#find(bucket, key))?.version ?? null;
+  }
+
+  async #find(bucket: Bucket, key: string): Promise<FoundMetadata | null> {
     const found = await this.#deps.reader.find(authorizeRead(bucket, key), null);
-    return found.kind === 'found' ? found.version : null;
+    return found.kind === 'found' ? found : null;
   }
 
   #hasRoom({ name }: Bucket): boolean {
@@ -98,11 +103,12 @@ export class Replicator {
   async #converge(bucket: ReplicatedBucket, key: string, replicatesDeletes: boolean): Promise<void> {
     const client = await this.#deps.targets.connect(bucket.replication.destination);
     for (let round = 0; round < MAX_ROUNDS; round++) {
-      const version = await this.findCurrent(bucket, key);
+      const found = await this.#find(bucket, key);
+      const version = found?.version ?? null;
       const isChanged =
-        version === null
+        found === null
           ? replicatesDeletes && (await this.#delete(client, bucket, key))
-          : await this.#copy(client, bucket, key, version);
+          : await this.#copy(client, bucket, key, found);
       if (!isChanged || (await this.#isCurrent(bucket, key, version)) || (await this.enqueue(bucket, key))) return;
     }
     throw new BusyError('The key keeps changing.');
@@ -113,22 +119,26 @@ export class Replicator {
     return (current && formatSourceId(bucket, current)) === (version && formatSourceId(bucket, version));
   }
 
-  /** Returns whether the target was changed. */
+  /** Returns whether the key must be read again. Deletes only if the key's head records a delete. */
   async #delete(client: TargetClient, bucket: Bucket, key: string): Promise<boolean> {
     const copy = hasDotSegment(key) ? null : await client.headObject(key);
     if (copy === null || !isOwnCopy(copy, bucket)) return false;
+    const revision = await this.#deps.reader.findDeleteRevision(authorizeRead(bucket, key));
+    if (isAheadOfSource(copy, bucket, revision)) return await this.#keepCopy(bucket, key, null);
     await client.deleteObject(key);
     this.#deps.metrics.recordSuccess('deleted');
     return true;
   }
 
   /** Returns false if the target needed no change or cannot take the object. */
-  async #copy(client: TargetClient, bucket: ReplicatedBucket, key: string, version: ObjectVersion): Promise<boolean> {
+  async #copy(client: TargetClient, bucket: ReplicatedBucket, key: string, found: FoundMetadata): Promise<boolean> {
+    const { version, revision } = found;
     const { reader, transfers, metrics } = this.#deps;
     const obstacle = findObstacle(key, version);
     if (obstacle !== null) return this.#skip(bucket, obstacle);
     const copy = await client.headObject(key);
     if (copy !== null && isCurrentCopy(copy, bucket, version)) return false;
+    if (copy !== null && isAheadOfSource(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
     try {
       const source = await reader.get(authorizeRead(bucket, key), READ_CURRENT);
       if (source.kind !== 'found' || source.version.seq !== version.seq) return true;
@@ -148,6 +158,12 @@ export class Replicator {
     }
     metrics.recordSuccess('copied');
     return true;
+  }
+
+  /** Returns true if the key has changed since `version` was read, which explains a newer copy without any loss. */
+  async #keepCopy(bucket: Bucket, key: string, version: ObjectVersion | null): Promise<boolean> {
+    if (!(await this.#isCurrent(bucket, key, version))) return true;
+    return this.#skip(bucket, 'the target has a copy that the source may have lost');
   }
 
   #skip(bucket: Bucket, reason: string): false {

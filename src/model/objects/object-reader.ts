@@ -120,6 +120,15 @@ export class ObjectReader {
     return { kind: 'found', name, version, revision: stored.revision, isStalePossible: false };
   }
 
+  /**
+   * Returns the revision of the commit that left the key without a current object. Returns "" if the key has an object,
+   * or no head in this bucket. A head without versions is removed as soon as its outbox is empty.
+   */
+  async findDeleteRevision({ name, bucketId }: Authorization): Promise<string> {
+    const { head } = await new KeyRegisters(this.#deps.registers, name).readHead();
+    return head.bucket !== null && head.bucket.id === bucketId && head.current?.kind !== 'object' ? head.revision : '';
+  }
+
   /** Returns the version on which an authorization depends, or null if it is missing or is a delete marker. */
   async findForAuthorization(name: string, bucketId: Seq, versionId: string | null): Promise<ObjectVersion | null> {
     const stored = await this.#read(name, bucketId, versionId, METADATA_ONLY, false);
