@@ -239,6 +239,21 @@ describe('delivery', () => {
     expect(await verify()).toEqual(['not-replicable sse-c', 'missing sse-s3']);
   });
 
+  test('a key with a leading slash is never sent, because MinIO would apply it to another key', async () => {
+    await put('a', 'plain');
+    const urls: string[] = [];
+    intercept = (request, forward) => (urls.push(request.url), forward());
+    await configure(rule(`<Prefix>/</Prefix>${DELETES}`) + rule('<Prefix>a</Prefix>'));
+    await put('/a', 'slash');
+    expect(await deliver()).toBe(0);
+    expect(await verify()).toEqual(['not-replicable /a']);
+    await source.send('DELETE', '/data//a');
+    expect(await deliver()).toBe(0);
+    await target.send('PUT', '/copy//b');
+    expect(await verify()).toEqual(['foreign /b']);
+    expect(urls.filter((url) => url.includes('/copy//'))).toEqual([]);
+  });
+
   test('converges after an outage of the target', async () => {
     await configure();
     await put('deleted', 'a');

@@ -17,6 +17,7 @@ import type { ObjectReader } from '../objects/object-reader.ts';
 import { getTablePrefix } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import { comparePage, type ComparisonDeps, type ComparisonPage } from './comparison.ts';
+import { isAmbiguousKey } from './object-copy.ts';
 import { ReplicationMetrics } from './replication-metrics.ts';
 import { isReplicated, Replicator } from './replicator.ts';
 import { Resync } from './resync.ts';
@@ -153,8 +154,9 @@ export class BucketReplication {
     if ((await client.listReplicationDestinations()).some((arn) => arn.endsWith(`/${name}`)))
       throw new TargetError(`it is replicated to a bucket named ${name}, and replication must be one-way`);
     // An aborted upload tests the permission to write, and leaves nothing behind even under Object Lock.
-    const prefix = rules.find(({ isEnabled }) => isEnabled)?.prefix ?? '';
-    const key = `${prefix}dht-replication-check-${this.#deps.random.hex(8)}`;
+    const suffix = `dht-replication-check-${this.#deps.random.hex(8)}`;
+    const prefix = rules.find((rule) => rule.isEnabled && !isAmbiguousKey(rule.prefix + suffix))?.prefix ?? '';
+    const key = prefix + suffix;
     const uploadId = await client.createUpload(key, {});
     try {
       const uploads = scanRecords(this.#deps.registers, {

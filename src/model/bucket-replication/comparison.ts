@@ -4,7 +4,7 @@ import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { findReplicationRule } from '../buckets/replication-rules.ts';
 import type { ListedKey, Listings } from '../objects/listings.ts';
-import { findObstacle, hasDotSegment, isCurrentCopy, isOwnCopy } from './object-copy.ts';
+import { findObstacle, isAmbiguousKey, isCurrentCopy, isOwnCopy } from './object-copy.ts';
 import { authorizeRead, type ReplicatedBucket, type Replicator } from './replicator.ts';
 import type { TargetClient } from './target-client.ts';
 import type { Targets } from './targets.ts';
@@ -77,7 +77,7 @@ async function compareTargetPage(
   const compare = async (key: string): Promise<Finding> => {
     if (findReplicationRule(bucket.replication, key)?.replicatesDeletes !== true) return null;
     if ((await replicator.findCurrent(bucket, key)) !== null) return null;
-    if (hasDotSegment(key)) return { key, kind: 'foreign' };
+    if (isAmbiguousKey(key)) return { key, kind: 'foreign' };
     const copy = await client.headObject(key);
     return copy && { key, kind: isOwnCopy(copy, bucket) ? 'not-deleted' : 'foreign' };
   };

@@ -2,6 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { hash } from 'node:crypto';
 import { parseBallot } from '../../common/domain/ballot.ts';
+import { hasDotSegment } from '../../common/domain/url-path.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { isSignableHeader } from '../../common/s3-client/signing.ts';
 import type { Bucket } from '../buckets/bucket.ts';
@@ -52,15 +53,18 @@ export function isAheadOfSource(copy: TargetHeaders, bucket: Bucket, revision: s
   return ballot === null || seq > toSeq(ballot);
 }
 
-/** A proxy or target that normalizes the path would apply the request to another key, or even another bucket. */
-export function hasDotSegment(key: string): boolean {
-  return /(?:^|\/)\.\.?(?:\/|$)/.test(key);
+/**
+ * A proxy or target that normalizes the path would apply the request to another key, or even another bucket. MinIO
+ * strips leading slashes. It rejects other empty segments, which are therefore safe to send.
+ */
+export function isAmbiguousKey(key: string): boolean {
+  return key.startsWith('/') || hasDotSegment(key);
 }
 
 /** Returns why an object cannot be replicated to any target, or null. */
 export function findObstacle(key: string, { content }: ObjectVersion): string | null {
   if (content.encryption?.kind === 'sse-c') return 'it is encrypted with SSE-C';
-  return hasDotSegment(key) ? 'its key has a "." or ".." segment' : null;
+  return isAmbiguousKey(key) ? 'its key starts with a slash or has a "." or ".." segment' : null;
 }
 
 /** Returns the headers of PutObject and CreateMultipartUpload. */

@@ -13,7 +13,7 @@ import {
   buildCopyHeaders,
   findObstacle,
   formatSourceId,
-  hasDotSegment,
+  isAmbiguousKey,
   isAheadOfSource,
   isCurrentCopy,
   isOwnCopy,
@@ -121,7 +121,7 @@ export class Replicator {
 
   /** Returns whether the key must be read again. Deletes only if the key's head records a delete. */
   async #delete(client: TargetClient, bucket: Bucket, key: string): Promise<boolean> {
-    const copy = hasDotSegment(key) ? null : await client.headObject(key);
+    const copy = isAmbiguousKey(key) ? null : await client.headObject(key);
     if (copy === null || !isOwnCopy(copy, bucket)) return false;
     const revision = await this.#deps.reader.findDeleteRevision(authorizeRead(bucket, key));
     if (isAheadOfSource(copy, bucket, revision)) return await this.#keepCopy(bucket, key, null);
