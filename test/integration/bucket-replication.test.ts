@@ -16,6 +16,10 @@ const PASS: Interceptor = (_request, forward) => forward();
 const OUTAGE: Interceptor = () => Promise.reject(new NoResponseError('connection refused', false));
 const DELETES = '<DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>';
 const SSE = 'x-amz-server-side-encryption';
+const IGNORE_SSE: Interceptor = async (_request, forward) => {
+  const response = await forward();
+  return { ...response, headers: new Map([...response.headers].filter(([name]) => name !== SSE)) };
+};
 const ADMIN = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 
 let source: S3Gateway;
@@ -231,10 +235,7 @@ describe('delivery', () => {
       [`${SSE}-customer-key-md5`]: hash('md5', key, 'base64'),
     });
     await put('sse-s3', 'a', { [SSE]: 'AES256' });
-    intercept = async (_request, forward) => {
-      const response = await forward();
-      return { ...response, headers: new Map([...response.headers].filter(([name]) => name !== SSE)) };
-    };
+    intercept = IGNORE_SSE;
     expect(await deliver()).toBe(0);
     expect(await verify()).toEqual(['not-replicable sse-c', 'missing sse-s3']);
   });
@@ -252,6 +253,33 @@ describe('delivery', () => {
     await target.send('PUT', '/copy//b');
     expect(await verify()).toEqual(['foreign /b']);
     expect(urls.filter((url) => url.includes('/copy//'))).toEqual([]);
+  });
+
+  test('a target that ignores encryption receives no encrypted object, and keeps the older copy', async () => {
+    await configure();
+    await put('key', 'old');
+    await deliver();
+    await put('key', 'secret', { [SSE]: 'AES256' });
+    const bodies: string[] = [];
+    intercept = (request, forward) => (bodies.push(String(request.body)), IGNORE_SSE(request, forward));
+    expect(await deliver()).toBe(0);
+    expect(bodies).not.toContain('secret');
+    expect([await readCopy('key'), await verify()]).toEqual(['old', ['outdated key']]);
+    expect((await target.send('GET', '/copy?uploads')).text).not.toContain('<Upload>');
+    intercept = PASS;
+    await runDailyComparison();
+    expect(await readCopy('key')).toBe('secret');
+  });
+
+  test('a plaintext copy of an encrypted object is reported and replaced', async () => {
+    await configure();
+    await put('key', 'secret', { [SSE]: 'AES256' });
+    await deliver();
+    const id = String((await target.send('HEAD', '/copy/key')).headers['x-amz-meta-dht-source']);
+    await target.send('PUT', '/copy/key', { body: 'secret', headers: { 'x-amz-meta-dht-source': id } });
+    expect(await verify()).toEqual(['outdated key']);
+    await runDailyComparison();
+    expect((await target.send('HEAD', '/copy/key')).headers[SSE]).toBe('AES256');
   });
 
   test('converges after an outage of the target', async () => {

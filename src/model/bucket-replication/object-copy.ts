@@ -29,7 +29,8 @@ export function formatSourceId(bucket: Bucket, { seq, protection }: ObjectVersio
 }
 
 export function isCurrentCopy(copy: TargetHeaders, bucket: Bucket, version: ObjectVersion): boolean {
-  const { size } = version.content;
+  const { size, encryption } = version.content;
+  if (encryption !== null && !copy.has(SSE_HEADER)) return false;
   const hasSameSize = Number(copy.get('content-length') ?? size) === size;
   return hasSameSize && copy.get(SOURCE_HEADER) === formatSourceId(bucket, version);
 }

@@ -58,6 +58,10 @@ export class TargetClient {
     this.#bucket = bucket;
   }
 
+  get bucketUrl(): string {
+    return `${this.#connection.endpoint}/${this.#bucket}`;
+  }
+
   /** A key that is limited to one bucket may not list buckets, but AccessDenied shows that its signature is valid. */
   async checkAccessKey(): Promise<void> {
     await this.#sendForXml('ListAllMyBucketsResult', 'GET', '', {}).catch((error: unknown) => {

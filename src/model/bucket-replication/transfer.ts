@@ -1,6 +1,8 @@
 /** Uploads one object version to a target, one buffered part at a time, so that signatures cover the data. */
 import { hash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -25,10 +27,14 @@ const PART_BYTES = 8 * 2 ** 20;
 const MAX_PARTS = 10_000;
 /** Per node. A target that hangs can hold only half of it. */
 const MEMORY_BYTES = 8 * PART_BYTES;
+const PROBE_MAX_AGE_MS = 60_000;
+const PROBE_BODY = Buffer.from('dht-encryption-check');
 
 export class Transfers {
   readonly #deps: LeaseDeps & { readonly sleeper: Sleeper };
   readonly #memory: FairSemaphore;
+  /** When each destination last passed the encryption probe, by bucket URL. */
+  readonly #probedAt = new LRUCache<string, MonotonicMs>({ max: 1024 });
 
   constructor(deps: LeaseDeps & { readonly sleeper: Sleeper }) {
     this.#deps = deps;
@@ -39,12 +45,39 @@ export class Transfers {
   async run(transfer: Transfer): Promise<void> {
     const { client, key, source, headers } = transfer;
     const { size } = source.version.content;
+    if (SSE_HEADER in headers) await this.#probeEncryption(transfer);
     if (size > PART_BYTES) return await this.#runWithLease(transfer);
     const put = (body: Buffer): Promise<HttpResponse['headers']> => client.putObject(key, headers, body);
     const response = await this.#withBytes(transfer, { offset: 0, length: size }, put);
-    if (isEncryptionHonored(headers, response)) return;
+    if (this.#confirmEncryption(transfer, response)) return;
     await client.deleteObject(key, response.get('x-amz-version-id'));
     throw createEncryptionError();
+  }
+
+  /**
+   * A target that ignores the request for encryption would replace the older copy with plaintext. An aborted upload
+   * finds that out and changes nothing. It needs a part, because MinIO confirms encryption only for parts.
+   */
+  async #probeEncryption(transfer: Transfer): Promise<void> {
+    const { client, key } = transfer;
+    const now = this.#deps.clock.monotonicNow();
+    const probedAt = this.#probedAt.get(client.bucketUrl);
+    if (probedAt !== undefined && elapsedMs(probedAt, now) < PROBE_MAX_AGE_MS) return;
+    const uploadId = await client.createUpload(key, { [SSE_HEADER]: 'AES256' });
+    try {
+      const response = await client.uploadPart(key, uploadId, 1, PROBE_BODY);
+      if (!this.#confirmEncryption(transfer, response)) throw createEncryptionError();
+      this.#probedAt.set(client.bucketUrl, now);
+    } finally {
+      await client.abortUpload(key, uploadId).catch(() => undefined);
+    }
+  }
+
+  /** Returns false, and discards the probe's result, if the target has ignored a request for encryption. */
+  #confirmEncryption({ client, headers }: Transfer, response: HttpResponse['headers']): boolean {
+    if (!(SSE_HEADER in headers) || response.has(SSE_HEADER)) return true;
+    this.#probedAt.delete(client.bucketUrl);
+    return false;
   }
 
   /** The key's other replicas take over a delivery after a minute, and would each upload the object again. */
@@ -67,7 +100,7 @@ export class Transfers {
   }
 
   async #uploadParts(transfer: Transfer, uploadId: string, lease: Lease): Promise<string[]> {
-    const { client, key, source, headers } = transfer;
+    const { client, key, source } = transfer;
     const { size } = source.version.content;
     const partBytes = Math.max(PART_BYTES, Math.ceil(size / MAX_PARTS));
     const etags: string[] = [];
@@ -76,8 +109,7 @@ export class Transfers {
       const upload = (body: Buffer): Promise<HttpResponse['headers']> =>
         client.uploadPart(key, uploadId, etags.length + 1, body);
       const response = await this.#withBytes(transfer, { offset, length: Math.min(partBytes, size - offset) }, upload);
-      // MinIO confirms encryption for each part, but not when the upload is created.
-      if (!isEncryptionHonored(headers, response)) throw createEncryptionError();
+      if (!this.#confirmEncryption(transfer, response)) throw createEncryptionError();
       etags.push(response.get('etag') ?? '');
     }
     return etags;
@@ -106,10 +138,6 @@ async function readRange(source: FoundObject, range: ByteRange): Promise<Buffer>
   }
   if (length !== range.length) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The object is shorter than its size.');
   return bytes;
-}
-
-function isEncryptionHonored(request: Fields, response: HttpResponse['headers']): boolean {
-  return !(SSE_HEADER in request) || response.has(SSE_HEADER);
 }
 
 function createEncryptionError(): TargetError {
