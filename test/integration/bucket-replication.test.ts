@@ -159,6 +159,31 @@ describe('PutBucketReplication', () => {
     expect((await source.send('GET', '/data?replication')).code).toBe('ReplicationConfigurationNotFoundError');
   });
 
+  test.each([
+    [200, 403, '<Error><Code>AccessDenied</Code></Error>'],
+    [200, 501, '<Error><Code>NotImplemented</Code></Error>'],
+    [400, 503, '<Error><Code>SlowDown</Code></Error>'],
+    [400, null, ''],
+    [400, 200, toConfig(rule('', 'arn:minio:replication::id:data'))],
+    [400, 200, toConfig(rule('', 'arn:aws:s3:::data'))],
+    [200, 200, toConfig(rule('', 'arn:aws:s3:::metadata'))],
+  ])("returns %d if reading the destination's rules yields %s %s", async (expected, status, text) => {
+    intercept = async (request, forward) => {
+      if (!request.url.includes('?replication')) return await forward();
+      if (status === null) return await OUTAGE(request, forward);
+      return { ...(await forward()), status, body: Buffer.from(text) };
+    };
+    expect((await putConfig(rule())).status).toBe(expected);
+  });
+
+  test('a new endpoint for a target in use must pass the destination check', async () => {
+    await target.send('PUT', '/data');
+    await configure(rule('', 'arn:aws:s3:::offsite/data'));
+    const response = await callApi('PUT', 'targets/offsite', { ...describeTarget(source), replace: true });
+    expect([response.status, await response.text()]).toEqual([400, expect.stringContaining('one-way')]);
+    expect(await source.replication.targets.list()).toMatchObject([{ endpoint: `http://${target.host}` }]);
+  });
+
   test('rejects cycles', async () => {
     await callApi('PUT', 'targets/self', describeTarget(source));
     expect((await putConfig(rule('', 'arn:aws:s3:::self/data'))).text).toContain('the source bucket itself');

@@ -36,9 +36,10 @@ async function listTargets(replication: BucketReplication): Promise<TargetListJs
 }
 
 function putTarget(
-  { targets }: BucketReplication,
+  replication: BucketReplication,
   { name, body }: JsonRequest<z.infer<typeof putTargetBody>>,
 ): Promise<TargetJson> {
   const key = { id: body.accessKey, secret: body.secretKey };
-  return targets.add(name, { endpoint: new URL(body.endpoint).origin, region: body.region, key }, body.replace);
+  const connection = { endpoint: new URL(body.endpoint).origin, region: body.region, key };
+  return replication.addTarget(name, connection, body.replace);
 }

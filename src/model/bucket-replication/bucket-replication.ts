@@ -21,8 +21,8 @@ import { isAmbiguousKey } from './object-copy.ts';
 import { ReplicationMetrics } from './replication-metrics.ts';
 import { isReplicated, Replicator } from './replicator.ts';
 import { Resync } from './resync.ts';
-import { TargetError } from './target-client.ts';
-import { Targets, type TargetsDeps } from './targets.ts';
+import { TargetClient, TargetError, type TargetConnection } from './target-client.ts';
+import { Targets, type Target, type TargetsDeps } from './targets.ts';
 import { Transfers } from './transfer.ts';
 
 export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
@@ -94,11 +94,14 @@ export class BucketReplication {
     if (!(await this.targets.exists(target)))
       throw new ModelError('InvalidRequest', `Target ${target} is not registered. See "dht target add".`);
     // Disabling all rules must work while the target is down.
-    if (config.rules.some(({ isEnabled }) => isEnabled))
-      await this.#checkDestination(bucket, config).catch((error: unknown) => {
-        if (!(error instanceof TargetError)) throw error;
-        throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
-      });
+    if (hasEnabledRule(config))
+      await this.targets
+        .connect(config.destination)
+        .then((client) => this.#checkDestination(client, bucket, config))
+        .catch((error: unknown) => {
+          if (!(error instanceof TargetError)) throw error;
+          throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
+        });
     await this.resync.register(bucket.name);
     await this.#deps.store.buckets.update(bucket, (current) => toSettings(current, config));
     void this.resync.runIfDue(bucket.name);
@@ -117,6 +120,18 @@ export class BucketReplication {
       if (target !== undefined) names.set(target, [...(names.get(target) ?? []), name]);
     }
     return names;
+  }
+
+  /**
+   * Like `Targets.add`, but a new endpoint must also pass the destination check of every bucket that uses the target.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID or DHT_ERR_CONFLICT.
+   */
+  async addTarget(name: string, connection: TargetConnection, mayReplace: boolean): Promise<Target> {
+    if (mayReplace && (await this.targets.find(name))?.endpoint !== connection.endpoint)
+      for (const bucketName of (await this.listBucketsByTarget()).get(name) ?? [])
+        await this.#checkNewEndpoint(bucketName, connection);
+    return await this.targets.add(name, connection, mayReplace);
   }
 
   /** @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if a bucket uses the target. */
@@ -138,7 +153,7 @@ export class BucketReplication {
   async verify(name: string, cursor: string | null): Promise<ComparisonPage> {
     const bucket = await this.#deps.store.buckets.findUncached(name);
     if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} does not exist.`);
-    if (!isReplicated(bucket) || !bucket.replication.rules.some(({ isEnabled }) => isEnabled))
+    if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
     return await comparePage(this.#comparison, bucket, cursor).catch((error: unknown) => {
       if (!(error instanceof TargetError)) throw error;
@@ -146,12 +161,26 @@ export class BucketReplication {
     });
   }
 
+  async #checkNewEndpoint(name: string, connection: TargetConnection): Promise<void> {
+    const bucket = await this.#deps.store.buckets.findUncached(name);
+    if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication)) return;
+    const client = new TargetClient(this.#deps, connection, bucket.replication.destination.bucket);
+    await this.#checkDestination(client, bucket, bucket.replication).catch((error: unknown) => {
+      if (!(error instanceof TargetError)) throw error;
+      throw new DhtError('DHT_ERR_REQUEST_INVALID', `The destination of ${name} cannot be used: ${error.message}`);
+    });
+  }
+
   /** A cycle would copy each object forever, and could overwrite new data with old. */
-  async #checkDestination({ name }: Bucket, { destination, rules }: ReplicationConfig): Promise<void> {
-    const client = await this.targets.connect(destination);
+  async #checkDestination(
+    client: TargetClient,
+    { name }: Bucket,
+    { destination, rules }: ReplicationConfig,
+  ): Promise<void> {
     // Without the permission to list, AWS answers HeadObject for a missing key with 403.
     await client.listKeys(null, 1);
-    if ((await client.listReplicationDestinations()).some((arn) => arn.endsWith(`/${name}`)))
+    // The bucket name follows a slash in this store's ARNs, and a colon in those of AWS and MinIO.
+    if ((await client.listReplicationDestinations()).some((arn) => arn.split(/[:/]/).at(-1) === name))
       throw new TargetError(`it is replicated to a bucket named ${name}, and replication must be one-way`);
     // An aborted upload tests the permission to write, and leaves nothing behind even under Object Lock.
     const suffix = `dht-replication-check-${this.#deps.random.hex(8)}`;
@@ -172,9 +201,13 @@ export class BucketReplication {
   }
 }
 
+function hasEnabledRule({ rules }: ReplicationConfig): boolean {
+  return rules.some(({ isEnabled }) => isEnabled);
+}
+
 function toSettings(bucket: Bucket, config: ReplicationConfig | null): Partial<BucketSettings> {
   const others = bucket.subscriptions.filter(({ id }) => id !== REPLICATION_SUBSCRIPTION);
   const own = { id: REPLICATION_SUBSCRIPTION, kind: 'latest-state' } as const;
-  const isActive = config?.rules.some(({ isEnabled }) => isEnabled) === true;
+  const isActive = config !== null && hasEnabledRule(config);
   return { replication: config, subscriptions: isActive ? [...others, own] : others };
 }

@@ -69,10 +69,13 @@ export class TargetClient {
     });
   }
 
-  /** Returns the destination ARNs of the bucket's own replication rules, or none if they cannot be read. */
+  /** Returns the destination ARNs of the bucket's own replication rules, or none if the target discloses none. */
   async listReplicationDestinations(): Promise<string[]> {
     const query = { replication: '' };
-    const root = await this.#sendForXml('ReplicationConfiguration', 'GET', '', { query }).catch(() => null);
+    const root = await this.#sendForXml('ReplicationConfiguration', 'GET', '', { query }).catch((error: unknown) => {
+      if (error instanceof TargetError && isUndisclosed(error)) return null;
+      throw error;
+    });
     return (root?.children ?? []).flatMap(({ children }) => children.map((child) => getChildText(child, 'Bucket')));
   }
 
@@ -173,6 +176,11 @@ export class TargetClient {
 export function encodeComponent(text: string): string {
   const escape = (character: string): string => `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
   return encodeURIComponent(text.toWellFormed()).replace(/[!'()*]/g, escape);
+}
+
+/** Whether a setting is absent, unsupported or forbidden. Any other error says nothing about it. */
+function isUndisclosed({ status, code }: TargetError): boolean {
+  return status === 404 || code === 'NotImplemented' || code === 'AccessDenied';
 }
 
 /** CompleteMultipartUpload can report an error in the body of a 200 response. */

@@ -42,9 +42,14 @@ export class Targets {
   }
 
   /** Bypasses the cache. */
-  async exists(name: string): Promise<boolean> {
+  async find(name: string): Promise<Target | null> {
     this.#cache.invalidate(TARGET_PREFIX + name);
-    return TARGET_NAME.test(name) && (await this.#cache.get(TARGET_PREFIX + name)) !== null;
+    const target = TARGET_NAME.test(name) ? await this.#cache.get(TARGET_PREFIX + name) : null;
+    return target && omitSecret(target);
+  }
+
+  async exists(name: string): Promise<boolean> {
+    return (await this.find(name)) !== null;
   }
 
   /**
