@@ -53,6 +53,8 @@ export interface AuthenticatorOptions {
    * resolves once it is known or rejects with a DhtError.
    */
   readonly resolveAuthMode?: () => Promise<void> | null;
+  /** Like `resolveAuthMode`, but reads only what this node has saved, so it needs no quorum. */
+  readonly restoreAuthMode?: () => Promise<void> | null;
   /** Returns the current contents of the tokens file. */
   readonly gatewayTokens: () => readonly BearerToken[];
   /** Returns the token derived from the cluster secret, or null if no secret is available. */
@@ -175,6 +177,7 @@ export class Authenticator {
         'DHT_ERR_UNAUTHORIZED',
         new S3Error('AccessDenied', 'The request is signed for a bucket.'),
       );
+    await this.#options.restoreAuthMode?.();
     // Only admin routes wait for `resolveAuthMode`: health and status must work before the cluster is readable.
     const result = await (role === 'own' && !this.#isOperatorToken(parseAuthorizationToken(req)?.token)
       ? this.authenticate(req, requestId)

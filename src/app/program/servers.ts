@@ -179,13 +179,12 @@ function createAuthenticator({
 }: AppContext): Authenticator {
   const { authRequirement } = services;
   const allowsAnonymous = (): boolean => isAuthDisabled(settings, state.tokens, authRequirement);
+  const isModeUnknown = (): boolean => authRequirement.isRequired === null && !settings.anonymous && allowsAnonymous();
   return new Authenticator(log, {
     hosts: { configured: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
     isAuthDisabled: allowsAnonymous,
-    resolveAuthMode: () =>
-      authRequirement.isRequired === null && !settings.anonymous && allowsAnonymous()
-        ? authRequirement.refresh()
-        : null,
+    resolveAuthMode: () => (isModeUnknown() ? authRequirement.refresh() : null),
+    restoreAuthMode: () => (isModeUnknown() ? authRequirement.restore() : null),
     gatewayTokens: () => state.tokens.current ?? [],
     findKey: (id, freshness) => services.findAccessKey(id, freshness),
     wallNow: () => clock.wallNow(),
