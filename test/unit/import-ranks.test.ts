@@ -150,7 +150,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   'cli-progress': ['commands', 'runtime'],
   commander: ['commands', 'config', 'program'],
   express: ['api'],
-  'lru-cache': ['documents', 'buckets', 'uploads', 'jobs', 'migration', 'api'],
+  'lru-cache': ['documents', 'buckets', 'uploads', 'jobs', 'migration', 'api', 'bucketReplication'],
   'mime-types': ['commands'],
   'p-map': [
     'commands',
