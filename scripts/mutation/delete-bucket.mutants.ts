@@ -93,7 +93,7 @@ export const MUTANTS: readonly Mutant[] = [
         'events.some(({ bucketId }) => bucketId === id) || (bucket',
         '(bucket',
       ],
-      ['a latest-state flag does not block DeleteBucket', 'Object.keys(dirty).length > 0', 'false'],
+      ['a latest-state flag does not block DeleteBucket', 'id && isDirty', 'id && false'],
       [
         'event segments do not block DeleteBucket',
         'decodeRow<EventSegment>(record).events.some(({ bucketId }) => bucketId === id)',

@@ -13,7 +13,7 @@ export const MUTANTS: readonly Mutant[] = [
       ["a user's key may have the ID of the root key", 'id === this.#deps.rootKey()?.id ||', ''],
       ["the root key replaces a user's key", 'existing.user !== ROOT ||', ''],
       ["a rotation revokes a user's key", '(await this.#keys.read(previousId))?.user === ROOT', 'true'],
-      ['a rotation keeps the previous root key', 'await this.deleteKey(previousId);', ';'],
+      ['a rotation keeps the previous root key', 'await this.#keys.delete(previousId);', ';'],
       ['a restart revokes the root key', '|| previousId === root.id', ''],
       ['a rotation keeps the previous secret', '(await this.#decryptSecret(existing)) === root.secret', 'true'],
     ],

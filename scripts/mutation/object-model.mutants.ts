@@ -153,7 +153,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/buckets/buckets.ts', TESTS, [
     [
       'DeleteBucket discards undelivered events',
-      'events.some(({ bucketId }) => bucketId === id) || (bucket?.id === id && Object.keys(dirty).length > 0)',
+      'events.some(({ bucketId }) => bucketId === id) || (bucket?.id === id && isDirty)',
       'false',
     ],
     [
