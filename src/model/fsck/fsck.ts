@@ -11,6 +11,7 @@ import type { ListedObject } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import { FIRST_CLIENT_NAME } from '../documents/reserved-names.ts';
 import { VersionRowScanner } from '../objects/noncurrent-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import { createLegacyRecordError, decodeHead } from '../records/record-codec.ts';
@@ -55,8 +56,6 @@ type Result = Step & { readonly problem: Problem | null };
 const CONCURRENCY = 16;
 const DEEP_CONCURRENCY = 4;
 const VERSION_PAGE_SIZE = 100;
-/** Skips the reserved names, which start with NUL. */
-const FIRST_NAME = { name: '\x01', isInclusive: true };
 const UNKNOWN_BUCKET: Problem = { cause: 'bucket-unknown', detail: 'The cluster has no record of its bucket.' };
 
 /**
@@ -87,7 +86,7 @@ class PageChecker {
   async run(): Promise<FsckPageJson> {
     const { prefix, isDeep } = this.#request;
     const start = this.#start;
-    const from = start === null ? FIRST_NAME : { name: start.name, isInclusive: start.seq !== null };
+    const from = start === null ? FIRST_CLIENT_NAME : { name: start.name, isInclusive: start.seq !== null };
     const listing = { prefix, from, delimiter: null, cursor: null, limit: this.#limits.keys, includesHidden: true };
     const { objects, cursor } = await readPage(this.#deps.registers, { ...listing, records: 'all' });
     if (start === null && objects.length === 0 && cursor === null) await this.#requireBucket();
