@@ -237,7 +237,7 @@ describe('delivery', () => {
     expect(await Promise.all(keys.map(readCopy))).toEqual(['a', null, null, null]);
   });
 
-  test('a large encrypted object is sent in parts, and a failed upload is aborted and repeated', async () => {
+  test('a large encrypted object uses a multipart upload, and a failed one is aborted and repeated', async () => {
     await configure();
     const body = randomBytes(9 * 2 ** 19).toString('hex');
     await put('large', body, { [SSE]: 'aws:kms' });

@@ -27,7 +27,7 @@ const rebalanceSchema = ringSchema.pick({ phase: true, moves: true });
 const POLL_INTERVAL_MS = 1000;
 /** Between progress lines if stderr is not a terminal. */
 const LOG_INTERVAL_MS = 10_000;
-/** A node that is down makes most versions under-replicated, which would bury the other findings in the text. */
+/** A node that is down makes most versions under-replicated, which would hide the other findings in the text. */
 const MAX_UNDER_REPLICATED_LINES = 20;
 
 export function registerFsckCommand(program: Command, context: CommandContext): void {

@@ -177,7 +177,7 @@ export class BucketReplication {
     { name }: Bucket,
     { destination, rules }: ReplicationConfig,
   ): Promise<void> {
-    // Without the permission to list, AWS answers HeadObject for a missing key with 403.
+    // Without the permission to list, AWS returns 403 to HeadObject for a missing key.
     await client.listKeys(null, 1);
     // The bucket name follows a slash in this store's ARNs, and a colon in those of AWS and MinIO.
     if ((await client.listReplicationDestinations()).some((arn) => arn.split(/[:/]/).at(-1) === name))

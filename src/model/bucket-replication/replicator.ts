@@ -97,7 +97,7 @@ export class Replicator {
   }
 
   /**
-   * Another node may deliver a newer state and clear the key's flag while this write is in flight. So whoever writes
+   * Another node may deliver a newer state and clear the key's flag while this write is in flight. So any writer
    * to the target reads the source again afterward. If it fails to, the periodic comparison finds the old copy.
    */
   async #converge(bucket: ReplicatedBucket, key: string, replicatesDeletes: boolean): Promise<void> {

@@ -24,7 +24,7 @@ export interface ResyncDeps extends ComparisonDeps, LeaseDeps {
 interface Progress {
   /** Identifies the bucket and the configuration to which the cursor belongs. Null before the first page. */
   readonly configId: string | null;
-  /** Null if no comparison is under way. */
+  /** Null if no comparison is in progress. */
   readonly cursor: string | null;
   /** Unix milliseconds. */
   readonly savedMs: number;

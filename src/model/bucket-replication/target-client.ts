@@ -19,7 +19,7 @@ export interface TargetClientDeps {
   readonly clock: Clock;
 }
 
-/** The target rejected a request or did not answer it. The message contains no secret. */
+/** The target rejected a request or did not respond. The message contains no secret. */
 export class TargetError extends Error {
   override readonly name = 'TargetError';
   /** Null if there was no response. */
@@ -41,7 +41,7 @@ interface Message {
 }
 
 const IDLE_TIMEOUT_MS = 20_000;
-/** A target may assemble a large object before it answers. */
+/** A target may assemble a large object before it responds. */
 const WRITE_IDLE_TIMEOUT_MS = 90_000;
 const MAX_ERROR_LENGTH = 300;
 
