@@ -167,6 +167,7 @@ export class FakeNode implements NodeService {
       key: 9,
       tokens: [9],
       zone: '',
+      machine: '',
       weight: 1,
       state: 'member' as const,
       liveness: 'alive' as const,

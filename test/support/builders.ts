@@ -32,6 +32,7 @@ export function buildMember(
     advertise: name,
     tokens: tokens as Position[],
     zone: '',
+    machine: '',
     weight: 1,
     state: 'member',
     ...overrides,

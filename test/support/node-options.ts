@@ -9,6 +9,7 @@ export const BASE_NODE_OPTIONS = {
   isAutoJoinDisabled: false,
   ring: { keyBits: 48, replicas: 3, tokensPerNode: 4, candidatesPerToken: 2 },
   zone: '',
+  machine: '',
   weight: 1,
   outAfterMs: null,
   metricsPerPeer: false,

@@ -16,7 +16,7 @@ export function findFinalReplicas(cluster: RingView, name: string): NodeId[] {
   const tokens = buildTokenRing(
     cluster.members
       .filter((m) => m.state !== 'leaving')
-      .map((m) => ({ nodeId: m.nodeId as NodeId, tokens: m.tokens as Position[], zone: m.zone })),
+      .map((m) => ({ nodeId: m.nodeId as NodeId, tokens: m.tokens as Position[], zone: m.zone, machine: m.machine })),
   );
   // `M` is the admin API's (Chord) name for the number of key bits.
   return buildPreferenceList(tokens, getNamePosition(name, cluster.M), cluster.replicationFactor);

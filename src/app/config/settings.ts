@@ -131,6 +131,11 @@ export const settingsSchema = z.object({
   zone: setting(matching('NAME', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), '', {
     help: 'Failure domain of this node. Replicas are placed in different zones if there are enough zones.',
   }),
+  machine: setting(matching('NAME', /^[\w.-]{1,253}$/, 'up to 253 letters, digits, dots, hyphens or underscores'), '', {
+    help:
+      'Failure domain of this node within its zone. Give nodes that share a host the same name, so that replicas are ' +
+      'placed on different hosts. By default, each node counts as a machine of its own.',
+  }),
   outAfter: setting(seconds(0, MONTH_SECONDS), 600, {
     help:
       'Time that a member may be down before it is automatically removed and its data is re-replicated, provided ' +

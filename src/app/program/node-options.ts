@@ -31,6 +31,7 @@ export function toNodeOptions(
       ...(isExplicit('candidates') && { candidatesPerToken: candidates }),
     },
     zone: settings.zone,
+    machine: settings.machine,
     weight: 1,
     // `outAfter` is the public setting for how many seconds a member may be down before it is removed automatically.
     outAfterMs: settings.outAfter === 0 ? null : settings.outAfter * 1000,

@@ -16,6 +16,7 @@ export interface JoiningNode {
   readonly name: string;
   readonly advertise: string;
   readonly zone: string;
+  readonly machine: string;
   readonly weight: number;
 }
 

@@ -158,11 +158,12 @@ export class Bootstrap {
       return null;
     }
     return this.createLayout(
-      members.map(({ from, zone, weight }) => ({
+      members.map(({ from, zone, machine, weight }) => ({
         nodeId: from.nodeId,
         name: from.name,
         advertise: from.advertise,
         zone,
+        machine,
         weight,
       })),
     );
@@ -170,14 +171,14 @@ export class Bootstrap {
 
   /** Builds the initial layout for this node and `others`. */
   createLayout(others: readonly JoiningNode[]): Layout {
-    const { self, zone, weight, ring } = this.#deps.options;
+    const { self, zone, machine, weight, ring } = this.#deps.options;
     const clusterId = self.nodeId as string as ClusterId;
-    return createInitialLayout({ ...ring, clusterId, members: [{ ...self, zone, weight }, ...others] });
+    return createInitialLayout({ ...ring, clusterId, members: [{ ...self, zone, machine, weight }, ...others] });
   }
 
   replyToDiscovery(id: number, layout: Layout | null, now: MonotonicMs): void {
     const { effectTracker, options } = this.#deps;
-    const { self, zone, weight, ring } = options;
+    const { self, zone, machine, weight, ring } = options;
     const reply: WhoAreYouReply = {
       kind: 'who-are-you-reply',
       from: self,
@@ -185,6 +186,7 @@ export class Bootstrap {
       clusterId: layout?.clusterId ?? null,
       promisedBootstrapNode: layout === null ? this.#promisedNodeId : null,
       zone,
+      machine,
       weight,
       keyBits: ring.keyBits,
     };

@@ -390,11 +390,11 @@ export class Join {
 
   #sendJoin(contact: JoinContact): void {
     const { effectTracker, metrics, options, failureDetector } = this.#deps;
-    const { self, zone, weight, ring, times } = options;
+    const { self, zone, machine, weight, ring, times } = options;
     failureDetector.ping(contact.target, () => undefined);
     effectTracker.request<'join'>(
       contact.target,
-      { kind: 'join', node: self, zone, weight, keyBits: ring.keyBits },
+      { kind: 'join', node: self, zone, machine, weight, keyBits: ring.keyBits },
       times.requestTimeoutMs,
       (result) => {
         if (this.#contact !== contact || this.#task === null) return;

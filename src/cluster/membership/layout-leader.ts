@@ -125,7 +125,7 @@ export class LayoutLeader {
     if (pendingJoin === undefined) {
       if (this.#joins.size >= MAX_PENDING_JOINS) return buildJoinReply('accepted', '');
       this.#joins.set(nodeId, {
-        joiningNode: { nodeId, name, advertise, zone: request.zone, weight: request.weight },
+        joiningNode: { nodeId, name, advertise, zone: request.zone, machine: request.machine, weight: request.weight },
         lastRequestAt: now,
       });
       this.#nextPlanAt = now;

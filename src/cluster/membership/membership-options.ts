@@ -22,6 +22,7 @@ export interface MembershipOptions {
   /** Persisted counter that increases on every start. */
   readonly bootCount: number;
   readonly zone: string;
+  readonly machine: string;
   readonly weight: number;
   /** Ring parameters for a cluster that this node bootstraps. To join a cluster, `keyBits` must match the cluster's. */
   readonly ring: TokenAllocationOptions;

@@ -30,6 +30,7 @@ export interface TokenRequest {
   /** `host:port`. */
   readonly name: string;
   readonly zone: string;
+  readonly machine: string;
   readonly weight: number;
 }
 
@@ -64,6 +65,7 @@ export function allocateTokens(
     nodeId: joiningNode.nodeId,
     tokens,
     zone: joiningNode.zone,
+    machine: joiningNode.machine,
     weight: joiningNode.weight,
   };
   const score = new BalanceScore([...existingMembers, self], options);

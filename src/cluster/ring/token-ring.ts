@@ -11,6 +11,7 @@ export interface TokenOwner {
   readonly nodeId: NodeId;
   readonly tokens: readonly Position[];
   readonly zone: string;
+  readonly machine: string;
 }
 
 export interface TokenRing {

@@ -225,6 +225,7 @@ export const ringSchema = z.object({
       key: int,
       tokens: z.array(int),
       zone: string,
+      machine: string,
       weight: number,
       state: z.enum(['joining', 'member', 'leaving', 'lost']),
       liveness,

@@ -19,7 +19,10 @@ export interface LayoutMember {
   readonly advertise: string;
   /** Ring positions of the member's tokens. tokens[0] is the hash of its host and port. */
   readonly tokens: readonly Position[];
+  /** The outer failure domain. Members without a label ('') count as one zone. */
   readonly zone: string;
+  /** The failure domain within the zone. A member without a label ('') counts as a machine of its own. */
+  readonly machine: string;
   /** Relative capacity (default 1). Token allocation targets a proportional share of the data. */
   readonly weight: number;
   /**

@@ -21,6 +21,8 @@ const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', '
 const REBALANCING_FLAG = 1;
 const RECOVERIES_FLAG = 2;
 const SYSTEM_RESTORE_FLAG = 4;
+/** Flag in a member's state byte: a machine label follows. Layouts of release 0.2 never set it. */
+const MACHINE_FLAG = 0x80;
 const MAX_LIST_LENGTH = 100_000;
 
 export function writeLayout(writer: BinaryWriter, layout: Layout): void {
@@ -51,7 +53,8 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
     });
     w.text(m.zone);
     w.f64(m.weight);
-    w.u8(MEMBER_STATES.indexOf(m.state));
+    w.u8(MEMBER_STATES.indexOf(m.state) | (m.machine === '' ? 0 : MACHINE_FLAG));
+    if (m.machine !== '') w.text(m.machine);
   });
   writer.list(layout.voters, writeIndex);
   writer.list(layout.ranges, (w, range) => {
@@ -102,9 +105,11 @@ export function readLayout(reader: BinaryReader): Layout {
     if (tokens.length === 0) throw new DecodeError('member without a token');
     const zone = r.text();
     const weight = r.f64();
-    const state = MEMBER_STATES[r.u8()];
+    const stateByte = r.u8();
+    const state = MEMBER_STATES[stateByte & ~MACHINE_FLAG];
     if (state === undefined || !(weight > 0)) throw new DecodeError('invalid member state or weight');
-    return { nodeId, name, advertise, tokens, zone, weight, state };
+    const machine = (stateByte & MACHINE_FLAG) === 0 ? '' : r.text();
+    return { nodeId, name, advertise, tokens, zone, machine, weight, state };
   });
   const readMember = (r: BinaryReader): NodeId => {
     const member = members[r.u16()];

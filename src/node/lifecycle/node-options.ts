@@ -60,6 +60,7 @@ export interface NodeOptions {
   /** The values of `ring` that the operator set. A node with other `keyBits` than its cluster cannot run at all. */
   readonly explicitRing?: Partial<Omit<RingOptions, 'keyBits'>>;
   readonly zone: string;
+  readonly machine: string;
   readonly weight: number;
   /** The --out-after setting: how long a member may be down before it is removed. Null disables automatic removal. */
   readonly outAfterMs: number | null;

@@ -53,7 +53,14 @@ export function planChange({ kind, name }: ChangeRequest, { members }: Layout): 
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid node address "${name}"; expected host:port.`);
     return {
       kind,
-      joiningNode: { nodeId: PLACEHOLDER_NODE_ID, name, advertise: name, zone: members[0]?.zone ?? '', weight: 1 },
+      joiningNode: {
+        nodeId: PLACEHOLDER_NODE_ID,
+        name,
+        advertise: name,
+        zone: members[0]?.zone ?? '',
+        machine: '',
+        weight: 1,
+      },
     };
   }
   const member = members.find((candidate) => candidate.name === name);

@@ -121,6 +121,7 @@ function buildMemberViews({
       key: m.tokens[0] ?? 0,
       tokens: m.tokens,
       zone: m.zone,
+      machine: m.machine,
       weight: m.weight,
       state: m.state,
       liveness: liveness(m.nodeId),

@@ -89,6 +89,7 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
       promisedBootstrapNode: field.optional(field.nodeId),
       /** This node's settings for the initial layout. `keyBits` must match on all initial nodes. */
       zone: field.address,
+      machine: field.address,
       weight,
       keyBits: field.u8,
     },
@@ -107,6 +108,7 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     fields: {
       node: field.nodeRef,
       zone: field.address,
+      machine: field.address,
       weight,
       /** The number of bits in a ring position on the joining node, which must match the cluster's. */
       keyBits: field.u8,

@@ -33,6 +33,7 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
         isAutoJoinDisabled: false,
         ring: options.ring,
         zone: '',
+        machine: '',
         weight: 1,
         outAfterMs: options.outAfterMs,
         metricsPerPeer: true,

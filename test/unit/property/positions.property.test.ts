@@ -120,7 +120,7 @@ describe('token allocation', () => {
   ): LayoutMember[] {
     const members: LayoutMember[] = [];
     for (const name of names) {
-      const joiningNode = { nodeId: toHashedNodeId(name), name, zone: '', weight: 1 };
+      const joiningNode = { nodeId: toHashedNodeId(name), name, zone: '', machine: '', weight: 1 };
       members.push({
         ...joiningNode,
         advertise: name,
@@ -142,7 +142,13 @@ describe('token allocation', () => {
         (names, bits, tokensPerNode, candidatesPerToken, replicas) => {
           const options = { keyBits: bits, replicas, tokensPerNode, candidatesPerToken };
           const members = addMembers(names.slice(1), options);
-          const joiningNode = { nodeId: toHashedNodeId(names[0] ?? ''), name: names[0] ?? '', zone: '', weight: 1 };
+          const joiningNode = {
+            nodeId: toHashedNodeId(names[0] ?? ''),
+            name: names[0] ?? '',
+            zone: '',
+            machine: '',
+            weight: 1,
+          };
           const tokens = allocateTokens(joiningNode, members, options);
           expect(allocateTokens(joiningNode, [...members].reverse(), options)).toEqual(tokens);
           const [host = '', port = ''] = (names[0] ?? '').split(':');

@@ -38,7 +38,7 @@ export interface RingMemberDeps {
   readonly events: MembershipDriverEvents;
 }
 
-export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'weight' | 'ring'> {
+export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'machine' | 'weight' | 'ring'> {
   /** How long a member may be down before it is removed automatically. Null disables removal. */
   readonly outAfterMs: number | null;
   readonly metricsPerPeer: boolean;
@@ -77,7 +77,7 @@ export class RingMember {
 
   #buildMembership(
     { clock, random, meter, rules, store, authorizeBootstrap, events }: RingMemberDeps,
-    { zone, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
+    { zone, machine, weight, ring, outAfterMs, metricsPerPeer, tuning }: RingMemberOptions,
     names: Pick<PeerIdentity, 'name' | 'advertise'>,
   ): Membership {
     const detectorMetrics = registerFailureDetectorMetrics(meter, { isPerPeer: metricsPerPeer }, () => ({
@@ -102,6 +102,7 @@ export class RingMember {
         self: { ...names, nodeId: store.nodeId },
         bootCount: store.bootCount,
         zone,
+        machine,
         weight,
         ring,
         needsBootstrapAuthorization: authorizeBootstrap !== null,

@@ -40,7 +40,7 @@ const NAMES = ['n0:1', 'n1:1', 'n2:1', 'n3:1', 'n4:1'];
 
 export function createJoiningNode(index: number): JoiningNode {
   const name = assertDefined(NAMES[index], 'a name');
-  return { nodeId: replicaId(index), name, advertise: name, zone: '', weight: 1 };
+  return { nodeId: replicaId(index), name, advertise: name, zone: '', machine: '', weight: 1 };
 }
 
 export function createScopeLayout(count: number, replicas: number): Layout {

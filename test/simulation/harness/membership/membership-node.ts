@@ -86,6 +86,7 @@ export class MembershipNode {
         self: { nodeId, name: this.name, advertise: this.name },
         bootCount,
         zone: '',
+        machine: '',
         weight: 1,
         ring: this.#tokenOptions,
         needsBootstrapAuthorization: this.#needsBootstrapAuthorization,

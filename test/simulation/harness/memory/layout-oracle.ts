@@ -89,6 +89,7 @@ export class LayoutOracle {
       advertise: name,
       tokens: [i as Position],
       zone: '',
+      machine: '',
       weight: 1,
       state: 'member',
     }));

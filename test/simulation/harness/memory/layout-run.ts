@@ -95,6 +95,7 @@ class LayoutRun {
     });
     const options: MemoryNodeOptions = {
       zone: '',
+      machine: '',
       weight: 1,
       ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 1, candidatesPerToken: 1 },
       outAfterMs: 1_000,
@@ -175,6 +176,7 @@ class LayoutRun {
         name,
         advertise: name,
         zone: '',
+        machine: '',
         weight: 1,
       })),
     });

@@ -123,6 +123,7 @@ class RegisterRun {
     };
     const options = {
       zone: '',
+      machine: '',
       weight: 1,
       ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 1, candidatesPerToken: 1 },
       outAfterMs: null,

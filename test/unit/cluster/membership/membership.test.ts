@@ -244,6 +244,7 @@ describe('leaving', () => {
         kind: 'join',
         node: { nodeId, name: d, advertise: d },
         zone: '',
+        machine: '',
         weight: 1,
         keyBits: RING_CONFIG.keyBits,
       },

@@ -39,7 +39,7 @@ const bootstrapLayout = (bootstrapNode: string): Layout =>
   });
 
 function buildEmptyNodeReply(name: string, promisedBootstrapNode: NodeId | null): WhoAreYouReply {
-  const node = { from: toNodeRef(name), zone: '', weight: 1, keyBits: RING.keyBits };
+  const node = { from: toNodeRef(name), zone: '', machine: '', weight: 1, keyBits: RING.keyBits };
   return { ...node, kind: 'who-are-you-reply', state: 'empty', clusterId: null, promisedBootstrapNode };
 }
 
@@ -57,6 +57,7 @@ class MachineDriver {
         self: toNodeRef(name),
         bootCount: 1,
         zone: '',
+        machine: '',
         weight: 1,
         ring: RING,
         needsBootstrapAuthorization: false,

@@ -49,7 +49,7 @@ export function buildStableLayout(
 }
 
 export function buildJoiningNode(name: string, zone = '', nodeId: NodeId = toHashedNodeId(name)): JoiningNode {
-  return { nodeId, name, advertise: name, zone, weight: 1 };
+  return { nodeId, name, advertise: name, zone, machine: '', weight: 1 };
 }
 
 export const position = (value: number): Position => value as Position;

@@ -17,7 +17,7 @@ interface NodeSpec {
 function addNodesInOrder(specs: readonly NodeSpec[], options = DEFAULTS): LayoutMember[] {
   const members: LayoutMember[] = [];
   for (const { name, weight = 1, zone = '' } of specs) {
-    const joiningNode = { nodeId: toHashedNodeId(name), name, advertise: name, zone, weight };
+    const joiningNode = { nodeId: toHashedNodeId(name), name, advertise: name, zone, machine: '', weight };
     members.push({ ...joiningNode, tokens: allocateTokens(joiningNode, members, options), state: 'member' });
   }
   return members;
@@ -92,7 +92,7 @@ describe('token allocation', () => {
 
   test('is independent of member order', () => {
     const members = addNodesInOrder(createNodeSpecs(6, (i) => `n${i}:1`));
-    const joiningNode = { nodeId: toHashedNodeId('x:1'), name: 'x:1', zone: '', weight: 1 };
+    const joiningNode = { nodeId: toHashedNodeId('x:1'), name: 'x:1', zone: '', machine: '', weight: 1 };
     expect(allocateTokens(joiningNode, [...members].reverse(), DEFAULTS)).toEqual(
       allocateTokens(joiningNode, members, DEFAULTS),
     );
