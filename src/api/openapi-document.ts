@@ -87,6 +87,7 @@ const SCHEMAS = {
   Preview: api.previewSchema,
   Explanation: api.explanationSchema,
   FsckPage: api.fsckPageSchema,
+  FsckResults: api.fsckResultsSchema,
   Listing: api.listPageSchema,
   User: api.userSchema,
   UserList: api.userListSchema,
@@ -541,6 +542,20 @@ const STATUS_PATHS: Paths = {
         400: problemResponse('A parameter is invalid.'),
         404: problemResponse('The prefix matches neither a bucket nor an object.'),
         503: problemResponse('The keys cannot be listed, because a token range has no quorum or the node is starting.'),
+      },
+    },
+  },
+  '/v1/fsck/results': {
+    get: {
+      summary: 'Get the stored results of dht fsck (requires the admin role, "own")',
+      responses: { 200: jsonResponse('The last runs and the known damage.', 'FsckResults') },
+    },
+    post: {
+      summary: 'Store the result of a completed run of dht fsck (requires the admin role, "own")',
+      requestBody: jsonBody(api.fsckReportSchema),
+      responses: {
+        200: jsonResponse('The results, including this run.', 'FsckResults'),
+        400: problemResponse('Invalid body.'),
       },
     },
   },

@@ -50,6 +50,24 @@ describe('admin API', () => {
     fixture.maintenanceReason = null;
   });
 
+  test('stores the result of a check, and exports its counts but no names as metrics', async () => {
+    const counts = { versions: 7, bytes: 3, damaged: 1, unavailable: 0, unverifiable: 0, underReplicated: 2 };
+    const findings = [{ name: 'photos/broken', versionId: 'null', cause: 'part-missing' }];
+    const report = { prefix: '', isDeep: true, durationMs: 5, inconclusive: 0, findings, ...counts };
+    const post = (body: object): Promise<Response> =>
+      fixture.fetchAdmin('/v1/fsck/results', { method: 'POST', body: JSON.stringify(body) });
+    const read = async (): Promise<unknown> => (await fixture.fetchAdmin('/v1/fsck/results')).json();
+    for (const invalid of [{ damaged: 0 }, { versions: -1 }, { prefix: 'other/' }])
+      expect((await post({ ...report, ...invalid })).status).toBe(400);
+    expect(await read()).toMatchObject({ lastRun: null, damaged: 0 });
+    expect((await post(report)).status).toBe(200);
+    expect(await read()).toMatchObject({ lastRun: counts, damaged: 1, listed: findings });
+    const metrics = await (await fixture.fetchAdmin('/metrics')).text();
+    expect(metrics).toContain('dht_fsck_damaged_versions 1\n');
+    expect(metrics).toContain('dht_fsck_last_run_versions{status="under_replicated"} 2\n');
+    expect(metrics).not.toContain('broken');
+  });
+
   test('returns the hash ring, and URL-decodes the lookup key exactly once', async () => {
     expect(await (await fixture.fetchAdmin('/v1/ring')).json()).toEqual(fixture.node.ring());
     expect(await (await fixture.fetchAdmin('/v1/ring/lookup?name=a%2525+b%2Fc')).json()).toMatchObject({

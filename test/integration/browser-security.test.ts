@@ -160,6 +160,8 @@ describe('cross-site request protection', () => {
     ['admin', 'GET', '/v1/ring'],
     ['admin', 'GET', '/v1/ring/lookup?name=here'],
     ['admin', 'GET', '/v1/fsck'],
+    ['admin', 'GET', '/v1/fsck/results'],
+    ['admin', 'POST', '/v1/fsck/results'],
     ['admin', 'GET', '/v1/events'],
     ['admin', 'GET', '/metrics'],
     ['admin', 'GET', '/v1/openapi.json'],

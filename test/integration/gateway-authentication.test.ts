@@ -181,6 +181,7 @@ describe('admin port with bearer tokens', () => {
     '/v1/ring',
     '/v1/ring/lookup?name=secret.txt',
     '/v1/fsck',
+    '/v1/fsck/results',
     '/v1/ring/capacity',
     '/v1/ring/preview?add=',
     '/v1/events',
@@ -240,7 +241,13 @@ describe('admin port with bearer tokens', () => {
 
   test('shows object keys and digests only to administrators', async () => {
     await start(OPERATOR_TOKEN);
-    for (const path of ['/v1/node?files=true', '/v1/node?limit=1&files=true', '/v1/ring/lookup?name=a', '/v1/fsck']) {
+    for (const path of [
+      '/v1/node?files=true',
+      '/v1/node?limit=1&files=true',
+      '/v1/ring/lookup?name=a',
+      '/v1/fsck',
+      '/v1/fsck/results',
+    ]) {
       expect([path, await getStatus(path, bearer(ANNA_TOKEN))]).toEqual([path, 401]);
       expect([path, await getStatus(path, bearer(OPERATOR_TOKEN))]).toEqual([path, 200]);
     }

@@ -123,6 +123,7 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/ring',
     '/v1/ring/lookup',
     '/v1/fsck',
+    '/v1/fsck/results',
     '/v1/ring/capacity',
     '/v1/ring/preview',
     '/v1/ring/remove',

@@ -127,7 +127,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   migration: [...MODEL_WRITES, 'identity'],
   export: [...MODEL_WRITES, 'objects'],
   bucketReplication: [...MODEL_WRITES, 's3Client', 'identity', 'objects', 'jobs'],
-  model: [...MODEL_WRITES, 'objects', 'jobs'],
+  model: [...MODEL_WRITES, 'objects', 'jobs', 'fsck'],
   lifecycle: upToRank(7),
   canary: ['domain', 'ports', 's3Client'],
   api: [...MODEL_WRITES, 'status', 'identity', 'objects', 'jobs', 'fsck', 'bucketReplication', 'model'],

@@ -396,6 +396,16 @@ groups:
           summary: "Objects are missing from the off-site copy."
           description: "Bucket replication in {{ $labels.namespace }} keeps failing, or has skipped objects that it cannot replicate."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtBucketReplicationIncomplete.md
+      - alert: DhtObjectsDamaged
+        expr: |
+          max by (namespace, job) (dht_fsck_damaged_versions{job="dht"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "dht fsck has found damaged object versions."
+          description: "{{ $value }} object versions in {{ $labels.namespace }} cannot be read completely."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtObjectsDamaged.md
       - alert: DhtLifecycleBacklog
         expr: |
           max by (namespace, job, instance) (dht_jobs_scan_age_seconds{job="dht"}) > 86400 or max by (namespace, job, instance) (dht_jobs_backlog_items{job="dht",kind=~"lifecycle|orphans"}) > 0

@@ -5,7 +5,13 @@
  */
 import type { IncomingMessage, RequestListener } from 'node:http';
 import type { Router } from 'express';
-import type { ExplanationJson, FsckPageJson, NodeJson, SignInLinkJson } from '../../common/domain/api-types.ts';
+import {
+  fsckReportSchema,
+  type ExplanationJson,
+  type FsckPageJson,
+  type NodeJson,
+  type SignInLinkJson,
+} from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { checkPage } from '../../model/fsck/fsck.ts';
@@ -65,6 +71,9 @@ export interface AdminDeps extends HealthDeps {
 /** The routes that diagnose or recover a cluster, and so must accept the root key without a quorum. */
 const RECOVERY_PATHS = ['/v1/ring', '/v1/node', '/v1/events', '/metrics'];
 
+/** Enough for a report in which every name has the maximum length and needs escaping. */
+const MAX_FSCK_REPORT_BYTES = 512 * 1024;
+
 export function createAdminApp(deps: AdminDeps, { version }: { readonly version: string }): RequestListener {
   const { requestIds, metrics, clock } = deps;
   const app = createExpressApp(requestIds);
@@ -102,6 +111,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     .all(rejectUnlessGet);
   addStatusRoutes(app.router, deps);
   addManagementRoutes(app.router, deps);
+  addFsckResultRoutes(app.router, deps);
   app.use(requireViewer);
   addFallbackHandlers(app, deps);
   return app;
@@ -196,6 +206,17 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
     .all(requireRole('own', deps))
     .post((req, res) => sendJson(res, 200, createSignInLink(deps, req), requestIds.next()))
     .all(rejectUnlessPost);
+}
+
+function addFsckResultRoutes(router: Router, deps: AdminDeps): void {
+  const jsonHandler = jsonMiddleware(deps.requestIds, deps.node);
+  const options = { schema: fsckReportSchema, maxBytes: MAX_FSCK_REPORT_BYTES };
+  router
+    .route('/v1/fsck/results')
+    .all(requireRole('own', deps))
+    .get(jsonHandler({}, () => deps.store.fsckResults.read()))
+    .post(jsonHandler(options, (_node, { body }) => deps.store.fsckResults.record(body)))
+    .all(methodNotAllowed('GET, HEAD, POST', deps.requestIds));
 }
 
 function explainPlacement(node: NodeService, req: IncomingMessage): Promise<ExplanationJson> {

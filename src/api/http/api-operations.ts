@@ -37,6 +37,8 @@ const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^POST \/v1\/kms\/keys\/(?<targetKmsKey>[^/]+)\/disable$/, 'DisableKmsKey'],
   [/^POST \/v1\/kms\/keys\/(?<targetKmsKey>[^/]+)\/enable$/, 'EnableKmsKey'],
   [/^GET \/v1\/fsck$/, 'CheckObjects'],
+  [/^GET \/v1\/fsck\/results$/, 'GetCheckResults'],
+  [/^POST \/v1\/fsck\/results$/, 'RecordCheckResults'],
   [/^GET \/v1\/targets$/, 'ListReplicationTargets'],
   [/^PUT \/v1\/targets\/(?<replicationTarget>[^/]+)$/, 'PutReplicationTarget'],
   [/^DELETE \/v1\/targets\/(?<replicationTarget>[^/]+)$/, 'DeleteReplicationTarget'],

@@ -1,18 +1,22 @@
 /** `dht fsck`, and the same report at the end of `dht recover`. */
 import type { Command } from 'commander';
 import {
-  FSCK_STATUSES,
   fsckPageSchema,
+  fsckResultsSchema,
+  MAX_LISTED_DAMAGE,
   ringSchema,
   type FsckFindingJson,
   type FsckPageJson,
+  type FsckReportJson,
+  type FsckResultsJson,
+  type FsckRunJson,
 } from '../../common/domain/api-types.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { sleep, type CommandContext, type CommandDeps } from './command-context.ts';
 import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
-import { CLEAR_LINE, escapeControlCharacters, formatBytes, printNotice, ResultWriter } from './output.ts';
+import { CLEAR_LINE, escapeControlCharacters, formatBytes, printNotice, printResult, ResultWriter } from './output.ts';
 
 export interface FsckOptions {
   readonly prefix: string;
@@ -23,8 +27,12 @@ export interface FsckOptions {
   readonly waitSeconds: number | null;
 }
 
+type Totals = Omit<FsckRunJson, 'prefix' | 'isDeep' | 'finishedAt'>;
+
+const HELP = 'see docs/operations/fsck.md';
 const rebalanceSchema = ringSchema.pick({ phase: true, moves: true });
 const POLL_INTERVAL_MS = 1000;
+const RESULTS_PATH = '/v1/fsck/results';
 /** Between progress lines if stderr is not a terminal. */
 const LOG_INTERVAL_MS = 10_000;
 /** A node that is down makes most versions under-replicated, which would hide the other findings in the text. */
@@ -33,10 +41,14 @@ const MAX_UNDER_REPLICATED_LINES = 20;
 export function registerFsckCommand(program: Command, context: CommandContext): void {
   program
     .command('fsck')
-    .description('check every object version and name the damaged ones; changes nothing')
+    .description('check every object version and name the damaged ones; changes no object')
     .argument('[bucket[/prefix]]', 'check only these objects', parseNonEmpty)
     .option('--deep', 'also read every byte of every replica')
-    .action((target: string | undefined, { deep = false }: { deep?: boolean }) => {
+    .option('--last', 'show the stored results instead of checking')
+    .action((target: string | undefined, { deep = false, last = false }: { deep?: boolean; last?: boolean }) => {
+      if (last && (deep || target !== undefined))
+        throw new CommandFailure(EXIT.USAGE, '--last cannot be combined with --deep or a bucket');
+      if (last) return printStoredResults(context);
       const prefix = target === undefined || target.includes('/') ? (target ?? '') : `${target}/`;
       return runFsck(context, { prefix, isDeep: deep, waitSeconds: null });
     });
@@ -56,13 +68,58 @@ export async function runFsck(context: CommandContext, options: FsckOptions): Pr
       progress.clear();
       report.add(page);
       ({ cursor } = page);
-      if (cursor !== null) progress.show(`${report.formatTotals()} Now at ${page.lastKey}`);
+      if (cursor !== null) progress.show(`${formatTotals(report.totals)} Now at ${page.lastKey}`);
     }
   } catch (error) {
     progress.clear();
     throw error instanceof CommandFailure ? report.abort(error) : error;
   }
+  await storeResult(context, client, report.summarize());
   report.finish();
+}
+
+/** A failure does not change the exit code, which reports the state of the objects. */
+async function storeResult({ deps }: CommandContext, client: NodeClient, report: FsckReportJson): Promise<void> {
+  try {
+    const { damaged } = await client.callAdmin(fsckResultsSchema, RESULTS_PATH, report);
+    if (damaged > report.damaged)
+      printNotice(deps.terminal, 'other runs found damage that this run did not clear; see "dht fsck --last"');
+  } catch (error) {
+    if (!(error instanceof CommandFailure)) throw error;
+    printNotice(deps.terminal, `could not store the result for the console and the metrics: ${error.message}`);
+  }
+}
+
+async function printStoredResults(context: CommandContext): Promise<void> {
+  const results = await new NodeClient(context).getAdmin(fsckResultsSchema, RESULTS_PATH);
+  printResult(context, results, formatResults(results));
+  if (results.damaged > 0)
+    throw new ReportedFailure(EXIT.ERROR, `known damage in ${formatVersionCount(results.damaged)}; ${HELP}`);
+}
+
+function formatResults({ lastRun, lastFullRun, listed, overflow }: FsckResultsJson): string[] {
+  if (lastRun === null) return ['No check has completed yet. Run "dht fsck".'];
+  const lines = listed.map(
+    ({ name, versionId, cause, isDeep }) =>
+      `damaged  ${name}  version ${versionId ?? 'unknown'}  ${cause}${isDeep ? '  (found by --deep)' : ''}`,
+  );
+  if (overflow !== null) lines.push(`... and more; to list them, repeat the ${formatScope(overflow)}.`);
+  lines.push(`Last run: ${formatRun(lastRun)}`);
+  if (lastRun.prefix !== '') lines.push(`Last full run: ${lastFullRun === null ? 'never' : formatRun(lastFullRun)}`);
+  return lines;
+}
+
+function formatRun(run: FsckRunJson): string {
+  return `${run.finishedAt}, ${formatScope(run)}. ${formatTotals(run)}`;
+}
+
+function formatScope({ prefix, isDeep }: Pick<FsckRunJson, 'prefix' | 'isDeep'>): string {
+  return `${isDeep ? 'deep ' : ''}check of ${prefix === '' ? 'all objects' : `"${prefix}"`}`;
+}
+
+function formatTotals({ versions, bytes, damaged, unavailable, unverifiable, underReplicated }: Totals): string {
+  const counts = `${damaged} damaged, ${unavailable} unavailable, ${unverifiable} unverifiable`;
+  return `Checked ${formatVersionCount(versions)} (${formatBytes(bytes)}): ${counts}, ${underReplicated} under-replicated.`;
 }
 
 async function waitForRebalance(context: CommandContext, progress: ProgressLine, seconds: number): Promise<void> {
@@ -90,6 +147,9 @@ class Report {
   readonly #options: FsckOptions;
   readonly #findings: ResultWriter;
   readonly #counts = { damaged: 0, unavailable: 0, unverifiable: 0, 'under-replicated': 0 };
+  readonly #damaged: FsckReportJson['findings'][number][] = [];
+  readonly #startedAt: MonotonicMs;
+  #inconclusive = 0;
   #versions = 0;
   #bytes = 0;
   #lastKey: string | null = null;
@@ -98,6 +158,7 @@ class Report {
   constructor(context: CommandContext, options: FsckOptions) {
     this.#context = context;
     this.#options = options;
+    this.#startedAt = context.deps.clock.monotonicNow();
     this.#findings = new ResultWriter(context.deps.terminal, context.flags.json, true);
   }
 
@@ -107,24 +168,37 @@ class Report {
     this.#bytes += bytes;
     this.#lastKey = lastKey;
     for (const finding of findings) {
+      this.#recordFinding(finding);
       const count = ++this.#counts[finding.status];
       if (this.#context.flags.json || finding.status !== 'under-replicated' || count <= MAX_UNDER_REPLICATED_LINES)
         this.#findings.write(finding, formatFinding(finding));
     }
   }
 
-  formatTotals(): string {
-    const counts = FSCK_STATUSES.map((status) => `${this.#counts[status]} ${status}`).join(', ');
-    return `Checked ${formatVersionCount(this.#versions)} (${formatBytes(this.#bytes)}): ${counts}.`;
+  get totals(): Totals {
+    const { 'under-replicated': underReplicated, ...counts } = this.#counts;
+    return { versions: this.#versions, bytes: this.#bytes, ...counts, underReplicated };
+  }
+
+  summarize(): FsckReportJson {
+    const { prefix, isDeep } = this.#options;
+    const durationMs = Math.ceil(elapsedMs(this.#startedAt, this.#context.deps.clock.monotonicNow()));
+    return { prefix, isDeep, ...this.totals, durationMs, inconclusive: this.#inconclusive, findings: this.#damaged };
+  }
+
+  #recordFinding({ status, bucket, key, versionId, cause }: FsckFindingJson): void {
+    if (status === 'damaged' && this.#damaged.length < MAX_LISTED_DAMAGE)
+      this.#damaged.push({ name: formatName(bucket, key), versionId, cause });
+    // No run can decrypt SSE-C data, so that cause hides nothing that another run could have found.
+    if (status === 'unavailable' || (status === 'unverifiable' && cause !== 'sse-c')) this.#inconclusive++;
   }
 
   /** @throws ReportedFailure if any version is damaged or could not be checked. */
   finish(): void {
     this.#end(null);
     const { damaged, unavailable, unverifiable } = this.#counts;
-    const help = 'see docs/operations/fsck.md';
-    if (damaged > 0) throw new ReportedFailure(EXIT.ERROR, `found damage in ${formatVersionCount(damaged)}; ${help}`);
-    const message = `could not check ${formatVersionCount(unavailable + unverifiable)}; ${help}`;
+    if (damaged > 0) throw new ReportedFailure(EXIT.ERROR, `found damage in ${formatVersionCount(damaged)}; ${HELP}`);
+    const message = `could not check ${formatVersionCount(unavailable + unverifiable)}; ${HELP}`;
     if (unavailable > 0) throw new ReportedFailure(EXIT.UNAVAILABLE, message);
     if (unverifiable > 0) throw new ReportedFailure(EXIT.CONFLICT, message);
   }
@@ -151,18 +225,17 @@ class Report {
 
   #end(failure: CommandFailure | null): void {
     const { flags, deps } = this.#context;
-    const { 'under-replicated': underReplicated, ...counts } = this.#counts;
+    const { totals } = this;
     this.#findings.end();
     if (flags.json) {
       const { prefix, isDeep, parent } = this.#options;
-      const totals = { versions: this.#versions, bytes: this.#bytes, ...counts, underReplicated };
       const error = failure && { message: failure.message, code: failure.code };
       const rest = JSON.stringify({ prefix, isDeep, isComplete: failure === null, ...totals, ...(error && { error }) });
       return deps.terminal.print(`,${rest.slice(1)}${parent === undefined ? '' : '}'}\n`);
     }
-    const omitted = underReplicated - MAX_UNDER_REPLICATED_LINES;
+    const omitted = totals.underReplicated - MAX_UNDER_REPLICATED_LINES;
     if (omitted > 0) deps.terminal.print(`... and ${omitted} more under-replicated; --json lists all.\n`);
-    deps.terminal.print(`${failure === null ? '' : 'Incomplete. '}${this.formatTotals()}\n`);
+    deps.terminal.print(`${failure === null ? '' : 'Incomplete. '}${formatTotals(totals)}\n`);
   }
 }
 
@@ -190,8 +263,11 @@ class ProgressLine {
 }
 
 function formatFinding({ status, bucket, key, versionId, cause, detail }: FsckFindingJson): string {
-  const name = bucket === null ? key : `${bucket}/${key}`;
-  return `${status}  ${name}  version ${versionId ?? 'unknown'}  ${cause}: ${detail}`;
+  return `${status}  ${formatName(bucket, key)}  version ${versionId ?? 'unknown'}  ${cause}: ${detail}`;
+}
+
+function formatName(bucket: string | null, key: string): string {
+  return bucket === null ? key : `${bucket}/${key}`;
 }
 
 function formatVersionCount(count: number): string {

@@ -147,20 +147,30 @@ export class NodeClient {
     return pages;
   }
 
+  getAdmin<T>(schema: z.ZodType<T>, path: string): Promise<T> {
+    return this.callAdmin(schema, path);
+  }
+
   /**
-   * Sends a GET to the admin port. The privileged admin token is sent only if the node rejects the user's token, or
-   * responds with 503, as it does if it needs a quorum to verify that token.
+   * Sends a request to the admin port, with retries. The privileged admin token is sent only if the node rejects the
+   * user's token, or responds with 503, as it does if it needs a quorum to verify that token.
+   *
+   * @param body - Makes the request a POST, which must be idempotent.
    */
-  async getAdmin<T>(schema: z.ZodType<T>, path: string): Promise<T> {
+  async callAdmin<T>(schema: z.ZodType<T>, path: string, body?: object): Promise<T> {
     const origin = resolveAdminUrl(this.#context);
     const userAuth = await this.#getUserAuth();
     let adminAuth: Headers | null = null;
+    const send = (auth: Headers): Promise<HttpResponse> =>
+      body === undefined
+        ? this.#send('GET', origin + path, auth)
+        : this.#send('POST', origin + path, { 'content-type': 'application/json', ...auth }, body);
     const response = await readWithRetries(this.#context.deps.clock, () =>
-      this.#send('GET', origin + path, adminAuth ?? userAuth).catch(async (error: unknown) => {
+      send(adminAuth ?? userAuth).catch(async (error: unknown) => {
         if (adminAuth !== null || !isAuthenticationFailure(error)) throw error;
         adminAuth = await this.#getAdminAuth();
         if (adminAuth === null) throw error;
-        return await this.#send('GET', origin + path, adminAuth);
+        return await send(adminAuth);
       }),
     );
     return parseJsonResponse(schema, response, origin);

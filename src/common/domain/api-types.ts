@@ -9,6 +9,7 @@
  * replicas.
  */
 import { z } from 'zod';
+import { MAX_OBJECT_NAME_BYTES } from './limits.ts';
 import { SPACE_LEVELS } from './space-level.ts';
 
 type DeepReadonly<T> = T extends object ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> } : T;
@@ -325,6 +326,66 @@ export const fsckPageSchema = z.object({
   cursor: nextCursor,
 });
 export type FsckPageJson = InferJson<typeof fsckPageSchema>;
+
+/** The number of damaged versions that the stored results name. */
+export const MAX_LISTED_DAMAGE = 50;
+
+const count = int.min(0);
+const fsckScope = {
+  prefix: string.max(MAX_OBJECT_NAME_BYTES).describe('BUCKET/, BUCKET/PREFIX, or "" for all objects.'),
+  isDeep: boolean,
+};
+const fsckTotals = {
+  versions: count,
+  bytes: count,
+  damaged: count,
+  unavailable: count,
+  unverifiable: count,
+  underReplicated: count,
+};
+const damagedVersion = {
+  name: string.max(MAX_OBJECT_NAME_BYTES).describe('BUCKET/KEY'),
+  versionId: string.max(64).nullable(),
+  cause: string.max(64),
+};
+
+export const fsckReportSchema = z
+  .object({
+    ...fsckScope,
+    ...fsckTotals,
+    durationMs: count,
+    inconclusive: count.describe('Versions that were unavailable, or unverifiable for a cause other than "sse-c".'),
+    findings: z.array(z.object(damagedVersion)).max(MAX_LISTED_DAMAGE).describe('The first damaged versions.'),
+  })
+  .refine(({ findings, damaged }) => findings.length <= damaged, 'More findings than damaged versions')
+  .refine(
+    ({ findings, prefix }) => findings.every(({ name }) => name.startsWith(prefix)),
+    'Finding outside the prefix',
+  );
+export type FsckReportJson = InferJson<typeof fsckReportSchema>;
+
+const fsckRunSchema = z.object({ ...fsckScope, ...fsckTotals, finishedAt: timestamp });
+export type FsckRunJson = InferJson<typeof fsckRunSchema>;
+
+const knownDamageSchema = z.object({
+  ...damagedVersion,
+  isDeep: boolean.describe('Whether only a deep run can clear it.'),
+  foundAt: timestamp,
+});
+export type KnownDamageJson = InferJson<typeof knownDamageSchema>;
+
+/** Also the stored format. */
+export const fsckResultsSchema = z.object({
+  lastRun: fsckRunSchema.nullable(),
+  lastFullRun: fsckRunSchema.nullable().describe('The last run that covered all objects.'),
+  damaged: count.describe('Damaged versions that no later run has cleared. An estimate if overflow is set.'),
+  listed: z.array(knownDamageSchema),
+  overflow: z
+    .object({ ...fsckScope, foundAt: timestamp, damaged: count })
+    .nullable()
+    .describe('Set if not all damage is listed: the scope of the run that can clear it.'),
+});
+export type FsckResultsJson = InferJson<typeof fsckResultsSchema>;
 
 export const previewSchema = z.object({
   /** The node to add or remove. */

@@ -323,6 +323,20 @@ tests:
       - { series: 'dht_jobs_bucket_replication_total{namespace="s",job="dht",instance="a",result="failed"}', values: '0+1x10 10x110' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtBucketReplicationIncomplete",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtObjectsDamaged fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_fsck_damaged_versions{namespace="s",job="dht",instance="a"}', values: '0x5 2x10' }
+      - { series: 'dht_fsck_damaged_versions{namespace="s",job="dht",instance="b"}', values: '0x15' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtObjectsDamaged",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtObjectsDamaged does not fire after the damage is cleared
+    interval: 1m
+    input_series:
+      - { series: 'dht_fsck_damaged_versions{namespace="s",job="dht",instance="a"}', values: '2x5 0x10' }
+      - { series: 'dht_fsck_damaged_versions{namespace="s",job="dht",instance="b"}', values: '0x15' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtObjectsDamaged",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtLifecycleBacklog fires on dht_jobs_backlog_items
     interval: 1m
     input_series:

@@ -54,6 +54,29 @@ describe('dht fsck', () => {
     expect(adapters.stderr).toContain('stopped at "photos/k"');
   });
 
+  test('stores the result of a completed run, and warns if it cannot', async () => {
+    adapters.responses = [buildPage(['damaged', 'unavailable', 'unverifiable', 'under-replicated']), NO_QUORUM];
+    expect(await run('fsck', 'photos', '--deep')).toBe(EXIT.ERROR);
+    expect(adapters.requests[1]).toMatchObject({ method: 'POST', url: 'http://localhost:9464/v1/fsck/results' });
+    expect(JSON.parse(String(adapters.requests[1]?.body))).toMatchObject({
+      ...{ prefix: 'photos/', isDeep: true, versions: 30, damaged: 1, underReplicated: 1, inconclusive: 2 },
+      findings: [{ name: 'photos/a\n', versionId: 'v1', cause: 'part-missing' }],
+    });
+    expect(adapters.stderr).toContain('could not store the result');
+  });
+
+  test('--last shows the stored results, and fails if damage is known', async () => {
+    const finishedAt = '2026-01-02T03:04:05.000Z';
+    const counts = { versions: 3, bytes: 5, damaged: 0, unavailable: 0, unverifiable: 0, underReplicated: 0 };
+    const lastRun = { prefix: 'b/', isDeep: false, finishedAt, ...counts };
+    const listed = [{ name: 'a/x\n', versionId: 'v1', cause: 'data-corrupt', isDeep: true, foundAt: finishedAt }];
+    adapters.responses = [jsonResponse(200, { lastRun, lastFullRun: null, damaged: 1, listed, overflow: null })];
+    expect(await run('fsck', '--last')).toBe(EXIT.ERROR);
+    expect(adapters.stdout).toContain('damaged  a/x\\u{a}  version v1  data-corrupt  (found by --deep)\n');
+    expect(adapters.stdout).toContain(`Last run: ${finishedAt}, check of "b/". Checked 3 versions`);
+    expect(await run('fsck', '--last', '--deep')).toBe(EXIT.USAGE);
+  });
+
   test('rejects an empty name', async () => {
     expect(await run('fsck', '')).toBe(EXIT.USAGE);
   });
