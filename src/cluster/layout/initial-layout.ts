@@ -40,7 +40,7 @@ export function createInitialLayout(options: InitialLayoutOptions): Layout {
     tokensPerNode,
     candidatesPerToken,
     members,
-    voters: members.slice(0, getVoterCount(members.length)).map((member) => member.nodeId),
+    voters: members.slice(0, getVoterCount(members.length, replicas)).map((member) => member.nodeId),
     phase: 'stable',
     ranges: computeInitialRanges(members, options),
     recoveries: [],

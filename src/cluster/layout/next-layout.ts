@@ -19,8 +19,8 @@
  * applied. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
  * handled like a leave. A new nodeId with an existing name inherits that member's tokens. The last member cannot leave.
  * The effective replication factor is the configured one, capped at the number of members. A rebalance also starts
- * without a membership change if the present replica lists differ from the wanted ones.
- * Source: protocol L3, L4, L5, L6, L11.
+ * without a membership change if the present replica lists differ from the wanted ones, as they may after an update
+ * (layout-update.ts). Source: protocol L3, L4, L5, L6, L11, L13.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/layout.ts';
@@ -31,7 +31,8 @@ import { allocateTokens } from '../ring/token-allocation.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { compareByNodeId, type JoiningNode } from './initial-layout.ts';
 import { computeStableRanges, computeTransitionalRanges, isPlacedAsWanted } from './layout-ranges.ts';
-import { chooseVoters } from './voter-selection.ts';
+import { applyUpdate, type LayoutUpdate } from './layout-update.ts';
+import { chooseVoters, hasWantedVoters } from './voter-selection.ts';
 
 export interface LayoutPlanInput {
   /** Pending join requests in arrival order. Existing members are ignored. */
@@ -40,6 +41,8 @@ export interface LayoutPlanInput {
   readonly leaves: ReadonlySet<NodeId>;
   /** Members due for automatic removal (automatic-removal.ts). Non-members are ignored. */
   readonly removals: ReadonlySet<NodeId>;
+  /** The pending update, if any. It takes precedence over the other changes. */
+  readonly update?: LayoutUpdate | null;
   /** Nodes that are currently up, including non-members and this node. */
   readonly live: ReadonlySet<NodeId>;
   /** The highest epoch that each node has reported as persisted, including this node. */
@@ -78,9 +81,14 @@ export function planNextLayout(
   options: NextLayoutOptions,
   rules: Rules = ALL_RULES,
 ): Layout | null {
-  return layout.phase === 'stable'
-    ? planRebalanceStart(layout, input)
-    : planRebalanceEnd(layout, input, options, rules);
+  if (layout.phase === 'moving') return planRebalanceEnd(layout, input, options, rules);
+  const updated = input.update ? applyUpdate(layout, input.update) : null;
+  return updated ?? planRebalanceStart(layout, input) ?? planVoterChange(layout, input);
+}
+
+/** Whether the layout is stable and neither its replica sets nor its voters need to change. */
+export function isSettled(layout: Layout): boolean {
+  return isPlacedAsWanted(layout) && hasWantedVoters(layout);
 }
 
 /** Returns the catch-up progress of a transitional layout. */
@@ -100,6 +108,17 @@ export function getRebalanceProgress(
 /** Whether more than half of the nodes satisfy the condition. */
 export function isMajority(nodeIds: readonly NodeId[], condition: (nodeId: NodeId) => boolean): boolean {
   return nodeIds.filter(condition).length > nodeIds.length / 2;
+}
+
+// ----------------------------------------------------------------------------------------------- stable -> stable
+
+/** The end of a rebalance selects voters too. This covers the cases in which no data has to move. */
+function planVoterChange(layout: Layout, { live, reportedEpochs }: LayoutPlanInput): Layout | null {
+  if (hasWantedVoters(layout)) return null;
+  const members = layout.members.map(({ nodeId }) => nodeId);
+  const voters = chooseVoters(layout, members, live, reportedEpochs);
+  const next = voters === null ? null : { ...layout, epoch: layout.epoch + 1, voters };
+  return next !== null && hasWantedVoters(next) ? next : null;
 }
 
 // ----------------------------------------------------------------------------------------------- stable -> moving

@@ -110,7 +110,7 @@ export function buildRecoveryLayout(
     voters: survivors
       .map((member) => member.nodeId)
       .sort()
-      .slice(0, getVoterCount(survivors.length)),
+      .slice(0, getVoterCount(survivors.length, layout.replicas)),
     ranges: recoveryReadsSurvivors ? ranges : ranges.map((range) => ({ ...range, old: range.new })),
     recoveries: [...layout.recoveries, record],
     ...(needsSystemRestore(layout, lostIds) && { restoresSystemRecords: true }),

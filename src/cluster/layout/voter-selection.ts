@@ -6,8 +6,15 @@
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 
-export function getVoterCount(memberCount: number): number {
-  return memberCount < 3 ? 1 : memberCount < 7 ? 3 : 5;
+/** A replication factor above 4 raises the count, so that the voters tolerate as many failures as the data. */
+export function getVoterCount(memberCount: number, replicationFactor: number): number {
+  const replicas = Math.min(replicationFactor, memberCount);
+  return Math.max(memberCount < 3 ? 1 : memberCount < 7 ? 3 : 5, replicas % 2 === 0 ? replicas - 1 : replicas);
+}
+
+/** Whether a stable layout has the voters that its members and replication factor call for. */
+export function hasWantedVoters(layout: Layout): boolean {
+  return layout.voters.length === getVoterCount(layout.members.length, layout.replicas);
 }
 
 /**
@@ -34,7 +41,7 @@ export function chooseVoters(
   };
   const voters = [...members]
     .sort((a, b) => getPreferenceRank(a) - getPreferenceRank(b) || (a < b ? -1 : 1))
-    .slice(0, getVoterCount(members.length))
+    .slice(0, getVoterCount(members.length, current.replicas))
     .sort();
   return voters.filter(isUpToDate).length > voters.length / 2 ? voters : null;
 }

@@ -22,8 +22,8 @@ import {
   type RemovalInput,
   type RemovalDecision,
 } from '../layout/automatic-removal.ts';
-import { isPlacedAsWanted } from '../layout/layout-ranges.ts';
-import { getRebalanceProgress, planNextLayout, type LayoutPlanInput } from '../layout/next-layout.ts';
+import { EMPTY_UPDATE, findUnappliedUpdate, mergeUpdates, type LayoutUpdate } from '../layout/layout-update.ts';
+import { getRebalanceProgress, isSettled, planNextLayout, type LayoutPlanInput } from '../layout/next-layout.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type {
   CaughtUpRequest,
@@ -75,6 +75,8 @@ export class LayoutLeader {
   readonly #joins = new Map<NodeId, PendingJoin>();
   /** Time of the latest request from each leaving node. */
   readonly #leaves = new Map<NodeId, MonotonicMs>();
+  /** The updates requested in the current epoch, merged. */
+  #update: { readonly value: LayoutUpdate; readonly lastRequestAt: MonotonicMs } | null = null;
   readonly #caughtUpRangeEnds = new Map<NodeId, Set<Position>>();
   #caughtUpSince: MonotonicMs | null = null;
   /** When this node takes over if the leader has not completed the pending work. */
@@ -87,9 +89,9 @@ export class LayoutLeader {
     if (caughtUp.size > 0) this.#caughtUpRangeEnds.set(deps.self.nodeId, new Set(caughtUp));
   }
 
-  /** Whether no joins or leaves are pending. */
+  /** Whether no joins, leaves or updates are pending. */
   get isIdle(): boolean {
-    return this.#joins.size + this.#leaves.size === 0;
+    return this.#joins.size + this.#leaves.size === 0 && this.#update === null;
   }
 
   /** Names of the nodes waiting to join or leave. */
@@ -195,6 +197,31 @@ export class LayoutLeader {
     }
   }
 
+  // ------------------------------------------------------------------------------------------------------- updates
+
+  /** Asks the voters to update the stable layout of this epoch. Call this repeatedly until the epoch changes. */
+  requestUpdate(epoch: Epoch, update: LayoutUpdate, now: MonotonicMs): void {
+    const { effectTracker, layoutState, times } = this.#deps;
+    const { layout } = layoutState;
+    if (layout?.epoch !== epoch || layout.phase !== 'stable') return;
+    this.serveUpdate(epoch, update, now);
+    const request = { kind: 'layout-update', epoch, ...update } as const;
+    for (const voter of this.#getOtherVoters(layout))
+      effectTracker.request<'layout-update'>(voter, request, times.requestTimeoutMs, () => undefined);
+  }
+
+  /**
+   * Ignores a request for another epoch: its sender checked it against a different layout, and a delayed duplicate
+   * could undo a later update.
+   */
+  serveUpdate(epoch: Epoch, update: LayoutUpdate, now: MonotonicMs): void {
+    const { layout } = this.#deps.layoutState;
+    if (layout?.epoch !== epoch || layout.phase !== 'stable') return;
+    const value = findUnappliedUpdate(layout, mergeUpdates(this.#update?.value ?? EMPTY_UPDATE, update));
+    this.#update = value === null ? null : { value, lastRequestAt: now };
+    this.#nextPlanAt = now;
+  }
+
   // ---------------------------------------------------------------------------------------------- catch-up reports
 
   serveCaughtUp(request: CaughtUpRequest, now: MonotonicMs): void {
@@ -248,6 +275,7 @@ export class LayoutLeader {
     this.#caughtUpSince = null;
     this.#takeoverAt = null;
     this.#nextPlanAt = null;
+    this.#update = null;
     if (layout === null) {
       this.#joins.clear();
       this.#leaves.clear();
@@ -281,7 +309,7 @@ export class LayoutLeader {
     if (layout === null || !layout.voters.includes(self.nodeId)) return;
     const hasPendingVote = layoutState.slot.accepted !== null;
     const removals = this.#findDueRemovals(layout);
-    if (!hasPendingVote && isPlacedAsWanted(layout) && this.#joins.size + this.#leaves.size + removals.size === 0) {
+    if (!hasPendingVote && isSettled(layout) && this.isIdle && removals.size === 0) {
       this.#takeoverAt = null;
       return;
     }
@@ -319,6 +347,7 @@ export class LayoutLeader {
       joins: [...this.#joins.values()].map((pending) => pending.joiningNode),
       leaves: new Set(this.#leaves.keys()),
       removals,
+      update: this.#update?.value ?? null,
       live: this.#getLiveNodes(layout),
       reportedEpochs: new Map([...table.reportedEpochs, [self.nodeId, layout.epoch]]),
       caughtUp: this.#caughtUpRangeEnds,
@@ -352,6 +381,7 @@ export class LayoutLeader {
       if (elapsedMs(lastRequestAt, now) > pendingChangeTtlMs) this.#joins.delete(nodeId);
     for (const [nodeId, lastRequestAt] of this.#leaves)
       if (elapsedMs(lastRequestAt, now) > pendingChangeTtlMs) this.#leaves.delete(nodeId);
+    if (this.#update !== null && elapsedMs(this.#update.lastRequestAt, now) > pendingChangeTtlMs) this.#update = null;
   }
 
   #getOtherVoters(layout: Layout): readonly NodeRef[] {

@@ -7,6 +7,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { DiskHealth, PeerReply, PeerRequest } from '../../rpc/protocol/message.ts';
+import type { LayoutUpdate } from '../layout/layout-update.ts';
 
 /**
  * Request kinds handled by the state machine, by their wire names. Checks for a rolled-back data directory (R16) are
@@ -24,6 +25,7 @@ export const MEMBERSHIP_KINDS = [
   'layout-announce',
   'layout-prepare',
   'layout-accept',
+  'layout-update',
   'recover-prepare',
   'recover-adopt',
   'caught', // Reports the token ranges that a node has finished streaming.
@@ -109,6 +111,8 @@ export type MembershipEvent =
   | { readonly kind: 'orphans'; readonly names: readonly string[] }
   /** Decommissions a member. The caller repeats the event until the member has left. */
   | { readonly kind: 'remove'; readonly nodeId: NodeId }
+  /** Updates the stable layout of this epoch. The caller repeats the event until the epoch changes. */
+  | { readonly kind: 'update'; readonly epoch: Epoch; readonly update: LayoutUpdate }
   /** Hands off all data and leaves permanently. */
   | { readonly kind: 'leave' }
   /** Forces a recovery without the down members. `atMs` is wall-clock time, for display only. */

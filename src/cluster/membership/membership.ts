@@ -34,6 +34,7 @@ import { ForkDetector, type ClusterFork } from './fork-detector.ts';
 import { Join, findMemberWithSameName, describeReplacement } from './join.ts';
 import { LayoutState } from './layout-state.ts';
 import { LeaveProcedure } from './leave.ts';
+import { LocationSync } from './location-sync.ts';
 import { MemberTable } from './member-table.ts';
 import type { MembershipEffect } from './membership-effect.ts';
 import type { MembershipEvent } from './membership-event.ts';
@@ -82,6 +83,7 @@ export class Membership {
   readonly #bootstrap: Bootstrap;
   readonly #join: Join;
   readonly #leave: LeaveProcedure;
+  readonly #locationSync: LocationSync;
   /**
    * Peers that reported a newer epoch. A peer reports each epoch only once, so its entry is kept until the layout is
    * fetched.
@@ -157,6 +159,7 @@ export class Membership {
       metrics,
     });
     this.#leave = new LeaveProcedure({ ...commonDeps, failureDetector });
+    this.#locationSync = new LocationSync({ options, layoutState, leader: this.#leader });
     if (durable.layout !== null) {
       table.applyLayout(durable.layout, now);
       failureDetector.onLayoutChanged();
@@ -317,6 +320,9 @@ export class Membership {
       case 'remove':
         this.#leader.remove(event.nodeId, now);
         return this.#leader.maybePropose(now);
+      case 'update':
+        this.#leader.requestUpdate(event.epoch, event.update, now);
+        return this.#leader.maybePropose(now);
       case 'leave':
         this.#join.stop();
         this.#leave.begin(now);
@@ -336,6 +342,7 @@ export class Membership {
     this.#leave.tick(now);
     this.#forkDetector.tick(now);
     this.#fetchNewerLayout();
+    this.#locationSync.tick(now);
     this.#leader.tick(now);
   }
 
@@ -373,6 +380,10 @@ export class Membership {
       case 'layout-prepare':
       case 'layout-accept':
         return this.#paxos.serve(id, from.nodeId, request, now);
+      case 'layout-update':
+        this.#leader.serveUpdate(request.epoch, request, now);
+        this.#reply(id, { kind: 'layout-update-reply' });
+        return this.#leader.maybePropose(now);
       case 'recover-prepare':
         return this.#recovery.servePrepare(id, from.nodeId, request, now);
       case 'recover-adopt':
@@ -461,6 +472,7 @@ export class Membership {
     this.#recovery.onLayoutChanged();
     this.#forkDetector.onLayoutChanged();
     this.#leader.onLayoutChanged(layout);
+    this.#locationSync.onLayoutChanged();
     this.#leave.onLayoutChanged(layout, now);
     if (!this.#leave.isRequested && !this.#leave.hasLeft) this.#join.onLayoutChanged(layout, now);
   }

@@ -74,7 +74,7 @@ export interface Layout {
   readonly candidatesPerToken: number;
   /** Sorted by nodeId. */
   readonly members: readonly LayoutMember[];
-  /** Sorted by nodeId. There is 1 voter for 1-2 members, 3 for 3-6, and 5 for 7 or more. */
+  /** Sorted by nodeId. There is 1 voter for 1-2 members, 3 for 3-6, and 5 for 7 or more or with five replicas. */
   readonly voters: readonly NodeId[];
   readonly phase: 'stable' | 'moving';
   readonly ranges: readonly LayoutRange[];

@@ -90,6 +90,7 @@ export class RequestRouter implements RequestHandler {
       case 'layout-announce':
       case 'layout-prepare':
       case 'layout-accept':
+      case 'layout-update':
       case 'recover-prepare':
       case 'recover-adopt':
       case 'caught':

@@ -124,6 +124,23 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
   },
   leave: { type: 0x1a, channel: 'control', replies: ['leave-reply'], fields: { nodeId: field.nodeId } },
   'leave-reply': { type: 0x1b, fields: { state: field.oneOf(['accepted', 'gone', 'rejected']) } },
+  /** Asks a voter to update the layout of `epoch` (L13). The sender learns the outcome from the next layout. */
+  'layout-update': {
+    type: 0x37,
+    channel: 'control',
+    replies: ['layout-update-reply'],
+    fields: {
+      epoch: field.u64,
+      replicas: field.optional(field.checked(field.u16, 'replication factor', (value) => value > 0)),
+      weights: field.list(field.struct({ nodeId: field.nodeId, weight }), MAX_MEMBERS, 24),
+      locations: field.list(
+        field.struct({ nodeId: field.nodeId, advertise: field.address, zone: field.address, machine: field.address }),
+        MAX_MEMBERS,
+        22,
+      ),
+    },
+  },
+  'layout-update-reply': { type: 0x38, fields: {} },
   /** Sent by a leaving node to its predecessor. Only a hint that speeds up convergence; the layout is authoritative. */
   notify: {
     type: 0x1c,

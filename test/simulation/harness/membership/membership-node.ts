@@ -45,6 +45,8 @@ export class MembershipNode {
   readonly #times: MembershipTimes;
   readonly #needsBootstrapAuthorization: boolean;
   #wipeCount = 0;
+  /** Takes effect at the next start. */
+  zone = '';
   disk: MembershipDisk;
   machine: Membership | null = null;
   /** Incremented on each crash, so that events for an earlier process are dropped. */
@@ -85,7 +87,7 @@ export class MembershipNode {
       {
         self: { nodeId, name: this.name, advertise: this.name },
         bootCount,
-        zone: '',
+        zone: this.zone,
         machine: '',
         weight: 1,
         ring: this.#tokenOptions,

@@ -37,7 +37,7 @@ export function buildStableLayout(
   const { replicas = 3, keyBits = 8 } = options;
   return buildLayout(
     sorted,
-    sorted.slice(0, getVoterCount(sorted.length)).map((member) => member.nodeId),
+    sorted.slice(0, getVoterCount(sorted.length, 3)).map((member) => member.nodeId),
     computeInitialRanges(sorted, { replicas, keyBits }),
     {
       clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
