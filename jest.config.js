@@ -72,7 +72,7 @@ const transformer = process.env.DHT_MUTANT === undefined ? '@swc/jest' : '<rootD
 const isSerial = process.argv.some((argument) => SUITES[argument]?.isSerial);
 
 const config = {
-  projects: Object.entries(SUITES).map(([displayName, { files, excluded = [], testTimeout = 20_000 }]) => ({
+  projects: Object.entries(SUITES).map(([displayName, { files, excluded = [], testTimeout = 60_000 }]) => ({
     displayName,
     testMatch: files.map((pattern) => `<rootDir>/${pattern}`),
     testPathIgnorePatterns: ['/node_modules/', ...excluded],
@@ -86,8 +86,9 @@ const config = {
   watchman: false,
   // Half of the cores, because many tests start processes, but at least two.
   maxWorkers: isSerial ? 1 : Math.max(2, Math.floor(availableParallelism() / 2)),
-  // Jest never frees the ES modules of a finished test file.
-  workerIdleMemoryLimit: '768MB',
+  // Jest never frees the ES modules of a finished test file. Simulations run several times slower in a worker that has
+  // accumulated many of them.
+  workerIdleMemoryLimit: '192MB',
 };
 
 export default config;
