@@ -165,6 +165,15 @@ function buildMembershipRow(): Row {
           'range has no quorum.',
         queries: [query(`max by (status) (${selector('dht_ring_ranges', 'status!="healthy"')})`, '{{status}}')],
       }),
+      timeSeries({
+        title: 'Health verdict',
+        unit: 'short',
+        description: 'The cluster-wide verdict and its causes: 1 while they apply. Run dht status for the next step.',
+        queries: [
+          query(`max by (status) (${selector('dht_cluster_health')})`, '{{status}}'),
+          query(`max by (cause) (${selector('dht_cluster_health_cause')})`, 'cause: {{cause}}'),
+        ],
+      }),
     ],
   };
 }

@@ -89,16 +89,24 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
   );
 }
 
+const HEALTH_BANNERS = {
+  healthy: { style: 'up', title: 'Cluster is healthy' },
+  degraded: { style: 'warn', title: 'Cluster is degraded' },
+  unavailable: { style: 'bad', title: 'Cluster is unavailable' },
+} as const;
+
 function Health({ ring }: { readonly ring: RingView }): JSX.Element {
-  // In the status API, `ring` is the cluster and `arcs` are its token ranges. `isSafe` means full redundancy, and
-  // `safety` is the health summary text.
-  const isUnavailable = ring.arcs.unavailable > 0 || ring.members.length === 0;
+  // In the status API, `ring` is the cluster and `safety` is the health summary text.
+  const { style, title } = HEALTH_BANNERS[ring.health];
   return (
-    <section class={`card health ${ring.isSafe ? 'up' : isUnavailable ? 'bad' : 'warn'}`} aria-live="polite">
-      <h1>
-        {ring.isSafe ? 'Cluster is healthy' : isUnavailable ? 'Some objects are unavailable' : 'Reduced redundancy'}
-      </h1>
-      <p>{ring.safety}</p>
+    <section class={`card health ${style}`} aria-live="polite">
+      <h1>{title}</h1>
+      {ring.causes.length === 0 && <p>{ring.safety}</p>}
+      {ring.causes.map(({ code, summary, nextStep }) => (
+        <p key={code}>
+          {summary} <strong>Next step:</strong> {nextStep}
+        </p>
+      ))}
       <ul>
         {ring.warnings.map((text) => (
           <li key={text}>{text}</li>

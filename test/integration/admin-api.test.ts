@@ -190,8 +190,6 @@ describe('admin API', () => {
     fixture.maintenanceReason = 'migrating';
     for (const route of ['/readyz', '/healthz/cluster'])
       expect(await (await fixture.fetchAdmin(route)).json()).toEqual({ status: 'unavailable', reason: 'migrating' });
-    const ring: unknown = await (await fixture.fetchAdmin('/v1/ring')).json();
-    expect(ring).toEqual({ ...fixture.node.ring(), isSafe: false, safety: 'Unavailable: migrating.' });
     // Kubernetes would restart the node if either of these failed.
     for (const route of ['/livez', '/startupz']) expect((await fixture.fetchAdmin(route)).status).toBe(200);
   });

@@ -175,6 +175,7 @@ export class FakeNode implements NodeService {
       // `trouble` is the API's field name for the description of a down member.
       trouble: null,
       disk: 'ok' as const,
+      storage: null,
       isVoter: true,
       ownedShare: 1,
       // `heldShare` is the admin API's field name for the fraction of the ring that a node replicates.
@@ -203,6 +204,8 @@ export class FakeNode implements NodeService {
         bytesPerSecond: 1,
         summary: 'All objects are fully replicated.',
       },
+      health: 'healthy',
+      causes: [],
       isSafe: true,
       safety: 'Healthy.',
       isRemovable: false,
@@ -210,6 +213,10 @@ export class FakeNode implements NodeService {
       recoveries: [],
       warnings: ['A single-node cluster has no fault tolerance.'],
     };
+  }
+
+  refreshReports(): Promise<void> {
+    return Promise.resolve();
   }
 
   checkReplicas(...[, record]: Parameters<NodeService['checkReplicas']>): ReturnType<NodeService['checkReplicas']> {

@@ -114,7 +114,7 @@ describe('permanent node loss', () => {
         40_000,
         'the lost node is removed',
       );
-      expect((await first.ring()).isSafe).toBe(true);
+      await waitUntil(async () => (await first.ring()).isSafe, 20_000, 'the cluster is healthy');
       const metrics = await (await fetch(`${first.adminUrl}/metrics`)).text();
       expect(metrics).toMatch(/dht_ring_changes_total\{change="remove"\} 1/);
       for (const node of nodes.slice(0, 3)) await expectAllObjects(node);

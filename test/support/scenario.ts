@@ -9,6 +9,7 @@ import { getOperationPrefix, type OpId } from '../../src/common/domain/ids.ts';
 import { getWriteId } from '../simulation/harness/workload.ts';
 import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
+import type { RingView } from '../../src/node/status/node-service.ts';
 import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
 import { getNamePosition } from '../../src/common/domain/hasher.ts';
 import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
@@ -105,6 +106,22 @@ export class Scenario {
       () => this.cluster.isQuiescent(),
       () => `the cluster is quiescent: ${this.cluster.describeInstability() ?? ''}`,
     );
+  }
+
+  /** Returns the node's response to GET /v1/ring. */
+  async getStatus(node: SimNode): Promise<RingView> {
+    const { service } = this.getInstance(node);
+    await service.refreshReports();
+    return service.ring();
+  }
+
+  /** Waits until this node reports a healthy cluster. */
+  async waitUntilHealthy(node: SimNode): Promise<void> {
+    const deadlineMs = this.sim.clock.nowMs() + WAIT_TIMEOUT_MS;
+    for (let status = await this.getStatus(node); !status.isSafe; status = await this.getStatus(node)) {
+      if (this.sim.clock.nowMs() > deadlineMs) throw new Error(`Timed out waiting for health: ${status.safety}`);
+      await this.sleep(100);
+    }
   }
 
   /** Polls the condition every half millisecond of virtual time. */

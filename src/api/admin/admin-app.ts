@@ -16,7 +16,13 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { checkPage } from '../../model/fsck/fsck.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
-import type { JoinOutcome, LeaveOutcome, NodeService, RecoverOutcome } from '../../node/status/node-service.ts';
+import type {
+  JoinOutcome,
+  LeaveOutcome,
+  NodeService,
+  RecoverOutcome,
+  RingView,
+} from '../../node/status/node-service.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { getAudit, createDisconnectResult } from '../http/audit-log.ts';
@@ -96,7 +102,10 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
       })
       .all(rejectUnlessGet);
   }
-  const renderMetrics = coalesce(clock, async () => Buffer.from(await metrics.text()));
+  const renderMetrics = coalesce(clock, async () => {
+    await deps.node()?.refreshReports();
+    return Buffer.from(await metrics.text());
+  });
   // Needs no credentials, so metrics must never expose user names or object keys.
   app
     .route('/metrics')
@@ -123,10 +132,7 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
   const requireViewer = requireRole('see', deps);
   const streams = new EventStreams(deps.clock);
-  const getRing = jsonHandler({}, (node) => {
-    const reason = deps.maintenanceReason();
-    return reason === null ? node.ring() : { ...node.ring(), isSafe: false, safety: `Unavailable: ${reason}.` };
-  });
+  const getRing = jsonHandler({}, getClusterStatus);
   const getCapacity = jsonHandler({}, (node) => node.capacity());
   const getPreview = jsonHandler({}, (node, request) => previewChange(platform, node, request));
   const getPlacement = jsonHandler({}, (node, { req }) => explainPlacement(node, req));
@@ -178,7 +184,7 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
   });
   const recover = jsonHandler({ schema: recoverBody, tooLargeCode }, async (node, { body }) => {
     throwIfFailed(await node.recover(body.acceptDataLoss, body.acceptSystemRecordLoss));
-    return node.ring();
+    return await getClusterStatus(node);
   });
   const remove = jsonHandler(
     { schema: removeMemberBody, maxBytes: MAX_MEMBER_BYTES, tooLargeCode, status: 202 },
@@ -217,6 +223,11 @@ function addFsckResultRoutes(router: Router, deps: AdminDeps): void {
     .get(jsonHandler({}, () => deps.store.fsckResults.read()))
     .post(jsonHandler(options, (_node, { body }) => deps.store.fsckResults.record(body)))
     .all(methodNotAllowed('GET, HEAD, POST', deps.requestIds));
+}
+
+async function getClusterStatus(node: NodeService): Promise<RingView> {
+  await node.refreshReports();
+  return node.ring();
 }
 
 function explainPlacement(node: NodeService, req: IncomingMessage): Promise<ExplanationJson> {

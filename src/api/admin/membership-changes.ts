@@ -62,5 +62,6 @@ export async function removeMember(
   }
   const outcome = await node.remove(member);
   if (outcome.kind === 'failed') throw new DhtError(outcome.code, outcome.detail);
+  await node.refreshReports();
   return node.ring();
 }

@@ -139,7 +139,10 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   const whenUpgraded = completeUpgrade(node, {
     wrappingKeys: services.wrappingKeys,
     formerKeys: services.formerKeys,
-    onMaintenance: (reason) => (state.maintenanceReason = reason),
+    onMaintenance: (reason) => {
+      state.maintenanceReason = reason;
+      node.setMaintenanceReason(reason);
+    },
     clock,
     random: random.fork('migration'),
     log,

@@ -32,6 +32,7 @@ const statusSchema = ringSchema
   .extend({
     members: z.array(memberSchema),
     safety: z.string(),
+    causes: z.array(z.object({ summary: z.string(), nextStep: z.string() })).optional(),
     removal: z.string().optional(),
     warnings: z.array(z.string()),
   });
@@ -164,6 +165,10 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
     ]);
   const lines = [
     ring.safety,
+    ...(ring.causes ?? []).flatMap(({ summary, nextStep }, i) => [
+      ...(i === 0 ? [] : [`Also: ${summary}`]),
+      `  Next step: ${nextStep}`,
+    ]),
     '',
     ...formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE'], ...rows]),
     '',

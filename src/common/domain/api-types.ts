@@ -211,6 +211,43 @@ export const nodeSchema = address.extend({
 });
 export type NodeJson = InferJson<typeof nodeSchema>;
 
+export const HEALTH_STATUSES = ['healthy', 'degraded', 'unavailable'] as const;
+
+/** Described in docs/operations/health.md. */
+export const HEALTH_CAUSE_CODES = [
+  'not-joined',
+  'maintenance',
+  'no-quorum',
+  'writes-rejected',
+  'split-brain',
+  'node-down',
+  'no-voter-quorum',
+  'node-not-reporting',
+  'partial-partition',
+  'keyring-unreadable',
+  'node-full',
+  'corrupt-replicas',
+  'rebalance-stuck',
+  'catching-up',
+  'too-few-replicas',
+] as const;
+
+const healthCauseSchema = z.object({
+  code: z.enum(HEALTH_CAUSE_CODES),
+  health: z.enum(['degraded', 'unavailable']),
+  nodes: strings.describe('The names of the affected members.'),
+  summary: string,
+  nextStep: string,
+});
+
+const memberStorageSchema = z.object({
+  totalBytes: int.describe('Size of the data volume.'),
+  freeBytes: int,
+  storedBytes: int.describe('Total size of the object replicas on the member.'),
+  level: z.enum(SPACE_LEVELS),
+  isIndexFull: boolean,
+});
+
 export const ringSchema = z.object({
   clusterId: string.nullable(),
   epoch: int,
@@ -236,6 +273,7 @@ export const ringSchema = z.object({
       trouble: string.nullable(),
       /** Last reported disk status. */
       disk: z.enum(['ok', 'nearly full', 'slow']),
+      storage: memberStorageSchema.nullable().describe('Null if the member did not report.'),
       isVoter: boolean,
       /** Fraction of the ring (0 to 1) for which the member is the primary. `heldShare` counts all its replicas. */
       ownedShare: number,
@@ -261,8 +299,10 @@ export const ringSchema = z.object({
     bytesPerSecond: number,
     summary: string,
   }),
-  isSafe: boolean,
-  /** Human-readable health summary that explains `isSafe`. */
+  health: z.enum(HEALTH_STATUSES).describe('The cluster-wide verdict.'),
+  causes: z.array(healthCauseSchema).describe('Why the cluster is not healthy, most severe first.'),
+  isSafe: boolean.describe('Whether `health` is "healthy".'),
+  /** The verdict and its first cause, as one line of text. */
   safety: string,
   /** Whether this node can be removed permanently now. `removal` explains why. */
   isRemovable: boolean,

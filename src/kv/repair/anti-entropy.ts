@@ -14,7 +14,7 @@
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
-import { elapsedMs } from '../../common/domain/instant.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { TokenRange } from '../../common/domain/ring-position.ts';
@@ -61,6 +61,8 @@ export class AntiEntropy {
   #retryMs: number;
   /** True after an outage, while this node may be missing writes. */
   #isRecovering = false;
+  #passStartedAt: MonotonicMs | null = null;
+  #syncedAt: MonotonicMs | null = null;
   #isStopped = false;
 
   constructor(deps: AntiEntropyDeps, options: AntiEntropyOptions) {
@@ -72,6 +74,11 @@ export class AntiEntropy {
   /** Returns the number of peers still to compare after an outage, or null if the node is not known to be behind. */
   progress(): { readonly peersLeft: number } | null {
     return this.#isRecovering && this.#pendingPeers.size > 0 ? { peersLeft: this.#pendingPeers.size } : null;
+  }
+
+  /** Start time of the last completed pass, or null. This replica has every write that was chosen before then. */
+  get syncedAt(): MonotonicMs | null {
+    return this.#syncedAt;
   }
 
   /** Called once a newer layout is durable and in effect. */
@@ -114,6 +121,7 @@ export class AntiEntropy {
   #startPass(isRecovering: boolean): void {
     const view = this.#deps.views.current();
     this.#isRecovering = isRecovering;
+    this.#passStartedAt = this.#deps.clock.monotonicNow();
     this.#retryMs = this.#options.retryMs;
     this.#pendingPeers.clear();
     for (const { nodeId } of view?.layout.members ?? []) {
@@ -147,6 +155,7 @@ export class AntiEntropy {
     }
     if (this.#isRecovering) log.info('Anti-entropy completed with all peers', { epoch: this.#epoch });
     this.#isRecovering = false;
+    this.#syncedAt = this.#passStartedAt;
     onPass();
     this.#scheduleNextPass();
   }

@@ -78,20 +78,21 @@ export class CatchUp {
   #bytesCopied = 0;
   #bytesCopiedAtStart = 0;
   #throughput: number | null = null;
+  #progressedAt: MonotonicMs | null = null;
   #isStopped = false;
 
   constructor(deps: CatchUpDeps, options: CatchUpOptions) {
     this.#deps = {
       ...deps,
       onBytes: (bytes) => {
-        this.#bytesCopied += bytes;
+        this.#recordProgress(bytes);
         deps.onBytes(bytes);
       },
       downloads: {
         download: (task) => {
           const download = deps.downloads.download(task);
           void download.then((result) => {
-            if (result === 'stored') this.#bytesCopied += task.body.size;
+            if (result === 'stored') this.#recordProgress(task.body.size);
           });
           return download;
         },
@@ -103,6 +104,16 @@ export class CatchUp {
   /** Throughput of the last measurable catch-up in bytes per second, or null if there was none. */
   get throughput(): number | null {
     return this.#throughput;
+  }
+
+  /** When a body or a whole range last arrived, or null if none has. */
+  get progressedAt(): MonotonicMs | null {
+    return this.#progressedAt;
+  }
+
+  #recordProgress(bytes: number): void {
+    this.#bytesCopied += bytes;
+    this.#progressedAt = this.#deps.clock.monotonicNow();
   }
 
   /** Returns null if no ranges remain. */
@@ -263,6 +274,7 @@ export class CatchUp {
     }
     this.#pendingRanges.delete(task.end);
     this.#rangesDone += 1;
+    this.#recordProgress(0);
     if (task.isRangeMoving) {
       const completedRanges = new Set(this.#deps.state.caughtUpRanges()).add(task.end);
       await this.#deps.state.saveCaughtUpRanges(this.#epoch, completedRanges);

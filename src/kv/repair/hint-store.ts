@@ -60,6 +60,12 @@ export class HintStore {
     return this.#hints.get(nodeId)?.size ?? 0;
   }
 
+  /** Returns the creation time of the oldest hint for this node, or null if there are none. */
+  getOldestAt(nodeId: NodeId): WallMs | null {
+    const [first] = this.#hints.get(nodeId)?.values() ?? [];
+    return first?.createdAt ?? null;
+  }
+
   /** Creation time of the oldest hint, or null if there are none. */
   get oldestAt(): WallMs | null {
     let oldest: WallMs | null = null;

@@ -126,6 +126,14 @@ export class KeyRepair {
     this.#isScanning = false;
   }
 
+  /** Retries all queued keys without waiting for their backoff. */
+  retryNow(): void {
+    for (const entry of this.#queue.values()) entry.delayMs = this.#options.delayMinMs;
+    for (const key of this.#delayedKeys) this.#readyKeys.add(key);
+    this.#delayedKeys.clear();
+    this.#dispatch();
+  }
+
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();

@@ -10,6 +10,7 @@
 import type { Transfers } from '../bodies/transfers.ts';
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -102,6 +103,7 @@ export class Repair {
   readonly #hintSender: HintSender;
   readonly #tombstoneGc: TombstoneGc;
   readonly #source: RepairSource;
+  #hintLostAt: MonotonicMs | null = null;
 
   constructor(deps: RepairDeps, options: RepairOptions) {
     const { clock, log, random, caller, store, views, transfers, onCaughtUp, isRestorePending } = deps;
@@ -117,7 +119,10 @@ export class Repair {
     const syncDeps = buildSyncDeps(deps);
     const hasSpaceForRepair = (): boolean => acceptsRepairs(store.spaceView().level);
     this.#metrics = metrics;
-    this.hints = new HintStore(metrics.recordHintsDropped, options.hints);
+    this.hints = new HintStore((reason, count) => {
+      if (reason !== 'left') this.#hintLostAt = clock.monotonicNow();
+      metrics.recordHintsDropped(reason, count);
+    }, options.hints);
     this.#hintSender = new HintSender(
       { clock, caller, views, hintStore: this.hints, onDelivered: metrics.recordHintsDelivered },
       { intervalMs: options.hints.intervalMs, callTimeoutMs },
@@ -163,6 +168,11 @@ export class Repair {
       },
       { ...pageOptions, ...options.tombstoneGc },
     );
+  }
+
+  /** When a hint for a current member was last dropped, or null if none was. */
+  get hintLostAt(): MonotonicMs | null {
+    return this.#hintLostAt;
   }
 
   start(): void {

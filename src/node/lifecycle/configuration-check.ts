@@ -51,6 +51,15 @@ export class ConfigurationCheck {
     this.#keyringFailure = reason;
   }
 
+  get hasKeyringFailure(): boolean {
+    return this.#keyringFailure !== null;
+  }
+
+  /** The subset of `listWarnings` that other members show too. */
+  listSettingWarnings(): readonly string[] {
+    return this.#findIgnoredSettings().map(({ detail }) => detail);
+  }
+
   listWarnings(): readonly string[] {
     return this.#findProblems().map(({ detail }) => detail);
   }

@@ -165,6 +165,7 @@ export class DhtNode implements NodeService {
       },
       onView: () => {
         this.#monitor.publishChanges();
+        this.#components.collector.onView();
       },
       onJoinAttempted: (result) => {
         this.#layoutMetrics.recordJoinAttempt(result);
@@ -252,6 +253,11 @@ export class DhtNode implements NodeService {
     this.#components.configuration.setKeyringFailure(reason);
   }
 
+  /** Reports why the cluster rejects all clients, such as a data migration. Null clears the report. */
+  setMaintenanceReason(reason: string | null): void {
+    this.#status.setMaintenanceReason(reason);
+  }
+
   /** Whether this node is the only member of its cluster. */
   get isSingleNode(): boolean {
     const layout = this.#components.member.driver.current()?.layout;
@@ -269,6 +275,10 @@ export class DhtNode implements NodeService {
   ring(): RingView {
     const ring = this.#status.getRingView();
     return { ...ring, warnings: [...this.#components.configuration.listWarnings(), ...ring.warnings] };
+  }
+
+  refreshReports(): Promise<void> {
+    return this.#components.collector.refresh();
   }
 
   repair(): RepairView {
@@ -383,6 +393,7 @@ export class DhtNode implements NodeService {
     });
     this.#components.repair.onLayout(layout);
     this.#components.systemRecords.onLayout();
+    this.#components.reporter.onLayout();
   }
 
   #terminate(termination: NodeTermination): void {

@@ -17,17 +17,20 @@ import type { Coordinator } from '../../kv/replication/coordinator.ts';
 import { buildCapacityReply } from '../status/capacity.ts';
 import { CapacityHistory } from '../status/capacity-history.ts';
 import { EventLog } from '../status/event-log.ts';
+import { ReportCollector } from '../status/report-collector.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { Scrub } from '../../storage/scrub.ts';
 import { SystemCopyFile } from '../../storage/system-copy-file.ts';
 import type { DiskMonitor } from '../../storage/volume/disk-monitor.ts';
 import { ConfigurationCheck } from './configuration-check.ts';
+import { LocalReporter } from './local-report.ts';
 import { buildCore, type NodeCore } from './node-core.ts';
 import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 import { createNodePeers } from './node-peers.ts';
 import { PendingRemovals } from './removals.ts';
+import type { HealthService } from './request-router.ts';
 import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
 
 export interface NodeComponents extends Omit<NodeCore, 'replication' | 'router'> {
@@ -42,6 +45,8 @@ export interface NodeComponents extends Omit<NodeCore, 'replication' | 'router'>
   readonly removals: PendingRemovals;
   readonly configuration: ConfigurationCheck;
   readonly history: CapacityHistory;
+  readonly reporter: LocalReporter;
+  readonly collector: ReportCollector;
   /** Closes all connections and the store. */
   readonly close: () => Promise<void>;
 }
@@ -77,8 +82,12 @@ export async function assembleNode(
   const getCapacity = (): Promise<CapacityReply> =>
     buildCapacityReply(store, assertDefined(coreRef.core ?? null, 'node core').repair, history);
   const getSystemRecords = (): SystemRecords => systemRecords;
+  const health: HealthService = {
+    report: (startsSync) => reporter.report(startsSync),
+    collect: () => collector.collect(),
+  };
   const core = buildCore(
-    { ...deps, store, operations, caller, events, onCleanupDone, getSystemRecords, capacity: getCapacity },
+    { ...deps, store, operations, caller, events, onCleanupDone, getSystemRecords, capacity: getCapacity, health },
     options,
     names,
   );
@@ -87,6 +96,9 @@ export async function assembleNode(
   const file = new SystemCopyFile({ disk: diskMonitor.disk, log: deps.log }, directory);
   const systemRecords = new SystemRecords({ ...deps, caller, store, views: core.member.driver, file }, options.tuning);
   store.setAcceptListener(systemRecords.onAccepted);
+  const configuration = createConfigurationCheck(deps, options, names.name, { member: core.member, caller });
+  const reporter = new LocalReporter(deps.clock, { ...core, store, systemRecords, configuration });
+  const collector = new ReportCollector({ clock: deps.clock, caller, views: core.member.driver });
   const scrub = new Scrub(
     {
       disk: diskMonitor.disk,
@@ -114,7 +126,9 @@ export async function assembleNode(
     coordinator: replication.coordinator,
     eventLog: new EventLog(store.bootCount),
     removals: new PendingRemovals(core.member.driver),
-    configuration: createConfigurationCheck(deps, options, names.name, { member: core.member, caller }),
+    configuration,
+    reporter,
+    collector,
     history,
     close: async () => {
       // On a full volume, the components stopped below may be blocked on a log write.

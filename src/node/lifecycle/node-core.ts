@@ -15,7 +15,7 @@ import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { NodeTuning } from './node-tuning.ts';
-import { RequestRouter } from './request-router.ts';
+import { RequestRouter, type HealthService } from './request-router.ts';
 
 export interface NodeCoreDeps extends RingMemberDeps {
   readonly store: RepairStore;
@@ -24,6 +24,7 @@ export interface NodeCoreDeps extends RingMemberDeps {
   readonly getSystemRecords: () => SystemRecordService;
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
+  readonly health: HealthService;
 }
 
 export interface NodeCoreOptions extends RingMemberOptions {
@@ -53,6 +54,7 @@ export function buildCore(
   const { clock, meter, rules, log, random, caller, store, operations, onCleanupDone, getSystemRecords, capacity } =
     deps;
   const { tuning } = options;
+  const { health } = deps;
   const member = new RingMember(deps, options, names);
   const sharedDeps = { clock, meter, rules, caller, store, views: member.driver };
   const transfers = new Transfers(sharedDeps, tuning);
@@ -70,7 +72,7 @@ export function buildCore(
     tuning,
   );
   const isMigrating = (): boolean => store.legacyFormat !== null;
-  const router = new RequestRouter({ member, replication, repair, getSystemRecords, capacity, isMigrating });
+  const router = new RequestRouter({ member, replication, repair, getSystemRecords, capacity, health, isMigrating });
   const halt = (): void => {
     transfers.sleeper.stop();
     for (const component of [repair, member, replication]) component.stop();

@@ -1,5 +1,6 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { acceptsRepairs } from '../../common/domain/space-level.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { DiskHealth } from '../../rpc/protocol/message.ts';
 import { EMPTY_CLUSTER_SNAPSHOT, diffSnapshots, type ClusterSnapshot } from '../status/ring-events.ts';
@@ -25,6 +26,7 @@ export class NodeMonitor {
   #timer: Timer | null = null;
   #lastTickAt: MonotonicMs;
   #wasPartitioned = false;
+  #wasFull = { volume: false, index: false };
 
   constructor(node: NodeContext, status: StatusReporter, counters: NodeCounters, layoutMetrics: JoinAndLayoutMetrics) {
     this.#node = node;
@@ -88,6 +90,7 @@ export class NodeMonitor {
     if (wasProcessPaused || (this.#wasPartitioned && !isPartitioned))
       this.#components.repair.antiEntropy.startAfterOutage();
     this.#wasPartitioned = isPartitioned;
+    this.#retryRepairsIfSpaceFreed();
     this.publishChanges();
     this.#components.member.driver.dispatch({
       kind: 'health',
@@ -96,6 +99,14 @@ export class NodeMonitor {
       disk: this.#getDiskHealth(),
     });
     this.#scheduleTick();
+  }
+
+  /** Repairs that failed for lack of space have backed off for up to ten minutes. */
+  #retryRepairsIfSpaceFreed(): void {
+    const { store, repair } = this.#components;
+    const isFull = { volume: !acceptsRepairs(store.spaceView().level), index: store.indexMemory().isFull };
+    if ((this.#wasFull.volume && !isFull.volume) || (this.#wasFull.index && !isFull.index)) repair.keys.retryNow();
+    this.#wasFull = isFull;
   }
 
   #getDiskHealth(): DiskHealth {

@@ -11,6 +11,7 @@ import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type {
   CapacityReply,
+  MemberReport,
   PeerReply,
   PeerRequest,
   ReplyOf,
@@ -23,12 +24,20 @@ import type { SystemRecordService } from '../../kv/repair/system/system-records.
 import { createRestorePendingError } from '../../kv/repair/system/system-source.ts';
 import type { Replication, ReplicationRequest } from '../../kv/replication/replication.ts';
 
+export interface HealthService {
+  /** Returns this node's report, optionally after starting an anti-entropy pass. */
+  report(startsSync: boolean): Promise<MemberReport>;
+  /** Returns the reports of all members that this node can reach. */
+  collect(): Promise<readonly MemberReport[]>;
+}
+
 export interface RequestRouterDeps {
   readonly member: RingMember;
   readonly replication: Replication;
   readonly repair: Repair;
   readonly getSystemRecords: () => SystemRecordService;
   readonly capacity: () => Promise<CapacityReply>;
+  readonly health: HealthService;
   /** Whether the cluster may still have data in the format of an earlier release. */
   readonly isMigrating: () => boolean;
 }
@@ -73,7 +82,7 @@ export class RequestRouter implements RequestHandler {
     remainingMs: number,
     epoch: Epoch,
   ): PeerReply | Promise<PeerReply> {
-    const { member, replication, repair, getSystemRecords, capacity } = this.#deps;
+    const { member, replication, repair, getSystemRecords, capacity, health } = this.#deps;
     switch (request.kind) {
       case 'join':
         // A node with an empty disk would not know to reject clients. It repeats its request until it is a member.
@@ -128,6 +137,10 @@ export class RequestRouter implements RequestHandler {
         return getSystemRecords().handle(request);
       case 'capacity':
         return capacity();
+      case 'report':
+        return health.report(request.startsSync).then((report) => ({ kind: 'report-reply', report }));
+      case 'reports':
+        return health.collect().then((body) => ({ kind: 'reports-reply', body }));
       default:
         return assertNever(request);
     }

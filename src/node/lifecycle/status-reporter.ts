@@ -30,6 +30,7 @@ import type {
 } from '../status/node-service.ts';
 import { buildRepairReport } from '../status/repair-report.ts';
 import { checkReplicas, type ReplicaQuery } from '../status/replica-check.ts';
+import { indexReports } from '../status/report-collector.ts';
 import { isLive, buildRingReport } from '../status/ring-report.ts';
 import { buildStorageView } from '../status/storage-view.ts';
 import type { NodeComponents } from './node-assembly.ts';
@@ -45,10 +46,15 @@ import { formatLogSummary } from './maintenance-metrics.ts';
 export class StatusReporter {
   readonly #node: NodeContext;
   readonly #isLeaving: () => boolean;
+  #maintenanceReason: string | null = null;
 
   constructor(node: NodeContext, isLeaving: () => boolean) {
     this.#node = node;
     this.#isLeaving = isLeaving;
+  }
+
+  setMaintenanceReason(reason: string | null): void {
+    this.#maintenanceReason = reason;
   }
 
   getNodeView(ports: Pick<NodeView, 'httpPort' | 'adminPort'>): NodeView {
@@ -93,6 +99,7 @@ export class StatusReporter {
   }
 
   getRingView(): RingView {
+    const { collector, reporter } = this.#components;
     const layout = this.#components.member.driver.current()?.layout ?? null;
     const catchUp = this.#components.repair.catchUp.progress();
     const cleanup = this.#components.repair.cleanup.progress();
@@ -114,6 +121,8 @@ export class StatusReporter {
         estimatedSeconds: catchUp?.estimatedSeconds ?? null,
       },
       repair: this.getRepairView(),
+      reports: indexReports([reporter.buildReport(), ...collector.reports]),
+      maintenanceReason: this.#maintenanceReason,
     });
   }
 
@@ -194,8 +203,9 @@ export class StatusReporter {
   }
 
   clusterHealth(): HealthView {
-    const ring = this.getRingView();
-    return { isOk: ring.arcs.total > 0 && ring.arcs.unavailable === 0, reason: ring.safety };
+    const { total, unavailable } = this.getRingView().arcs;
+    if (total === 0) return { isOk: false, reason: 'this node has not joined a cluster yet' };
+    return { isOk: unavailable === 0, reason: `${total - unavailable} of ${total} token ranges have a quorum` };
   }
 
   state(): { state: NodeState; detail: string } {

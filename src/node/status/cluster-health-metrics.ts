@@ -1,4 +1,5 @@
 /** Exports the summary fields of GET /v1/ring as gauges: identity, health, removability and rebalance progress. */
+import { HEALTH_CAUSE_CODES, HEALTH_STATUSES } from '../../common/domain/api-types.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { RingView } from './node-service.ts';
 
@@ -16,7 +17,7 @@ export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => Cl
   });
   const safeGauge = meter.gauge({
     name: 'dht_ring_safe',
-    help: '1 if all replicas are up and every object is fully replicated on at least two nodes, as seen by this node.',
+    help: '1 if the cluster is healthy: all nodes are up and every object is fully replicated on at least two nodes.',
   });
   const removableGauge = meter.gauge({
     name: 'dht_node_safe_to_remove',
@@ -34,11 +35,13 @@ export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => Cl
     name: 'dht_rebalance_remaining_seconds',
     help: 'Estimated time until this node has caught up; 0 if nothing is pending, NaN if there is no estimate yet.',
   });
+  const setVerdict = registerVerdictGauges(meter);
   let previousLabels: Readonly<Record<string, string>> | null = null;
   meter.onScrape(() => {
     const status = getSnapshot();
     if (status === null) return;
     const { nodeId, ring } = status;
+    setVerdict(ring);
     safeGauge.set(ring.isSafe ? 1 : 0);
     removableGauge.set(ring.isRemovable ? 1 : 0);
     // In the status API, `moves` is the rebalance progress and `arcs` is the number of token ranges left.
@@ -57,4 +60,22 @@ export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => Cl
     info.set(1, labels);
     previousLabels = labels;
   });
+}
+
+function registerVerdictGauges(meter: Meter): (ring: RingView) => void {
+  const healthGauge = meter.gauge({
+    name: 'dht_cluster_health',
+    help: '1 for the current cluster-wide verdict, 0 for the others. Every node reports the same verdict.',
+    labelNames: ['status'],
+  });
+  const causeGauge = meter.gauge({
+    name: 'dht_cluster_health_cause',
+    help: '1 for each reason why the cluster is not healthy. See docs/operations/health.md.',
+    labelNames: ['cause'],
+  });
+  return ({ health, causes }) => {
+    for (const status of HEALTH_STATUSES) healthGauge.set(Number(status === health), { status });
+    for (const cause of HEALTH_CAUSE_CODES)
+      causeGauge.set(Number(causes.some(({ code }) => code === cause)), { cause });
+  };
 }

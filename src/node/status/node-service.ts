@@ -28,6 +28,7 @@ export interface FilesPage {
 
 export type RingView = RingJson;
 export type MemberView = RingView['members'][number];
+export type HealthCause = RingView['causes'][number];
 export type Liveness = MemberView['liveness'];
 /** Under-replication and pending repairs, as seen by this node. */
 export type RepairView = RingView['repair'];
@@ -126,7 +127,10 @@ export interface NodeService extends ReplicaChecker {
   readonly events: RingEventSource;
   view(): NodeView;
   files(cursor: string | null, limit: number): Promise<FilesPage>;
+  /** The verdict and the members' figures need a preceding `refreshReports`. Without one, they count as unknown. */
   ring(): RingView;
+  /** Gathers the members' status reports. Needs no quorum, never rejects, and takes at most a few seconds. */
+  refreshReports(): Promise<void>;
   explainPlacement(name: string): Promise<ExplainView>;
   /** Joins a cluster, or bootstraps a single-node cluster if `seeds` is empty. Resolves on success or failure. */
   join(seeds: readonly string[]): Promise<JoinOutcome>;

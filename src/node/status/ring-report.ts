@@ -8,25 +8,19 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { isMajority } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
-import {
-  findReplicaSets,
-  getAllReplicaSets,
-  getEffectiveReplicas,
-  type ReplicaSets,
-} from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets, getEffectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
+import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { assessHealth, type HealthInput, type HealthVerdict } from './health-verdict.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
-import type { Liveness, RepairView, RingView } from './node-service.ts';
+import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
 
-export interface RingReportInput {
-  readonly layout: Layout | null;
+export interface RingReportInput extends HealthInput {
   readonly keyBits: number;
   readonly self: NodeId;
-  readonly liveness: (nodeId: NodeId) => Liveness;
   readonly down: DownMembers;
   readonly fork: ClusterFork | null;
   readonly overload: Overload;
@@ -49,11 +43,13 @@ export function buildRingReport({
   storageProblem,
   moves,
   repair,
+  reports,
+  maintenanceReason,
 }: RingReportInput): RingView {
-  if (layout === null) return buildEmptyReport(keyBits, moves, repair);
+  const verdict = assessHealth({ layout, reports, liveness, maintenanceReason });
+  if (layout === null) return buildEmptyReport(keyBits, moves, repair, verdict);
   const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
   const ranges = countRangesByHealth(layout, isUp);
-  const { isSafe, safety } = summarizeHealth(layout, ranges, isUp, repair);
   const { isRemovable, removal } = assessRemoval(layout, self, isUp, repair.underReplicatedObjects);
   return {
     clusterId: layout.clusterId,
@@ -62,18 +58,18 @@ export function buildRingReport({
     M: layout.keyBits,
     replicas: layout.replicas,
     replicationFactor: getEffectiveReplicas(layout),
-    members: buildMemberViews({ layout, liveness, down: downMembers, overload }),
+    members: buildMemberViews({ layout, liveness, down: downMembers, overload, reports }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     arcs: ranges,
     moves,
     repair,
-    isSafe,
-    safety,
+    ...verdict,
     isRemovable,
     removal,
     recoveries: layout.recoveries,
     warnings: [
-      ...listReplicationWarnings(layout, isUp),
+      ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
+      ...listReplicationWarnings(layout),
       ...listRecoveryWarnings(layout, fork),
       ...listOverloadWarnings(layout, overload),
       ...(storageProblem === null
@@ -83,7 +79,12 @@ export function buildRingReport({
   };
 }
 
-function buildEmptyReport(keyBits: number, moves: RingView['moves'], repair: RepairView): RingView {
+function buildEmptyReport(
+  keyBits: number,
+  moves: RingView['moves'],
+  repair: RepairView,
+  verdict: HealthVerdict,
+): RingView {
   return {
     clusterId: null,
     epoch: 0,
@@ -96,8 +97,7 @@ function buildEmptyReport(keyBits: number, moves: RingView['moves'], repair: Rep
     arcs: { total: 0, healthy: 0, degraded: 0, unavailable: 0 },
     moves,
     repair,
-    isSafe: false,
-    safety: 'Unavailable: this node has not joined a cluster yet.',
+    ...verdict,
     isRemovable: true,
     removal: 'Yes: this node is not a member.',
     recoveries: [],
@@ -110,7 +110,10 @@ function buildMemberViews({
   liveness,
   down,
   overload,
-}: Pick<RingReportInput, 'liveness' | 'down' | 'overload'> & { readonly layout: Layout }): RingView['members'] {
+  reports,
+}: Pick<RingReportInput, 'liveness' | 'down' | 'overload' | 'reports'> & {
+  readonly layout: Layout;
+}): RingView['members'] {
   const share = computeRingShares(layout);
   return layout.members.map((m) => {
     const downMember = down.get(m.nodeId);
@@ -128,11 +131,18 @@ function buildMemberViews({
       downForMs: downMember?.downForMs ?? 0,
       trouble: downMember === undefined ? null : describeDownMember(downMember),
       disk: overload.full.has(m.nodeId) ? 'nearly full' : overload.slow.has(m.nodeId) ? 'slow' : 'ok',
+      storage: toStorageView(reports.get(m.nodeId)),
       isVoter: layout.voters.includes(m.nodeId),
       ownedShare: share.get(m.nodeId)?.ownedShare ?? 0,
       heldShare: share.get(m.nodeId)?.heldShare ?? 0,
     };
   });
+}
+
+function toStorageView(report: MemberReport | undefined): MemberView['storage'] {
+  if (report === undefined) return null;
+  const { totalBytes, freeBytes, storedBytes, space, isIndexFull } = report;
+  return { totalBytes, freeBytes, storedBytes, level: space, isIndexFull };
 }
 
 /** Whether a node with this liveness counts as up for placement decisions. */
@@ -158,52 +168,7 @@ function countRangesByHealth(layout: Layout, isUp: (nodeId: NodeId) => boolean):
   return count;
 }
 
-/** Returns a summary that starts with the status: Healthy, Degraded, At risk or Unavailable. */
-function summarizeHealth(
-  layout: Layout,
-  ranges: RingView['arcs'],
-  isUp: (nodeId: NodeId) => boolean,
-  repair: RepairView,
-): Pick<RingView, 'isSafe' | 'safety'> {
-  const buildUnsafeSummary = (safety: string): Pick<RingView, 'isSafe' | 'safety'> => ({ isSafe: false, safety });
-  const downCount = layout.members.filter(({ nodeId }) => !isUp(nodeId)).length;
-  const outage = `${downCount} of ${layout.members.length} nodes ${downCount === 1 ? 'is' : 'are'} down`;
-  if (ranges.unavailable > 0)
-    return buildUnsafeSummary(
-      `Unavailable: ${outage}. ${ranges.unavailable} of ${ranges.total} token ranges ` +
-        `${ranges.unavailable === 1 ? 'has' : 'have'} no quorum. ${describeOutageImpact(layout, isUp)}`,
-    );
-  if (ranges.degraded > 0)
-    return buildUnsafeSummary(`Degraded: ${outage}. All data is available with ${formatLiveReplicas(layout, isUp)}.`);
-  if (repair.underReplicatedObjects > 0 || repair.comparisonsLeft > 0)
-    return buildUnsafeSummary(`Degraded: all nodes are up and all data is available. ${repair.summary}`);
-  const replicas = getEffectiveReplicas(layout);
-  if (replicas === 1)
-    return buildUnsafeSummary('At risk: each object has only one replica. A single disk failure can lose data.');
-  if (replicas < layout.replicas)
-    return buildUnsafeSummary(`At risk: each object has only ${replicas} of ${layout.replicas} replicas.`);
-  if (layout.phase === 'moving')
-    return { isSafe: true, safety: 'Healthy: a rebalance is in progress. All data remains fully replicated.' };
-  return { isSafe: true, safety: 'Healthy: all nodes are up and all data is fully replicated.' };
-}
-
-function describeOutageImpact(layout: Layout, isUp: (nodeId: NodeId) => boolean): string {
-  return classifyRangeHealth(findReplicaSets(layout, SYSTEM_POSITION), isUp) === 'unavailable'
-    ? 'Buckets and users are affected, so almost all requests fail with 503.'
-    : 'Requests for the affected objects fail with 503.';
-}
-
-/** Describes the replica set with the fewest live members, such as "2 of 3 replicas". */
-function formatLiveReplicas(layout: Layout, isUp: (nodeId: NodeId) => boolean): string {
-  const counts = getAllReplicaSets(layout)
-    .flatMap((sets) => [sets.old, sets.new])
-    .map((set) => ({ live: set.filter(isUp).length, total: set.length }));
-  const worst = counts.reduce((min, count) => (count.live < min.live ? count : min));
-  const qualifier = counts.some(({ live }) => live > worst.live) ? 'at least ' : '';
-  return `${qualifier}${worst.live} of ${worst.total} replicas`;
-}
-
-function listReplicationWarnings(layout: Layout, isUp: (nodeId: NodeId) => boolean): string[] {
+function listReplicationWarnings(layout: Layout): string[] {
   const messages: string[] = [];
   const replicas = getEffectiveReplicas(layout);
   if (replicas === 1) messages.push('All data has only one replica. Add two nodes.');
@@ -213,11 +178,6 @@ function listReplicationWarnings(layout: Layout, isUp: (nodeId: NodeId) => boole
     );
   if (layout.replicas % 2 === 0 && replicas === layout.replicas && replicas > 2)
     messages.push('An even replication factor tolerates no more failures than the next lower odd one.');
-  if (!isMajority(layout.voters, isUp))
-    messages.push(
-      'The layout voters have no quorum, so nodes cannot join or leave. If the down voters are permanently ' +
-        'lost, see docs/operations/recovery.md.',
-    );
   return messages;
 }
 

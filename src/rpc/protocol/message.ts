@@ -7,6 +7,7 @@
 import { CAPACITY_MESSAGES } from './capacity-messages.ts';
 import { TRANSFER_MESSAGES } from './transfer-messages.ts';
 import { TOMBSTONE_GC_MESSAGES } from './tombstone-gc-messages.ts';
+import { HEALTH_MESSAGES } from './health-messages.ts';
 import { HISTORY_MESSAGES } from './history-messages.ts';
 import { LAYOUT_MESSAGES } from './layout-messages.ts';
 import { LIST_MESSAGES } from './list-messages.ts';
@@ -19,6 +20,7 @@ import { SYSTEM_MESSAGES } from './system-messages.ts';
 import { TURN_MESSAGES } from './turn-messages.ts';
 
 export type * from './capacity-messages.ts';
+export type * from './health-messages.ts';
 export type * from './transfer-messages.ts';
 export type * from './list-messages.ts';
 export type { Channel } from './message-entry.ts';
@@ -38,6 +40,7 @@ export const MESSAGES = {
   ...HISTORY_MESSAGES,
   ...TURN_MESSAGES,
   ...CAPACITY_MESSAGES,
+  ...HEALTH_MESSAGES,
   ...SYSTEM_MESSAGES,
 };
 

@@ -311,7 +311,7 @@ describeWithBrowser('console', () => {
     if (node === undefined) throw new Error('the cluster has no third node');
     node.kill('SIGKILL');
     await node.exited;
-    await page.getByRole('heading', { name: 'Reduced redundancy' }).waitFor();
+    await page.getByRole('heading', { name: 'Cluster is degraded' }).waitFor();
     await page.getByRole('row', { name: node.name }).getByText('down', { exact: true }).waitFor();
     await page.route('**/admin/v1/ring/preview?remove=*', async (route) => {
       // In the rebalance preview API, `arcs` counts token ranges and `refusal` is the reason for a rejection.

@@ -32,10 +32,7 @@ test('counts writes by how many replicas acknowledged them, and measures the tim
 
     c.start();
     await scenario.waitUntilQuiescent();
-    await scenario.waitUntil(
-      () => [a, b, c].every((node) => scenario.getInstance(node).service.ring().isSafe),
-      'repair completes',
-    );
+    await scenario.waitUntilHealthy(a);
     await scenario.sleep(2_000);
     const afterRepair = cluster.readMetric(a, UNDER_REPLICATED_SECONDS);
     await scenario.sleep(10_000);

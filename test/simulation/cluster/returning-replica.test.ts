@@ -84,10 +84,7 @@ describe('a replica that missed individual writes', () => {
       );
       c.start();
       await scenario.waitUntilQuiescent();
-      await scenario.waitUntil(
-        () => scenario.getInstance(a).service.ring().isSafe && scenario.getInstance(c).service.ring().isSafe,
-        () => scenario.getInstance(a).service.ring().safety,
-      );
+      await scenario.waitUntilHealthy(a);
     });
   });
 });
@@ -122,10 +119,7 @@ describe('a replica that was unavailable', () => {
       await scenario.waitUntilQuiescent();
       expect(scenario.getInstance(a).service.ring().repair.hintsQueued).toBe(0);
       await waitForConvergence(scenario, a, b, c);
-      await scenario.waitUntil(
-        () => scenario.getInstance(c).service.ring().isSafe,
-        () => scenario.getInstance(c).service.ring().safety,
-      );
+      await scenario.waitUntilHealthy(c);
     });
   });
 

@@ -22,10 +22,7 @@ test('under-replicated time grows while a replica is down and stops once it has 
     expect(underReplicatedSeconds() - before).toBeGreaterThan(7);
     expect(underReplicatedSeconds() - before).toBeLessThanOrEqual(10.5);
     assertDefined(c, 'c').start();
-    await scenario.waitUntil(
-      () => scenario.getInstance(assertDefined(a, 'a')).service.ring().isSafe,
-      'the cluster is fully replicated',
-    );
+    await scenario.waitUntilHealthy(assertDefined(a, 'a'));
     await scenario.sleep(1_000);
     const after = underReplicatedSeconds();
     await scenario.sleep(10_000);

@@ -105,6 +105,7 @@ export class MemoryNode {
           onRecoveryRejected: ignore,
         },
         onCleanupDone: ignore,
+        health: { report: () => Promise.reject(new Error('no status reports')), collect: () => Promise.resolve([]) },
         capacity: () => {
           throw new Error('the simulated store does not report capacity');
         },

@@ -12,6 +12,8 @@ const buildSnapshot = (ring: Partial<RingView>, nodeId = 'n1'): ClusterHealthSna
   nodeId,
   ring: {
     clusterId: 'c1',
+    health: 'healthy',
+    causes: [],
     isSafe: true,
     isRemovable: false,
     // `moves` is the API's field name for rebalance progress.

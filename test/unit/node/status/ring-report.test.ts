@@ -1,16 +1,22 @@
 /** Tests the cluster health summary behind `dht status`, the console and `dht_ring_safe`. */
 import { expect, test } from '@jest/globals';
 import type { RingView } from '../../../../src/node/status/node-service.ts';
+import { indexReports } from '../../../../src/node/status/report-collector.ts';
 import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
+import { buildMemberReport } from './member-report-fixture.ts';
 
 function buildReport(memberCount: number, replicas: number, downCount = 0): RingView {
   const downIds = Array.from({ length: downCount }, (_, i) => toHashedNodeId(`n${i + 1}:1`));
+  const layout = buildInitialLayout(
+    Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
+    { replicas },
+  );
+  const reports = layout.members.flatMap(({ nodeId }) => (downIds.includes(nodeId) ? [] : [buildMemberReport(nodeId)]));
   return buildRingReport({
-    layout: buildInitialLayout(
-      Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
-      { replicas },
-    ),
+    layout,
+    reports: indexReports(reports),
+    maintenanceReason: null,
     keyBits: 16,
     self: toHashedNodeId('n0:1'),
     liveness: (nodeId) => (downIds.includes(nodeId) ? 'down' : 'alive'),
@@ -26,9 +32,9 @@ function buildReport(memberCount: number, replicas: number, downCount = 0): Ring
 }
 
 test.each([
-  [1, 3, false, 'At risk: each object has only one replica. A single disk failure can lose data.'],
-  [3, 1, false, 'At risk: each object has only one replica. A single disk failure can lose data.'],
-  [2, 3, false, 'At risk: each object has only 2 of 3 replicas.'],
+  [1, 3, false, 'Degraded: Each object has only one replica. A single disk failure can lose data.'],
+  [3, 1, false, 'Degraded: Each object has only one replica. A single disk failure can lose data.'],
+  [2, 3, false, 'Degraded: Each object has only 2 of 3 replicas.'],
   [2, 2, true, 'Healthy: all nodes are up and all data is fully replicated.'],
   [3, 3, true, 'Healthy: all nodes are up and all data is fully replicated.'],
 ])('with %i live nodes and replication factor %i, isSafe is %j', (memberCount, replicas, isSafe, safety) => {

@@ -48,6 +48,26 @@ const health = fc.record({
   space: fc.constantFrom(...SPACE_LEVELS),
   isDiskSlow: fc.boolean(),
 });
+const report = fc.record({
+  nodeId,
+  isServing: fc.boolean(),
+  totalBytes: u64,
+  freeBytes: u64,
+  storedBytes: u64,
+  space: fc.constantFrom(...SPACE_LEVELS),
+  isIndexFull: fc.boolean(),
+  corruptCount: count,
+  overdueKeys: count,
+  isCatchingUp: fc.boolean(),
+  overdueHintTargets: list(nodeId),
+  unreachable: list(nodeId),
+  syncAgeMs: fc.option(u64),
+  hintLossAgeMs: u64,
+  rebalanceIdleMs: u64,
+  hasKeyringFailure: fc.boolean(),
+  hasSplitBrain: fc.boolean(),
+  settingWarnings: list(text),
+});
 const gossip = list(
   fc.record({
     nodeId,
@@ -452,6 +472,10 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     copyBytesPerSecond: u64,
     samples: list(fc.record({ atMs: u64, usedBytes: u64, bodyBytes: u64 })),
   }),
+  report: fc.record({ kind: literal('report'), startsSync: fc.boolean() }),
+  'report-reply': fc.record({ kind: literal('report-reply'), report }),
+  reports: fc.record({ kind: literal('reports') }),
+  'reports-reply': fc.record({ kind: literal('reports-reply'), body: list(report) }),
   fault: fc.record({
     kind: literal('fault'),
     code: fc.constantFrom(...(Object.keys(ERRORS) as ErrorCode[])),

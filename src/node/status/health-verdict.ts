@@ -1,0 +1,345 @@
+/**
+ * Decides the cluster's health from the layout and the members' reports. The status API, the CLI, the console and the
+ * metrics all show this one result. Source: protocol#health; docs/operations/health.md.
+ */
+import { isMajority } from '../../cluster/layout/next-layout.ts';
+import { findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
+import type { ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import { isAtLeast } from '../../common/domain/space-level.ts';
+import type { MemberReport } from '../../rpc/protocol/message.ts';
+import type { HealthCause, Liveness, RingView } from './node-service.ts';
+
+export interface HealthInput {
+  /** Null if this node has not joined a cluster. */
+  readonly layout: Layout | null;
+  /** Omits the members that did not report. */
+  readonly reports: ReadonlyMap<NodeId, MemberReport>;
+  /** Consulted only for members that did not report. */
+  readonly liveness: (nodeId: NodeId) => Liveness;
+  /** Why the cluster rejects all clients regardless of its quorums, such as a data migration, or null. */
+  readonly maintenanceReason: string | null;
+}
+
+export type HealthVerdict = Pick<RingView, 'health' | 'causes' | 'isSafe' | 'safety'>;
+
+interface Cluster extends HealthInput {
+  readonly layout: Layout;
+  readonly isUp: (nodeId: NodeId) => boolean;
+}
+
+/** A rebalance is stuck if no member has received any data for this long. */
+export const REBALANCE_STUCK_MS = 120_000;
+const MAX_LISTED_NAMES = 5;
+const STATUS_LABELS = { degraded: 'Degraded', unavailable: 'Unavailable' } as const;
+
+const NOT_JOINED: HealthCause = {
+  code: 'not-joined',
+  health: 'unavailable',
+  nodes: [],
+  summary: 'This node has not joined a cluster yet.',
+  nextStep: 'Start the other initial nodes, or run "dht join HOST:PORT". The log shows what the node is waiting for.',
+};
+
+export function assessHealth(input: HealthInput): HealthVerdict {
+  const { layout, reports, liveness } = input;
+  // A member that is alive but silent is not counted as down: a slow reply must not be reported as an outage.
+  const isUp = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing ?? liveness(nodeId) === 'alive';
+  const causes = layout === null ? [NOT_JOINED] : CHECKS.flatMap((check) => check({ ...input, layout, isUp }) ?? []);
+  const [first] = causes;
+  if (first === undefined) {
+    const safety =
+      layout?.phase === 'moving'
+        ? 'Healthy: a rebalance is in progress. All data remains fully replicated.'
+        : 'Healthy: all nodes are up and all data is fully replicated.';
+    return { health: 'healthy', causes, isSafe: true, safety };
+  }
+  return { health: first.health, causes, isSafe: false, safety: `${STATUS_LABELS[first.health]}: ${first.summary}` };
+}
+
+/**
+ * Lists the members that may lack a write without any node knowing: their last anti-entropy pass started before some
+ * other member may have lost hints. Empty during an outage or a rebalance, because no pass could cover all ranges.
+ */
+export function findUnverifiedMembers(layout: Layout, reports: HealthInput['reports']): readonly LayoutMember[] {
+  const { members, phase } = layout;
+  const isConnected = (report?: MemberReport): boolean => report?.isServing === true && report.unreachable.length === 0;
+  if (phase !== 'stable' || !members.every(({ nodeId }) => isConnected(reports.get(nodeId)))) return [];
+  const latestLosses = [...reports.values()].sort((a, b) => a.hintLossAgeMs - b.hintLossAgeMs).slice(0, 2);
+  return members.filter(({ nodeId }) => {
+    const loss = latestLosses.find((report) => report.nodeId !== nodeId);
+    return loss !== undefined && (reports.get(nodeId)?.syncAgeMs ?? Infinity) > loss.hintLossAgeMs;
+  });
+}
+
+/** In order of severity. Those that make the cluster unavailable come first. */
+const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
+  checkMaintenance,
+  checkQuorums,
+  checkWritability,
+  checkSplitBrain,
+  checkDownMembers,
+  checkVoters,
+  checkSilentMembers,
+  checkLinks,
+  checkKeyring,
+  checkFullMembers,
+  checkCorruption,
+  checkRebalance,
+  checkMissingWrites,
+  checkReplicaCount,
+];
+
+function checkMaintenance({ maintenanceReason }: Cluster): HealthCause | null {
+  if (maintenanceReason === null) return null;
+  const nextStep = 'Keep all nodes running and wait. See docs/operations/upgrade.md.';
+  return { code: 'maintenance', health: 'unavailable', nodes: [], summary: `${maintenanceReason}.`, nextStep };
+}
+
+function checkQuorums(cluster: Cluster): HealthCause | null {
+  const { layout, isUp } = cluster;
+  const ranges = getAllReplicaSets(layout);
+  const count = ranges.filter((sets) => !hasQuorum(sets, isUp)).length;
+  if (count === 0) return null;
+  const impact = hasQuorum(findReplicaSets(layout, SYSTEM_POSITION), isUp)
+    ? 'Requests for the affected objects fail with 503.'
+    : 'Buckets and users are affected, so almost all requests fail with 503.';
+  const nodes = listNames(layout, (nodeId) => !isUp(nodeId));
+  // A node that is waiting for a majority to confirm its log is running, so it needs no action.
+  const stopped = listNames(layout, (nodeId) => !isUp(nodeId) && !cluster.reports.has(nodeId));
+  return {
+    code: 'no-quorum',
+    health: 'unavailable',
+    nodes,
+    summary:
+      `${describeOutage(cluster)}. ${count} of ${ranges.length} token ranges ${count === 1 ? 'has' : 'have'} no ` +
+      `quorum. ${impact}`,
+    nextStep:
+      stopped.length === 0
+        ? 'Wait for the nodes to finish starting.'
+        : `Restart or reconnect ${formatNames(stopped)}. If the data there is permanently lost, run "dht recover".`,
+  };
+}
+
+function checkWritability({ layout, reports, isUp }: Cluster): HealthCause | null {
+  const isWritable = (nodeId: NodeId): boolean => isUp(nodeId) && !isFull(reports.get(nodeId));
+  const ranges = getAllReplicaSets(layout);
+  const count = ranges.filter((sets) => hasQuorum(sets, isUp) && !hasQuorum(sets, isWritable)).length;
+  if (count === 0) return null;
+  const nodes = listNames(layout, (nodeId) => isFull(reports.get(nodeId)));
+  return {
+    code: 'writes-rejected',
+    health: 'unavailable',
+    nodes,
+    summary:
+      `Writes to ${count} of ${ranges.length} token ranges fail because ${formatSubject(nodes, 'is', 'are')} full. ` +
+      'Reads and deletes still work.',
+    nextStep: 'Free space on the full nodes, or delete objects.',
+  };
+}
+
+function checkSplitBrain(cluster: Cluster): HealthCause | null {
+  return checkReports(
+    cluster,
+    'split-brain',
+    ({ hasSplitBrain }) => hasSplitBrain,
+    () => ({
+      summary: 'Members that a recovery removed are running as a separate cluster.',
+      nextStep: 'Stop one of the two clusters. See docs/operations/recovery.md.',
+    }),
+  );
+}
+
+function checkDownMembers(cluster: Cluster): HealthCause | null {
+  const { layout, isUp } = cluster;
+  const nodes = listNames(layout, (nodeId) => !isUp(nodeId));
+  if (nodes.length === 0 || !getAllReplicaSets(layout).every((sets) => hasQuorum(sets, isUp))) return null;
+  const isBeingRemoved = layout.members.every(({ nodeId, state }) => isUp(nodeId) || state === 'lost');
+  return {
+    code: 'node-down',
+    health: 'degraded',
+    nodes,
+    summary: `${describeOutage(cluster)}. All data is available with ${formatLiveReplicas(cluster)}.`,
+    nextStep: isBeingRemoved
+      ? `Wait until the data of ${formatNames(nodes)} has been re-replicated.`
+      : `Restart or reconnect ${formatNames(nodes)}. Replace a permanently lost node, or run "dht leave HOST:PORT".`,
+  };
+}
+
+function checkVoters({ layout, isUp }: Cluster): HealthCause | null {
+  if (isMajority(layout.voters, isUp)) return null;
+  const nodes = listNames(layout, (nodeId) => layout.voters.includes(nodeId) && !isUp(nodeId));
+  return {
+    code: 'no-voter-quorum',
+    health: 'degraded',
+    nodes,
+    summary: 'The layout voters have no quorum, so nodes cannot join or leave.',
+    nextStep: 'Restart the voters that are down. If they are permanently lost, see docs/operations/recovery.md.',
+  };
+}
+
+function checkSilentMembers({ layout, reports, isUp }: Cluster): HealthCause | null {
+  const nodes = listNames(layout, (nodeId) => isUp(nodeId) && !reports.has(nodeId));
+  if (nodes.length === 0) return null;
+  return {
+    code: 'node-not-reporting',
+    health: 'degraded',
+    nodes,
+    summary: `${formatSubject(nodes, 'does', 'do')} not report, so the state of some replicas is unknown.`,
+    nextStep: `If this persists, check the process, load and network of ${formatNames(nodes)}.`,
+  };
+}
+
+function checkLinks({ layout, reports }: Cluster): HealthCause | null {
+  const listLostPeers = (nodeId: NodeId): readonly NodeId[] =>
+    reports.get(nodeId)?.unreachable.filter((peer) => reports.get(peer)?.isServing === true) ?? [];
+  const sources = layout.members.filter(({ nodeId }) => listLostPeers(nodeId).length > 0);
+  const [source] = sources.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  if (source === undefined) return null;
+  const involved = new Set(sources.flatMap(({ nodeId }) => [nodeId, ...listLostPeers(nodeId)]));
+  const nodes = listNames(layout, (nodeId) => involved.has(nodeId));
+  const peers = listNames(layout, (nodeId) => listLostPeers(source.nodeId).includes(nodeId));
+  return {
+    code: 'partial-partition',
+    health: 'degraded',
+    nodes,
+    summary: `Some running nodes cannot reach each other: ${source.name} cannot reach ${formatNames(peers)}.`,
+    nextStep: `If this persists, check the network, firewalls and DNS between ${formatNames(nodes)}.`,
+  };
+}
+
+function checkKeyring(cluster: Cluster): HealthCause | null {
+  return checkReports(
+    cluster,
+    'keyring-unreadable',
+    ({ hasKeyringFailure }) => hasKeyringFailure,
+    (nodes) => ({
+      summary: `${formatNames(nodes)} cannot unwrap the keyring, which access keys and encrypted objects require.`,
+      nextStep: `Restart ${formatNames(nodes)} with the cluster's secret.`,
+    }),
+  );
+}
+
+function checkFullMembers(cluster: Cluster): HealthCause | null {
+  const reports = [...cluster.reports.values()];
+  const remedies = [
+    ...(reports.some(({ space }) => isAtLeast(space, 'full')) ? ['Expand the volume'] : []),
+    ...(reports.some(({ isIndexFull }) => isIndexFull) ? ['Raise --index-memory'] : []),
+  ];
+  return checkReports(cluster, 'node-full', isFull, (nodes) => ({
+    summary: `${formatSubject(nodes, 'is', 'are')} full, so new objects get fewer replicas.`,
+    nextStep: remedies.map((remedy) => `${remedy}, add a node, or delete objects.`).join(' '),
+  }));
+}
+
+function checkCorruption(cluster: Cluster): HealthCause | null {
+  return checkReports(
+    cluster,
+    'corrupt-replicas',
+    ({ corruptCount }) => corruptCount > 0,
+    (nodes) => ({
+      summary: `${formatSubject(nodes, 'has', 'have')} corrupt replicas that are not repaired yet.`,
+      nextStep: 'Check the disks. Repair is automatic; if this persists, run "dht fsck --deep".',
+    }),
+  );
+}
+
+function checkRebalance({ layout, reports }: Cluster): HealthCause | null {
+  if (layout.phase !== 'moving' || reports.size === 0) return null;
+  if ([...reports.values()].some(({ rebalanceIdleMs }) => rebalanceIdleMs < REBALANCE_STUCK_MS)) return null;
+  return {
+    code: 'rebalance-stuck',
+    health: 'degraded',
+    nodes: [],
+    summary: `The rebalance has made no progress for over ${REBALANCE_STUCK_MS / 60_000} minutes.`,
+    nextStep: 'Restart any node that is down, free space on any that is full, and check the logs of the new replicas.',
+  };
+}
+
+function checkMissingWrites({ layout, reports }: Cluster): HealthCause | null {
+  const behind = new Set([
+    ...findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId),
+    ...[...reports.values()].flatMap(({ overdueHintTargets }) => overdueHintTargets),
+  ]);
+  const nodes = listNames(layout, (nodeId) => {
+    const report = reports.get(nodeId);
+    return report?.isServing === true && (behind.has(nodeId) || report.isCatchingUp || report.overdueKeys > 0);
+  });
+  if (nodes.length === 0) return null;
+  return {
+    code: 'catching-up',
+    health: 'degraded',
+    nodes,
+    summary: `${formatSubject(nodes, 'is', 'are')} catching up and may lack recent writes.`,
+    nextStep: 'Wait; repair is automatic once all nodes are up and have space. Do not stop another node until then.',
+  };
+}
+
+function checkReplicaCount({ layout }: Cluster): HealthCause | null {
+  const replicas = getEffectiveReplicas(layout);
+  if (replicas > 1 && replicas === layout.replicas) return null;
+  const missing = layout.replicas - replicas;
+  return {
+    code: 'too-few-replicas',
+    health: 'degraded',
+    nodes: [],
+    summary:
+      replicas === 1
+        ? 'Each object has only one replica. A single disk failure can lose data.'
+        : `Each object has only ${replicas} of ${layout.replicas} replicas.`,
+    nextStep: missing === 0 ? 'Raise the replication factor.' : `Add ${missing} ${missing === 1 ? 'node' : 'nodes'}.`,
+  };
+}
+
+/** Returns a `degraded` cause if any member's report is affected. */
+function checkReports(
+  { layout, reports }: Cluster,
+  code: HealthCause['code'],
+  isAffected: (report: MemberReport) => boolean,
+  describe: (nodes: readonly string[]) => Pick<HealthCause, 'summary' | 'nextStep'>,
+): HealthCause | null {
+  const nodes = listNames(layout, (nodeId) => {
+    const report = reports.get(nodeId);
+    return report !== undefined && isAffected(report);
+  });
+  return nodes.length === 0 ? null : { code, health: 'degraded', nodes, ...describe(nodes) };
+}
+
+function isFull(report: MemberReport | undefined): boolean {
+  return report !== undefined && (report.isIndexFull || isAtLeast(report.space, 'full'));
+}
+
+function hasQuorum(sets: ReplicaSets, isCounted: (nodeId: NodeId) => boolean): boolean {
+  return isMajority(sets.old, isCounted) && isMajority(sets.new, isCounted);
+}
+
+function describeOutage({ layout, reports, isUp }: Cluster): string {
+  const absent = layout.members.filter(({ nodeId }) => !isUp(nodeId));
+  const state = absent.some(({ nodeId }) => reports.has(nodeId)) ? 'down or starting' : 'down';
+  return `${absent.length} of ${layout.members.length} nodes ${absent.length === 1 ? 'is' : 'are'} ${state}`;
+}
+
+/** Describes the replica set with the fewest live members, such as "2 of 3 replicas". */
+function formatLiveReplicas({ layout, isUp }: Cluster): string {
+  const counts = getAllReplicaSets(layout)
+    .flatMap((sets) => [sets.old, sets.new])
+    .map((set) => ({ live: set.filter(isUp).length, total: set.length }));
+  const worst = counts.reduce((min, count) => (count.live < min.live ? count : min));
+  const qualifier = counts.some(({ live }) => live > worst.live) ? 'at least ' : '';
+  return `${qualifier}${worst.live} of ${worst.total} replicas`;
+}
+
+function listNames(layout: Layout, isIncluded: (nodeId: NodeId) => boolean): readonly string[] {
+  return layout.members.flatMap(({ nodeId, name }) => (isIncluded(nodeId) ? [name] : [])).sort();
+}
+
+function formatNames(names: readonly string[]): string {
+  const overflow = names.length > MAX_LISTED_NAMES ? ` and ${names.length - MAX_LISTED_NAMES} more` : '';
+  return names.slice(0, MAX_LISTED_NAMES).join(', ') + overflow;
+}
+
+function formatSubject(names: readonly string[], singularVerb: string, pluralVerb: string): string {
+  return `${formatNames(names)} ${names.length === 1 ? singularVerb : pluralVerb}`;
+}

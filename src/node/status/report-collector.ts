@@ -1,0 +1,173 @@
+/**
+ * Gathers the members' status reports on demand. Needs no quorum and sends nothing while no one asks for the status.
+ *
+ * Every node asks the same few members, the collectors. Each collector polls all members and caches the result, so the
+ * cost of polling does not grow with the number of nodes that are asked. Merging several collectors' results also gives
+ * both ends of a broken link the same reports. Source: protocol#health.
+ */
+import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { LayoutMember } from '../../common/domain/layout.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { MemberReport, RequestOf } from '../../rpc/protocol/message.ts';
+import { findUnverifiedMembers } from './health-verdict.ts';
+
+export interface ReportCollectorDeps {
+  readonly clock: Clock;
+  readonly caller: PeerCaller;
+  readonly views: Pick<ViewSource, 'current'>;
+}
+
+interface Snapshot {
+  readonly at: MonotonicMs;
+  readonly reports: readonly MemberReport[];
+}
+
+const COLLECTOR_COUNT = 3;
+const REPORT_TIMEOUT_MS = 1_000;
+/** Covers the two rounds of a poll. */
+const COLLECTOR_TIMEOUT_MS = 2_500;
+/** A poll is reused for this long per member, which limits a collector to 200 requests per second. */
+const CACHE_MS_PER_MEMBER = 5;
+const MIN_CACHE_MS = 250;
+/** A report is discarded at this age. Until then it stands in for a reply that timed out. */
+const REPORT_TTL_MS = 5_000;
+/** Only this many reports keep their setting warnings, which bounds the size of a collector's reply. */
+const MAX_REPORTS_WITH_WARNINGS = 8;
+
+export class ReportCollector {
+  readonly #deps: ReportCollectorDeps;
+  #merged: Snapshot | null = null;
+  #refresh: Promise<void> | null = null;
+  #polled: (Snapshot & { readonly epoch: number }) | null = null;
+  #poll: Promise<readonly MemberReport[]> | null = null;
+  #lastReplies = new Map<NodeId, { readonly at: MonotonicMs; readonly report: MemberReport }>();
+  /** Maps the abort function of each call in flight to its target. */
+  readonly #calls = new Map<() => void, NodeId>();
+
+  constructor(deps: ReportCollectorDeps) {
+    this.#deps = deps;
+  }
+
+  /** The result of the last `refresh`. Empty once that is too old. */
+  get reports(): readonly MemberReport[] {
+    return this.#merged !== null && this.#getAgeMs(this.#merged) < REPORT_TTL_MS ? this.#merged.reports : [];
+  }
+
+  /** Updates `reports`. Concurrent calls share one request. Never rejects, and takes at most a few seconds. */
+  refresh(): Promise<void> {
+    return (this.#refresh ??= this.#askCollectors().then((reports) => {
+      this.#merged = { at: this.#deps.clock.monotonicNow(), reports };
+      this.#refresh = null;
+    }));
+  }
+
+  /** Acts as a collector: returns the reports of the members that this node can reach. */
+  async collect(): Promise<readonly MemberReport[]> {
+    const view = this.#deps.views.current();
+    if (view === null) return [];
+    const { epoch, members } = view.layout;
+    const cacheMs = Math.max(MIN_CACHE_MS, CACHE_MS_PER_MEMBER * members.length);
+    if (this.#polled?.epoch === epoch && this.#getAgeMs(this.#polled) < cacheMs) return this.#polled.reports;
+    return await (this.#poll ??= this.#pollMembers(view).then((reports) => {
+      this.#polled = { at: this.#deps.clock.monotonicNow(), epoch, reports };
+      this.#poll = null;
+      return reports;
+    }));
+  }
+
+  /** Stops waiting for the members that have become unreachable. */
+  onView(): void {
+    const unreachable = this.#deps.views.current()?.unreachable;
+    for (const [abort, nodeId] of this.#calls) if (unreachable?.has(nodeId) === true) abort();
+  }
+
+  async #askCollectors(): Promise<readonly MemberReport[]> {
+    const view = this.#deps.views.current();
+    if (view === null) return [];
+    const replies = await Promise.all(
+      listReachableMembers(view)
+        .slice(0, COLLECTOR_COUNT)
+        .map(async (collector) => {
+          const outcome = await this.#call<'reports'>(collector, { kind: 'reports' }, COLLECTOR_TIMEOUT_MS);
+          return outcome.kind === 'reply' && outcome.reply.kind === 'reports-reply' ? outcome.reply.body : [];
+        }),
+    );
+    // Reversed, so that the first collector's report of a member takes precedence on every node.
+    const merged = indexReports(replies.reverse().flat());
+    return merged.size > 0 ? [...merged.values()] : await this.collect();
+  }
+
+  async #pollMembers(view: ClusterView): Promise<readonly MemberReport[]> {
+    const members = listReachableMembers(view);
+    const previous = this.#lastReplies;
+    this.#lastReplies = new Map(
+      members.flatMap(({ nodeId }) => {
+        const reply = previous.get(nodeId);
+        return reply !== undefined && this.#getAgeMs(reply) < REPORT_TTL_MS ? [[nodeId, reply]] : [];
+      }),
+    );
+    const replied = await Promise.all(members.map((member) => this.#fetchReport(member, false)));
+    // A pass with an unresponsive member could not complete.
+    const unverified = replied.includes(false)
+      ? []
+      : findUnverifiedMembers(view.layout, indexReports(this.#listReports()));
+    await Promise.all(unverified.map((member) => this.#fetchReport(member, true)));
+    let warningCount = 0;
+    return this.#listReports().map((report) =>
+      report.settingWarnings.length > 0 && ++warningCount > MAX_REPORTS_WITH_WARNINGS
+        ? { ...report, settingWarnings: [] }
+        : report,
+    );
+  }
+
+  /** Advances the ages in each report to the present, so that those of different members are comparable. */
+  #listReports(): readonly MemberReport[] {
+    return [...this.#lastReplies.values()].map((reply) => {
+      const { report } = reply;
+      const ageMs = Math.round(this.#getAgeMs(reply));
+      const syncAgeMs = report.syncAgeMs === null ? null : report.syncAgeMs + ageMs;
+      return { ...report, syncAgeMs, hintLossAgeMs: report.hintLossAgeMs + ageMs };
+    });
+  }
+
+  /** Resolves to whether the member replied. */
+  async #fetchReport(member: LayoutMember, startsSync: boolean): Promise<boolean> {
+    const { clock } = this.#deps;
+    const outcome = await this.#call<'report'>(member, { kind: 'report', startsSync }, REPORT_TIMEOUT_MS);
+    if (outcome.kind === 'reply' && outcome.reply.kind === 'report-reply') {
+      this.#lastReplies.set(member.nodeId, { at: clock.monotonicNow(), report: outcome.reply.report });
+      return true;
+    }
+    if (outcome.kind !== 'no-reply') this.#lastReplies.delete(member.nodeId);
+    return false;
+  }
+
+  async #call<K extends 'report' | 'reports'>(
+    target: LayoutMember,
+    request: RequestOf<K> & { readonly kind: K },
+    timeoutMs: number,
+  ): Promise<CallOutcome<K> | { readonly kind: 'aborted' }> {
+    const aborted = Promise.withResolvers<{ readonly kind: 'aborted' }>();
+    const abort = (): void => aborted.resolve({ kind: 'aborted' });
+    this.#calls.set(abort, target.nodeId);
+    const outcome = await Promise.race([this.#deps.caller.call<K>(target, request, timeoutMs), aborted.promise]);
+    this.#calls.delete(abort);
+    return outcome;
+  }
+
+  #getAgeMs({ at }: { readonly at: MonotonicMs }): number {
+    return elapsedMs(at, this.#deps.clock.monotonicNow());
+  }
+}
+
+/** Indexes reports by member. A later report replaces an earlier one. */
+export function indexReports(reports: readonly MemberReport[]): ReadonlyMap<NodeId, MemberReport> {
+  return new Map(reports.map((report) => [report.nodeId, report]));
+}
+
+function listReachableMembers({ layout, unreachable }: ClusterView): readonly LayoutMember[] {
+  return layout.members.filter(({ nodeId }) => !unreachable.has(nodeId));
+}

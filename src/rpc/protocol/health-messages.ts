@@ -1,0 +1,62 @@
+/**
+ * Messages that gather each member's status report for the health verdict. They use the control connection, so that
+ * bulk transfers do not make a member look unresponsive. Source: protocol#health.
+ */
+import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
+import { defineMessages } from './message-entry.ts';
+import * as field from './message-fields.ts';
+
+/** Bounds each list in a report, so that the reports of the largest cluster fit in one frame. */
+export const MAX_REPORT_LIST_LENGTH = 8;
+const nodeIds = field.list(field.nodeId, MAX_REPORT_LIST_LENGTH, 16);
+
+/** Times are sent as ages, because clocks differ between nodes. */
+const report = field.struct({
+  nodeId: field.nodeId,
+  /** False after a restart, until a majority has confirmed the node's log (R16). */
+  isServing: field.bool,
+  totalBytes: field.u64,
+  freeBytes: field.u64,
+  /** Total size of the object replicas on this node. */
+  storedBytes: field.u64,
+  space: field.oneOf(SPACE_LEVELS),
+  isIndexFull: field.bool,
+  /** Corrupt records and bodies that are not repaired yet. */
+  corruptCount: field.u32,
+  /** Keys that this node knows it lacks. 0 if the queue is no longer or older than under normal load. */
+  overdueKeys: field.u32,
+  /** Whether the node is running anti-entropy after an outage, or restoring the system records. */
+  isCatchingUp: field.bool,
+  /** The members for which this node holds overdue hints. */
+  overdueHintTargets: nodeIds,
+  /** The members that this node cannot reach. */
+  unreachable: nodeIds,
+  /** Time since the start of the last completed anti-entropy pass. Null if there was none. */
+  syncAgeMs: field.optional(field.u64),
+  /** Time since the last event after which a missed write may have no hint: a restart, a dropped hint, a new layout. */
+  hintLossAgeMs: field.u64,
+  /** Time since this node adopted its layout or last received rebalance data. */
+  rebalanceIdleMs: field.u64,
+  hasKeyringFailure: field.bool,
+  hasSplitBrain: field.bool,
+  /** Warnings about bootstrap-only settings that differ from the cluster's values. */
+  settingWarnings: field.list(field.text(field.MAX_DETAIL_BYTES), MAX_REPORT_LIST_LENGTH, 2),
+});
+export type MemberReport = field.ValueOf<typeof report>;
+
+const MIN_REPORT_BYTES = 64;
+
+export const HEALTH_MESSAGES = defineMessages({
+  report: {
+    type: 0xb8,
+    channel: 'control',
+    replies: ['report-reply'],
+    /** If `startsSync` is set, the receiver starts an anti-entropy pass and waits briefly for it. */
+    fields: { startsSync: field.bool },
+  },
+  'report-reply': { type: 0xb9, fields: { report } },
+  /** Asks a collector for the reports of all members that it can reach. */
+  reports: { type: 0xba, channel: 'control', replies: ['reports-reply'], fields: {} },
+  'reports-reply': { type: 0xbb, fields: { body: field.bodyList(report, MAX_MEMBERS, MIN_REPORT_BYTES) } },
+});

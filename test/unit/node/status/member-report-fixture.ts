@@ -1,0 +1,27 @@
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
+
+/** Builds the report of a member without any problem, except for the overrides. */
+export function buildMemberReport(nodeId: NodeId, overrides: Partial<MemberReport> = {}): MemberReport {
+  return {
+    nodeId,
+    isServing: true,
+    totalBytes: 1_000,
+    freeBytes: 900,
+    storedBytes: 50,
+    space: 'ample',
+    isIndexFull: false,
+    corruptCount: 0,
+    overdueKeys: 0,
+    isCatchingUp: false,
+    overdueHintTargets: [],
+    unreachable: [],
+    syncAgeMs: 1_000,
+    hintLossAgeMs: 2_000,
+    rebalanceIdleMs: 2_000,
+    hasKeyringFailure: false,
+    hasSplitBrain: false,
+    settingWarnings: [],
+    ...overrides,
+  };
+}
