@@ -26,6 +26,7 @@ const SLOW_TESTS = [
   'test/integration/object-write-cost.test.ts',
   'test/integration/offline-export.test.ts',
   'test/integration/program.test.ts',
+  'test/simulation/cluster/address-changes.test.ts',
   'test/simulation/cluster/object-availability.test.ts',
   'test/simulation/cluster/object-model.test.ts',
   'test/simulation/cluster/root-key-rotation.test.ts',

@@ -3,7 +3,7 @@
  * are errors, because a misspelled setting would otherwise silently use its default.
  */
 import { parseArgs } from 'node:util';
-import type { NodeAddress } from '../../common/domain/node-address.ts';
+import { isLoopback, type NodeAddress } from '../../common/domain/node-address.ts';
 import { findPortConflict } from './port-conflict.ts';
 import { COMMAND_LINE_ENVIRONMENT, SETTINGS, settingsSchema, type NodeSettings, type Setting } from './settings.ts';
 
@@ -146,10 +146,10 @@ function checkListeners(settings: NodeSettings): void {
   if (conflict !== null) fail(conflict);
   if ((settings.clusterSecret ?? settings.clusterSecretFile ?? settings.kubernetesSecret) !== null) return;
   if (!settings.insecureTransport && !(isLoopback(settings.host) && isLoopback(listen))) {
-    const source = isLoopback(settings.host) ? `--listen "${listen}"` : `--host "${settings.host}"`;
     fail(
-      `${source} is not a loopback address, so --cluster-secret-file is required. Use the same secret on all ` +
-        'nodes; generate one with: openssl rand -hex 32',
+      `${describeExposingFlag(settings)} is not a loopback address, so --cluster-secret-file is required. Use the same secret on all ` +
+        `nodes. If this node has run on loopback, keep the secret that it generated, ` +
+        `${settings.dataDir}/cluster-secret. For a new cluster, generate one with: openssl rand -hex 32`,
     );
   }
   if (!isLoopback(adminListen))
@@ -159,13 +159,16 @@ function checkListeners(settings: NodeSettings): void {
     );
 }
 
+function describeExposingFlag(settings: NodeSettings): string {
+  if (!isLoopback(settings.host)) return `--host "${settings.host}"`;
+  return settings.listen === null
+    ? `--advertise "${getAdvertisedAddress(settings).host}"`
+    : `--listen "${settings.listen}"`;
+}
+
 export const LOOPBACK = '127.0.0.1';
 /** All IPv4 and IPv6 interfaces. */
 export const ALL_INTERFACES = '::';
-
-export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
-}
 
 /** Returns the interface to bind for each port, applying the defaults. */
 export function getBindInterfaces(settings: NodeSettings): {
@@ -176,7 +179,7 @@ export function getBindInterfaces(settings: NodeSettings): {
   const defaultInterface =
     settings.host === 'localhost' ? LOOPBACK : isLoopback(settings.host) ? settings.host : ALL_INTERFACES;
   return {
-    listen: settings.listen ?? defaultInterface,
+    listen: settings.listen ?? (isLoopback(getAdvertisedAddress(settings).host) ? defaultInterface : ALL_INTERFACES),
     httpListen: settings.httpListen ?? defaultInterface,
     adminListen: settings.adminListen ?? LOOPBACK,
   };

@@ -69,12 +69,14 @@ export const settingsSchema = z.object({
   }),
   port: setting(PORT, 7400, { help: 'Port for connections from other nodes.' }),
   advertise: setting(ADDRESS, null, {
-    help: 'Address that other nodes connect to, if it differs from --host and --port.',
+    help:
+      'Address that other nodes connect to, if it differs from --host and --port. To move a node, change this ' +
+      'setting and --join, and keep --host and --port.',
     defaultText: 'host:port',
   }),
   listen: setting(HOST, null, {
     help: 'Interface to bind for the peer port.',
-    defaultText: 'loopback if --host is loopback, otherwise all interfaces',
+    defaultText: 'loopback if --host and --advertise are loopback, otherwise all interfaces',
   }),
   httpListen: setting(HOST, null, {
     help: 'Interface to bind for the gateway and the console.',

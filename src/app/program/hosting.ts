@@ -4,9 +4,9 @@
  */
 import { resolve } from 'node:path';
 import { formatShellCommand } from '../../cli/commands/dev-processes.ts';
-import { isLoopback } from '../config/parse-settings.ts';
+import { getAdvertisedAddress } from '../config/parse-settings.ts';
 import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings.ts';
-import { formatAddress, parseAddress } from '../../common/domain/node-address.ts';
+import { formatAddress, isLoopback, parseAddress } from '../../common/domain/node-address.ts';
 import type { DeploymentPlatform, NextNode } from '../../api/admin/membership-changes.ts';
 import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';
 
@@ -45,7 +45,7 @@ function planNextProcess(
   },
 ): NextNode {
   const { keyBits, insecureTransport, clusterSecretFile } = settings;
-  const isElsewhere = !isLoopback(settings.host);
+  const isElsewhere = !isLoopback(getAdvertisedAddress(settings).host);
   const newHost = isElsewhere ? host || PLACEHOLDER_HOST : settings.host;
   const usedPorts = members.flatMap((name) => {
     const address = parseAddress(name);
@@ -66,7 +66,7 @@ function planNextProcess(
         ]),
     ...(insecureTransport ? [['--insecure-transport']] : secret === null ? [] : [['--cluster-secret-file', secret]]),
     ...(keyBits === DEFAULT_SETTINGS.keyBits ? [] : [['--key-bits', String(keyBits)]]),
-    ['--join', formatAddress({ host: settings.host, port })],
+    ['--join', formatAddress(settings.advertise ?? { host: settings.host, port })],
   ];
   return {
     name: formatAddress(address),

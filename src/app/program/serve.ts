@@ -1,7 +1,8 @@
 /** Runs a node from startup to exit: loads credentials, opens the ports, starts the node and shuts it down. */
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import type { NodeSettings } from '../config/settings.ts';
-import { getBindInterfaces, isLoopback } from '../config/parse-settings.ts';
+import { getBindInterfaces } from '../config/parse-settings.ts';
+import { isLoopback } from '../../common/domain/node-address.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';

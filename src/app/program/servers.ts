@@ -1,6 +1,7 @@
 /** Starts the HTTP servers before the node itself, so that clients and probes get a "not ready" response. */
 import type { NodeSettings } from '../config/settings.ts';
-import { getAdvertisedAddress, getBindInterfaces, isLoopback } from '../config/parse-settings.ts';
+import { getAdvertisedAddress, getBindInterfaces } from '../config/parse-settings.ts';
+import { isLoopback } from '../../common/domain/node-address.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
 import { createAdminApp } from '../../api/admin/admin-app.ts';
 import { createHealthChecks, type HealthDeps } from '../../api/admin/health.ts';

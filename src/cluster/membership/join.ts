@@ -28,6 +28,7 @@ import { findMember } from '../ring/placement.ts';
 import type { Bootstrap } from './bootstrap.ts';
 import type { EffectTracker } from './effect-tracker.ts';
 import type { FailureDetector } from './failure-detector.ts';
+import { describeLoopbackProblem, describeNameConflict } from './join-addresses.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipEvent } from './membership-event.ts';
@@ -43,7 +44,7 @@ const NO_CLUSTER_ADVICE =
   '--bootstrap-expect to its length';
 const NO_RESPONSE_ADVICE =
   'check that the seed is running, that --join has its address, and that both nodes use the same cluster secret ' +
-  '(--cluster-secret-file FILE)';
+  '(--cluster-secret-file FILE). A seed that runs as localhost needs --advertise to accept other machines';
 /** A removed node contacts the seeds and up to this many members of its last layout. */
 const MAX_KNOWN_MEMBERS = 8;
 
@@ -91,6 +92,8 @@ export class Join {
   /** Seeds whose last query failed, with the reason. */
   readonly #failedSeeds = new Map<string, string>();
   #hasWarned = false;
+  /** A setting that blocks the join until the operator corrects it. */
+  #addressProblem: string | null = null;
   /**
    * True until this node is a full member. If this node is replacing a member and the rebalance is aborted, the old
    * member reappears under the same name. That must not be mistaken for a replacement of this node.
@@ -126,6 +129,7 @@ export class Join {
     if (this.#task === null) return this.#failure ?? '';
     if (this.#contact !== null)
       return `sent a join request to ${this.#contact.target.advertise}; waiting for the layout`;
+    if (this.#addressProblem !== null) return this.#addressProblem;
     if (bootstrap.denialReason !== null)
       return `no cluster found, and bootstrap is not authorized: ${bootstrap.denialReason}`;
     const hints = [...this.#failedSeeds].map(([seed, reason]) => `; no response from ${seed}: ${reason}`);
@@ -311,6 +315,7 @@ export class Join {
     this.#hasSeenCluster = true;
     if (this.#contact !== null || layoutState.isChanging) return;
     if (layoutState.layout !== null && this.#resolveWithExistingLayout(layoutState.layout, reply)) return;
+    if (this.#reportAddressProblem(address, describeLoopbackProblem(options.self, reply.from, address))) return;
     const seed: PeerTarget = { advertise: address, nodeId: reply.from.nodeId };
     const layoutSource = bootstrap.canAcceptLayout(reply.clusterId, null) ? null : bootstrap.bootstrapNode;
     this.#findSuccessor(seed, layoutSource);
@@ -361,6 +366,21 @@ export class Join {
       });
   }
 
+  /** Returns whether there is a problem. The join keeps retrying, because the fix may be a restart of the seed. */
+  #reportAddressProblem(seed: string, problem: string | null): boolean {
+    if (problem === null) return false;
+    const detail = `cannot join through ${seed}: ${problem}`;
+    if (this.#addressProblem === null)
+      this.#deps.effectTracker.emit({
+        kind: 'log',
+        level: 'warn',
+        message: 'Cannot join through this seed',
+        fields: { detail },
+      });
+    this.#addressProblem = detail;
+    return true;
+  }
+
   #findSuccessor(seed: PeerTarget, layoutSource: PeerTarget | null): void {
     const { bootstrap, effectTracker, options } = this.#deps;
     const address = parseAddress(options.self.name);
@@ -374,6 +394,8 @@ export class Join {
         if (result.kind === 'none') this.#deps.metrics.recordJoinAttempt('unreachable');
         if (result.kind === 'none' || this.#task === null || this.#contact !== null) return;
         const { node } = result.reply;
+        if (this.#reportAddressProblem(seed.advertise, describeNameConflict(options.self, node))) return;
+        this.#addressProblem = null;
         const target = bootstrap.isSelf(node.advertise) || bootstrap.isSelf(node.name) ? seed : node;
         this.#contact = {
           target,
@@ -436,6 +458,7 @@ export class Join {
   #start(task: JoinTask, now: MonotonicMs): void {
     const { layoutState } = this.#deps;
     this.#failure = null;
+    this.#addressProblem = null;
     this.#contact = null;
     this.#task = task;
     this.#nextAttemptAt = now;

@@ -419,6 +419,7 @@ export class Membership {
   #onPeerSeen({ peer, clusterId, epoch }: Extract<MembershipEvent, { kind: 'peer-seen' }>, now: MonotonicMs): void {
     const { layout } = this.#layoutState;
     if (layout === null || clusterId !== layout.clusterId || peer.nodeId === this.#options.self.nodeId) return;
+    this.#locationSync.onPeerSeen(peer);
     if (this.#memberTable.recordEpoch(peer.nodeId, epoch)) this.#leader.requestReplan(now);
     const { nodeId, name, advertise } = peer;
     if (epoch > layout.epoch) this.#newerEpochPeers.set(nodeId, { target: { nodeId, name, advertise }, epoch });

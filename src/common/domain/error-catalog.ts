@@ -219,7 +219,7 @@ export const ERRORS = {
     status: 500,
     retryable: false,
     title: 'The data directory belongs to another node',
-    remedy: 'Give this node its own --data-dir, --host and --port.',
+    remedy: 'Start the node with its previous --host and --port, or give a new node its own --data-dir.',
   },
   DHT_ERR_DATA_DIR_IN_USE: {
     status: 500,
@@ -253,6 +253,18 @@ export const ERRORS = {
     retryable: false,
     title: 'The peer belongs to another cluster',
     remedy: 'Check the seed addresses. Clusters cannot be merged.',
+  },
+  DHT_ERR_PEER_ADDRESS: {
+    status: 500,
+    retryable: false,
+    title: 'A member has a new address that --join does not confirm',
+    remedy: 'If the node has moved, set --join to the current address of a member. See docs/operations/addresses.md.',
+  },
+  DHT_ERR_PEER_DUPLICATE: {
+    status: 500,
+    retryable: false,
+    title: 'Two processes have the same node ID',
+    remedy: 'A data directory was copied. Stop the outdated copy. See docs/operations/addresses.md.',
   },
   DHT_ERR_PEER_UNAUTHENTICATED: {
     status: 500,

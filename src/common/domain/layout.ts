@@ -15,7 +15,7 @@ export interface LayoutMember {
   readonly nodeId: NodeId;
   /** `host:port`, which determines the position of the node's first token. */
   readonly name: string;
-  /** `host:port` that peers dial. */
+  /** `host:port` that peers dial. Empty if the member was absent when all others changed their addresses. */
   readonly advertise: string;
   /** Ring positions of the member's tokens. tokens[0] is the hash of its host and port. */
   readonly tokens: readonly Position[];

@@ -23,6 +23,10 @@ export function parseAddress(text: string): NodeAddress | null {
   return { host, port };
 }
 
+export function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
+}
+
 /** Whether two `host:port` strings are equal after normalization. Does not resolve DNS names. */
 export function isSameAddress(a: string, b: string): boolean {
   return a === b || normalizeAddress(a) === normalizeAddress(b);

@@ -21,6 +21,10 @@ export interface ConfigurationCheckDeps {
   readonly getLayout: () => Layout | null;
   /** Returns the addresses whose latest handshake failed because the cluster secrets differ. */
   readonly getSecretMismatches: () => readonly string[];
+  /** Returns the addresses at which this node expects the other members. */
+  readonly getPeerAddresses: () => readonly string[];
+  /** Returns why this node cannot reconnect at its new address, as a sentence without a subject, or null. */
+  readonly getAddressProblem: () => string | null;
   /** Returns why this node has given up joining a cluster, or null. */
   readonly getJoinFailure: () => string | null;
 }
@@ -80,7 +84,7 @@ export class ConfigurationCheck {
   describeSecretMismatch(peers?: readonly string[]): string | null {
     const mismatches = this.#deps.getSecretMismatches();
     if (mismatches.length === 0) return null;
-    const relevant = peers ?? this.#deps.getLayout()?.members.map(({ advertise }) => advertise) ?? mismatches;
+    const relevant = peers ?? (this.#deps.getLayout() === null ? mismatches : this.#deps.getPeerAddresses());
     const names = mismatches.filter((address) => relevant.includes(address)).sort();
     if (names.length === 0) return null;
     const overflow = names.length > MAX_LISTED_PEERS ? ` and ${names.length - MAX_LISTED_PEERS} more` : '';
@@ -108,6 +112,11 @@ export class ConfigurationCheck {
     if (joinFailure !== null) {
       const detail = `${this.#name} failed to join: ${joinFailure}.`;
       problems.push({ level: 'error', message: 'Failed to join the cluster', detail });
+    }
+    const addressProblem = this.#deps.getAddressProblem();
+    if (addressProblem !== null) {
+      const detail = `${this.#name} ${addressProblem}`;
+      problems.push({ level: 'error', message: 'Cannot reconnect at the new address', detail });
     }
     return [...problems, ...this.#findIgnoredSettings()];
   }

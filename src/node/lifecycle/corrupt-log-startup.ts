@@ -38,6 +38,11 @@ export interface CorruptNode {
   readonly nodeId: NodeId;
   /** Member addresses from the last readable layout, plus the seeds. */
   readonly addresses: readonly string[];
+  /**
+   * Whether the node has a new address. It may then be a copy, and the addresses in a layout may lead to the original
+   * cluster, so it contacts only its seeds and their peers.
+   */
+  readonly hasMoved?: boolean;
 }
 
 export type CorruptLogDecision =
@@ -68,13 +73,11 @@ export async function decideCorruptLogStartup(
       : layout === null
         ? NO_MEMBER_REACHABLE
         : describeQuorumLoss(layout, node.nodeId, liveNodeIds);
-    if (layout !== null && blocker === null) {
-      return {
-        kind: 'replace-identity',
-        rejoinSeeds: layout.members.filter((member) => member.nodeId !== node.nodeId).map((member) => member.advertise),
-      };
-    }
-    for (const member of layout?.members ?? []) if (member.nodeId !== node.nodeId) addresses.add(member.advertise);
+    const others = node.hasMoved
+      ? [...addresses, ...(await fetchPeers(deps, options, addresses))]
+      : (layout?.members ?? []).filter(({ nodeId }) => nodeId !== node.nodeId).map(({ advertise }) => advertise);
+    if (layout !== null && blocker === null) return { kind: 'replace-identity', rejoinSeeds: [...new Set(others)] };
+    for (const address of others) addresses.add(address);
     if (elapsedMs(startedAt, clock.monotonicNow()) >= options.waitMs) return { kind: 'blocked', detail: blocker ?? '' };
     await new Promise<void>((resolve) => {
       clock.after(options.retryMs, resolve);
@@ -98,6 +101,21 @@ export function describeQuorumLoss(layout: Layout, nodeId: NodeId, liveNodeIds: 
   if (rangesWithoutQuorum.length > 0)
     return `${rangesWithoutQuorum.length} of ${ranges.length} token ranges have no quorum without this node (${cause})`;
   return hasMajority(layout.voters) ? null : `the layout voters have no quorum without this node (${cause})`;
+}
+
+async function fetchPeers(
+  { caller }: CorruptLogStartupDeps,
+  { callTimeoutMs }: CorruptLogStartupOptions,
+  addresses: ReadonlySet<string>,
+): Promise<readonly string[]> {
+  const outcomes = await Promise.all(
+    [...addresses].map((advertise) =>
+      caller.call<'peers'>({ nodeId: null, advertise }, { kind: 'peers' }, callTimeoutMs),
+    ),
+  );
+  return outcomes.flatMap((outcome) =>
+    outcome.kind === 'reply' && outcome.reply.kind === 'peers-reply' ? outcome.reply.addresses : [],
+  );
 }
 
 async function fetchLayouts(

@@ -202,7 +202,8 @@ export class DhtNode implements NodeService {
   }
 
   #startComponents(): void {
-    const { member, scrub, systemRecords, store, repair } = this.#components;
+    const { member, scrub, systemRecords, store, repair, discovery } = this.#components;
+    discovery.start();
     member.start();
     scrub.start();
     systemRecords.start();
@@ -346,11 +347,9 @@ export class DhtNode implements NodeService {
       });
     }
     this.#terminate({ kind: 'stopped' });
-    const layout = this.#components.store.layout();
+    const peerAddresses = this.#components.addressBook.listMemberAddresses();
     await this.#components.close();
     if (this.#termination?.kind !== 'identity-lost') return;
-    const peerAddresses =
-      layout?.members.filter((m) => m.nodeId !== this.#components.store.nodeId).map((m) => m.advertise) ?? [];
     const { disk, random, log } = this.#deps;
     const directory = getNodeDirectory(this.#options.dataDirectory, this.#components.address);
     await renewIdentity({ disk, random: random.fork('renewal') }, directory, peerAddresses).catch((error: unknown) => {
@@ -394,6 +393,7 @@ export class DhtNode implements NodeService {
     this.#components.repair.onLayout(layout);
     this.#components.systemRecords.onLayout();
     this.#components.reporter.onLayout();
+    this.#components.discovery.onLayoutChanged();
   }
 
   #terminate(termination: NodeTermination): void {
@@ -403,6 +403,7 @@ export class DhtNode implements NodeService {
     this.#commands.settleJoin({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
     this.#commands.settleRecover({ kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'the node has terminated' });
     this.#componentsOrNull?.halt();
+    this.#componentsOrNull?.discovery.stop();
     this.#componentsOrNull?.systemRecords.stop();
     this.#resolveTermination(termination);
   }

@@ -9,7 +9,6 @@ import { formatAddress, type NodeAddress } from '../../common/domain/node-addres
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
-import type { PeerClient } from '../../rpc/peer/peer-client.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
 import { SystemRecords } from '../../kv/repair/system/system-records.ts';
@@ -28,12 +27,13 @@ import { buildCore, type NodeCore } from './node-core.ts';
 import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
-import { createNodePeers } from './node-peers.ts';
+import { createNodePeers, type NodePeers } from './node-peers.ts';
 import { PendingRemovals } from './removals.ts';
 import type { HealthService } from './request-router.ts';
 import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
 
-export interface NodeComponents extends Omit<NodeCore, 'replication' | 'router'> {
+export interface NodeComponents
+  extends Omit<NodeCore, 'replication' | 'router'>, Pick<NodePeers, 'addressBook' | 'discovery'> {
   readonly address: NodeAddress;
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
@@ -71,7 +71,7 @@ export async function assembleNode(
   };
   const getMember = (): RingMember | null => coreRef.core?.member ?? null;
   const peers = createNodePeers(deps, options, names, { meters, store, handler, member: getMember });
-  const { caller } = peers;
+  const { caller, addressBook, discovery, listPeers } = peers;
   const { onCleanupDone } = events;
   const directory = getNodeDirectory(options.dataDirectory, address);
   const measureUsage = (): Omit<CapacitySample, 'atMs'> => {
@@ -87,7 +87,18 @@ export async function assembleNode(
     collect: () => collector.collect(),
   };
   const core = buildCore(
-    { ...deps, store, operations, caller, events, onCleanupDone, getSystemRecords, capacity: getCapacity, health },
+    {
+      ...deps,
+      store,
+      operations,
+      caller,
+      events,
+      onCleanupDone,
+      getSystemRecords,
+      capacity: getCapacity,
+      health,
+      listPeers,
+    },
     options,
     names,
   );
@@ -96,7 +107,7 @@ export async function assembleNode(
   const file = new SystemCopyFile({ disk: diskMonitor.disk, log: deps.log }, directory);
   const systemRecords = new SystemRecords({ ...deps, caller, store, views: core.member.driver, file }, options.tuning);
   store.setAcceptListener(systemRecords.onAccepted);
-  const configuration = createConfigurationCheck(deps, options, names.name, { member: core.member, caller });
+  const configuration = createConfigurationCheck(deps, options, names.name, { ...peers, member: core.member });
   const reporter = new LocalReporter(deps.clock, { ...core, store, systemRecords, configuration });
   const collector = new ReportCollector({ clock: deps.clock, caller, views: core.member.driver });
   const scrub = new Scrub(
@@ -123,6 +134,8 @@ export async function assembleNode(
     scrub,
     systemRecords,
     caller,
+    addressBook,
+    discovery,
     coordinator: replication.coordinator,
     eventLog: new EventLog(store.bootCount),
     removals: new PendingRemovals(core.member.driver),
@@ -144,7 +157,7 @@ function createConfigurationCheck(
   { log }: NodeDeps,
   { explicitRing }: NodeOptions,
   name: string,
-  { member, caller }: { readonly member: RingMember; readonly caller: PeerClient },
+  { member, caller, addressBook, discovery }: NodePeers & { readonly member: RingMember },
 ): ConfigurationCheck {
   const getLayout = (): Layout | null => member.driver.current()?.layout ?? null;
   const getJoinFailure = (): string | null => {
@@ -152,7 +165,16 @@ function createConfigurationCheck(
     return kind === 'failed' ? detail : null;
   };
   const getSecretMismatches = (): readonly string[] => caller.secretMismatches;
-  return new ConfigurationCheck({ log, getLayout, getJoinFailure, getSecretMismatches }, name, explicitRing);
+  const getPeerAddresses = (): readonly string[] => [
+    ...addressBook.listMemberAddresses(),
+    ...(addressBook.hasMoved ? addressBook.seeds : []),
+  ];
+  const getAddressProblem = (): string | null => discovery.describeProblem();
+  return new ConfigurationCheck(
+    { log, getLayout, getJoinFailure, getSecretMismatches, getPeerAddresses, getAddressProblem },
+    name,
+    explicitRing,
+  );
 }
 
 async function closeStorage({ store, diskMonitor }: NodeStorage): Promise<void> {

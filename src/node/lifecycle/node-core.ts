@@ -12,7 +12,7 @@ import {
 import { Repair, type RepairDeps, type RepairStore } from '../../kv/repair/repair.ts';
 import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
 import { Replication } from '../../kv/replication/replication.ts';
-import type { CapacityReply } from '../../rpc/protocol/message.ts';
+import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { NodeTuning } from './node-tuning.ts';
 import { RequestRouter, type HealthService } from './request-router.ts';
@@ -25,6 +25,8 @@ export interface NodeCoreDeps extends RingMemberDeps {
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
+  /** Returns this node's reply to a `peers` request. */
+  readonly listPeers: (from: PeerIdentity) => PeersReply;
 }
 
 export interface NodeCoreOptions extends RingMemberOptions {
@@ -72,7 +74,16 @@ export function buildCore(
     tuning,
   );
   const isMigrating = (): boolean => store.legacyFormat !== null;
-  const router = new RequestRouter({ member, replication, repair, getSystemRecords, capacity, health, isMigrating });
+  const router = new RequestRouter({
+    member,
+    replication,
+    repair,
+    getSystemRecords,
+    capacity,
+    health,
+    isMigrating,
+    listPeers: deps.listPeers,
+  });
   const halt = (): void => {
     transfers.sleeper.stop();
     for (const component of [repair, member, replication]) component.stop();

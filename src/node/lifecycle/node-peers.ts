@@ -1,6 +1,10 @@
 /** Creates the node's peer client and peer server, and the identity that both present to peers. */
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import { AddressDiscovery } from '../../cluster/membership/driver/address-discovery.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { AddressBook } from '../../rpc/peer/address-book.ts';
+import type { PeersReply } from '../../rpc/protocol/message.ts';
 import type { LocalNode } from '../../rpc/peer/local-node.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
@@ -12,6 +16,9 @@ import type { NodeDeps, NodeOptions } from './node-options.ts';
 export interface NodePeers {
   readonly caller: PeerClient;
   readonly server: PeerServer;
+  readonly addressBook: AddressBook;
+  readonly discovery: AddressDiscovery;
+  readonly listPeers: (from: PeerIdentity) => PeersReply;
 }
 
 export interface NodePeersDeps {
@@ -24,13 +31,17 @@ export interface NodePeersDeps {
 
 export function createNodePeers(
   { clock, random, network, log }: NodeDeps,
-  { versions, tuning }: NodeOptions,
+  { versions, tuning, join }: NodeOptions,
   names: Pick<PeerIdentity, 'name' | 'advertise'>,
   { meters, store, handler, member }: NodePeersDeps,
 ): NodePeers {
   const identity: PeerIdentity = { ...names, nodeId: store.nodeId, bootCount: store.bootCount };
+  const getLayout = (): Layout | null => store.layout();
+  const onAddressRejected = (): void => discovery.requestRound();
+  const addressBook = new AddressBook({ self: identity, getLayout, onAddressRejected }, join);
   const local: LocalNode = {
     versions,
+    addressBook,
     identity: () => identity,
     clusterId: () => store.layout()?.clusterId ?? null,
     bootPosition: () => ({ bootCount: store.bootCount, position: member()?.position() ?? store.recoveredPosition }),
@@ -40,8 +51,18 @@ export function createNodePeers(
       member()?.onPeerSeen(peer, epoch, bootPosition);
     },
   };
+  const caller = new PeerClient({ clock, random: random.fork('peer'), network, meters, local, handler }, tuning.peer);
+  const discovery = new AddressDiscovery({ clock, caller, book: addressBook, getLayout }, tuning.membership);
   return {
-    caller: new PeerClient({ clock, random: random.fork('peer'), network, meters, local, handler }, tuning.peer),
+    caller,
+    addressBook,
+    discovery,
+    listPeers: (from) => {
+      // The layout may have changed the sender's address since the handshake.
+      addressBook.record(from);
+      const others = addressBook.listContacts().filter(({ nodeId }) => nodeId !== from.nodeId);
+      return { kind: 'peers-reply', addresses: others.map(({ advertise }) => advertise) };
+    },
     server: new PeerServer({ clock, network, log, meters, local, handler }, tuning.peer),
   };
 }

@@ -35,8 +35,10 @@ export async function rejectChangedHostName(disk: Disk, options: BootstrapOption
     throw new DhtError(
       'DHT_ERR_DATA_DIR_FOREIGN',
       `${directory} holds the data of node ${name}, but this node is named ${formatAddress(address)} and would ` +
-        `bootstrap a new, empty cluster. To serve that data, start with --host ${host}. To create a new cluster, use ` +
-        'a different --data-dir. Nothing was changed',
+        `bootstrap a new, empty cluster. To serve that data, start with --host ${host}. To give that node a new ` +
+        `address, add --advertise ${options.advertise ?? formatAddress(address)}; with the Helm chart, set ` +
+        'fullnameOverride to the previous StatefulSet name instead. To create a new cluster, use a different ' +
+        '--data-dir. Nothing was changed',
     );
   }
 }

@@ -14,6 +14,7 @@ import type {
   MemberReport,
   PeerReply,
   PeerRequest,
+  PeersReply,
   ReplyOf,
   RequestKind,
   RequestOf,
@@ -38,6 +39,7 @@ export interface RequestRouterDeps {
   readonly getSystemRecords: () => SystemRecordService;
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
+  readonly listPeers: (from: PeerIdentity) => PeersReply;
   /** Whether the cluster may still have data in the format of an earlier release. */
   readonly isMigrating: () => boolean;
 }
@@ -135,6 +137,8 @@ export class RequestRouter implements RequestHandler {
       case 'system-slice':
       case 'system-records':
         return getSystemRecords().handle(request);
+      case 'peers':
+        return this.#deps.listPeers(from);
       case 'capacity':
         return capacity();
       case 'report':

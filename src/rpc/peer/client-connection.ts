@@ -74,8 +74,8 @@ export class ClientConnection {
     return this.isBlocked || this.#calls.size >= this.#options.busyCallThreshold;
   }
 
-  /** Starts connecting. Call once. */
-  dial(address: NodeAddress): void {
+  /** Starts connecting to `address`, the parsed form of `dialed`. Call once. */
+  dial(address: NodeAddress, dialed: string): void {
     const { network, clock } = this.#deps;
     const { dialTimeoutMs } = this.#options;
     this.#handshakeTimer = clock.after(dialTimeoutMs, () => {
@@ -98,7 +98,7 @@ export class ClientConnection {
         const { local, meters } = this.#deps;
         this.#frames = new FrameStream(
           { stream, local, clock, meters },
-          { side: 'outbound', channel: this.channel },
+          { side: 'outbound', channel: this.channel, dialed },
           {
             onReady: () => {
               this.#handshakeTimer?.cancel();

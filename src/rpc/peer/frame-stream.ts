@@ -69,6 +69,8 @@ export interface FrameStreamOptions {
   readonly side: 'outbound' | 'inbound';
   /** Channel of an outbound stream. An inbound stream uses the channel in the peer's HELLO. */
   readonly channel: Channel;
+  /** The `host:port` that an outbound stream is connected to. */
+  readonly dialed?: string;
 }
 
 export type SendOutcome = { readonly kind: 'sent' } | { readonly kind: 'not-sent'; readonly detail: string };
@@ -223,7 +225,7 @@ export class FrameStream {
   }
 
   #sendHello(): void {
-    const hello = buildHello(this.#deps.local, this.channel);
+    const hello = buildHello(this.#deps.local, this.channel, this.#options.dialed);
     this.#announcedClusterId = hello.clusterId;
     const bytes = encodeHello(hello);
     this.#write([bytes], bytes.length);
@@ -261,6 +263,7 @@ export class FrameStream {
     }
     if (frame.epoch !== this.#seenEpoch) {
       this.#seenEpoch = frame.epoch;
+      this.#deps.local.addressBook?.record(this.#peerHello.identity);
       this.#deps.local.onPeerSeen(this.#peerHello.identity, frame.epoch, this.#peerHello.position);
     }
     const kind = findMembershipKind(frame.type);
@@ -277,6 +280,7 @@ export class FrameStream {
         return;
       case 'rejection':
         this.#deps.meters.recordRejection(outcome.rejection.code);
+        this.#deps.local.addressBook?.recordRejection(this.#options.dialed ?? null, outcome.rejection);
         this.close({ kind: 'rejected', ...outcome.rejection });
         return;
       case 'hello':
@@ -300,6 +304,12 @@ export class FrameStream {
       this.#reject(result.rejection);
       return;
     }
+    const rejection = previous === null ? local.addressBook?.check(remote, this.#options.dialed ?? null) : null;
+    if (rejection) {
+      this.#reject(rejection);
+      return;
+    }
+    local.addressBook?.record(remote.identity);
     this.#peerHello = remote;
     this.#version = result.version;
     this.#seenEpoch = remote.epoch;

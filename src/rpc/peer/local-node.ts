@@ -4,11 +4,14 @@
 import type { ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
-import type { Hello } from '../protocol/hello.ts';
+import { INTRODUCTION_FEATURE, type Hello } from '../protocol/hello.ts';
 import type { BootPosition, Channel } from '../protocol/message.ts';
+import type { AddressBook } from './address-book.ts';
 
 export interface LocalNode {
   readonly versions: VersionSpan;
+  /** Absent in a client that is not a member, which dials and accepts every address as given. */
+  readonly addressBook?: AddressBook;
   identity(): PeerIdentity;
   /** Null until the node joins a cluster. After a change, each connection sends a new HELLO before its next frame. */
   clusterId(): ClusterId | null;
@@ -28,11 +31,12 @@ export interface LocalNode {
   onPeerSeen(peer: PeerIdentity, epoch: Epoch, position: BootPosition): void;
 }
 
-export function buildHello(local: LocalNode, channel: Channel): Hello {
+/** @param dialed - The address that this node dialed, or null on an inbound connection. */
+export function buildHello(local: LocalNode, channel: Channel, dialed: string | null = null): Hello {
   return {
     versionMin: local.versions.min,
     versionMax: local.versions.max,
-    features: 0,
+    features: dialed !== null && local.addressBook?.isTrusted(dialed) === true ? INTRODUCTION_FEATURE : 0,
     clusterId: local.clusterId(),
     identity: local.identity(),
     position: local.bootPosition(),

@@ -69,15 +69,20 @@ export class PeerClient implements PeerCaller {
 
   #start(call: PendingCall, target: PeerTarget): void {
     const self = this.#deps.local.identity();
-    if (target.nodeId === self.nodeId || (target.nodeId === null && target.advertise === self.advertise)) {
+    const book = this.#deps.local.addressBook;
+    const address = book?.resolve(target) ?? target.advertise;
+    const isCopyCheck = call.request.kind === 'peers' && address === book?.previousAddress;
+    if (target.nodeId === self.nodeId || (target.nodeId === null && address === self.advertise)) {
       void this.#callSelf(call);
-    } else if (target.advertise === self.advertise) {
+    } else if (address === self.advertise) {
       this.#deadlines.complete(call, {
         kind: 'wrong-node',
         detail: `${self.advertise} is the address of this node (${self.nodeId})`,
       });
+    } else if (address === '' || (book?.mayDial(address) === false && !isCopyCheck)) {
+      this.#deadlines.fail(call, 'the current address of the peer is unknown');
     } else {
-      this.#getOrCreatePeer(target.advertise).submit(call);
+      this.#getOrCreatePeer(address).submit(call);
     }
   }
 

@@ -159,7 +159,7 @@ export class RemotePeer {
       },
     });
     pool.connections.add(connection);
-    connection.dial(this.#address);
+    connection.dial(this.#address, this.#advertise);
     return true;
   }
 

@@ -22,6 +22,8 @@ import type { BootPosition, Channel } from './message.ts';
 
 export const HELLO_TYPE = 1;
 export const REJECTION_TYPE = 2;
+/** Set by a client that dialed a trusted address, and asks to be accepted at a new one (peer/address-book.ts). */
+export const INTRODUCTION_FEATURE = 1;
 export const HELLO_LIMITS: FrameLimits = { metadataBytesMax: 4096, bodyBytesMax: 0 };
 
 const channel = field.oneOf<Channel>(['control', 'data', 'body']);
@@ -31,7 +33,7 @@ const HEADER_PLACEHOLDER = Buffer.alloc(FRAME_HEADER_BYTES);
 export interface Hello {
   readonly versionMin: number;
   readonly versionMax: number;
-  /** Bit mask of optional features. None are defined yet. */
+  /** Bit mask of optional features. Unknown bits are ignored. */
   readonly features: number;
   /** Null if the node has not joined a cluster. */
   readonly clusterId: ClusterId | null;

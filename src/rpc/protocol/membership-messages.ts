@@ -174,4 +174,7 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     type: 0x21,
     fields: { isConfirmed: field.bool, lastReportedPosition: field.bootPosition },
   },
+  /** Asks for the addresses of the members with which the receiver has completed a handshake. */
+  peers: { type: 0x2e, channel: 'control', replies: ['peers-reply'], fields: {} },
+  'peers-reply': { type: 0x2f, fields: { addresses: field.list(field.address, MAX_MEMBERS, 2) } },
 });

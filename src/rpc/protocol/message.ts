@@ -83,6 +83,7 @@ export type JoinReply = MessageByKind['join-reply'];
 export type LeaveRequest = MessageByKind['leave'];
 export type LeaveReply = MessageByKind['leave-reply'];
 export type CaughtUpRequest = MessageByKind['caught'];
+export type PeersReply = MessageByKind['peers-reply'];
 export type PositionCheckRequest = MessageByKind['position-check'];
 export type PositionCheckReply = MessageByKind['position-check-reply'];
 export type DigestsRequest = MessageByKind['digests'];

@@ -118,39 +118,30 @@ describe('a cloned disk', () => {
   test.each([
     ['original still running', true],
     ['original and clone started together', false],
-  ])(
-    '%s: one of the two processes exits with an error, and the cluster loses no data',
-    async (_label, keepsRunning) => {
-      await runScenario(async (cluster) => {
-        const {
-          machines,
-          nodes: [a, b, c, last],
-        } = await cluster.bootstrap();
-        await cluster.put(a, 'first');
-        await cluster.sim.clock.sleep(3_000);
-        const machine = machines[3] as Machine;
-        const clone = cluster.createMachine('other', 7403);
-        if (!keepsRunning) await last.stop();
-        await restoreSnapshot(clone.disk, machine.disk.snapshot());
-        const first = keepsRunning ? last : await cluster.start(machine, ['localhost:7400']);
-        const second = await cluster.start(clone, ['localhost:7400']);
-        const exitReasons: string[] = [];
-        for (const node of [first, second])
-          void node.whenTerminated.then((end) => {
-            exitReasons.push(end.kind === 'identity-lost' ? end.detail : end.kind);
-          });
-        await cluster.waitUntil('one of the two processes has exited', () => exitReasons.length > 0);
-        expect(exitReasons).toHaveLength(1);
-        expect(exitReasons[0]).toMatch(/another process has this node's identity|acknowledged state was lost/);
-        const loser = first.readiness().isOk ? second : first;
-        const winner = loser === first ? second : first;
-        await loser.stop();
-        await cluster.waitUntil('the remaining process is ready', () => winner.readiness().isOk);
-        await cluster.put(b, 'second');
-        await cluster.expectAllBodies(winner, 'second');
-        expect(listMemberIds(a)).toHaveLength(4);
-        await Promise.all([a, b, c, winner].map((node) => node.stop()));
-      });
-    },
-  );
+  ])('%s: the clone stays out with an error, and the cluster loses no data', async (_label, keepsRunning) => {
+    await runScenario(async (cluster) => {
+      const {
+        machines,
+        nodes: [a, b, c, last],
+      } = await cluster.bootstrap();
+      await cluster.put(a, 'first');
+      await cluster.sim.clock.sleep(3_000);
+      const machine = machines[3] as Machine;
+      const clone = cluster.createMachine('other', 7403);
+      if (!keepsRunning) await last.stop();
+      await restoreSnapshot(clone.disk, machine.disk.snapshot());
+      const first = keepsRunning ? last : await cluster.start(machine, ['localhost:7400']);
+      const second = await cluster.start(clone, ['localhost:7400']);
+      await cluster.waitUntil('the clone detects the original', () =>
+        second.ring().warnings.some((warning) => warning.includes('is a copy of the node')),
+      );
+      expect(second.readiness().isOk).toBe(false);
+      await second.stop();
+      await cluster.waitUntil('the remaining process is ready', () => first.readiness().isOk);
+      await cluster.put(b, 'second');
+      await cluster.expectAllBodies(first, 'second');
+      expect(listMemberIds(a)).toHaveLength(4);
+      await Promise.all([a, b, c, first].map((node) => node.stop()));
+    });
+  });
 });

@@ -1,6 +1,7 @@
 /** Runs `DhtNode` instances directly on simulated ports, for tests that manage the disks themselves. */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
+import type { NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 import { SimDisk } from '../harness/sim-disk.ts';
@@ -37,6 +38,7 @@ export class MachineCluster {
     { host, port, disk }: Machine,
     join: readonly string[],
     onStatus?: Parameters<typeof DhtNode.start>[2],
+    overrides: Partial<NodeOptions> = {},
   ): Promise<DhtNode> {
     const address = `${host}:${port}`;
     return DhtNode.start(
@@ -62,6 +64,7 @@ export class MachineCluster {
         dataDirectory: '/data',
         join,
         tuning: { ...NODE_TUNING, store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 } },
+        ...overrides,
       },
       onStatus,
     );

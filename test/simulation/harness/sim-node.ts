@@ -102,7 +102,7 @@ const AREA_PATHS: Readonly<Record<FileArea, string>> = {
 };
 
 /** An offset inside the first record, after the segment and batch headers. */
-const LOG_CORRUPTION_OFFSET = 64 + 48 + 12;
+export const LOG_CORRUPTION_OFFSET = 64 + 48 + 12;
 
 interface NodeProcess {
   /** Number of disk faults before this process started. An exit is expected only after a further fault. */

@@ -77,6 +77,7 @@ export class MemoryNode {
         rules,
         store,
         authorizeBootstrap: null,
+        listPeers: () => ({ kind: 'peers-reply', addresses: [] }),
         getSystemRecords: () => ({
           isRestorePending: () => false,
           handle: () => Promise.reject(new Error('in-memory nodes keep no copy of the system records')),

@@ -101,6 +101,8 @@ describe('parseSettings', () => {
     [['--no-join', '--join', 'a:1'], '--no-join and --join are mutually exclusive'],
     [['--host', 'n1.example'], '--cluster-secret-file is required'],
     [['--listen', '0.0.0.0'], '--cluster-secret-file is required'],
+    [['--advertise', 'a:1'], '--advertise "a" is not a loopback address, so --cluster-secret-file is required'],
+    [['--advertise', 'a:1', '--data-dir', '/d'], 'keep the secret that it generated, /d/cluster-secret'],
     [['--admin-listen', '::'], '--admin-listen "::" is not a loopback address'],
     [['--tls-cert-file', '/c'], '--tls-cert-file requires --tls-key-file'],
     [['--tls-key-file', '/k'], '--tls-key-file requires --tls-cert-file'],
@@ -160,9 +162,17 @@ describe('parseSettings', () => {
     expect(getBindInterfaces(parseValid([...remote, '--admin-listen', '0.0.0.0'])).adminListen).toBe('0.0.0.0');
   });
 
+  test('exposes only the peer port of a localhost node that advertises another address', () => {
+    const settings = parseValid(['--advertise', 'n1:7400', '--cluster-secret-file', '/s']);
+    expect(getBindInterfaces(settings)).toEqual({ listen: '::', httpListen: '127.0.0.1', adminListen: '127.0.0.1' });
+  });
+
   test('advertises host:port unless --advertise is set', () => {
     expect(getAdvertisedAddress(parseValid(['--port', '1']))).toEqual({ host: 'localhost', port: 1 });
-    expect(getAdvertisedAddress(parseValid(['--advertise', 'x:2']))).toEqual({ host: 'x', port: 2 });
+    expect(getAdvertisedAddress(parseValid(['--advertise', 'x:2', '--insecure-transport']))).toEqual({
+      host: 'x',
+      port: 2,
+    });
   });
 
   test('recognizes --help', () => {

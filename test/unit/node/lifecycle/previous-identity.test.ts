@@ -37,7 +37,7 @@ test.each<[string, Partial<BootstrapOptions>]>([
 ])('rejects a renamed node that would bootstrap %s, and changes nothing', async (_, options) => {
   await expect(check(options)).rejects.toMatchObject({
     code: 'DHT_ERR_DATA_DIR_FOREIGN',
-    message: expect.stringMatching(/data of node old:7400.*--host old\./),
+    message: expect.stringMatching(/data of node old:7400.*--host old\..*--advertise \w+:7400/),
   });
   expect(fs.readdirSync(dataDirectory, { recursive: true })).toEqual(['old_7400', 'old_7400/node.json']);
 });

@@ -272,6 +272,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   }),
   caught: fc.record({ kind: literal('caught'), nodeId, epoch, rangeEnds: list(position) }),
   'caught-reply': fc.record({ kind: literal('caught-reply') }),
+  peers: fc.record({ kind: literal('peers') }),
+  'peers-reply': fc.record({ kind: literal('peers-reply'), addresses: fc.array(address, { maxLength: 3 }) }),
   'position-check': fc.record({ kind: literal('position-check'), nodeId, bootPosition }),
   'position-check-reply': fc.record({
     kind: literal('position-check-reply'),
