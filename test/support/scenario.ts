@@ -39,6 +39,8 @@ export class Scenario {
   readonly cluster: SimCluster;
   /** The maximum peer protocol version by node name, to emulate older releases. */
   readonly protocolMax = new Map<string, number>();
+  /** The failure domains by node name. A change takes effect when the node next starts. */
+  readonly locations = new Map<string, { readonly zone: string; readonly machine: string }>();
   /** Creates the metrics registry each time a node starts. */
   createMeter: (name: string) => Meter = () => SIM_METER;
   readonly #history = new History();
@@ -65,6 +67,7 @@ export class Scenario {
       },
       outAfterMs: 600_000,
       getVersions: (name) => ({ ...PROTOCOL_VERSIONS, max: this.protocolMax.get(name) ?? PROTOCOL_VERSIONS.max }),
+      getLocation: (name) => this.locations.get(name),
       rules,
     });
     const sync = { minMs: SYNC_MS, maxMs: SYNC_MS };

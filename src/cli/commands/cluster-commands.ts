@@ -23,8 +23,8 @@ const removalPreviewSchema = previewSchema.omit({ command: true, bytesPerSecond:
 // `trouble` describes why a member is down. `ownedShare` and `heldShare` are the fractions of the ring for which the
 // member is the primary replica and any replica.
 const memberSchema = ringSchema.shape.members.element
-  .pick({ name: true, state: true, liveness: true, key: true, zone: true, trouble: true })
-  .partial({ trouble: true })
+  .pick({ name: true, state: true, liveness: true, key: true, zone: true, machine: true, trouble: true })
+  .partial({ machine: true, trouble: true })
   .extend({ isVoter: z.boolean(), ownedShare: z.number(), heldShare: z.number() });
 // `moves` is the rebalance progress, and `safety` is the health summary.
 const statusSchema = ringSchema
@@ -162,6 +162,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
       formatPercent(member.heldShare),
       member.isVoter ? 'yes' : '',
       member.zone,
+      member.machine ?? '',
     ]);
   const lines = [
     ring.safety,
@@ -170,7 +171,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
       `  Next step: ${nextStep}`,
     ]),
     '',
-    ...formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE'], ...rows]),
+    ...formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE', 'MACHINE'], ...rows]),
     '',
     `Layout ${ring.epoch} (${ring.phase}), ${members.length} nodes, replication factor ${ring.replicationFactor}, ` +
       `M = ${ring.M}.`,

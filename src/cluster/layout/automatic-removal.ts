@@ -4,8 +4,10 @@
  *
  * - The member has been continuously down for outAfterMs. Waiting for a restart is cheaper than re-replicating.
  * - The number of members that are up is at least the replication factor.
- * - At most max(1, members / 4) members are unavailable. More suggests a partition or an outage, not a lost disk.
- * - The member's zone is not entirely down, which also suggests an outage. Single-member zones are exempt.
+ * - The replicas can still be spread over as many machines as before.
+ * - At most max(1, machines / 4) machines have an unavailable member. More suggests a partition or an outage, not a lost
+ *   disk or host. With fewer machines than replicas, members are counted instead.
+ * - The member's zone is not entirely down, which also suggests an outage.
  *
  * The decision uses one node's local view and may be wrong. It is only a proposal that needs a majority of the voters,
  * and a member removed by mistake rejoins. A mistake costs data transfer but never loses data.
@@ -14,6 +16,7 @@
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { countMachines, describeZone } from '../ring/failure-domains.ts';
 
 export interface DownMember {
   /** Continuous downtime, including downtime reported through gossip. */
@@ -44,7 +47,13 @@ export type RemovalDecision =
 export type RemovalGuard =
   | { readonly kind: 'disabled' }
   | { readonly kind: 'no-spare-node'; readonly up: number; readonly members: number; readonly needed: number }
-  | { readonly kind: 'too-many-down'; readonly down: number; readonly members: number }
+  | { readonly kind: 'no-spare-machine'; readonly machine: string }
+  | {
+      readonly kind: 'too-many-down';
+      readonly down: number;
+      readonly total: number;
+      readonly unit: 'members' | 'machines';
+    }
   | { readonly kind: 'whole-zone'; readonly zone: string };
 
 /** Returns a removal decision for each down member. */
@@ -97,14 +106,28 @@ function findBlockingGuard(
 ): RemovalGuard | null {
   if (outAfterMs === null) return { kind: 'disabled' };
   const members = layout.members.filter((other) => other.state !== 'joining');
-  const up = members.filter((other) => !unavailableMembers.has(other.nodeId)).length;
-  if (up < layout.replicas) return { kind: 'no-spare-node', up, members: members.length, needed: layout.replicas };
-  if (members.length - up > Math.max(1, Math.floor(members.length / 4)))
-    return { kind: 'too-many-down', down: members.length - up, members: members.length };
-  const zone = members.filter((other) => other.zone === member.zone);
-  if (zone.length > 1 && zone.every((other) => unavailableMembers.has(other.nodeId)))
-    return { kind: 'whole-zone', zone: member.zone };
+  const up = members.filter((other) => !unavailableMembers.has(other.nodeId));
+  if (up.length < layout.replicas)
+    return { kind: 'no-spare-node', up: up.length, members: members.length, needed: layout.replicas };
+  const unavailable = members.filter((other) => unavailableMembers.has(other.nodeId));
+  const outage = measureOutage(members, unavailable, layout.replicas);
+  if (outage.down > Math.max(1, Math.floor(outage.total / 4))) return outage;
+  if (!up.some((other) => other.zone === member.zone)) return { kind: 'whole-zone', zone: member.zone };
+  const upMachines = countMachines(up);
+  if (upMachines < layout.replicas && countMachines([...up, member]) > upMachines)
+    return { kind: 'no-spare-machine', machine: member.machine || member.name };
   return null;
+}
+
+function measureOutage(
+  members: readonly LayoutMember[],
+  unavailable: readonly LayoutMember[],
+  replicas: number,
+): Extract<RemovalGuard, { kind: 'too-many-down' }> {
+  const machines = countMachines(members);
+  return machines < replicas || machines === members.length
+    ? { kind: 'too-many-down', down: unavailable.length, total: members.length, unit: 'members' }
+    : { kind: 'too-many-down', down: countMachines(unavailable), total: machines, unit: 'machines' };
 }
 
 /** Explains why a down member is not being removed. */
@@ -116,10 +139,12 @@ export function describeRemovalGuard(guard: RemovalGuard): string {
       return guard.members <= guard.needed
         ? `only ${guard.members} members: no spare node can replace it`
         : `only ${guard.up} of ${guard.members} members are up and ${guard.needed} are needed to replace it`;
+    case 'no-spare-machine':
+      return `machine ${guard.machine} is entirely down and no spare machine can replace it`;
     case 'too-many-down':
-      return `${guard.down} of ${guard.members} members are down: too many for automatic removal`;
+      return `${guard.down} of ${guard.total} ${guard.unit} are ${guard.unit === 'members' ? 'down' : 'affected'}: too many for automatic removal`;
     case 'whole-zone':
-      return `zone ${guard.zone} is entirely down, which is treated as an outage`;
+      return `${describeZone(guard.zone)} is entirely down, which is treated as an outage`;
     default:
       return assertNever(guard);
   }

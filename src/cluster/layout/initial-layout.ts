@@ -7,7 +7,7 @@ import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { allocateTokens, type TokenAllocationOptions } from '../ring/token-allocation.ts';
 import { computeInitialRanges } from './layout-ranges.ts';
-import { getVoterCount } from './voter-selection.ts';
+import { chooseInitialVoters } from './voter-selection.ts';
 
 /** A node that has requested to join. */
 export interface JoiningNode {
@@ -40,7 +40,7 @@ export function createInitialLayout(options: InitialLayoutOptions): Layout {
     tokensPerNode,
     candidatesPerToken,
     members,
-    voters: members.slice(0, getVoterCount(members.length, replicas)).map((member) => member.nodeId),
+    voters: chooseInitialVoters(members, replicas),
     phase: 'stable',
     ranges: computeInitialRanges(members, options),
     recoveries: [],

@@ -82,7 +82,7 @@ export function isPlacedAsWanted(layout: Layout): boolean {
 /** Whether the layout is stable and the system records have all of their replicas (ring/system-range.ts). */
 export function hasSystemRange(layout: Layout): boolean {
   if (layout.phase !== 'stable') return false;
-  const wanted = buildSystemReplicas(buildTokenRing(layout.members), layout.replicas);
+  const wanted = buildSystemReplicas(layout.members, layout.replicas);
   return isEqualList(findReplicaSets(layout, SYSTEM_POSITION).old, wanted);
 }
 
@@ -166,7 +166,7 @@ function computeWantedPlacement(
   { replicas, keyBits }: Pick<Layout, 'replicas' | 'keyBits'>,
 ): WantedPlacement {
   const ring = buildTokenRing(members);
-  const systemReplicas = buildSystemReplicas(ring, replicas);
+  const systemReplicas = buildSystemReplicas(members, replicas);
   const { from, to } = getSystemRange(keyBits);
   const hasOwnRange = systemReplicas.length > replicas;
   return {

@@ -115,8 +115,7 @@ export function isMajority(nodeIds: readonly NodeId[], condition: (nodeId: NodeI
 /** The end of a rebalance selects voters too. This covers the cases in which no data has to move. */
 function planVoterChange(layout: Layout, { live, reportedEpochs }: LayoutPlanInput): Layout | null {
   if (hasWantedVoters(layout)) return null;
-  const members = layout.members.map(({ nodeId }) => nodeId);
-  const voters = chooseVoters(layout, members, live, reportedEpochs);
+  const voters = chooseVoters(layout, layout.members, live, reportedEpochs);
   const next = voters === null ? null : { ...layout, epoch: layout.epoch + 1, voters };
   return next !== null && hasWantedVoters(next) ? next : null;
 }
@@ -228,12 +227,7 @@ function planRebalanceEnd(
     (progress === 'complete' || (progress === 'quorum' && input.caughtUpForMs >= options.catchUpWaitMs))
   ) {
     const after = layout.members.filter((member) => member.state !== 'leaving' && member.state !== 'lost');
-    const voters = chooseVoters(
-      layout,
-      after.map((member) => member.nodeId),
-      input.live,
-      input.reportedEpochs,
-    );
+    const voters = chooseVoters(layout, after, input.live, input.reportedEpochs);
     if (voters !== null)
       return buildStableLayout(layout, after, voters, computeStableRanges(layout, 'new', input.reportedEpochs));
   }

@@ -28,7 +28,7 @@ import { getRingSize } from '../../common/domain/ring-position.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { computeRecoveryRanges } from './layout-ranges.ts';
 import { isMajority } from './next-layout.ts';
-import { getVoterCount } from './voter-selection.ts';
+import { chooseInitialVoters } from './voter-selection.ts';
 
 /** The impact of permanently losing a set of members. */
 export interface RecoveryAssessment {
@@ -107,10 +107,7 @@ export function buildRecoveryLayout(
     epoch: record.epoch,
     phase: 'moving',
     members: [...survivors, ...lost].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1)),
-    voters: survivors
-      .map((member) => member.nodeId)
-      .sort()
-      .slice(0, getVoterCount(survivors.length, layout.replicas)),
+    voters: chooseInitialVoters(survivors, layout.replicas),
     ranges: recoveryReadsSurvivors ? ranges : ranges.map((range) => ({ ...range, old: range.new })),
     recoveries: [...layout.recoveries, record],
     ...(needsSystemRestore(layout, lostIds) && { restoresSystemRecords: true }),

@@ -1,18 +1,19 @@
 /**
  * Computes the preference list: the n distinct nodes that replicate a key, in order.
  *
- * Walks clockwise from the key's position and selects each node not yet seen. While some zone has no replica, nodes in
- * zones that already have one are skipped. Skipped nodes are then appended in the order they were encountered.
+ * Each entry is the first node clockwise from the key's position that keeps the list spread as evenly as possible over
+ * zones and then machines. This is `selectSpread` (failure-domains.ts), but it visits only as many tokens as it needs.
  *
  * Invariants: the list is deterministic, has no duplicates and has length min(n, members). Token allocation also relies
  * on two properties: the list depends only on the tokens visited, and a walk that starts at a later token never ends at
  * an earlier one.
- * Cost: O(log T + tokens visited) for T tokens.
+ * Cost: O(log T + n² × tokens visited) for T tokens.
  * Rejected alternative: hashing n times with salts, because streaming needs contiguous token ranges.
- * Source: [Dynamo] "Replication", extended with zones; see docs/internals/divergences.md.
+ * Source: [Dynamo] "Replication", extended with failure domains; see docs/internals/divergences.md.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
+import { SHARED_ZONE_COST } from './failure-domains.ts';
 import { findTokenIndex, type TokenRing } from './token-ring.ts';
 
 /** Returns the first min(count, members) nodes for the position. */
@@ -28,23 +29,28 @@ export function walkPreferenceList(
   from: number,
   count: number,
 ): { readonly list: number[]; readonly steps: number } {
-  const { tokenOwners, zones, zoneCount } = ring;
+  const { tokenOwners, selectionCosts } = ring;
   const list: number[] = [];
-  const skipped: number[] = [];
-  const usedZones: number[] = [];
   const targetCount = Math.min(count, ring.nodeIds.length);
   let steps = 0;
-  for (; steps < tokenOwners.length && list.length < targetCount; steps++) {
-    const memberIndex = tokenOwners[(from + steps) % tokenOwners.length] as number;
-    const zone = zones[memberIndex] as number;
-    if (list.includes(memberIndex) || skipped.includes(memberIndex)) continue;
-    if (usedZones.includes(zone) && usedZones.length < zoneCount) {
-      skipped.push(memberIndex);
-    } else {
-      if (!usedZones.includes(zone)) usedZones.push(zone);
-      list.push(memberIndex);
-      if (usedZones.length === zoneCount) list.push(...skipped.splice(0, targetCount - list.length));
-    }
+  while (list.length < targetCount) {
+    const lowestCost = selectionCosts[list.length] as number;
+    let step = 0;
+    let memberIndex: number;
+    do memberIndex = tokenOwners[(from + step++) % tokenOwners.length] as number;
+    while (step < tokenOwners.length && getAddedCost(ring, list, memberIndex) > lowestCost);
+    list.push(memberIndex);
+    steps = Math.max(steps, step);
   }
   return { list, steps };
+}
+
+function getAddedCost({ zones, machines }: TokenRing, list: readonly number[], memberIndex: number): number {
+  let cost = 0;
+  for (const other of list) {
+    if (other === memberIndex) return Infinity;
+    if (zones[other] === zones[memberIndex]) cost += SHARED_ZONE_COST;
+    if (machines[other] === machines[memberIndex]) cost += 1;
+  }
+  return cost;
 }

@@ -8,8 +8,9 @@
 import type { NodeId } from '../../common/domain/ids.ts';
 import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../common/domain/partition.ts';
 import { getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import { chooseGroupSize, MIN_FAULT_TOLERANT_SIZE } from './failure-domains.ts';
 import { buildPreferenceList } from './preference-list.ts';
-import { findTokenIndex, type TokenRing } from './token-ring.ts';
+import { buildTokenRing, type TokenOwner } from './token-ring.ts';
 
 /** Returns the token range that consists of SYSTEM_POSITION alone. */
 export function getSystemRange(keyBits: number): TokenRange {
@@ -18,20 +19,13 @@ export function getSystemRange(keyBits: number): TokenRange {
 }
 
 /**
- * Returns the replicas of SYSTEM_POSITION. Each additional replica is the next node clockwise in a zone with the fewest
- * replicas. A longer preference list would not do: it can put three of five replicas in one of three zones.
+ * Returns the replicas of SYSTEM_POSITION: a longer preference list, unless the additional replicas would make a zone or
+ * machine a single point of failure.
  */
-export function buildSystemReplicas(ring: TokenRing, replicationFactor: number): NodeId[] {
-  const replicas = buildPreferenceList(ring, SYSTEM_POSITION, replicationFactor);
-  if (ring.nodeIds.length < SYSTEM_REPLICAS) return replicas;
-  const start = findTokenIndex(ring, SYSTEM_POSITION);
-  const clockwise = [...new Set([...ring.tokenOwners.slice(start), ...ring.tokenOwners.slice(0, start)])];
-  const chosen = replicas.map((nodeId) => ring.nodeIds.indexOf(nodeId));
-  const countInZone = (member: number): number =>
-    chosen.filter((other) => ring.zones[other] === ring.zones[member]).length;
-  while (chosen.length < SYSTEM_REPLICAS) {
-    const candidates = clockwise.filter((member) => !chosen.includes(member));
-    chosen.push(candidates.reduce((best, member) => (countInZone(member) < countInZone(best) ? member : best)));
-  }
-  return chosen.map((member) => ring.nodeIds[member] as NodeId);
+export function buildSystemReplicas(members: readonly TokenOwner[], replicationFactor: number): NodeId[] {
+  const count =
+    members.length < SYSTEM_REPLICAS
+      ? replicationFactor
+      : chooseGroupSize(members, SYSTEM_REPLICAS, Math.max(replicationFactor, MIN_FAULT_TOLERANT_SIZE));
+  return buildPreferenceList(buildTokenRing(members), SYSTEM_POSITION, Math.max(count, replicationFactor));
 }

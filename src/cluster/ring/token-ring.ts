@@ -6,6 +6,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
+import { getMachineKey, listSelectionCosts } from './failure-domains.ts';
 
 export interface TokenOwner {
   readonly nodeId: NodeId;
@@ -19,7 +20,10 @@ export interface TokenRing {
   readonly nodeIds: readonly NodeId[];
   /** Zone index of each member. */
   readonly zones: readonly number[];
-  readonly zoneCount: number;
+  /** Machine index of each member. */
+  readonly machines: readonly number[];
+  /** The cost of each entry of a preference list (failure-domains.ts). */
+  readonly selectionCosts: readonly number[];
   /** Positions of the tokens, ascending. */
   readonly positions: Position[];
   /** Member index of each token. */
@@ -28,21 +32,20 @@ export interface TokenRing {
 
 export function buildTokenRing(members: readonly TokenOwner[]): TokenRing {
   const sorted = [...members].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
-  const zoneIndexes = new Map<string, number>();
-  const zones = sorted.map(({ zone }) => {
-    const zoneIndex = zoneIndexes.get(zone) ?? zoneIndexes.size;
-    zoneIndexes.set(zone, zoneIndex);
-    return zoneIndex;
-  });
   const tokens = sorted.flatMap((member, memberIndex) => member.tokens.map((position) => ({ position, memberIndex })));
   tokens.sort((a, b) => a.position - b.position || a.memberIndex - b.memberIndex);
   return {
     nodeIds: sorted.map((member) => member.nodeId),
-    zones,
-    zoneCount: zoneIndexes.size,
+    zones: toIndexes(sorted.map(({ zone }) => zone)),
+    machines: toIndexes(sorted.map(getMachineKey)),
+    selectionCosts: listSelectionCosts(sorted),
     positions: tokens.map((token) => token.position),
     tokenOwners: tokens.map((token) => token.memberIndex),
   };
+}
+
+function toIndexes(names: readonly string[]): number[] {
+  return names.map((name) => names.indexOf(name));
 }
 
 /** Returns the index of the first token at or after the position, wrapping around. */

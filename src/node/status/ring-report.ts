@@ -15,6 +15,7 @@ import { computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { assessHealth, type HealthInput, type HealthVerdict } from './health-verdict.ts';
+import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
 
@@ -70,6 +71,7 @@ export function buildRingReport({
     warnings: [
       ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
       ...listReplicationWarnings(layout),
+      ...listFailureDomainWarnings(layout),
       ...listRecoveryWarnings(layout, fork),
       ...listOverloadWarnings(layout, overload),
       ...(storageProblem === null

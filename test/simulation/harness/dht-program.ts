@@ -1,7 +1,7 @@
 /** Runs the production node as a simulated process. Mirrors the wiring in `main.ts`. */
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
-import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';
+import type { NodeOptions, RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
@@ -14,6 +14,8 @@ export interface DhtInstanceOptions {
   readonly outAfterMs: number;
   /** Returns the peer protocol versions that the named node supports. Called on each process start. */
   readonly getVersions: (name: string, random: Random) => VersionSpan;
+  /** Returns the failure domains of the named node. Called on each process start. The default is no labels. */
+  readonly getLocation?: (name: string) => Pick<NodeOptions, 'zone' | 'machine'> | undefined;
   /** Protocol rule flags. All are enabled, except in tests that inject a bug by disabling one. */
   readonly rules: Rules;
 }
@@ -34,6 +36,7 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
         ring: options.ring,
         zone: '',
         machine: '',
+        ...options.getLocation?.(`${nodeConfig.host}:${nodeConfig.port}`),
         weight: 1,
         outAfterMs: options.outAfterMs,
         metricsPerPeer: true,

@@ -12,6 +12,7 @@ import { planNextLayout, type LayoutPlanInput } from '../../../src/cluster/layou
 import { findRangesReplicatedBy, findRangesNotReplicatedBy } from '../../../src/cluster/ring/replicated-ranges.ts';
 import { getAllReplicaSets, findOrdinaryReplicas, findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import { computeNeighbors } from '../../../src/cluster/ring/neighbors.ts';
+import { selectSpread } from '../../../src/cluster/ring/failure-domains.ts';
 import { buildPreferenceList } from '../../../src/cluster/ring/preference-list.ts';
 import { computeRingShares } from '../../../src/cluster/ring/shares.ts';
 import { buildTokenRing } from '../../../src/cluster/ring/token-ring.ts';
@@ -30,40 +31,31 @@ import {
 const KEY_BITS = 8;
 const RING_SIZE = 256;
 
-/** Generates rings with colliding tokens, multiple tokens per node and up to four zones. */
+/** Generates rings with colliding tokens, multiple tokens per node and up to four zones, with and without machines. */
 const members = fc
-  .array(fc.record({ tokens: fc.array(fc.nat(RING_SIZE - 1), { minLength: 1, maxLength: 4 }), zone: fc.nat(3) }), {
-    minLength: 1,
-    maxLength: 9,
-  })
-  .map((list) => list.map(({ tokens, zone }, i) => buildMember(`n${i}`, tokens, `z${zone}`)));
+  .array(
+    fc.record({
+      tokens: fc.array(fc.nat(RING_SIZE - 1), { minLength: 1, maxLength: 4 }),
+      zone: fc.nat(3),
+      machine: fc.constantFrom('', 'm1', 'm2'),
+    }),
+    {
+      minLength: 1,
+      maxLength: 9,
+    },
+  )
+  .map((list) =>
+    list.map(({ tokens, zone, machine }, i) => ({ ...buildMember(`n${i}`, tokens, `z${zone}`), machine })),
+  );
 const replicaCount = fc.integer({ min: 1, max: 5 });
 
-/** Reference implementation. Walks the tokens clockwise and picks one node per zone, then the nodes that it skipped. */
+/** Reference implementation. Orders all members clockwise and selects from them. */
 function buildReferenceList(ringMembers: readonly LayoutMember[], pos: number, count: number): NodeId[] {
-  const order = ringMembers
-    .flatMap((m) =>
-      m.tokens.map((token) => ({ nodeId: m.nodeId, zone: m.zone, distance: (token - pos + RING_SIZE) % RING_SIZE })),
-    )
-    .sort((x, y) => x.distance - y.distance || (x.nodeId < y.nodeId ? -1 : 1));
-  const zoneCount = new Set(ringMembers.map((m) => m.zone)).size;
-  const chosenNodes: NodeId[] = [];
-  const zones = new Set<string>();
-  let skippedNodes: NodeId[] = [];
-  for (const { nodeId, zone } of order) {
-    if (chosenNodes.includes(nodeId) || skippedNodes.includes(nodeId)) continue;
-    if (zones.size < zoneCount && zones.has(zone)) {
-      skippedNodes.push(nodeId);
-      continue;
-    }
-    zones.add(zone);
-    chosenNodes.push(nodeId);
-    if (zones.size === zoneCount) {
-      chosenNodes.push(...skippedNodes);
-      skippedNodes = [];
-    }
-  }
-  return chosenNodes.slice(0, Math.min(count, ringMembers.length));
+  const clockwise = ringMembers
+    .flatMap((member) => member.tokens.map((token) => ({ member, distance: (token - pos + RING_SIZE) % RING_SIZE })))
+    .sort((x, y) => x.distance - y.distance || (x.member.nodeId < y.member.nodeId ? -1 : 1))
+    .map(({ member }) => member);
+  return selectSpread([...new Set(clockwise)], count).map(({ nodeId }) => nodeId);
 }
 
 describe('any ring', () => {
@@ -105,7 +97,8 @@ describe('any ring', () => {
         }
         const nodeShares = [...computeRingShares(layout).values()];
         expect(nodeShares.reduce((sum, part) => sum + part.ownedShare, 0)).toBeCloseTo(1);
-        const additionalSystemReplicas = ringMembers.length >= 5 ? Math.max(0, 5 - replicas) : 0;
+        const additionalSystemReplicas =
+          findReplicaSets(layout, position(0)).old.length - Math.min(replicas, ringMembers.length);
         expect(nodeShares.reduce((sum, part) => sum + part.heldShare, 0)).toBeCloseTo(
           Math.min(replicas, ringMembers.length) + additionalSystemReplicas / RING_SIZE,
         );

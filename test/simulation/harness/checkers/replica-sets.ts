@@ -9,6 +9,8 @@ import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../../../src/common/domain/
 export function checkReplicaSets({ epoch, phase, replicas, members, ranges }: Layout): readonly string[] {
   const ids = new Set(members.map(({ nodeId }) => nodeId));
   const systemEnd = ranges.find(({ end }) => end >= SYSTEM_POSITION)?.end;
+  // With uneven zones or machines, the system position may have as few as three replicas.
+  const hasLabels = members.some(({ zone, machine }) => zone !== '' || machine !== '');
   return ranges.flatMap(({ end, old, new: next }) => {
     for (const set of [old, next]) {
       if (new Set(set).size !== set.length)
@@ -18,7 +20,8 @@ export function checkReplicaSets({ epoch, phase, replicas, members, ranges }: La
     }
     const isSystemRange = end === systemEnd && members.length >= SYSTEM_REPLICAS;
     const expected = Math.min(isSystemRange ? Math.max(replicas, SYSTEM_REPLICAS) : replicas, members.length);
-    return phase === 'stable' && next.length !== expected
+    const isReduced = isSystemRange && hasLabels && next.length === Math.max(replicas, 3);
+    return phase === 'stable' && next.length !== expected && !isReduced
       ? [`epoch ${epoch}: the range ending at ${end} has ${next.length} replicas instead of ${expected}`]
       : [];
   });

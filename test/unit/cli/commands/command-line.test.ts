@@ -401,7 +401,7 @@ describe('cluster commands', () => {
     expect(adapters.stdout).toBe(
       `Degraded: 1 of 2 nodes is down.
 
-NODE  STATE   LIVENESS  KEY  OWNS   STORES  VOTER  ZONE
+NODE  STATE   LIVENESS  KEY  OWNS   STORES  VOTER  ZONE  MACHINE
 a:1   member  down      3    25.0%  100.0%
 b:1   member  alive     9    25.0%  100.0%  yes
 

@@ -91,12 +91,31 @@ describe('automatic removal of a down member', () => {
     );
   });
 
-  test('is blocked by a whole-zone outage, unless the zone has only one member', () => {
+  test('is blocked by a whole-zone outage', () => {
     const zones = bootstrapLayout(['a', 'a', 'b', 'b', 'c', 'c', 'd', 'd']);
     expect(getBlockReason(zones, buildOutageInput([0, 1]))).toContain('zone a is entirely down');
     expect(countDueRemovals(zones, buildOutageInput([0, 2]))).toBe(2);
-    expect(countDueRemovals(bootstrapLayout(['a', 'b', 'b', 'c', 'c']), buildOutageInput([0]))).toBe(1);
+    expect(countDueRemovals(bootstrapLayout(['a', 'b', 'b', 'c', 'c']), buildOutageInput([0]))).toBe(0);
     expect(countDueRemovals(bootstrapLayout(['a', 'a', 'a', 'a']), buildOutageInput([0]))).toBe(1);
+  });
+
+  const createMachines = (...sizes: readonly number[]): Layout =>
+    buildInitialLayout(
+      sizes
+        .flatMap((size, machine) => Array.from({ length: size }, () => `m${machine}`))
+        .map((machine, i) => ({ ...buildJoiningNode(`n${i}:1`), machine })),
+    );
+
+  test('counts machines rather than members', () => {
+    expect(countDueRemovals(createMachines(3, 1, 1, 1), buildOutageInput([0, 1, 2]))).toBe(3);
+    expect(getBlockReason(createMachines(2, 2, 2, 2), buildOutageInput([0, 2]))).toContain('2 of 4 machines');
+    expect(getBlockReason(createMachines(8), buildOutageInput([0, 1, 2]))).toContain('3 of 8 members');
+  });
+
+  test('replaces a whole machine only if a spare machine exists', () => {
+    expect(getBlockReason(createMachines(2, 2, 2), buildOutageInput([0, 1]))).toContain('machine m0 is entirely down');
+    expect(countDueRemovals(createMachines(2, 2, 2), buildOutageInput([0]))).toBe(1);
+    expect(countDueRemovals(createMachines(4), buildOutageInput([0]))).toBe(1);
   });
 
   test('is blocked when disabled', () => {
@@ -137,7 +156,7 @@ describe('automatic removal of a down member', () => {
         for (const i of all.filter((j) => removals.has(memberId(j)))) {
           expect(isLongOutage(i)).toBe(true);
           const zone = all.filter((j) => zones[j] === zones[i]);
-          expect(zone.length === 1 || zone.some((j) => states[j] === 'up')).toBe(true);
+          expect(zone.some((j) => states[j] === 'up')).toBe(true);
         }
       }),
       { numRuns: 500 },

@@ -325,27 +325,33 @@ describe('voters (the members that vote on layout changes)', () => {
     NodeId,
   ];
   const current: Layout = { ...bootstrapLayout(['a:1']), epoch: 7, voters: [a, b, c] };
+  const toUnlabeled = (...nodeIds: readonly NodeId[]) => nodeIds.map((nodeId) => ({ nodeId, zone: '', machine: '' }));
   const buildEpochReports = (...nodeIds: readonly NodeId[]): Map<NodeId, Epoch> =>
     new Map(nodeIds.map((nodeId) => [nodeId, 7]));
 
   test('the choice fails unless a majority is up and has the current layout', () => {
     const live = new Set([a, b, c]);
-    expect(chooseVoters(current, [a, b, c], live, buildEpochReports(a))).toBeNull();
-    expect(chooseVoters(current, [a, b, c], new Set([a]), buildEpochReports(a, b, c))).toBeNull();
-    expect(chooseVoters(current, [a, b, c], live, buildEpochReports(a, b))).toEqual([a, b, c]);
+    expect(chooseVoters(current, toUnlabeled(a, b, c), live, buildEpochReports(a))).toBeNull();
+    expect(chooseVoters(current, toUnlabeled(a, b, c), new Set([a]), buildEpochReports(a, b, c))).toBeNull();
+    expect(chooseVoters(current, toUnlabeled(a, b, c), live, buildEpochReports(a, b))).toEqual([a, b, c]);
   });
 
   test('the choice prefers current voters, then up-to-date members, then live members', () => {
     expect(
       chooseVoters(
         current,
-        [a, b, c, d, joiningId, f],
+        toUnlabeled(a, b, c, d, joiningId, f),
         new Set([c, d, joiningId, f]),
         buildEpochReports(c, joiningId, f),
       ),
     ).toEqual([c, joiningId, f]);
     expect(
-      chooseVoters(current, [a, b, c, d, joiningId], new Set([c, d, joiningId]), buildEpochReports(c, joiningId)),
+      chooseVoters(
+        current,
+        toUnlabeled(a, b, c, d, joiningId),
+        new Set([c, d, joiningId]),
+        buildEpochReports(c, joiningId),
+      ),
     ).toEqual([c, d, joiningId]);
   });
 

@@ -63,7 +63,7 @@ describe('preference list', () => {
     expect(getPreferenceList(membersWithZones, 45, 2)).toEqual(['e', 'a']);
   });
 
-  test('appends skipped nodes in ring order once every zone is used', () => {
+  test('returns to skipped nodes once every zone is used', () => {
     expect(getPreferenceList(membersWithZones, 5, 4)).toEqual(['a', 'c', 'e', 'b']);
     expect(getPreferenceList(membersWithZones, 5, 5)).toEqual(['a', 'c', 'e', 'b', 'd']);
     expect(getPreferenceList(membersWithZones.slice(0, 3), 5, 3)).toEqual(['a', 'c', 'b']);

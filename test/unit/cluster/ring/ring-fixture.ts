@@ -4,7 +4,7 @@ import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { computeInitialRanges } from '../../../../src/cluster/layout/layout-ranges.ts';
-import { getVoterCount } from '../../../../src/cluster/layout/voter-selection.ts';
+import { chooseInitialVoters } from '../../../../src/cluster/layout/voter-selection.ts';
 import { buildLayout, buildMember as buildNamedMember } from '../../../support/builders.ts';
 import { createInitialLayout, type JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
 import type { LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
@@ -35,17 +35,12 @@ export function buildStableLayout(
 ): Layout {
   const sorted = [...members].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
   const { replicas = 3, keyBits = 8 } = options;
-  return buildLayout(
-    sorted,
-    sorted.slice(0, getVoterCount(sorted.length, 3)).map((member) => member.nodeId),
-    computeInitialRanges(sorted, { replicas, keyBits }),
-    {
-      clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
-      epoch: options.epoch ?? 1,
-      keyBits,
-      replicas,
-    },
-  );
+  return buildLayout(sorted, chooseInitialVoters(sorted, 3), computeInitialRanges(sorted, { replicas, keyBits }), {
+    clusterId: toSortableNodeId('cluster') as unknown as ClusterId,
+    epoch: options.epoch ?? 1,
+    keyBits,
+    replicas,
+  });
 }
 
 export function buildJoiningNode(name: string, zone = '', nodeId: NodeId = toHashedNodeId(name)): JoiningNode {
