@@ -25,6 +25,7 @@ const SLOW_TESTS = [
   'test/integration/node-loss.test.ts',
   'test/integration/object-write-cost.test.ts',
   'test/integration/offline-export.test.ts',
+  'test/integration/offsite-restore.test.ts',
   'test/integration/program.test.ts',
   'test/simulation/cluster/address-changes.test.ts',
   'test/simulation/cluster/object-availability.test.ts',

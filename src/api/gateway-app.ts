@@ -19,11 +19,12 @@ import { ObjectRoutes, type ObjectRoutesOptions } from './v1/objects/object-rout
 import { serveOpenApi } from './openapi-document.ts';
 import type { S3Service } from './s3/s3-request.ts';
 import { S3Routes } from './s3/s3-routes.ts';
+import { addConfigRoutes, type ConfigRoutesDeps } from './v1/config-routes.ts';
 import { addKmsRoutes, type KmsRoutesDeps } from './v1/kms-routes.ts';
 import { addReplicationRoutes } from './v1/replication-routes.ts';
 import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
 
-export interface GatewayDeps extends AdmissionDeps, UserRoutesDeps, KmsRoutesDeps {
+export interface GatewayDeps extends AdmissionDeps, UserRoutesDeps, KmsRoutesDeps, ConfigRoutesDeps {
   /** Returns null while the node is starting. */
   readonly service: () => S3Service | null;
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
@@ -39,6 +40,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);
   addKmsRoutes(app.router, deps);
+  addConfigRoutes(app.router, deps);
   addReplicationRoutes(app.router, { ...deps, replication: () => deps.service()?.replication ?? null });
   addBucketRoutes(app.router, { ...deps, store: () => deps.service()?.store ?? null });
   app.use(requireRole('none', deps));

@@ -98,6 +98,10 @@ const SCHEMAS = {
   Target: api.targetSchema,
   TargetList: api.targetListSchema,
   ReplicationPage: api.replicationPageSchema,
+  RestorePage: api.restorePageSchema,
+  RestoreStep: api.restoreStepSchema,
+  ConfigFile: api.configFileSchema,
+  ConfigImport: api.configImportSchema,
   BucketList: api.bucketListSchema,
   Permissions: api.permissionsSchema,
   Quota: api.quotaSchema,
@@ -354,6 +358,11 @@ const KMS_PATHS: Paths = {
 
 const TARGET_NAME = pathParameter('The name of the replication target.');
 
+const RESTORE_ERRORS = {
+  404: problemResponse('The bucket does not exist or is not replicated.'),
+  409: problemResponse('The target cannot be read.'),
+};
+
 const REPLICATION_PATHS: Paths = {
   '/v1/targets': {
     get: {
@@ -391,6 +400,48 @@ const REPLICATION_PATHS: Paths = {
         200: jsonResponse('The differences in this page.', 'ReplicationPage'),
         404: problemResponse('The bucket does not exist or has no enabled replication rule.'),
         409: problemResponse('The target cannot be read.'),
+      },
+    },
+  },
+  '/v1/buckets/{name}/replication/missing': {
+    post: {
+      summary: 'List one page of the off-site copies whose keys a bucket lacks',
+      parameters: [pathParameter('The name of the bucket.')],
+      requestBody: jsonBody(requests.listMissingBody, false),
+      responses: { 200: jsonResponse('The copies to restore.', 'RestorePage'), ...RESTORE_ERRORS },
+    },
+  },
+  '/v1/buckets/{name}/replication/restore': {
+    post: {
+      summary: 'Restore an object, or its next part, from the off-site copy',
+      parameters: [pathParameter('The name of the bucket.')],
+      requestBody: jsonBody(requests.restoreObjectBody),
+      responses: { 200: jsonResponse('The result of this step.', 'RestoreStep'), ...RESTORE_ERRORS },
+    },
+  },
+  '/v1/buckets/{name}/replication/resume': {
+    post: {
+      summary: 'Put the replication and lifecycle rules that an import has held into effect',
+      parameters: [pathParameter('The name of the bucket.')],
+      responses: { 204: response('The rules are in effect.'), 404: RESTORE_ERRORS[404] },
+    },
+  },
+  '/v1/config/export': {
+    post: {
+      summary: 'Export bucket settings, users, keys and replication targets',
+      responses: {
+        200: jsonResponse('The encrypted configuration.', 'ConfigFile'),
+        501: problemResponse('No secret is configured for encrypting keys.'),
+      },
+    },
+  },
+  '/v1/config/import': {
+    post: {
+      summary: 'Import one page of an exported configuration',
+      requestBody: jsonBody(requests.importConfigBody),
+      responses: {
+        200: jsonResponse('The outcome for each entry of this page.', 'ConfigImport'),
+        501: problemResponse('No secret is configured for encrypting keys.'),
       },
     },
   },

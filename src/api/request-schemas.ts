@@ -3,10 +3,12 @@
  * permissions are named `rights` and the admin role is named "own".
  */
 import { z } from 'zod';
+import { configFileSchema } from '../common/domain/api-types.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../common/domain/limits.ts';
 import { parseAddress } from '../common/domain/node-address.ts';
 import { USER_PERMISSIONS } from '../model/access/actions.ts';
 import { ROLES } from '../model/access/principal.ts';
+import { isBucketName } from '../model/buckets/bucket.ts';
 import { parseQueryText } from './v1/objects/object-name.ts';
 
 const MAX_GRANTS = 1000;
@@ -100,9 +102,28 @@ export const putTargetBody = z.strictObject({
   replace: z.boolean().default(false).describe('Replace the target if it exists.'),
 });
 
+const replicationCursor = z.string().max(4096).nullable().default(null).describe('The cursor of the previous page.');
+
 export const verifyReplicationBody = z
-  .object({ cursor: z.string().max(4096).nullable().default(null).describe('The cursor of the previous page.') })
+  .object({ cursor: replicationCursor, deep: z.boolean().default(false).describe('Also compare every byte.') })
   .prefault({});
+
+const restoreSource = z
+  .string()
+  .refine((text) => isBucketName(/^[a-z0-9-]{1,63}\/(.*)$/.exec(text)?.[1] ?? ''), 'Expected TARGET/BUCKET')
+  .nullable()
+  .default(null)
+  .describe("TARGET/BUCKET. Defaults to the destination of the bucket's replication rules.");
+
+export const listMissingBody = z.strictObject({ from: restoreSource, cursor: replicationCursor }).prefault({});
+export const restoreObjectBody = z.strictObject({ from: restoreSource, key: z.string().min(1).max(4096) });
+
+export const importConfigBody = z.strictObject({
+  file: configFileSchema,
+  secrets: z.array(z.string().max(4096)).max(2).default([]).describe("The exporting cluster's secret, if it differs."),
+  dryRun: z.boolean().default(false),
+  offset: z.int().min(0).default(0).describe('The offset that the previous page returned.'),
+});
 
 export const permissionsQuery = z.object({
   prefix: percentEncoded(MAX_OBJECT_NAME_BYTES).default('').describe('The key prefix to evaluate.'),

@@ -185,6 +185,7 @@ export class HttpFixture {
         service: () => (fixture.isStarted ? objects : null),
         identities: () => (fixture.isStarted ? identities : null),
         kmsKeys: () => (fixture.isStarted ? kmsKeys : null),
+        configBackup: () => null,
         getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },

@@ -6,6 +6,12 @@ import { request, type IncomingHttpHeaders } from 'node:http';
 import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
 import type { Grant } from '../../src/model/access/principal.ts';
 import { BucketReplication } from '../../src/model/bucket-replication/bucket-replication.ts';
+import { MAX_RANGE_BYTES } from '../../src/model/bucket-replication/target-client.ts';
+import { ConfigBackup } from '../../src/model/config-backup/config-backup.ts';
+import { createEncryptionServices } from '../../src/model/encryption/encryption-services.ts';
+import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
+import type { Keyring } from '../../src/model/identity/keyring.ts';
+import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { createGatewayApp } from '../../src/api/gateway-app.ts';
 import { Authenticator } from '../../src/api/http/authenticator.ts';
@@ -26,7 +32,7 @@ import { MemoryReplica } from './memory-replica.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { buildSignedHeaders } from './sign-request.ts';
 import { silentLog } from './silent-log.ts';
-import { createTestEncryption } from './test-encryption.ts';
+import { TEST_WRAPPING_KEY } from './test-encryption.ts';
 import { HTTP_SERVER_OPTIONS } from './builders.ts';
 
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
@@ -63,6 +69,7 @@ interface ExpressLayer {
 export class S3Gateway {
   readonly registers: MemoryObjects;
   readonly identities: Identities;
+  readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
   readonly replication: BucketReplication;
   /** The express routes, such as "GET /path". */
@@ -71,13 +78,14 @@ export class S3Gateway {
   readonly store: ObjectModel;
 
   private constructor(
-    parts: Pick<S3Gateway, 'registers' | 'identities' | 'kmsKeys' | 'replication' | 'routes'> & {
+    parts: Pick<S3Gateway, 'registers' | 'identities' | 'keyring' | 'kmsKeys' | 'replication' | 'routes'> & {
       readonly server: HttpServer;
       readonly store: ObjectModel;
     },
   ) {
     this.registers = parts.registers;
     this.identities = parts.identities;
+    this.keyring = parts.keyring;
     this.kmsKeys = parts.kmsKeys;
     this.replication = parts.replication;
     this.routes = parts.routes;
@@ -85,11 +93,20 @@ export class S3Gateway {
     this.store = parts.store;
   }
 
-  /** @param http - The client through which replication reaches its targets. */
-  static async start(http: Pick<HttpClient, 'send'> = new NodeHttpClient({ bytesMax: 2 ** 20 })): Promise<S3Gateway> {
+  /**
+   * @param http - The client through which replication reaches its targets.
+   * @param secret - The cluster secret. By default, the keyring is that of `createTestEncryption`.
+   */
+  static async start(
+    http: Pick<HttpClient, 'send'> = new NodeHttpClient({ bytesMax: MAX_RANGE_BYTES }),
+    secret?: string,
+  ): Promise<S3Gateway> {
     const [registers, clock, random, log] = [new MemoryObjects(), new NodeClock(), new NodeRandom(), silentLog];
     const documents = new Documents(registers);
-    const { keyring, kmsKeys, ciphers } = createTestEncryption(registers, { clock, random });
+    const wrappingKeys = (): Buffer[] => [
+      secret === undefined ? TEST_WRAPPING_KEY : deriveWrappingKey(Buffer.from(secret)),
+    ];
+    const { keyring, kmsKeys, ciphers } = createEncryptionServices({ documents, clock, random, wrappingKeys });
     const identities = new Identities({ documents, keyring, clock, random, log, rootKey: () => ROOT_KEY });
     const store = new ObjectModel(
       {
@@ -128,6 +145,13 @@ export class S3Gateway {
       meter: new RecordingMeter(),
       isSingleNode: () => true,
     });
+    const localReplica = new MemoryReplica(registers);
+    const authRequirement = new AuthRequirement({ documents, localReplica, clock, random, log, rootKey: ROOT_KEY });
+    const configBackup = new ConfigBackup({
+      ...{ documents, keyring, identities, authRequirement, kmsKeys, clock, random, deriveWrappingKey },
+      targets: replication.targets,
+      buckets: store.buckets,
+    });
     const service = { store, replication, region: 'us-east-1', findUser, getDisplayName, findAccessKey: key };
     const app = createGatewayApp(
       {
@@ -140,6 +164,7 @@ export class S3Gateway {
         service: () => service,
         identities: () => identities,
         kmsKeys: () => kmsKeys,
+        configBackup: () => configBackup,
         getClientId: () => '',
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
@@ -152,7 +177,7 @@ export class S3Gateway {
       ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
-    return new S3Gateway({ registers, identities, kmsKeys, replication, routes, server, store });
+    return new S3Gateway({ registers, identities, keyring, kmsKeys, replication, routes, server, store });
   }
 
   /** The Host header that clients sign. */

@@ -7,6 +7,8 @@ import type { AuditLog } from '../../api/http/audit-log.ts';
 import { findTokenKey, type BearerToken } from '../../api/http/bearer-tokens.ts';
 import type { S3Service } from '../../api/s3/s3-request.ts';
 import { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
+import { MAX_RANGE_BYTES } from '../../model/bucket-replication/target-client.ts';
+import { ConfigBackup } from '../../model/config-backup/config-backup.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
 import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
@@ -22,9 +24,6 @@ import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
-
-/** Large enough for a listing page in which every key has the maximum length. */
-const MAX_TARGET_RESPONSE_BYTES = 4 * 2 ** 20;
 
 export interface GatewayServicesDeps {
   /** Returns null until the node has started and may serve clients. */
@@ -47,6 +46,7 @@ export interface GatewayServices extends S3Service {
   readonly authRequirement: AuthRequirement;
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
+  readonly configBackup: ConfigBackup;
   /** Returns the keys that wrap the keyring, the active one first. */
   readonly wrappingKeys: () => readonly Buffer[];
   /** Returns the keys that may have wrapped the keyring before the cluster had a secret. */
@@ -118,11 +118,25 @@ export function createGatewayServices(
     log,
     meter,
     isSingleNode,
-    http: new NodeHttpClient({ bytesMax: MAX_TARGET_RESPONSE_BYTES }),
+    // The limit also fits a listing page in which every key has the maximum length.
+    http: new NodeHttpClient({ bytesMax: MAX_RANGE_BYTES }),
+  });
+  const configBackup = new ConfigBackup({
+    documents,
+    keyring,
+    identities,
+    authRequirement,
+    kmsKeys,
+    targets: replication.targets,
+    buckets: store.buckets,
+    clock,
+    random,
+    deriveWrappingKey,
   });
   return {
     store,
     replication,
+    configBackup,
     identities,
     authRequirement,
     keyring,

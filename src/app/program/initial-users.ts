@@ -7,6 +7,7 @@ import type { User } from '../../model/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { parseUser } from '../../api/v1/user-routes.ts';
 import type { Credential, Identities } from '../../model/identity/identities.ts';
+import { deriveKey } from '../../model/identity/key-wrapping.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
 import type { Documents } from '../../model/documents/documents.ts';
 import { PROVISIONED_PREFIX } from '../../model/documents/reserved-names.ts';
@@ -31,6 +32,9 @@ export interface InitialUser {
   readonly user: User;
   readonly keys: readonly Credential[];
 }
+
+/** This cluster's marker of an entry, followed by those that an import may have brought from other clusters. */
+type Markers = readonly [string, ...string[]];
 
 /** @throws DhtError DHT_ERR_SETTING_INVALID. The message never includes a secret. */
 export function parseInitialUsers(text: string): readonly InitialUser[] {
@@ -66,7 +70,7 @@ export function parseInitialUsers(text: string): readonly InitialUser[] {
 export async function createInitialUsers(deps: InitialUsersDeps, users: readonly InitialUser[]): Promise<void> {
   const { identities, documents, log } = deps;
   for (const { user, keys } of users) {
-    await applyOnce(documents, `${PROVISIONED_PREFIX}user/${user.name}`, async () => {
+    await applyOnce(documents, [`${PROVISIONED_PREFIX}user/${user.name}`], async () => {
       if ((await identities.readUser(user.name)) === null) await ignoreConflict(identities.saveUser(user, 'create'));
     });
     if ((await identities.readUser(user.name)) === null) {
@@ -74,7 +78,7 @@ export async function createInitialUsers(deps: InitialUsersDeps, users: readonly
       continue;
     }
     for (const key of keys) {
-      await applyOnce(documents, await toKeyMarker(deps, key), () => applyKey(deps, user.name, key));
+      await applyOnce(documents, await listKeyMarkers(deps, key), () => applyKey(deps, user.name, key));
       const stored = await identities.readKey(key.id);
       if (stored?.user !== user.name || stored.secret !== key.secret)
         log.warn('Ignoring a deleted or changed access key in --users-file', { user: user.name, accessKeyId: key.id });
@@ -87,20 +91,27 @@ async function applyKey(deps: InitialUsersDeps, user: string, credential: Creden
   const { identities, documents } = deps;
   const stored = await identities.readKey(credential.id);
   if (stored === null) await ignoreConflict(identities.createKey(user, { credential, expiresMs: null }));
-  else if (stored.user === user && (await documents.read(await toKeyMarker(deps, stored))) !== null)
+  else if (stored.user === user && (await hasAny(documents, await listKeyMarkers(deps, stored))))
     await identities.replaceSecret(stored, credential.secret);
 }
 
-async function applyOnce(documents: Documents, marker: string, apply: () => Promise<void>): Promise<void> {
-  if ((await documents.read(marker)) !== null) return;
-  await apply();
-  // A later revocation depends on the marker, so a full disk must accept it.
-  await documents.write(marker, {}, { kind: 'absent' }, { freesSpace: true });
+async function hasAny(documents: Documents, markers: Markers): Promise<boolean> {
+  return (await documents.readAll(markers, () => true)).length > 0;
 }
 
-/** The name is an HMAC under the master key, so it reveals nothing about the secret. */
-async function toKeyMarker({ keyring }: InitialUsersDeps, { id, secret }: Credential): Promise<string> {
-  return `${PROVISIONED_PREFIX}key/${(await keyring.derive('encrypt', 'users file', id, secret)).toString('hex')}`;
+async function applyOnce(documents: Documents, markers: Markers, apply: () => Promise<void>): Promise<void> {
+  if (await hasAny(documents, markers)) return;
+  await apply();
+  // A later revocation depends on the marker, so a full disk must accept it.
+  await documents.write(markers[0], {}, { kind: 'absent' }, { freesSpace: true });
+}
+
+/** Each name is an HMAC under a master key, so it reveals nothing about the secret. */
+async function listKeyMarkers({ keyring }: InitialUsersDeps, { id, secret }: Credential): Promise<Markers> {
+  const labels = ['users file', id, secret];
+  const toMarker = (mac: Buffer): string => `${PROVISIONED_PREFIX}key/${mac.toString('hex')}`;
+  const own = toMarker(await keyring.derive('encrypt', ...labels));
+  return [own, ...(await keyring.listFormerMasterKeys()).map((key) => toMarker(deriveKey(key, ...labels)))];
 }
 
 /** Every node creates the same users at startup, so losing the race is not an error. */

@@ -7,6 +7,7 @@ import { registerCanaryCommand } from './canary-command.ts';
 import { registerClusterCommands } from './cluster-commands.ts';
 import type { CommandContext, CommandDeps, CommandOptions, GlobalFlags } from './command-context.ts';
 import { registerCompletionCommand } from './completion-command.ts';
+import { registerConfigCommands } from './config-command.ts';
 import { registerDevCommand } from './dev-command.ts';
 import { registerExportCommand } from './export-command.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure, type ExitCode } from './exit-code.ts';
@@ -114,6 +115,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   for (const register of [registerBucketCommands, registerUserCommands, registerKeyCommands, registerKmsCommands])
     register(program, context);
   registerReplicationCommands(program, context);
+  registerConfigCommands(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
   registerFsckCommand(program, context);
   registerCanaryCommand(program, context);

@@ -12,7 +12,9 @@ import { readKeyFile } from './access-commands.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
+import { createIntegerParser } from './option-parsers.ts';
 import { formatObjectCount, printNotice, printResult } from './output.ts';
+import { BucketRestore, resumeBucket, toReplicationPath, type RestoreFlags } from './replication-restore.ts';
 
 interface AddFlags {
   readonly keyFile: string;
@@ -21,6 +23,9 @@ interface AddFlags {
 }
 
 const TARGETS_PATH = '/v1/targets';
+const DEFAULT_RESTORES = 8;
+/** Each takes up to 8 MiB of the node's memory. */
+const MAX_RESTORES = 32;
 const PROGRESS_INTERVAL_MS = 5_000;
 /** With --json. The plain output lists every difference. */
 const MAX_JSON_DIFFERENCES = 1_000;
@@ -41,12 +46,31 @@ export function registerReplicationCommands(program: Command, context: CommandCo
     .description('unregister a target that no bucket uses; its data is kept')
     .option('--dry-run', 'only check that the target can be removed')
     .action((name: string, { dryRun = false }: { dryRun?: boolean }) => removeTarget(context, name, dryRun));
-  program
-    .command('replication')
-    .description('check bucket replication')
+  registerBucketSubcommands(program.command('replication').description('verify or restore off-site copies'), context);
+}
+
+function registerBucketSubcommands(replication: Command, context: CommandContext): void {
+  replication
     .command('verify <bucket>')
     .description('compare a bucket with its copy at the target; exits with 1 if they differ')
-    .action((bucket: string) => verifyBucket(context, bucket));
+    .option('--deep', 'also download the copy and compare every byte')
+    .action((bucket: string, { deep = false }: { deep?: boolean }) => verifyBucket(context, bucket, deep));
+  replication
+    .command('restore <bucket>')
+    .description('copy the objects that a bucket lacks back from the target; never overwrites')
+    .option('--from <target/bucket>', "where the copy is (default: the destination of the bucket's rules)")
+    .option(
+      '--concurrency <count>',
+      'objects to restore concurrently',
+      createIntegerParser(1, MAX_RESTORES),
+      DEFAULT_RESTORES,
+    )
+    .option('--dry-run', 'only list the objects')
+    .action((bucket: string, flags: RestoreFlags) => new BucketRestore(context, bucket, flags).run());
+  replication
+    .command('resume <bucket>')
+    .description('after a restore, put the imported replication and lifecycle rules into effect')
+    .action((bucket: string) => resumeBucket(context, bucket));
 }
 
 async function listTargets(context: CommandContext): Promise<void> {
@@ -77,12 +101,12 @@ async function removeTarget(context: CommandContext, name: string, dryRun: boole
   printResult(context, { name, dryRun }, [`${dryRun ? 'would remove' : 'removed'} target ${name}`]);
 }
 
-async function verifyBucket(context: CommandContext, bucket: string): Promise<void> {
+async function verifyBucket(context: CommandContext, bucket: string, deep: boolean): Promise<void> {
   const { clock, terminal } = context.deps;
   const listed: ReplicationDifferenceJson[] = [];
   let [objects, differences, reportedAt] = [0, 0, clock.monotonicNow()];
   const summarize = (): string => `compared ${formatObjectCount(objects)}; differences: ${differences}`;
-  for await (const page of fetchComparison(new NodeClient(context), bucket)) {
+  for await (const page of fetchComparison(new NodeClient(context), bucket, deep)) {
     objects += page.objects;
     differences += page.differences.length;
     listed.push(...page.differences.slice(0, MAX_JSON_DIFFERENCES - listed.length));
@@ -97,11 +121,18 @@ async function verifyBucket(context: CommandContext, bucket: string): Promise<vo
   throw new CommandFailure(EXIT.ERROR, summarize(), null, false, failures);
 }
 
-async function* fetchComparison(client: NodeClient, bucket: string): AsyncGenerator<ReplicationPageJson> {
-  const path = `/v1/buckets/${encodeURIComponent(bucket)}/replication/verify`;
+async function* fetchComparison(
+  client: NodeClient,
+  bucket: string,
+  deep: boolean,
+): AsyncGenerator<ReplicationPageJson> {
+  const path = toReplicationPath(bucket, 'verify');
   let cursor: string | null = null;
   do {
-    const page: ReplicationPageJson = await client.callGatewayJson(replicationPageSchema, 'POST', path, { cursor });
+    const page: ReplicationPageJson = await client.callGatewayJson(replicationPageSchema, 'POST', path, {
+      cursor,
+      ...(deep && { deep }),
+    });
     yield page;
     cursor = page.cursor;
   } while (cursor !== null);

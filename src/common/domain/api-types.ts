@@ -77,7 +77,7 @@ export type TargetListJson = InferJson<typeof targetListSchema>;
 
 const replicationDifferenceSchema = z.object({
   key: string,
-  kind: z.enum(['missing', 'outdated', 'not-replicable', 'not-deleted', 'foreign']),
+  kind: z.enum(['missing', 'outdated', 'corrupt', 'not-replicable', 'not-deleted', 'foreign']),
 });
 export type ReplicationDifferenceJson = InferJson<typeof replicationDifferenceSchema>;
 
@@ -87,6 +87,46 @@ export const replicationPageSchema = z.object({
   cursor: nextCursor,
 });
 export type ReplicationPageJson = InferJson<typeof replicationPageSchema>;
+
+export const restorePageSchema = z.object({
+  missing: z.array(z.object({ key: string, size: int })).describe('The copies whose keys the bucket lacks.'),
+  kept: int.describe('The number of copies whose keys have an object or a delete marker in the bucket.'),
+  cursor: nextCursor,
+});
+export type RestorePageJson = InferJson<typeof restorePageSchema>;
+
+export const restoreStepSchema = z.object({
+  outcome: z.enum(['restored', 'kept', 'partial']).describe('Repeat the request while it is "partial".'),
+  bytes: int.describe('The bytes that this request copied.'),
+});
+export type RestoreStepJson = InferJson<typeof restoreStepSchema>;
+
+export const CONFIG_FORMAT = { format: 'dht-config', version: 1 } as const;
+
+export const configFileSchema = z.object({
+  format: z.literal(CONFIG_FORMAT.format),
+  version: z.literal(CONFIG_FORMAT.version),
+  exported: timestamp,
+  keyring: z
+    .object({ key: string, secondKey: string.exactOptional() })
+    .describe('The master key, wrapped with each cluster secret.'),
+  payload: string.describe('The configuration, encrypted and authenticated with the master key.'),
+});
+export type ConfigFileJson = InferJson<typeof configFileSchema>;
+
+export const configImportSchema = z.object({
+  entries: z.array(
+    z.object({
+      kind: z.enum(['keyring', 'marker', 'user', 'access-key', 'kms-key', 'target', 'bucket', 'authentication']),
+      name: string,
+      outcome: z.enum(['created', 'unchanged', 'revoked', 'conflict']),
+      detail: string.nullable(),
+    }),
+  ),
+  total: int.describe('The number of entries in the file.'),
+  offset: int.nullable().describe('The offset of the next page, or null on the last page.'),
+});
+export type ConfigImportJson = InferJson<typeof configImportSchema>;
 
 const usageSchema = z.object({
   bytes: int.describe('Includes noncurrent versions and the parts of open multipart uploads.'),

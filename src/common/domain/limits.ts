@@ -16,6 +16,9 @@ export const MAX_INLINE_BODY_BYTES = 128 * 1024;
 export const CHUNK_BYTES = 256 * 1024;
 /** 5 TiB, as in S3. An object must also fit on the disk of each replica. */
 export const MAX_OBJECT_BYTES = 5 * 2 ** 40;
+
+/** A file of `dht config export`. */
+export const MAX_CONFIG_FILE_BYTES = 16 * 2 ** 20;
 /** A replica that lags an upload by more than this is dropped and repaired later (protocol#large-bodies). */
 export const MAX_BODY_LAG_BYTES = 8 * 1024 * 1024;
 /** How long a replaced large body remains readable after its last read. Must exceed the stalls of a slow reader. */

@@ -6,7 +6,7 @@ import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
-import type { Bucket, BucketSettings } from '../buckets/bucket.ts';
+import { getResumedRules, type Bucket, type BucketSettings } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../buckets/replication-rules.ts';
 import { SETTINGS_CACHE } from '../documents/document-cache.ts';
@@ -14,12 +14,15 @@ import type { Documents } from '../documents/documents.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import type { Listings } from '../objects/listings.ts';
 import type { ObjectReader } from '../objects/object-reader.ts';
+import type { Objects } from '../objects/objects.ts';
 import { getTablePrefix } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
+import type { Uploads } from '../uploads/uploads.ts';
 import { comparePage, type ComparisonDeps, type ComparisonPage } from './comparison.ts';
 import { isAmbiguousKey } from './object-copy.ts';
 import { ReplicationMetrics } from './replication-metrics.ts';
 import { isReplicated, Replicator } from './replicator.ts';
+import { Restore } from './restore.ts';
 import { Resync } from './resync.ts';
 import { TargetClient, TargetError, type TargetConnection } from './target-client.ts';
 import { Targets, type Target, type TargetsDeps } from './targets.ts';
@@ -31,6 +34,8 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
     readonly buckets: Buckets;
     readonly reader: ObjectReader;
     readonly listings: Listings;
+    readonly objects: Objects;
+    readonly uploads: Uploads;
     readonly jobs: Jobs;
   };
   readonly registers: Pick<ObjectService, 'list'>;
@@ -40,6 +45,8 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
   /** Whether this is the only node in the cluster. */
   readonly isSingleNode: () => boolean;
 }
+
+type Destination = ReplicationConfig['destination'];
 
 /** Every method throws DhtError if the system records have no quorum. */
 export class BucketReplication {
@@ -150,15 +157,51 @@ export class BucketReplication {
    *
    * @throws DhtError DHT_ERR_NOT_FOUND without an enabled rule, or DHT_ERR_CONFLICT if the target fails.
    */
-  async verify(name: string, cursor: string | null): Promise<ComparisonPage> {
-    const bucket = await this.#deps.store.buckets.findUncached(name);
-    if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} does not exist.`);
+  async verify(name: string, cursor: string | null, isDeep = false): Promise<ComparisonPage> {
+    const bucket = await this.#getBucket(name);
+    if (!isReplicated(bucket) && bucket.heldRules)
+      throw new DhtError('DHT_ERR_NOT_FOUND', `The replication of ${name} is held. See "dht replication resume".`);
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
-    return await comparePage(this.#comparison, bucket, cursor).catch((error: unknown) => {
-      if (!(error instanceof TargetError)) throw error;
-      throw new DhtError('DHT_ERR_CONFLICT', `The target cannot be read: ${error.message}`);
-    });
+    return await comparePage(this.#comparison, bucket, cursor, isDeep).catch(rethrowReadError);
+  }
+
+  /**
+   * Runs one step of a restore.
+   *
+   * @param from - Where the copy is. Null for the bucket's destination, even if its rules are held or disabled.
+   * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the target fails; ModelError if an object is rejected.
+   */
+  async restore<T>(name: string, from: Destination | null, step: (restore: Restore) => Promise<T>): Promise<T> {
+    const bucket = await this.#getBucket(name);
+    const destination = from ?? getResumedRules(bucket).replication?.destination;
+    if (destination === undefined)
+      throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} is not replicated. Name the copy with --from.`);
+    return await this.targets
+      .connect(destination)
+      .then((client) => step(new Restore(this.#deps.store, bucket, client)))
+      .catch(rethrowReadError);
+  }
+
+  /**
+   * Puts the rules that an import has held into effect. Idempotent.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND, or ModelError as `configure` does.
+   */
+  async resume(name: string): Promise<void> {
+    const bucket = await this.#getBucket(name);
+    const { replication } = getResumedRules(bucket);
+    if (replication === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no replication rules.`);
+    if (!isReplicated(bucket)) await this.configure(bucket, replication);
+    await this.#deps.store.buckets.update(bucket, (current) =>
+      current.heldRules ? { lifecycle: getResumedRules(current).lifecycle, heldRules: null } : null,
+    );
+  }
+
+  async #getBucket(name: string): Promise<Bucket> {
+    const bucket = await this.#deps.store.buckets.findUncached(name);
+    if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} does not exist.`);
+    return bucket;
   }
 
   async #checkNewEndpoint(name: string, connection: TargetConnection): Promise<void> {
@@ -178,7 +221,7 @@ export class BucketReplication {
     { destination, rules }: ReplicationConfig,
   ): Promise<void> {
     // Without the permission to list, AWS returns 403 to HeadObject for a missing key.
-    await client.listKeys(null, 1);
+    await client.listObjects(null, 1);
     // The bucket name follows a slash in this store's ARNs, and a colon in those of AWS and MinIO.
     if ((await client.listReplicationDestinations()).some((arn) => arn.split(/[:/]/).at(-1) === name))
       throw new TargetError(`it is replicated to a bucket named ${name}, and replication must be one-way`);
@@ -199,6 +242,11 @@ export class BucketReplication {
       await client.abortUpload(key, uploadId);
     }
   }
+}
+
+function rethrowReadError(error: unknown): never {
+  if (!(error instanceof TargetError)) throw error;
+  throw new DhtError('DHT_ERR_CONFLICT', `The target cannot be read: ${error.message}`);
 }
 
 function hasEnabledRule({ rules }: ReplicationConfig): boolean {

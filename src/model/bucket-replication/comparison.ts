@@ -2,12 +2,15 @@
 import pMap from 'p-map';
 import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { findReplicationRule } from '../buckets/replication-rules.ts';
 import type { ListedKey, Listings } from '../objects/listings.ts';
 import { findObstacle, isAmbiguousKey, isCurrentCopy, isOwnCopy } from './object-copy.ts';
 import { authorizeRead, type ReplicatedBucket, type Replicator } from './replicator.ts';
-import type { TargetClient } from './target-client.ts';
+import { MAX_RANGE_BYTES, TargetError, type TargetClient } from './target-client.ts';
 import type { Targets } from './targets.ts';
+import { readRange } from './transfer.ts';
 
 export interface ComparisonDeps {
   readonly listings: Pick<Listings, 'listKeys'>;
@@ -23,48 +26,118 @@ export interface ComparisonPage {
   readonly cursor: string | null;
 }
 
+interface Comparison extends ComparisonDeps {
+  readonly client: TargetClient;
+  readonly bucket: ReplicatedBucket;
+}
+
 type Finding = ReplicationDifferenceJson | null;
 
 const PAGE_SIZE = 200;
 const CONCURRENCY = 16;
+/** Bounds the duration and the memory of a page that compares bytes. */
+const DEEP_PAGE_BYTES = 32 * 2 ** 20;
+/** `source@SEQ+OFFSET:KEY` continues within the object that follows KEY, if it still has that sequence number. */
+const CURSOR = /^(source|target)(?:@([\da-f]+)\+(\d{1,15}))?:(.*)$/s;
 
 /**
  * @param cursor - Null for the first page.
+ * @param isDeep - Also compares the bytes of each object.
  * @throws TargetError, or DhtError if the cursor is invalid or the source cannot be read.
  */
 export async function comparePage(
   deps: ComparisonDeps,
   bucket: ReplicatedBucket,
   cursor: string | null,
+  isDeep = false,
 ): Promise<ComparisonPage> {
-  const [, side, position = ''] = /^(source|target):(.*)$/s.exec(cursor ?? 'source:') ?? [];
+  const [, side, seq = '', offset = '0', position = ''] = CURSOR.exec(cursor ?? 'source:') ?? [];
   if (side === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Expected the cursor of a previous page.');
   const client = await deps.targets.connect(bucket.replication.destination);
-  return await (side === 'source' ? compareSourcePage : compareTargetPage)(deps, client, bucket, position || null);
+  if (side === 'target') return await compareTargetPage(deps, client, bucket, position || null);
+  const { objects, next } = await listSourcePage(deps, bucket, position);
+  const comparison = { ...deps, client, bucket };
+  if (!isDeep) {
+    const differences = await collect(objects, (object) => compareObject(comparison, object, null));
+    return { objects: objects.length, differences, cursor: next };
+  }
+  const start = objects[0]?.version.seq === seq ? Number(offset) : 0;
+  return await compareDeepPage(comparison, objects, { position, start, next });
 }
 
-async function compareSourcePage(
+/** Returns the replicated objects in the page that follows `afterKey`, and the cursor of the next page. */
+async function listSourcePage(
   { listings }: ComparisonDeps,
-  client: TargetClient,
   bucket: ReplicatedBucket,
-  afterKey: string | null,
-): Promise<ComparisonPage> {
-  const after = afterKey === null ? null : ({ kind: 'name', text: afterKey } as const);
+  afterKey: string,
+): Promise<{ readonly objects: readonly ListedKey[]; readonly next: string | null }> {
+  const after = afterKey === '' ? null : ({ kind: 'name', text: afterKey } as const);
   const request = { prefix: '', delimiter: null, limit: PAGE_SIZE, after };
   const page = await listings.listKeys(authorizeRead(bucket, null), request);
   const objects = page.objects.filter(({ key, version }) => {
     const rule = findReplicationRule(bucket.replication, key);
     return rule !== null && version.modifiedMs >= (rule.sinceMs ?? -Infinity);
   });
-  const compare = async ({ key, version }: ListedKey): Promise<Finding> => {
-    if (findObstacle(key, version) !== null) return { key, kind: 'not-replicable' };
-    const copy = await client.headObject(key);
-    if (copy === null) return { key, kind: 'missing' };
-    return isCurrentCopy(copy, bucket, version) ? null : { key, kind: 'outdated' };
-  };
   const hasDeletes = bucket.replication.rules.some((rule) => rule.isEnabled && rule.replicatesDeletes);
-  const cursor = page.next !== null ? `source:${page.next.text}` : hasDeletes ? 'target:' : null;
-  return { objects: objects.length, differences: await collect(objects, compare), cursor };
+  return { objects, next: page.next !== null ? `source:${page.next.text}` : hasDeletes ? 'target:' : null };
+}
+
+/** Compares as many of the objects as fit the byte budget, or a part of the first one, from byte `start`. */
+async function compareDeepPage(
+  comparison: Comparison,
+  objects: readonly ListedKey[],
+  { position, start, next }: { readonly position: string; readonly start: number; readonly next: string | null },
+): Promise<ComparisonPage> {
+  const [first] = objects;
+  if (first !== undefined && first.version.content.size - start > DEEP_PAGE_BYTES) {
+    const finding = await compareObject(comparison, first, { offset: start, length: DEEP_PAGE_BYTES });
+    if (finding !== null) return { objects: 1, differences: [finding], cursor: `source:${first.key}` };
+    return {
+      objects: 0,
+      differences: [],
+      cursor: `source@${first.version.seq}+${start + DEEP_PAGE_BYTES}:${position}`,
+    };
+  }
+  let bytes = -start;
+  const fitting = objects.filter(({ version }) => (bytes += version.content.size) <= DEEP_PAGE_BYTES);
+  const differences = await collect(fitting, (object) => {
+    const offset = object === first ? start : 0;
+    return compareObject(comparison, object, { offset, length: object.version.content.size - offset });
+  });
+  const cursor = fitting.length === objects.length ? next : `source:${fitting.at(-1)?.key ?? position}`;
+  return { objects: fitting.length, differences, cursor };
+}
+
+/** @param range - The bytes to compare, or null for none. */
+async function compareObject(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
+  const { key, version } = object;
+  if (findObstacle(key, version) !== null) return { key, kind: 'not-replicable' };
+  const copy = await comparison.client.headObject(key);
+  if (copy === null) return { key, kind: 'missing' };
+  if (!isCurrentCopy(copy, comparison.bucket, version)) return { key, kind: 'outdated' };
+  if (range === null) return null;
+  return await compareBytes(comparison, object, copy.get('etag') ?? '', range).catch((error: unknown): Finding => {
+    if (error instanceof ModelError && error.code === 'KmsKeyDisabled') return { key, kind: 'not-replicable' };
+    if (error instanceof TargetError && (error.status === 404 || error.status === 412))
+      return { key, kind: 'outdated' };
+    throw error;
+  });
+}
+
+async function compareBytes(
+  { replicator, client, bucket }: Comparison,
+  { key, version }: ListedKey,
+  etag: string,
+  { offset: start, length }: ByteRange,
+): Promise<Finding> {
+  const source = await replicator.open(bucket, key, version);
+  if (source === null) return { key, kind: 'outdated' };
+  for (let offset = start; offset < start + length; offset += MAX_RANGE_BYTES) {
+    const range = { offset, length: Math.min(MAX_RANGE_BYTES, start + length - offset) };
+    const [ours, theirs] = await Promise.all([readRange(source, range), client.getRange(key, etag, range)]);
+    if (!ours.equals(theirs)) return { key, kind: 'corrupt' };
+  }
+  return null;
 }
 
 async function compareTargetPage(
@@ -73,7 +146,8 @@ async function compareTargetPage(
   bucket: ReplicatedBucket,
   token: string | null,
 ): Promise<ComparisonPage> {
-  const { keys, next } = await client.listKeys(token, PAGE_SIZE);
+  const { objects, next } = await client.listObjects(token, PAGE_SIZE);
+  const keys = objects.map(({ key }) => key);
   const compare = async (key: string): Promise<Finding> => {
     if (findReplicationRule(bucket.replication, key)?.replicatesDeletes !== true) return null;
     if ((await replicator.findCurrent(bucket, key)) !== null) return null;

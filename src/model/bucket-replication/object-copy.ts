@@ -6,13 +6,17 @@ import { hasDotSegment } from '../../common/domain/url-path.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { isSignableHeader } from '../../common/s3-client/signing.ts';
 import type { Bucket } from '../buckets/bucket.ts';
-import type { ObjectVersion } from '../records/object-version.ts';
+import type { ManagedKey } from '../encryption/object-cipher.ts';
+import type { ObjectMetadata, ObjectVersion, Tags } from '../records/object-version.ts';
 import { toSeq } from '../records/seq.ts';
 import { encodeComponent, type Fields } from './target-client.ts';
 
 export const SSE_HEADER = 'x-amz-server-side-encryption';
 /** ETags cannot identify a copy, because they depend on part sizes and on encryption. */
 const SOURCE_HEADER = 'x-amz-meta-dht-source';
+/** Lets a restore use the same KMS key again. */
+const KMS_KEY_HEADER = 'x-amz-meta-dht-kms-key';
+const META_PREFIX = 'x-amz-meta-';
 const COPIED_HEADERS = [
   'cache-control',
   'content-disposition',
@@ -25,7 +29,16 @@ type TargetHeaders = HttpResponse['headers'];
 
 /** Changes whenever anything that is replicated changes. Of all that, only tags can change within a version. */
 export function formatSourceId(bucket: Bucket, { seq, protection }: ObjectVersion): string {
-  return `${bucket.id}-${seq}-${hash('sha256', JSON.stringify(protection.tags), 'hex').slice(0, 16)}`;
+  return `${bucket.id}-${seq}-${digestTags(protection.tags)}`;
+}
+
+function digestTags(tags: Tags): string {
+  return hash('sha256', JSON.stringify(tags), 'hex').slice(0, 16);
+}
+
+/** The header x-amz-tagging-count would not do, because a target omits it if the key may not read tags. */
+export function mayHaveTags(copy: TargetHeaders): boolean {
+  return copy.get(SOURCE_HEADER)?.endsWith(`-${digestTags([])}`) !== true;
 }
 
 export function isCurrentCopy(copy: TargetHeaders, bucket: Bucket, version: ObjectVersion): boolean {
@@ -78,9 +91,35 @@ export function buildCopyHeaders(bucket: Bucket, version: ObjectVersion): Fields
   // The names of this cluster's KMS keys mean nothing to the target.
   headers.set(SSE_HEADER, content.encryption === null ? '' : 'AES256');
   for (const [name, value] of headers) if (value === '') headers.delete(name);
-  for (const [name, value] of metadata.user) headers.set(`x-amz-meta-${name}`, value);
+  for (const [name, value] of metadata.user) headers.set(META_PREFIX + name, value);
+  headers.delete(KMS_KEY_HEADER);
+  if (content.encryption?.kind === 'sse-kms') headers.set(KMS_KEY_HEADER, content.encryption.keyId);
   headers.set(SOURCE_HEADER, formatSourceId(bucket, version));
   return Object.fromEntries([...headers].map(([name, value]) => [name, encodeHeader(value)]));
+}
+
+/** Reverses `buildCopyHeaders`, except for the tags. A copy that the target has encrypted on its own stays encrypted. */
+export function parseCopyHeaders(copy: TargetHeaders): { metadata: ObjectMetadata; encryption: ManagedKey | null } {
+  const fields = new Map([...copy].map(([name, value]) => [name, decodeHeader(value)]));
+  const user = [...fields]
+    .filter(([name]) => name.startsWith(META_PREFIX) && name !== SOURCE_HEADER && name !== KMS_KEY_HEADER)
+    .map(([name, value]) => [name.slice(META_PREFIX.length), value] as const);
+  const stored = [
+    ...COPIED_HEADERS.map((name) => [name, fields.get(name)] as const),
+    ['website-redirect-location', fields.get('x-amz-website-redirect-location')] as const,
+  ];
+  const headers = Object.fromEntries(stored.filter(([, value]) => value !== undefined));
+  const metadata = { contentType: fields.get('content-type') ?? 'binary/octet-stream', user, headers };
+  const keyId = fields.get(KMS_KEY_HEADER);
+  if (keyId !== undefined) return { metadata, encryption: { kind: 'sse-kms', keyId } };
+  return { metadata, encryption: fields.has(SSE_HEADER) ? { kind: 'sse-s3' } : null };
+}
+
+/** Decodes only what `encodeHeader` could have encoded. Any other encoded word is the client's own. */
+function decodeHeader(value: string): string {
+  const [, base64] = /^=\?[\w-]+\?B\?([\w+/=]+)\?=$/.exec(value) ?? [];
+  const decoded = base64 === undefined ? value : Buffer.from(base64, 'base64').toString('latin1');
+  return /^[\t\x20-\x7e\x80-\xff]*$/.test(decoded) && encodeHeader(decoded) === value ? decoded : value;
 }
 
 /** Falls back to an encoded word (RFC 2047), as AWS does for such values. */

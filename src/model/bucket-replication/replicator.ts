@@ -1,12 +1,13 @@
 /** Brings one key at the target to its current state. Source: protocol#outbox. */
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Action } from '../access/actions.ts';
 import { decide, type Authorization } from '../access/decision.ts';
 import { createAdminUser, ROOT_USER } from '../access/principal.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { findReplicationRule, REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../buckets/replication-rules.ts';
 import type { Jobs } from '../jobs/jobs.ts';
-import type { FoundMetadata, ObjectReader } from '../objects/object-reader.ts';
+import type { FoundMetadata, FoundObject, ObjectReader } from '../objects/object-reader.ts';
 import type { ObjectVersion } from '../records/object-version.ts';
 import { BusyError } from './lease.ts';
 import {
@@ -86,6 +87,12 @@ export class Replicator {
     return (await this.#find(bucket, key))?.version ?? null;
   }
 
+  /** Returns null if the version is no longer current. @throws ModelError KmsKeyDisabled */
+  async open(bucket: Bucket, key: string, { seq }: ObjectVersion): Promise<FoundObject | null> {
+    const source = await this.#deps.reader.get(authorizeRead(bucket, key), READ_CURRENT);
+    return source.kind === 'found' && source.version.seq === seq ? source : null;
+  }
+
   async #find(bucket: Bucket, key: string): Promise<FoundMetadata | null> {
     const found = await this.#deps.reader.find(authorizeRead(bucket, key), null);
     return found.kind === 'found' ? found : null;
@@ -133,15 +140,15 @@ export class Replicator {
   /** Returns false if the target needed no change or cannot take the object. */
   async #copy(client: TargetClient, bucket: ReplicatedBucket, key: string, found: FoundMetadata): Promise<boolean> {
     const { version, revision } = found;
-    const { reader, transfers, metrics } = this.#deps;
+    const { transfers, metrics } = this.#deps;
     const obstacle = findObstacle(key, version);
     if (obstacle !== null) return this.#skip(bucket, obstacle);
     const copy = await client.headObject(key);
     if (copy !== null && isCurrentCopy(copy, bucket, version)) return false;
     if (copy !== null && isAheadOfSource(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
     try {
-      const source = await reader.get(authorizeRead(bucket, key), READ_CURRENT);
-      if (source.kind !== 'found' || source.version.seq !== version.seq) return true;
+      const source = await this.open(bucket, key, version);
+      if (source === null) return true;
       const headers = buildCopyHeaders(bucket, version);
       const isWanted = (): Promise<boolean> => this.#isCurrent(bucket, key, version);
       await transfers.run({
@@ -176,12 +183,15 @@ export function isReplicated(bucket: Bucket | null): bucket is ReplicatedBucket 
   return (bucket?.replication ?? null) !== null;
 }
 
-/** Only an administrator can configure replication, so it reads with an administrator's permissions. */
-export function authorizeRead({ name, access }: Bucket, key: string | null): Authorization {
-  const action = key === null ? 's3:ListBucket' : 's3:GetObject';
+export function authorizeRead(bucket: Bucket, key: string | null): Authorization {
+  return authorizeAsAdmin(bucket, key === null ? 's3:ListBucket' : 's3:GetObject', key);
+}
+
+/** Only an administrator can configure replication or start a restore, so both have an administrator's permissions. */
+export function authorizeAsAdmin({ name, access }: Bucket, action: Action, key: string | null): Authorization {
   const principal = createAdminUser(ROOT_USER);
   const decision = decide({ principal, action, bucket: name, key, settings: access, conditionValues: () => [] });
-  if (decision.kind !== 'granted') throw new Error('An administrator may read every bucket.');
+  if (decision.kind !== 'granted') throw new Error('An administrator may access every bucket.');
   return decision.authorization;
 }
 

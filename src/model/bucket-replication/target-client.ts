@@ -1,9 +1,11 @@
 /** The S3 requests that replication sends to a target, in path style. Nothing is retried here. */
 import { hash } from 'node:crypto';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { NoResponseError, type HttpClient, type HttpResponse } from '../../common/ports/http-client.ts';
 import { signWithAccessKey, type AccessKey, type S3Request } from '../../common/s3-client/signing.ts';
 import { getChildText, parseXml, type XmlElement } from '../../common/s3-client/xml-response.ts';
+import type { Tags } from '../records/object-version.ts';
 
 export type Fields = Readonly<Record<string, string>>;
 
@@ -40,6 +42,8 @@ interface Message {
   readonly body?: Buffer;
 }
 
+/** The longest range that `getRange` can read. The HTTP client must buffer responses of this size. */
+export const MAX_RANGE_BYTES = 4 * 2 ** 20;
 const IDLE_TIMEOUT_MS = 20_000;
 /** A target may assemble a large object before it responds. */
 const WRITE_IDLE_TIMEOUT_MS = 90_000;
@@ -89,6 +93,24 @@ export class TargetClient {
     }
   }
 
+  /** Reads a nonempty range. Fails with status 412 if the object no longer has this ETag. */
+  async getRange(key: string, etag: string, { offset, length }: ByteRange): Promise<Buffer> {
+    const headers = { range: `bytes=${offset}-${offset + length - 1}`, 'if-match': etag };
+    const response = await this.#send('GET', key, { headers });
+    // Some targets ignore If-Match.
+    if (response.headers.get('etag') !== etag) throw new TargetError('the copy changed while it was read', 412);
+    const start = /^bytes (\d+)-/.exec(response.headers.get('content-range') ?? '')?.[1] ?? '0';
+    if (Number(start) !== offset || response.body.length !== length)
+      throw new TargetError('the response does not contain the requested range');
+    return response.body;
+  }
+
+  async getTags(key: string): Promise<Tags> {
+    const root = await this.#sendForXml('Tagging', 'GET', key, { query: { tagging: '' } });
+    const tags = root.children.flatMap(({ children }) => children);
+    return tags.map((tag) => [getChildText(tag, 'Key'), getChildText(tag, 'Value')]);
+  }
+
   /** Returns the response headers. */
   async putObject(key: string, headers: Fields, body: Buffer): Promise<HttpResponse['headers']> {
     return (await this.#upload(key, { headers, body })).headers;
@@ -121,8 +143,11 @@ export class TargetClient {
     await this.#send('DELETE', key, { query: { uploadId } });
   }
 
-  /** Returns one page of keys. `token` is null for the first page, and `next` is null on the last. */
-  async listKeys(token: string | null, limit: number): Promise<{ keys: string[]; next: string | null }> {
+  /** Returns one page of objects. `token` is null for the first page, and `next` is null on the last. */
+  async listObjects(
+    token: string | null,
+    limit: number,
+  ): Promise<{ objects: { key: string; size: number }[]; next: string | null }> {
     const query = {
       'list-type': '2',
       'encoding-type': 'url',
@@ -131,14 +156,14 @@ export class TargetClient {
     };
     const root = await this.#sendForXml('ListBucketResult', 'GET', '', { query });
     const isEncoded = getChildText(root, 'EncodingType') === 'url';
-    const keys = root.children
+    const decode = (key: string): string => (isEncoded ? (new URLSearchParams(`key=${key}`).get('key') ?? '') : key);
+    const objects = root.children
       .filter(({ name }) => name === 'Contents')
-      .map((entry) => getChildText(entry, 'Key'))
-      .map((key) => (isEncoded ? (new URLSearchParams(`key=${key}`).get('key') ?? '') : key));
-    if (getChildText(root, 'IsTruncated') !== 'true') return { keys, next: null };
+      .map((entry) => ({ key: decode(getChildText(entry, 'Key')), size: Number(getChildText(entry, 'Size')) || 0 }));
+    if (getChildText(root, 'IsTruncated') !== 'true') return { objects, next: null };
     const next = getChildText(root, 'NextContinuationToken');
     if (next === '' || next === token) throw new TargetError('the listing has no usable continuation token');
-    return { keys, next };
+    return { objects, next };
   }
 
   /** Buckets with Object Lock require Content-MD5. */

@@ -25,6 +25,9 @@ interface StoredTarget extends Target {
   readonly secret: string;
 }
 
+/** A target with its secret key in plaintext. */
+export type PortableTarget = StoredTarget;
+
 const TARGET_NAME = /^[a-z0-9][a-z0-9-]{0,62}$/;
 
 /** Changes take effect on every node within five seconds. Every method throws DhtError without a quorum. */
@@ -59,7 +62,6 @@ export class Targets {
    *   target exists and `mayReplace` is false.
    */
   async add(name: string, connection: TargetConnection, mayReplace: boolean): Promise<Target> {
-    const { documents, keyring } = this.#deps;
     if (!TARGET_NAME.test(name))
       throw new DhtError(
         'DHT_ERR_REQUEST_INVALID',
@@ -71,12 +73,34 @@ export class Targets {
     });
     const { endpoint, region, key } = connection;
     const target = { name, endpoint, region, accessKey: key.id };
-    const stored: StoredTarget = { ...target, secret: await keyring.encrypt(key.secret, toContext(name)) };
-    const isWritten = await documents
+    if (!(await this.importTarget({ ...target, secret: key.secret }, mayReplace)))
+      throw new DhtError('DHT_ERR_CONFLICT', `Target ${name} already exists.`);
+    return target;
+  }
+
+  /** Stores a target without contacting it. Returns false if it exists and `mayReplace` is false. */
+  async importTarget(target: PortableTarget, mayReplace: boolean): Promise<boolean> {
+    const { documents, keyring } = this.#deps;
+    const { name } = target;
+    const stored: StoredTarget = { ...target, secret: await keyring.encrypt(target.secret, toContext(name)) };
+    return await documents
       .write(TARGET_PREFIX + name, stored, { kind: mayReplace ? 'none' : 'absent' })
       .finally(() => this.#cache.invalidate(TARGET_PREFIX + name));
-    if (!isWritten) throw new DhtError('DHT_ERR_CONFLICT', `Target ${name} already exists.`);
-    return target;
+  }
+
+  async exportAll(): Promise<PortableTarget[]> {
+    const { items } = await this.#deps.documents.readPage(TARGET_PREFIX, {}, parseTarget);
+    return await Promise.all(items.map((target) => this.#decrypt(target)));
+  }
+
+  /** Bypasses the cache. */
+  async exportTarget(name: string): Promise<PortableTarget | null> {
+    const document = await this.#deps.documents.read(TARGET_PREFIX + name);
+    return document && (await this.#decrypt(parseTarget(document)));
+  }
+
+  async #decrypt(target: StoredTarget): Promise<PortableTarget> {
+    return { ...target, secret: await this.#deps.keyring.decrypt(target.secret, toContext(target.name)) };
   }
 
   /** @throws DhtError DHT_ERR_NOT_FOUND */
@@ -90,7 +114,7 @@ export class Targets {
   async connect({ target: name, bucket }: ReplicationConfig['destination']): Promise<TargetClient> {
     const target = await this.#cache.get(TARGET_PREFIX + name);
     if (target === null) throw new TargetError(`target ${name} is not registered`);
-    const key = { id: target.accessKey, secret: await this.#deps.keyring.decrypt(target.secret, toContext(name)) };
+    const key = { id: target.accessKey, secret: (await this.#decrypt(target)).secret };
     return new TargetClient(this.#deps, { endpoint: target.endpoint, region: target.region, key }, bucket);
   }
 }

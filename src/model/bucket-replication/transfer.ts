@@ -23,7 +23,7 @@ export interface Transfer {
   readonly isWanted: () => Promise<boolean>;
 }
 
-const PART_BYTES = 8 * 2 ** 20;
+export const PART_BYTES = 8 * 2 ** 20;
 const MAX_PARTS = 10_000;
 /** Per node. A target that hangs can hold only half of it. */
 const MEMORY_BYTES = 8 * PART_BYTES;
@@ -102,7 +102,7 @@ export class Transfers {
   async #uploadParts(transfer: Transfer, uploadId: string, lease: Lease): Promise<string[]> {
     const { client, key, source } = transfer;
     const { size } = source.version.content;
-    const partBytes = Math.max(PART_BYTES, Math.ceil(size / MAX_PARTS));
+    const partBytes = getPartBytes(size);
     const etags: string[] = [];
     for (let offset = 0; offset < size; offset += partBytes) {
       await lease.hold();
@@ -123,7 +123,11 @@ export class Transfers {
   }
 }
 
-async function readRange(source: FoundObject, range: ByteRange): Promise<Buffer> {
+export function getPartBytes(size: number): number {
+  return Math.max(PART_BYTES, Math.ceil(size / MAX_PARTS));
+}
+
+export async function readRange(source: FoundObject, range: ByteRange): Promise<Buffer> {
   const bytes = Buffer.allocUnsafe(range.length);
   if (range.length === 0) return bytes;
   const reader = source.open(range);

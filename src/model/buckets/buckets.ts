@@ -176,7 +176,7 @@ export class Buckets {
       );
     const existing = await this.#deps.documents.read(BUCKET_PREFIX + name);
     const isAvailable = existing === null || parseBucket(existing) === null;
-    if (isAvailable && !mayAdopt && (await this.#hasVersions(name, null)))
+    if (isAvailable && !mayAdopt && (await this.hasUnadoptedObjects(name)))
       throw new ModelError(
         'BucketAlreadyExists',
         `Objects already exist under ${name}/. Only an administrator can create a bucket over them.`,
@@ -188,6 +188,11 @@ export class Buckets {
     throw (await this.find(name))?.owner === settings.owner
       ? new ModelError('BucketAlreadyOwnedByYou', 'You already own a bucket with this name.')
       : new ModelError('BucketAlreadyExists', 'The requested bucket name is not available.');
+  }
+
+  /** Whether /v1 has stored objects under a name that no bucket has. */
+  hasUnadoptedObjects(name: string): Promise<boolean> {
+    return this.#hasVersions(name, null);
   }
 
   /**

@@ -11,12 +11,15 @@
  *   target/NAME            replication target
  *   resync/BUCKET          progress of the comparison of a replicated bucket with its destination
  *   replication-lease/...  held during a comparison or a large transfer
+ *   restore/HASH           progress of the restore of a large object from its off-site copy
+ *   revoked/...            the IDs of deleted users and access keys, which an import must not bring back
  *   revoked-sessions/ID    signed-out console sessions of an access key
  *   removal-lease          the member that an operator is removing
  *   provisioned/...        the users and access keys of --users-file that have been applied
  *   fsck                   the results of `dht fsck`
  *   auth-required          present if the cluster requires authentication; lists the revoked root keys
  *   keyring                the wrapped master key
+ *   former-master-key/ID   the master key of an imported configuration
  */
 import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 
@@ -39,3 +42,14 @@ export const REPLICATION_LEASE_PREFIX = `${SYSTEM_PREFIX}replication-lease/`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
 export const PROVISIONED_PREFIX = `${SYSTEM_PREFIX}provisioned/`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;
+export const FORMER_MASTER_KEY_PREFIX = `${SYSTEM_PREFIX}former-master-key/`;
+export const RESTORE_PREFIX = `${SYSTEM_PREFIX}restore/`;
+export const REVOKED_PREFIX = `${SYSTEM_PREFIX}revoked/`;
+
+export function toKeyRevocation(accessKeyId: string): string {
+  return `${REVOKED_PREFIX}key/${accessKeyId}`;
+}
+
+export function toUserRevocation(canonicalId: string): string {
+  return `${REVOKED_PREFIX}user/${canonicalId}`;
+}

@@ -45,6 +45,9 @@ interface StoredKmsKey extends Omit<KmsKeyView, 'version'> {
   readonly versions: readonly string[];
 }
 
+/** A KMS key whose versions are in plaintext hex. */
+export type PortableKmsKey = StoredKmsKey;
+
 const NEW_KEY_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 /** Matches what precedes the name in `alias/NAME`, in a key or alias ARN, and in MinIO's `arn:aws:kms:NAME`. */
 const ID_PREFIX = /^(?:arn:[\w-]+:kms:(?:[\w-]*:\d*:key\/|[\w-]*:\d*:(?=alias\/)|(?=[^:]+$))|alias\/)+(?=.)/;
@@ -132,6 +135,28 @@ export class KmsKeys {
   /** For data that names a key but does not need its material. @throws ModelError KmsKeyDisabled */
   async rejectIfDisabled(id: string): Promise<void> {
     await this.#find(id);
+  }
+
+  async exportAll(): Promise<PortableKmsKey[]> {
+    const { items } = await this.#deps.documents.readPage(KMS_KEY_PREFIX, {}, parseKey);
+    return await Promise.all(items.map((key) => this.#convertVersions(key, 'decrypt')));
+  }
+
+  /** Bypasses the cache. */
+  async exportKey(name: string): Promise<PortableKmsKey | null> {
+    const document = await this.#deps.documents.read(toDocumentName(name));
+    return document && (await this.#convertVersions(parseKey(document), 'decrypt'));
+  }
+
+  /** Returns false if a key with this name exists. */
+  async importKey(key: PortableKmsKey): Promise<boolean> {
+    const stored = await this.#convertVersions(key, 'encrypt');
+    return await this.#deps.documents.write(toDocumentName(key.name), stored, { kind: 'absent' });
+  }
+
+  async #convertVersions(key: StoredKmsKey, direction: 'encrypt' | 'decrypt'): Promise<StoredKmsKey> {
+    const convert = (version: string): Promise<string> => this.#deps.keyring[direction](version, toContext(key.name));
+    return { ...key, versions: await Promise.all(key.versions.map(convert)) };
   }
 
   async #find(id: string): Promise<StoredKmsKey | null> {

@@ -7,7 +7,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
-import { KEY_PREFIX, USER_KEY_PREFIX } from '../documents/reserved-names.ts';
+import { KEY_PREFIX, toKeyRevocation, USER_KEY_PREFIX } from '../documents/reserved-names.ts';
 
 /** All property names are part of the stored format. Times are Unix milliseconds. */
 export interface StoredKey {
@@ -90,6 +90,7 @@ export class AccessKeyStore {
   async delete(id: string): Promise<void> {
     const { documents } = this.#deps;
     const key = await this.read(id);
+    if (key !== null) await documents.write(toKeyRevocation(id), {}, { kind: 'absent' }, { freesSpace: true });
     if (key !== null) await documents.remove(KEY_PREFIX + id, { kind: 'none' });
     this.#cache.invalidate(KEY_PREFIX + id);
     if (key !== null) await documents.remove(toEntryName(key), { kind: 'none' });

@@ -45,6 +45,14 @@ interface AuthRecord {
   readonly current?: string;
   /** The fingerprints of all earlier root keys. */
   readonly revoked?: readonly string[];
+  /** The revocations of the clusters whose configuration was imported. They never apply to the current key. */
+  readonly imported?: readonly RevocationList[];
+}
+
+/** The fingerprints of revoked root keys under one salt. */
+export interface RevocationList {
+  readonly salt: string;
+  readonly revoked: readonly string[];
 }
 
 type Revocations = Pick<AuthRecord, 'salt' | 'revoked'>;
@@ -104,7 +112,7 @@ export class AuthRequirement {
     const legacyKey = current === undefined && root !== null ? await sharing?.readSharedRootKey(root) : null;
     const legacy = legacyKey ? this.#getFingerprint(legacyKey, salt) : undefined;
     const record = await this.#update((stored) =>
-      rotate(mergeRevocations(stored, this.#revocations), fingerprint, legacy),
+      rotate(mergeRevocations(this.#applyImported(stored), this.#revocations), fingerprint, legacy),
     );
     this.#apply(record);
     await this.#lastSave;
@@ -134,6 +142,45 @@ export class AuthRequirement {
     if (text === null || this.#revocations !== null) return;
     this.#savedText = text;
     this.#apply(JSON.parse(text) as Revocations);
+  }
+
+  /** Returns null if the cluster does not require authentication. */
+  async exportRevocations(): Promise<RevocationList[] | null> {
+    const document = await this.#deps.documents.read(AUTH_REQUIRED_NAME);
+    if (document === null) return null;
+    const { salt, revoked = [], imported = [] } = document.value as AuthRecord;
+    return salt === undefined || revoked.length === 0 ? [...imported] : [{ salt, revoked }, ...imported];
+  }
+
+  /** Whether authentication is required, and `importRevocations` would add nothing. */
+  async hasRevocations(lists: readonly RevocationList[]): Promise<boolean> {
+    const known = await this.exportRevocations();
+    return known !== null && lists.every((list) => isCovered(list, known));
+  }
+
+  /** Permanently enables authentication, and keeps the listed keys from ever becoming the root key. */
+  async importRevocations(lists: readonly RevocationList[]): Promise<void> {
+    await this.#createRecord();
+    const add = ({ imported = [], ...record }: AuthRecord): AuthRecord => ({
+      ...record,
+      imported: [...imported, ...lists.filter((list) => !isCovered(list, imported))],
+    });
+    this.#apply(await this.#update(add));
+  }
+
+  /** Whether one of the lists revokes the root key in this node's configuration. */
+  isConfiguredKeyListed(lists: readonly RevocationList[]): boolean {
+    const { rootKey } = this.#deps;
+    return rootKey !== null && lists.some(({ salt, revoked }) => revoked.includes(this.#getFingerprint(rootKey, salt)));
+  }
+
+  /** Revokes the configured key if an imported list does. The current key is exempt, or the import would lock out. */
+  #applyImported(record: AuthRecord): AuthRecord {
+    const { rootKey } = this.#deps;
+    const { salt, current, revoked = [], imported = [] } = record;
+    if (rootKey === null || salt === undefined || !this.isConfiguredKeyListed(imported)) return record;
+    const fingerprint = this.#getFingerprint(rootKey, salt);
+    return fingerprint === current ? record : { ...record, revoked: [...revoked, fingerprint] };
   }
 
   async #tryRefresh(): Promise<void> {
@@ -176,7 +223,7 @@ export class AuthRequirement {
 
   #apply(record: AuthRecord): void {
     const { rootKey, log } = this.#deps;
-    const { salt, revoked = [] } = mergeRevocations(record, this.#revocations);
+    const { salt, revoked = [] } = mergeRevocations(this.#applyImported(record), this.#revocations);
     this.#isRequired = true;
     this.#revocations = { ...(salt !== undefined && { salt }), revoked };
     this.#save(JSON.stringify(this.#revocations));
@@ -219,6 +266,10 @@ function rotate(record: AuthRecord, fingerprint: string, legacy: string | undefi
   if (record.current === fingerprint || revoked.includes(fingerprint)) return null;
   const replaced = current === undefined || current === fingerprint ? [] : [current];
   return { ...record, current: fingerprint, revoked: [...new Set([...revoked, ...replaced])] };
+}
+
+function isCovered({ salt, revoked }: RevocationList, known: readonly RevocationList[]): boolean {
+  return known.some((list) => list.salt === salt && revoked.every((each) => list.revoked.includes(each)));
 }
 
 /** Adds the known revocations, which a slow read or a recovery from an older copy would otherwise undo. */

@@ -20,12 +20,12 @@ import {
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
-import { USER_ID_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
+import { toUserRevocation, USER_ID_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { AccessKeyStore, type StoredKey } from './access-key-store.ts';
-import type { Keyring } from './keyring.ts';
+import type { Keyring, StoredSecret } from './keyring.ts';
 
 export interface Credential {
   readonly id: string;
@@ -54,6 +54,9 @@ export interface KeyView {
   /** Null if no use has been recorded. May lag by up to an hour. */
   readonly lastUsedMs: number | null;
 }
+
+/** An access key with its secret in plaintext. */
+export type PortableKey = Omit<StoredKey, 'lastUsedMs'>;
 
 export interface NewKey {
   /** Null to generate a random credential. */
@@ -168,11 +171,16 @@ export class Identities {
     }
   }
 
+  /** Whether a built-in principal or a gateway token has this name. */
+  isReservedName(name: string): boolean {
+    return RESERVED_USER_NAMES.includes(name) || this.#deps.isTokenName?.(name) === true;
+  }
+
   /** Returns the stored record, or null if the name is taken. */
   async #insertUser(fields: Omit<User, 'kind' | 'id'>): Promise<unknown> {
-    const { documents, random, isTokenName } = this.#deps;
+    const { documents, random } = this.#deps;
     const { name } = fields;
-    if (RESERVED_USER_NAMES.includes(name) || isTokenName?.(name) === true)
+    if (this.isReservedName(name))
       throw invalidRequestError(`The name "${name}" belongs to a built-in principal or a gateway token.`);
     if ((await this.readUser(name)) !== null) return null;
     const user = { ...fields, id: random.hex(USER_ID_BYTES) };
@@ -188,7 +196,15 @@ export class Identities {
   async deleteUser(name: string): Promise<void> {
     if (!USER_NAME.test(name)) return;
     if (name === ROOT) throw rootKeyDeletionError();
-    // Delete the user first, because that invalidates all of the user's keys at once.
+    const deleted = await this.readUser(name);
+    if (deleted !== null)
+      await this.#deps.documents.write(
+        toUserRevocation(deleted.id ?? name),
+        {},
+        { kind: 'absent' },
+        { freesSpace: true },
+      );
+    // Delete the user before the keys, because that invalidates all of the user's keys at once.
     await this.#deps.documents.remove(USER_PREFIX + name, { kind: 'none' });
     this.#users.invalidate(USER_PREFIX + name);
     await this.#keys.deleteByUser(name, async () => {
@@ -279,6 +295,34 @@ export class Identities {
     const isRoot = key === null ? id === this.#deps.rootKey()?.id : key.user === ROOT;
     if (isRoot && (await this.findKey(id)) !== null) throw rootKeyDeletionError();
     await this.#keys.delete(id);
+  }
+
+  async exportKeys(): Promise<PortableKey[]> {
+    return await Promise.all((await this.#keys.list({})).items.map((key) => this.#toPortableKey(key)));
+  }
+
+  /** Bypasses the cache. */
+  async exportKey(id: string): Promise<PortableKey | null> {
+    const key = await this.#keys.read(id);
+    return key && (await this.#toPortableKey(key));
+  }
+
+  /** Returns false if a key with this ID exists. The caller must have checked that it is not revoked. */
+  async importKey(key: PortableKey): Promise<boolean> {
+    const secret = await this.#deps.keyring.encrypt(key.secret, toSecretContext(key.id));
+    return await this.#keys.insert({ ...key, secret, lastUsedMs: null });
+  }
+
+  /** Returns any encrypted secret key, against which a master key can be tested, or null if there is none. */
+  async sampleSecret(): Promise<StoredSecret | null> {
+    const [key] = (await this.#keys.list({ limit: 1 })).items;
+    return key === undefined ? null : { ciphertext: key.secret, context: toSecretContext(key.id) };
+  }
+
+  async #toPortableKey(key: StoredKey): Promise<PortableKey> {
+    const { id, user, userId, createdMs, expiresMs } = key;
+    const secret = await this.#decryptSecret(key);
+    return { id, user, ...(userId !== undefined && { userId }), secret, createdMs, expiresMs };
   }
 
   async #encryptKey(owner: User, { id, secret }: Credential, expiresMs: number | null): Promise<StoredKey> {

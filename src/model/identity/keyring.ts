@@ -7,12 +7,13 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Document, Documents } from '../documents/documents.ts';
-import { KEY_PREFIX, KEYRING_NAME, KMS_KEY_PREFIX } from '../documents/reserved-names.ts';
+import { FORMER_MASTER_KEY_PREFIX, KEY_PREFIX, KEYRING_NAME, KMS_KEY_PREFIX } from '../documents/reserved-names.ts';
 import { deriveKey, unwrap, wrap } from './key-wrapping.ts';
 
 const MASTER_KEY_BYTES = 32;
 /** The associated data of the wrapped master key. Stored keyrings depend on it. */
 const MASTER_KEY_CONTEXT = '\0vault';
+const FORMER_KEY_CONTEXT = '\0former-master-key';
 
 export interface KeyringDeps {
   readonly documents: Documents;
@@ -26,9 +27,15 @@ export interface KeyringDeps {
 }
 
 /** The master key, wrapped once per cluster secret. All property names are part of the stored format. */
-interface StoredKeyring {
+export interface StoredKeyring {
   readonly key: string;
   readonly secondKey?: string;
+}
+
+/** A result of `encrypt`, with the context that decrypts it. */
+export interface StoredSecret {
+  readonly ciphertext: string;
+  readonly context: string;
 }
 
 /** Only an encryption may create the master key. A new key would not decrypt anything, and would hide the loss. */
@@ -80,6 +87,49 @@ export class Keyring {
   /** Derives a 32-byte key from the master key. The same labels give the same key on every node. */
   async derive(use: KeyUse, ...labels: readonly string[]): Promise<Buffer> {
     return deriveKey(await this.#getMasterKey(use), ...labels);
+  }
+
+  /** Returns the master key, wrapped with each configured secret. */
+  async exportWrapped(): Promise<StoredKeyring> {
+    return this.#wrapMasterKey(await this.#getMasterKey('encrypt'), this.#deps.wrappingKeys());
+  }
+
+  /** Reverses `exportWrapped` with the given wrapping keys or this node's own. Returns null if none fits. */
+  unwrapExported(exported: StoredKeyring, keys: readonly Buffer[]): Buffer | null {
+    const { wrappingKeys, formerKeys } = this.#deps;
+    return unwrapWithAny({ value: exported }, [...keys, ...wrappingKeys(), ...(formerKeys?.() ?? [])]);
+  }
+
+  /** Whether this is the master key or a former one. */
+  async hasMasterKey(key: Buffer): Promise<boolean> {
+    const { documents } = this.#deps;
+    if ((await documents.read(KEYRING_NAME)) === null) return false;
+    return key.equals(await this.#getMasterKey('decrypt')) || (await documents.read(toFormerKeyName(key))) !== null;
+  }
+
+  /**
+   * Makes `key` the master key if the keyring is missing. Otherwise keeps it as a former master key, because existing
+   * data depends on the present one.
+   *
+   * @param sample - A stored secret, if there is any. A missing keyring is replaced only by a key that decrypts it.
+   */
+  async importMasterKey(key: Buffer, sample: StoredSecret | null): Promise<void> {
+    const { documents, wrappingKeys } = this.#deps;
+    const fits =
+      this.#masterKey?.equals(key) ?? (sample === null || unwrap(key, sample.ciphertext, sample.context) !== null);
+    if (fits && this.isConfigured)
+      await documents.write(KEYRING_NAME, this.#wrapMasterKey(key, wrappingKeys()), { kind: 'absent' });
+    if (await this.hasMasterKey(key)) return;
+    const secret = await this.encrypt(key.toString('hex'), FORMER_KEY_CONTEXT);
+    await documents.write(toFormerKeyName(key), { secret }, { kind: 'absent' });
+  }
+
+  /** Returns the master keys of the clusters whose configuration was imported. They decrypt nothing in this one. */
+  async listFormerMasterKeys(): Promise<Buffer[]> {
+    const parse = ({ value }: Document): string => (value as { readonly secret: string }).secret;
+    const { items } = await this.#deps.documents.readPage(FORMER_MASTER_KEY_PREFIX, {}, parse);
+    const keys = await Promise.all(items.map((secret) => this.decrypt(secret, FORMER_KEY_CONTEXT)));
+    return keys.map((key) => Buffer.from(key, 'hex'));
   }
 
   #getMasterKey(use: KeyUse): Buffer | Promise<Buffer> {
@@ -146,12 +196,16 @@ export class Keyring {
   }
 }
 
-function listWrappedKeys({ value }: Document): readonly string[] {
+function toFormerKeyName(key: Buffer): string {
+  return FORMER_MASTER_KEY_PREFIX + deriveKey(key, 'key ID').toString('hex');
+}
+
+function listWrappedKeys({ value }: Pick<Document, 'value'>): readonly string[] {
   const { key, secondKey } = value as Partial<StoredKeyring>;
   return [key, secondKey].filter((wrapped) => typeof wrapped === 'string');
 }
 
-function unwrapWithAny(document: Document, keys: readonly Buffer[]): Buffer | null {
+function unwrapWithAny(document: Pick<Document, 'value'>, keys: readonly Buffer[]): Buffer | null {
   const results = listWrappedKeys(document).flatMap((wrapped) =>
     keys.map((key) => unwrap(key, wrapped, MASTER_KEY_CONTEXT)),
   );

@@ -1,0 +1,119 @@
+/** `dht replication restore` and `resume`. The nodes move the data; this side only schedules the steps. */
+import pMap from 'p-map';
+import type { z } from 'zod';
+import { restorePageSchema, restoreStepSchema, type RestorePageJson } from '../../common/domain/api-types.ts';
+import type { CommandContext } from './command-context.ts';
+import { CommandFailure, EXIT, type ItemFailure } from './exit-code.ts';
+import { NodeClient } from './node-client.ts';
+import { formatBytes, formatObjectCount, printNotice, printResult } from './output.ts';
+import { readWithRetries } from './retries.ts';
+
+export interface RestoreFlags {
+  readonly from?: string;
+  readonly concurrency: number;
+  readonly dryRun?: boolean;
+}
+
+type MissingObject = RestorePageJson['missing'][number];
+
+const PROGRESS_INTERVAL_MS = 5_000;
+/** More failures than this suggest an outage, and not a problem with single objects. */
+const MAX_FAILURES = 1_000;
+
+export function toReplicationPath(bucket: string, action: string): string {
+  return `/v1/buckets/${encodeURIComponent(bucket)}/replication/${action}`;
+}
+
+export async function resumeBucket(context: CommandContext, bucket: string): Promise<void> {
+  await new NodeClient(context).callGateway('POST', toReplicationPath(bucket, 'resume'), {});
+  printResult(context, { bucket }, [`the replication and lifecycle rules of ${bucket} are in effect`]);
+}
+
+export class BucketRestore {
+  readonly #context: CommandContext;
+  readonly #client: NodeClient;
+  readonly #bucket: string;
+  readonly #flags: RestoreFlags;
+  readonly #totals = { restored: 0, bytes: 0, kept: 0 };
+  readonly #failures: ItemFailure[] = [];
+  #reportedAt: number;
+
+  constructor(context: CommandContext, bucket: string, flags: RestoreFlags) {
+    this.#context = context;
+    this.#client = new NodeClient(context);
+    this.#bucket = bucket;
+    this.#flags = flags;
+    this.#reportedAt = context.deps.clock.monotonicNow();
+  }
+
+  async run(): Promise<void> {
+    const { concurrency, dryRun = false } = this.#flags;
+    const visit = (object: MissingObject): Promise<void> | void =>
+      dryRun ? this.#preview(object) : this.#restore(object);
+    await pMap(this.#listMissing(), visit, { concurrency });
+    if (this.#failures.length > 0)
+      throw new CommandFailure(
+        EXIT.ERROR,
+        `${this.#summarize()}; run the command again to resume`,
+        null,
+        false,
+        this.#failures,
+      );
+    printResult(this.#context, { bucket: this.#bucket, dryRun, ...this.#totals }, [this.#summarize()]);
+  }
+
+  async *#listMissing(): AsyncGenerator<MissingObject> {
+    let cursor: string | null = null;
+    do {
+      const page: RestorePageJson = await this.#call(restorePageSchema, 'missing', { cursor });
+      this.#totals.kept += page.kept;
+      this.#reportProgress();
+      yield* page.missing;
+      cursor = page.cursor;
+    } while (cursor !== null && this.#failures.length < MAX_FAILURES);
+  }
+
+  #preview({ key, size }: MissingObject): void {
+    this.#totals.restored++;
+    this.#totals.bytes += size;
+    if (!this.#context.flags.json) printResult(this.#context, null, [`would restore  ${key}`]);
+  }
+
+  async #restore({ key }: MissingObject): Promise<void> {
+    try {
+      for (;;) {
+        const { outcome, bytes } = await this.#call(restoreStepSchema, 'restore', { key });
+        this.#totals.bytes += bytes;
+        this.#reportProgress();
+        if (outcome !== 'partial') return void this.#totals[outcome]++;
+      }
+    } catch (error) {
+      if (!(error instanceof CommandFailure)) throw error;
+      // Without a code, the node itself did not respond, and every other object would fail as well.
+      if (error.code === null) throw error;
+      this.#failures.push({ name: key, message: error.message, code: error.code });
+      printNotice(this.#context.deps.terminal, `${key}: ${error.message}`);
+    }
+  }
+
+  /** Every step is idempotent, so it can be retried like a read. */
+  #call<T>(schema: z.ZodType<T>, action: string, fields: object): Promise<T> {
+    const body = { ...fields, from: this.#flags.from ?? null };
+    return readWithRetries(this.#context.deps.clock, () =>
+      this.#client.callGatewayJson(schema, 'POST', toReplicationPath(this.#bucket, action), body),
+    );
+  }
+
+  #reportProgress(): void {
+    const { clock, terminal } = this.#context.deps;
+    if (clock.monotonicNow() - this.#reportedAt < PROGRESS_INTERVAL_MS) return;
+    this.#reportedAt = clock.monotonicNow();
+    printNotice(terminal, `${this.#summarize()} so far`);
+  }
+
+  #summarize(): string {
+    const { restored, bytes, kept } = this.#totals;
+    const verb = this.#flags.dryRun === true ? 'would restore' : 'restored';
+    return `${verb} ${formatObjectCount(restored)} (${formatBytes(bytes)}); kept: ${kept}; failed: ${this.#failures.length}`;
+  }
+}

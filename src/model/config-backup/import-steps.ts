@@ -1,0 +1,197 @@
+/** Decides on each entry of a configuration file, and creates it if the cluster neither has nor has revoked it. */
+import { isDeepStrictEqual } from 'node:util';
+import type { ConfigImportJson } from '../../common/domain/api-types.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import { getCanonicalId } from '../access/principal.ts';
+import type { Targets } from '../bucket-replication/targets.ts';
+import type { BucketSettings } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
+import type { Documents } from '../documents/documents.ts';
+import { toKeyRevocation, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
+import type { KmsKeys } from '../encryption/kms-keys.ts';
+import type { AuthRequirement } from '../identity/auth-requirement.ts';
+import type { Identities } from '../identity/identities.ts';
+import type { Keyring } from '../identity/keyring.ts';
+import { toPortableSettings, type ExportedConfig, type PortableSettings } from './exported-config.ts';
+
+export interface ImportDeps {
+  readonly documents: Documents;
+  readonly keyring: Keyring;
+  readonly identities: Identities;
+  readonly authRequirement: AuthRequirement;
+  readonly kmsKeys: KmsKeys;
+  readonly targets: Targets;
+  readonly buckets: Buckets;
+}
+
+type Entry = ConfigImportJson['entries'][number];
+type Verdict = Pick<Entry, 'outcome' | 'detail'>;
+type Item<Section extends keyof ExportedConfig> = NonNullable<ExportedConfig[Section]>[number];
+
+interface Step {
+  /** Returns null if the entry should be created. */
+  readonly check: () => Promise<Verdict | null>;
+  /** Returns false if the entry exists. */
+  readonly create: () => Promise<boolean>;
+  /** Reported if the entry is created. */
+  readonly note?: string;
+}
+
+const UNCHANGED: Verdict = { outcome: 'unchanged', detail: null };
+const REVOKED: Verdict = { outcome: 'revoked', detail: 'it was deleted, and stays deleted' };
+
+/** Returns the steps in phases. A phase depends on the earlier ones, and its own steps may run concurrently. */
+export function planImport(
+  deps: ImportDeps,
+  config: ExportedConfig,
+  masterKey: Buffer,
+  dryRun: boolean,
+): (() => Promise<Entry>)[][] {
+  const toRunner = (kind: Entry['kind'], name: string, step: Step) => async (): Promise<Entry> => ({
+    kind,
+    name,
+    ...(await runStep(step, dryRun)),
+  });
+  const formerKeys = config.formerMasterKeys.map((key) => Buffer.from(key, 'hex'));
+  const { revokedRootKeys } = config;
+  return [
+    [toRunner('keyring', 'master key', planMasterKey(deps, masterKey))],
+    formerKeys.map((key) => toRunner('keyring', 'former master key', planMasterKey(deps, key))),
+    config.markers.map((marker) => toRunner('marker', marker.name.replaceAll('\0', ''), planMarker(deps, marker))),
+    config.users.map((user) => toRunner('user', user.name, planUser(deps, user))),
+    config.accessKeys.map((key) => toRunner('access-key', key.id, planAccessKey(deps, key, dryRun))),
+    config.kmsKeys.map((key) => toRunner('kms-key', key.name, planKmsKey(deps, key))),
+    config.targets.map((target) => toRunner('target', target.name, planTarget(deps, target))),
+    config.buckets.map((bucket) => toRunner('bucket', bucket.name, planBucket(deps, bucket))),
+    // This comes last, because it can lock out a caller who has needed no credentials so far.
+    revokedRootKeys === null ? [] : [toRunner('authentication', 'required', planAuth(deps, revokedRootKeys))],
+  ];
+}
+
+async function runStep({ check, create, note }: Step, dryRun: boolean): Promise<Verdict> {
+  const verdict = await check();
+  if (verdict !== null) return verdict;
+  if (dryRun || (await create())) return { outcome: 'created', detail: note ?? null };
+  return (await check()) ?? conflict('the name is in use');
+}
+
+function planMasterKey({ keyring, identities }: ImportDeps, masterKey: Buffer): Step {
+  return {
+    check: async () => ((await keyring.hasMasterKey(masterKey)) ? UNCHANGED : null),
+    create: async () => {
+      await keyring.importMasterKey(masterKey, await identities.sampleSecret());
+      return true;
+    },
+  };
+}
+
+function planMarker({ documents }: ImportDeps, { name, value }: Item<'markers'>): Step {
+  return {
+    check: async () => ((await documents.read(name)) === null ? null : UNCHANGED),
+    create: () => documents.write(name, value, { kind: 'absent' }),
+  };
+}
+
+function planUser({ documents, identities }: ImportDeps, user: Item<'users'>): Step {
+  return {
+    check: async () => {
+      const existing = await identities.readUser(user.name);
+      if (existing !== null) return compare(existing, { ...user, kind: 'user' });
+      if ((await documents.read(toUserRevocation(user.id ?? user.name))) !== null) return REVOKED;
+      return identities.isReservedName(user.name)
+        ? conflict('a gateway token or built-in principal has this name')
+        : null;
+    },
+    create: () => documents.write(USER_PREFIX + user.name, user, { kind: 'absent' }),
+  };
+}
+
+function planAccessKey({ documents, identities }: ImportDeps, key: Item<'accessKeys'>, dryRun: boolean): Step {
+  const { user, userId = user } = key;
+  return {
+    check: async () => {
+      const existing = await identities.exportKey(key.id);
+      if (existing !== null) return compare(existing, key);
+      // A revocation is recorded before the deletion, so reading in this order cannot miss both.
+      for (const name of [toKeyRevocation(key.id), toUserRevocation(userId)])
+        if ((await documents.read(name)) !== null) return REVOKED;
+      if ((await identities.findKey(key.id)) !== null) return conflict('the root key has this ID');
+      const owner = await identities.readUser(user);
+      const hasOwner = owner === null ? dryRun && !identities.isReservedName(user) : getCanonicalId(owner) === userId;
+      return hasOwner ? null : conflict(`its user ${user} was not imported`);
+    },
+    create: () => identities.importKey(key),
+  };
+}
+
+function planKmsKey({ kmsKeys }: ImportDeps, key: Item<'kmsKeys'>): Step {
+  return {
+    check: async () => compareIfPresent(await kmsKeys.exportKey(key.name), key),
+    create: () => kmsKeys.importKey(key),
+  };
+}
+
+function planTarget({ targets }: ImportDeps, target: Item<'targets'>): Step {
+  return {
+    check: async () => compareIfPresent(await targets.exportTarget(target.name), target),
+    create: () => targets.importTarget(target, false),
+  };
+}
+
+function planBucket({ buckets }: ImportDeps, { name, settings }: Item<'buckets'>): Step {
+  const isReplicated = (settings.replication ?? null) !== null;
+  return {
+    check: async () => {
+      const existing = await buckets.findUncached(name);
+      if (existing !== null) return compare(toPortableSettings(existing), settings);
+      return (await buckets.hasUnadoptedObjects(name)) ? conflict(`objects already exist under ${name}/`) : null;
+    },
+    create: () =>
+      buckets.create(name, holdRules(settings), false).then(
+        () => true,
+        (error: unknown) => {
+          if (error instanceof ModelError && error.code.startsWith('BucketAlready')) return false;
+          throw error;
+        },
+      ),
+    ...(isReplicated && { note: 'replication and lifecycle rules are held until "dht replication resume"' }),
+  };
+}
+
+function planAuth({ authRequirement }: ImportDeps, lists: readonly Item<'revokedRootKeys'>[]): Step {
+  const note = 'the exporting cluster had revoked the root key that is in use here; rotate it';
+  return {
+    check: async () => ((await authRequirement.hasRevocations(lists)) ? UNCHANGED : null),
+    create: async () => {
+      await authRequirement.importRevocations(lists);
+      return true;
+    },
+    ...(authRequirement.isConfiguredKeyListed(lists) && { note }),
+  };
+}
+
+/** An early write would replace its off-site copy, and a lifecycle rule would delete objects as they are restored. */
+function holdRules(settings: PortableSettings): Partial<BucketSettings> & PortableSettings {
+  const { lifecycle, replication = null } = settings;
+  if (replication === null) return settings;
+  return { ...settings, lifecycle: [], replication: null, heldRules: { lifecycle, replication } };
+}
+
+function compareIfPresent(existing: object | null, wanted: object): Verdict | null {
+  return existing && compare(existing, wanted);
+}
+
+/** Names the properties that differ, but not their values, which may be secret. */
+function compare(existing: object, wanted: object): Verdict {
+  const [ours, theirs] = [
+    new Map<string, unknown>(Object.entries(existing)),
+    new Map<string, unknown>(Object.entries(wanted)),
+  ];
+  const names = [...new Set([...ours.keys(), ...theirs.keys()])];
+  const differing = names.filter((name) => !isDeepStrictEqual(ours.get(name) ?? null, theirs.get(name) ?? null));
+  return differing.length === 0 ? UNCHANGED : conflict(`it exists and differs in: ${differing.join(', ')}`);
+}
+
+function conflict(detail: string): Verdict {
+  return { outcome: 'conflict', detail };
+}

@@ -1,0 +1,407 @@
+/** Exports, imports and restores between three in-memory gateways, each with its own keyring. */
+import { randomBytes } from 'node:crypto';
+import { gzipSync } from 'node:zlib';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { createInitialUsers, parseInitialUsers } from '../../src/app/program/initial-users.ts';
+import type {
+  ConfigFileJson,
+  ConfigImportJson,
+  ReplicationPageJson,
+  RestorePageJson,
+  RestoreStepJson,
+} from '../../src/common/domain/api-types.ts';
+import type { HttpRequest, HttpResponse } from '../../src/common/ports/http-client.ts';
+import { MAX_RANGE_BYTES } from '../../src/model/bucket-replication/target-client.ts';
+import type { PortableSettings } from '../../src/model/config-backup/exported-config.ts';
+import { Documents } from '../../src/model/documents/documents.ts';
+import { KEYRING_NAME } from '../../src/model/documents/reserved-names.ts';
+import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
+import type { Credential } from '../../src/model/identity/identities.ts';
+import { deriveKey, wrap } from '../../src/model/identity/key-wrapping.ts';
+import { Keyring } from '../../src/model/identity/keyring.ts';
+import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
+import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { MemoryReplica } from '../support/memory-replica.ts';
+import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
+import { silentLog } from '../support/silent-log.ts';
+
+const [OLD_SECRET, NEW_SECRET] = ['the old cluster secret', 'the new cluster secret'];
+const SSE = 'x-amz-server-side-encryption';
+const REPLICATION =
+  '<ReplicationConfiguration><Rule><Status>Enabled</Status>' +
+  '<DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>' +
+  '<Destination><Bucket>arn:aws:s3:::offsite/copy</Bucket></Destination></Rule></ReplicationConfiguration>';
+const EXPIRE_ALL = {
+  id: 'all',
+  isEnabled: true,
+  prefix: '',
+  tags: [],
+  sizeAbove: null,
+  sizeBelow: null,
+  form: 'filter',
+  hasPrefixElement: true,
+  expiration: { atMs: 0 },
+  noncurrent: null,
+  abortUploadsDays: null,
+} as const;
+const http = new NodeHttpClient({ bytesMax: MAX_RANGE_BYTES });
+const random = new NodeRandom();
+
+let old: S3Gateway;
+let fresh: S3Gateway;
+let target: S3Gateway;
+let intercept: (request: HttpRequest) => Promise<HttpResponse>;
+
+function post(gateway: S3Gateway, path: string, body: object = {}, { id, secret } = ROOT_KEY): Promise<Response> {
+  return gateway.sendWithToken('POST', `/v1/${path}`, { key: `${id}:${secret}`, body: JSON.stringify(body) });
+}
+
+async function call<T>(gateway: S3Gateway, path: string, body: object = {}): Promise<T> {
+  const response = await post(gateway, path, body);
+  if (!response.ok) throw new Error(await response.text());
+  return (await response.json()) as T;
+}
+
+const exportFile = (gateway = old): Promise<ConfigFileJson> => call(gateway, 'config/export');
+const restoreStep = (key: string): Promise<RestoreStepJson> => call(fresh, 'buckets/data/replication/restore', { key });
+
+/** Returns "OUTCOME KIND NAME" for each entry except the markers. */
+async function importFile(file: ConfigFileJson, dryRun = false): Promise<string[]> {
+  const lines: string[] = [];
+  for (let offset: number | null = 0; offset !== null;) {
+    const page: ConfigImportJson = await call(fresh, 'config/import', { file, secrets: [OLD_SECRET], dryRun, offset });
+    lines.push(...page.entries.filter(({ kind }) => kind !== 'marker').map((e) => `${e.outcome} ${e.kind} ${e.name}`));
+    offset = page.offset;
+  }
+  return lines;
+}
+
+async function put(gateway: S3Gateway, path: string, body: string | Buffer = '', headers = {}): Promise<void> {
+  expect(await gateway.send('PUT', path, { body, headers })).toMatchObject({ status: 200 });
+}
+
+async function replicate(gateway: S3Gateway): Promise<void> {
+  await gateway.replication.resync.runIfDue('data');
+  expect(await gateway.store.jobs.runDueWork()).toBe(0);
+}
+
+async function verifyDeep(gateway: S3Gateway): Promise<string[]> {
+  const differences: string[] = [];
+  let cursor: string | null = null;
+  do {
+    const page: ReplicationPageJson = await call(gateway, 'buckets/data/replication/verify', { cursor, deep: true });
+    differences.push(...page.differences.map(({ kind, key }) => `${kind} ${key}`));
+    cursor = page.cursor;
+  } while (cursor !== null);
+  return differences;
+}
+
+async function restoreAll(): Promise<void> {
+  const { missing } = await call<RestorePageJson>(fresh, 'buckets/data/replication/missing');
+  for (const { key } of missing) while ((await restoreStep(key)).outcome === 'partial');
+}
+
+async function replicateAndImport(): Promise<void> {
+  await replicate(old);
+  await importFile(await exportFile());
+}
+
+async function readBytes(gateway: S3Gateway, path: string): Promise<Buffer> {
+  const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+  return Buffer.from(await (await gateway.sendWithToken('GET', `/v1/objects${path}`, { key })).arrayBuffer());
+}
+
+beforeEach(async () => {
+  intercept = (request) => http.send(request);
+  const client = { send: (request: HttpRequest) => intercept(request) };
+  [old, fresh, target] = await Promise.all([
+    S3Gateway.start(client, OLD_SECRET),
+    S3Gateway.start(client, NEW_SECRET),
+    S3Gateway.start(),
+  ]);
+  await fresh.keyring.derive('encrypt');
+  await put(old, '/data');
+  await put(target, '/copy');
+  await old.replication.targets.add(
+    'offsite',
+    { endpoint: `http://${target.host}`, region: 'a', key: ROOT_KEY },
+    false,
+  );
+  await put(old, '/data?replication', REPLICATION);
+});
+afterEach(() => Promise.all([old.stop(), fresh.stop(), target.stop()]));
+
+describe('configuration export and import', () => {
+  test('carries every bucket setting, users and keys to a cluster with another keyring, once', async () => {
+    const credential = await old.addUser('anna', [{ resource: 'data/', rights: ['read'] }]);
+    const owner = (await old.identities.readUser('anna'))?.id ?? '';
+    await old.kmsKeys.create('vault');
+    await old.kmsKeys.rotate('vault');
+    const block = {
+      blockPublicAcls: true,
+      ignorePublicAcls: false,
+      blockPublicPolicy: true,
+      restrictPublicBuckets: false,
+    };
+    const settings: Required<PortableSettings> = {
+      owner,
+      acl: [{ grantee: { user: owner }, permission: 'READ' }],
+      ownership: 'BucketOwnerPreferred',
+      location: 'eu-west-1',
+      versioning: 'enabled',
+      policy:
+        '{"Statement":[{"Effect":"Allow","Principal":{"AWS":"anna"},"Action":"s3:*","Resource":"arn:aws:s3:::full"}]}',
+      policyPrincipalIds: [['anna', owner]],
+      publicAccessBlock: block,
+      cors: [{ id: null, origins: ['*'], methods: ['GET'], headers: [], exposedHeaders: [], maxAgeSeconds: 1 }],
+      lifecycle: [EXPIRE_ALL],
+      transitionMinimumSize: 'varies_by_storage_class',
+      tags: [['a', 'b']],
+      objectLock: { default: { mode: 'GOVERNANCE', unit: 'Days', count: 1 } },
+      encryption: { kind: 'sse-kms', keyId: 'vault', isBucketKeyEnabled: true },
+      quota: { bytes: 100, objects: null },
+      replication: null,
+    };
+    await old.store.buckets.create('full', settings, false);
+    await put(fresh, '/own');
+    await put(fresh, '/own/a', 'kept', { [SSE]: 'AES256' });
+    const file = await exportFile();
+    const readable = JSON.stringify(file) + Buffer.from(file.payload, 'base64').toString();
+    for (const text of [credential.secret, ROOT_KEY.secret, 'anna']) expect(readable).not.toContain(text);
+
+    const before = new Map(fresh.registers.entries);
+    const preview = await importFile(file, true);
+    expect(fresh.registers.entries).toEqual(before);
+    expect(await importFile(file)).toEqual(preview);
+    expect(preview.filter((line) => !line.startsWith('created'))).toEqual([]);
+    expect(await importFile(file)).toEqual(preview.map((line) => line.replace('created', 'unchanged')));
+    expect(await fresh.store.buckets.find('full')).toMatchObject(settings);
+    expect((await fresh.send('GET', '/full', { credential })).status).toBe(200);
+    expect(await fresh.kmsKeys.getMaterial('vault', 1)).toEqual(await old.kmsKeys.getMaterial('vault', 1));
+    expect((await fresh.send('GET', '/own/a')).text).toBe('kept');
+    expect(await restartKeyring(fresh, NEW_SECRET).derive('decrypt')).toEqual(await fresh.keyring.derive('decrypt'));
+  });
+
+  test('a wrong secret, an edited file and an unknown setting are rejected before anything changes', async () => {
+    const file = await exportFile();
+    const masterKey = old.keyring.unwrapExported(file.keyring, []) ?? Buffer.alloc(0);
+    const users = [{ name: 'bob', grants: [], mayCreateBuckets: false, roles: [] }];
+    const empty = { formerMasterKeys: [], markers: [], accessKeys: [], kmsKeys: [], targets: [], buckets: [] };
+    const forge = (change: object): ConfigFileJson => {
+      const plaintext = gzipSync(JSON.stringify({ ...empty, users, revokedRootKeys: null, ...change }));
+      return { ...file, payload: wrap(deriveKey(masterKey, 'configuration file'), plaintext, file.exported, random) };
+    };
+    const before = new Map(fresh.registers.entries);
+    await expect(call(fresh, 'config/import', { file, secrets: ['other'] })).rejects.toThrow('Wrong secret');
+    await expect(importFile({ ...file, payload: file.payload.slice(8) })).rejects.toThrow('corrupt');
+    await expect(call(fresh, 'config/import', { file: { ...file, version: 2 } })).rejects.toThrow('file.version');
+    await expect(importFile(forge({ buckets: [{ name: 'abc', settings: { a: 1 } }] }))).rejects.toThrow('buckets[0]');
+    await expect(importFile(forge({ markers: [{ name: KEYRING_NAME, value: {} }] }))).rejects.toThrow('markers[0]');
+    expect(fresh.registers.entries).toEqual(before);
+  });
+
+  test('imports more entries than fit a page', async () => {
+    for (let i = 0; i < 260; i++)
+      await old.identities.saveUser({ name: `u${i}`, grants: [], mayCreateBuckets: false, roles: [] }, 'create');
+    const lines = await importFile(await exportFile());
+    expect(lines.filter((line) => line.startsWith('created user'))).toHaveLength(260);
+    expect(lines).toHaveLength(263);
+  });
+
+  test('reports conflicts, and gives no keys to another user of the same name', async () => {
+    await old.addUser('anna');
+    await fresh.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: ['own'] }, 'create');
+    await Promise.all([old.kmsKeys.create('vault'), fresh.kmsKeys.create('vault'), put(fresh, '/data')]);
+    const material = await fresh.kmsKeys.getMaterial('vault', null);
+    expect((await importFile(await exportFile())).filter((line) => line.startsWith('conflict'))).toEqual(
+      ['user anna', 'access-key anna-key', 'kms-key vault', 'bucket data'].map((entry) => `conflict ${entry}`),
+    );
+    expect(await fresh.identities.readKey('anna-key')).toBeNull();
+    expect(await fresh.kmsKeys.getMaterial('vault', null)).toEqual(material);
+  });
+
+  test.each(['importing', 'exporting'])('what the %s cluster has deleted stays deleted', async (side) => {
+    for (const name of ['anna', 'bob']) await old.addUser(name);
+    const file = await exportFile();
+    if (side === 'importing') await importFile(file);
+    const { identities } = side === 'importing' ? fresh : old;
+    await identities.deleteKey('anna-key');
+    await identities.deleteUser('bob');
+    if (side === 'exporting') await importFile(await exportFile());
+    const revoked = (await importFile(file)).filter((line) => line.startsWith('revoked'));
+    expect(revoked).toEqual(['revoked user bob', 'revoked access-key anna-key', 'revoked access-key bob-key']);
+    expect((await fresh.identities.listKeys()).items).toEqual([]);
+  });
+
+  test('a key whose ID was used again after a deletion is imported', async () => {
+    const credential = await old.addUser('anna');
+    await old.identities.deleteKey(credential.id);
+    await old.identities.createKey('anna', { credential, expiresMs: null });
+    expect(await importFile(await exportFile())).toContain('created access-key anna-key');
+  });
+
+  test('the users file does not recreate a key that the exporting cluster deleted', async () => {
+    const users = parseInitialUsers('[{"name":"anna","keys":[{"accessKey":"gone","secretKey":"a-long-secret"}]}]');
+    const provision = ({ identities, keyring, store }: S3Gateway): Promise<void> =>
+      createInitialUsers({ identities, keyring, documents: store.documents, log: silentLog }, users);
+    await provision(old);
+    await old.identities.deleteKey('gone');
+    await importFile(await exportFile());
+    await provision(fresh);
+    expect(await fresh.identities.readKey('gone')).toBeNull();
+  });
+
+  test('a revoked root key cannot return, but an import does not revoke the current one', async () => {
+    const [first, second, third] = ['1', '2', '3'].map((n) => ({ id: 'root', secret: `secret-${n}` })) as [
+      Credential,
+      Credential,
+      Credential,
+    ];
+    const start = async ({ registers }: S3Gateway, rootKey: Credential): Promise<boolean> => {
+      const deps = { documents: new Documents(registers), localReplica: new MemoryReplica(registers), rootKey };
+      const requirement = new AuthRequirement({ ...deps, clock: new NodeClock(), random, log: silentLog });
+      await requirement.enable(null);
+      return !(await requirement.isRevoked(rootKey, 'current'));
+    };
+    for (const key of [first, second, third]) await start(old, key);
+    await start(fresh, second);
+    await importFile(await exportFile());
+    expect([await start(fresh, first), await start(fresh, second)]).toEqual([false, true]);
+  });
+
+  test('a missing keyring is replaced only by the master key of the stored secrets', async () => {
+    await old.addUser('anna');
+    const [own, foreign] = (await Promise.all(
+      [old, fresh].map(
+        async (gateway) => gateway.keyring.unwrapExported((await exportFile(gateway)).keyring, []) ?? Buffer.alloc(0),
+      ),
+    )) as [Buffer, Buffer];
+    await old.store.documents.remove(KEYRING_NAME, { kind: 'none' });
+    const sample = await old.identities.sampleSecret();
+    await expect(restartKeyring(old, OLD_SECRET).importMasterKey(foreign, sample)).rejects.toThrow(
+      'keyring is missing',
+    );
+    await restartKeyring(old, OLD_SECRET).importMasterKey(own, sample);
+    expect(await restartKeyring(old, OLD_SECRET).derive('decrypt')).toEqual(await old.keyring.derive('decrypt'));
+  });
+
+  test('every route needs the admin role', async () => {
+    const credential = await old.addUser('anna', [{ resource: '', rights: ['read', 'write'] }], true);
+    const actions = ['missing', 'restore', 'resume'].map((action) => `buckets/data/replication/${action}`);
+    for (const path of ['config/export', 'config/import', ...actions])
+      expect((await post(old, path, {}, credential)).status).toBe(401);
+  });
+});
+
+describe('restore', () => {
+  test('brings back bytes, headers, tags and encryption, and replication resumes', async () => {
+    await old.kmsKeys.create('vault');
+    const objects = {
+      'a%20b/%C3%A4%2B%25': {
+        'content-type': 'text/x',
+        'cache-control': 'no-store',
+        'x-amz-meta-a': '=?UTF-8?B?YQ==?=',
+      },
+      tagged: { 'x-amz-tagging': 'a%20b=c%2Bd', 'x-amz-website-redirect-location': '/a' },
+      s3: { [SSE]: 'AES256' },
+      kms: { [SSE]: 'aws:kms', [`${SSE}-aws-kms-key-id`]: 'vault' },
+    };
+    for (const [key, headers] of Object.entries(objects)) await put(old, `/data/${key}`, key, headers);
+    await put(old, '/data/empty');
+    const init = { key: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, body: 'a', headers: { 'x-dht-meta-name': 'caf\xe9' } };
+    await old.sendWithToken('PUT', '/v1/objects/data/latin1', init);
+    await put(old, '/data/spoofed', '', { 'x-amz-meta-dht-kms-key': 'missing' });
+    await replicateAndImport();
+    await restoreAll();
+    const describeObject = async (gateway: S3Gateway, key: string): Promise<unknown> => {
+      const { text, headers } = await gateway.send('GET', `/data/${key}`);
+      const kept = Object.entries(headers).filter(
+        ([name]) => !/date|modified|etag|request-id|id-2|checksum/.test(name),
+      );
+      return [text, Object.fromEntries(kept), (await gateway.send('GET', `/data/${key}?tagging`)).text];
+    };
+    for (const key of [...Object.keys(objects), 'empty', 'latin1'])
+      expect(await describeObject(fresh, key)).toEqual(await describeObject(old, key));
+    expect((await post(fresh, 'buckets/data/replication/resume')).status).toBe(204);
+    await replicate(fresh);
+    await fresh.send('DELETE', '/data/s3');
+    await replicate(fresh);
+    expect(await verifyDeep(fresh)).toEqual([]);
+  });
+
+  test('imported replication and lifecycle rules have no effect until they are resumed', async () => {
+    await put(old, '/data/a', 'backup');
+    await old.store.buckets.update('data', () => ({ lifecycle: [EXPIRE_ALL] }));
+    await replicateAndImport();
+    await put(fresh, '/data/a', 'early write');
+    await replicate(fresh);
+    expect((await target.send('GET', '/copy/a')).text).toBe('backup');
+    expect((await fresh.store.buckets.get('data')).lifecycle).toEqual([]);
+    await post(fresh, 'buckets/data/replication/resume');
+    expect((await fresh.store.buckets.get('data')).lifecycle).toEqual([EXPIRE_ALL]);
+  });
+
+  test.each([1, 2 ** 23 + 1])(
+    'a write during the download of %d bytes wins, and so does a delete marker',
+    async (size) => {
+      await old.store.buckets.update('data', () => ({ versioning: 'enabled' }));
+      await put(old, '/data/a', Buffer.alloc(size));
+      await put(old, '/data/deleted');
+      await replicateAndImport();
+      await fresh.send('DELETE', '/data/deleted');
+      expect(await call(fresh, 'buckets/data/replication/missing')).toMatchObject({ missing: [{ key: 'a' }], kept: 1 });
+      intercept = async (request) => {
+        if (request.headers['range']?.endsWith(`-${size - 1}`) === true) await put(fresh, '/data/a', 'newer');
+        return await http.send(request);
+      };
+      await restoreAll();
+      expect((await fresh.send('GET', '/data/a')).text).toBe('newer');
+      expect((await fresh.send('GET', '/data?uploads')).text).not.toContain('<Upload>');
+    },
+  );
+
+  test('a large object continues at its next part, but starts over if the copy has changed', async () => {
+    await put(old, '/data/large', Buffer.alloc(2 ** 23 + 5), { [SSE]: 'AES256' });
+    await replicateAndImport();
+    expect(await restoreStep('large')).toEqual({ outcome: 'partial', bytes: 2 ** 23 });
+    const bytes = randomBytes(2 ** 23 + 5);
+    await put(old, '/data/large', bytes, { [SSE]: 'AES256' });
+    await replicate(old);
+    expect(await restoreStep('large')).toEqual({ outcome: 'partial', bytes: 2 ** 23 });
+    expect(await restoreStep('large')).toEqual({ outcome: 'restored', bytes: 5 });
+    expect((await readBytes(fresh, '/data/large')).equals(bytes)).toBe(true);
+    expect((await fresh.send('HEAD', '/data/large')).headers[SSE]).toBe('AES256');
+  });
+
+  test.each([
+    ['changes', (response: HttpResponse) => ({ ...response, headers: new Map([['etag', '"other"']]) })],
+    ['is truncated', (response: HttpResponse) => ({ ...response, body: response.body.subarray(1) })],
+  ])('nothing is stored if the copy %s during the download', async (_case, change) => {
+    await put(old, '/data/a', 'text');
+    await replicateAndImport();
+    intercept = (request) =>
+      http.send(request).then((response) => (request.method === 'GET' ? change(response) : response));
+    await expect(restoreStep('a')).rejects.toThrow('The target cannot be read');
+    expect((await fresh.send('GET', '/data/a')).status).toBe(404);
+  });
+});
+
+test('a deep verification finds a changed byte, also beyond the first page of a large object', async () => {
+  const size = 2 ** 25 + 3;
+  for (const key of ['a', 'intact']) await put(old, `/data/${key}`, 'text');
+  await put(old, '/data/b', Buffer.alloc(size));
+  await replicate(old);
+  intercept = async (request) => {
+    const response = await http.send(request);
+    const isDamaged = request.url.endsWith('/a') || request.headers['range']?.endsWith(`-${size - 1}`) === true;
+    if (isDamaged) response.body.fill(1, Math.max(response.body.length - 1, 0));
+    return response;
+  };
+  expect(await verifyDeep(old)).toEqual(['corrupt a', 'corrupt b']);
+});
+
+function restartKeyring({ store: { documents } }: S3Gateway, secret: string): Keyring {
+  return new Keyring({ documents, random, wrappingKeys: () => [deriveWrappingKey(Buffer.from(secret))] });
+}
