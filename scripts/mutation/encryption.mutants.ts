@@ -28,7 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/encryption/kms-keys.ts',
     ['test/unit/model/encryption/ciphers.test.ts'],
     [
-      ['creating a KMS key replaces its material', "{ kind: 'absent' }", "{ kind: 'none' }"],
+      ['creating a KMS key replaces its material', "{ kind: 'absent' }, options", "{ kind: 'none' }, options"],
       [
         'any KMS key is created on first use',
         'if (isDefault) await this.#insert(DEFAULT_KMS_KEY_ID); return isDefault;',
@@ -39,6 +39,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/identity/keyring.ts',
     ['test/unit/model/identity/keyring.test.ts'],
-    [['a concurrent creation replaces the master key', "{ kind: 'absent' }", "{ kind: 'none' }"]],
+    [['a concurrent creation replaces the master key', "keyring, { kind: 'absent' }", "keyring, { kind: 'none' }"]],
   ),
 ];

@@ -1,4 +1,4 @@
-/** Routes for replication targets, verification and restore. All require the admin role, which the public API calls "own". */
+/** Routes for targets, verification and restore. All require the admin role, which the public API calls "own". */
 import type { Router } from 'express';
 import type { z } from 'zod';
 import type { TargetJson, TargetListJson } from '../../common/domain/api-types.ts';

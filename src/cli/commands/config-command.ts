@@ -70,7 +70,9 @@ async function importConfig(context: CommandContext, path: string, flags: Import
     .map(({ kind, name, outcome, detail }) => {
       return `${outcome === 'created' ? created : outcome}  ${kind}  ${name}${detail === null ? '' : `: ${detail}`}`;
     });
-  const summary = `${created}: ${totals.created}; unchanged: ${totals.unchanged}; revoked: ${totals.revoked}; conflicts: ${totals.conflicts}`;
+  const summary = Object.entries(totals)
+    .map(([name, total]) => `${name === 'created' ? created : name}: ${total}`)
+    .join('; ');
   printResult(context, { exported: file.exported, dryRun, ...totals, entries }, [...lines, summary]);
   if (totals.conflicts > 0) throw new ReportedFailure(EXIT.CONFLICT, 'the conflicting entries were left as they are');
 }

@@ -114,6 +114,7 @@ export class BucketRestore {
   #summarize(): string {
     const { restored, bytes, kept } = this.#totals;
     const verb = this.#flags.dryRun === true ? 'would restore' : 'restored';
-    return `${verb} ${formatObjectCount(restored)} (${formatBytes(bytes)}); kept: ${kept}; failed: ${this.#failures.length}`;
+    const amount = `${formatObjectCount(restored)} (${formatBytes(bytes)})`;
+    return `${verb} ${amount}; kept: ${kept}; failed: ${this.#failures.length}`;
   }
 }

@@ -98,7 +98,7 @@ export function buildCopyHeaders(bucket: Bucket, version: ObjectVersion): Fields
   return Object.fromEntries([...headers].map(([name, value]) => [name, encodeHeader(value)]));
 }
 
-/** Reverses `buildCopyHeaders`, except for the tags. A copy that the target has encrypted on its own stays encrypted. */
+/** Reverses `buildCopyHeaders`, except for the tags. A copy that the target has encrypted itself stays encrypted. */
 export function parseCopyHeaders(copy: TargetHeaders): { metadata: ObjectMetadata; encryption: ManagedKey | null } {
   const fields = new Map([...copy].map(([name, value]) => [name, decodeHeader(value)]));
   const user = [...fields]

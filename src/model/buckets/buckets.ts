@@ -176,7 +176,7 @@ export class Buckets {
       );
     const existing = await this.#deps.documents.read(BUCKET_PREFIX + name);
     const isAvailable = existing === null || parseBucket(existing) === null;
-    if (isAvailable && !mayAdopt && (await this.hasUnadoptedObjects(name)))
+    if (isAvailable && !mayAdopt && (await this.#hasVersions(name, null)))
       throw new ModelError(
         'BucketAlreadyExists',
         `Objects already exist under ${name}/. Only an administrator can create a bucket over them.`,
