@@ -22,6 +22,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_system_copy_', 'Repair'],
   ['dht_anti_entropy_', 'Repair'],
   ['dht_rebalance_', 'Rebalancing'],
+  ['dht_cluster_health', 'Ring'],
   ['dht_ring_', 'Ring'],
   ['dht_node_', 'Node'],
   ['dht_build_info', 'Node'],

@@ -39,6 +39,10 @@ export function createHealthChecks({
       ? { isOk: false, reason: withDelayReason('the node is starting') }
       : { isOk: isOkWhileWaiting, reason };
   };
+  const checkCluster = createNodeCheck((service) => {
+    const reason = maintenanceReason();
+    return reason === null ? service.clusterHealth() : { isOk: false, reason };
+  }, false);
   return new Map<string, () => HealthView | Promise<HealthView>>([
     // Always passes: a restart would not fix any condition that could be detected here.
     ['/livez', () => ({ isOk: true, reason: withDelayReason('the process is responsive') })],
@@ -54,13 +58,10 @@ export function createHealthChecks({
     // Concurrent requests share one result, because this check examines every token range.
     [
       '/healthz/cluster',
-      coalesce(
-        clock,
-        createNodeCheck((service) => {
-          const reason = maintenanceReason();
-          return reason === null ? service.clusterHealth() : { isOk: false, reason };
-        }, false),
-      ),
+      coalesce(clock, async () => {
+        await node()?.refreshReports();
+        return checkCluster();
+      }),
     ],
   ]);
 }

@@ -6,6 +6,8 @@ const STARTUP_GRACE_MS = 5_000;
 const MAX_LISTED_MEMBERS = 10;
 
 interface MembershipSource {
+  /** Whether a member rejects this node's cluster secret. */
+  readonly hasSecretMismatch: boolean;
   view(): { readonly nodeId: string };
   ring(): {
     readonly members: readonly { readonly nodeId: string; readonly name: string; readonly liveness: string }[];
@@ -22,6 +24,8 @@ export function warnIfMembersMissing(
   dataDirectory: string,
 ): void {
   clock.after(STARTUP_GRACE_MS, () => {
+    // The other members are running then, and the mismatch is logged with its own remedy.
+    if (node.hasSecretMismatch) return;
     const { members } = node.ring();
     const { nodeId } = node.view();
     const unreachable = members.filter((member) => member.nodeId !== nodeId && member.liveness !== 'alive');

@@ -136,6 +136,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
     },
   );
   node.setPorts(ports);
+  node.setFsckSource(() => services.store.fsckResults.getCached());
   state.node = node;
   const whenUpgraded = completeUpgrade(node, {
     wrappingKeys: services.wrappingKeys,

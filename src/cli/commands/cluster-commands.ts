@@ -9,12 +9,13 @@ import type { Command } from 'commander';
 import { z } from 'zod';
 import { explanationSchema, nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
 import type { ExplanationJson } from '../../common/domain/api-types.ts';
-import type { CommandContext } from './command-context.ts';
-import { EXIT, ReportedFailure } from './exit-code.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import { sleep, type CommandContext } from './command-context.ts';
+import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
 import { runFsck } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
-import { formatBytes, formatTable, printResult } from './output.ts';
+import { formatBytes, formatTable, printNotice, printResult } from './output.ts';
 
 // Only the displayed fields are required, so that the CLI also works with nodes of other versions.
 const nodeStateSchema = nodeSchema.pick({ host: true, port: true, state: true, epoch: true });
@@ -31,6 +32,7 @@ const statusSchema = ringSchema
   .pick({ epoch: true, phase: true, M: true, replicationFactor: true, arcs: true, moves: true })
   .extend({
     members: z.array(memberSchema),
+    isSafe: z.boolean().optional(),
     safety: z.string(),
     causes: z.array(z.object({ summary: z.string(), nextStep: z.string() })).optional(),
     removal: z.string().optional(),
@@ -45,13 +47,15 @@ interface RecoverOptions {
   readonly wait: number;
 }
 
+const POLL_INTERVAL_MS = 1000;
 const MAX_WAIT_SECONDS = 7 * 24 * 3600;
 
 export function registerClusterCommands(program: Command, context: CommandContext): void {
   program
     .command('status')
     .description('show cluster health and membership')
-    .action(() => showStatus(context));
+    .option('--wait <seconds>', 'wait until the cluster is healthy', createIntegerParser(0, MAX_WAIT_SECONDS))
+    .action(({ wait }: { wait?: number }) => showStatus(context, wait ?? null));
   program
     .command('explain <key>')
     .description('show which replicas store an object and why')
@@ -97,9 +101,11 @@ async function recover(context: CommandContext, { fsck, wait, ...accepted }: Rec
   });
 }
 
-async function showStatus(context: CommandContext): Promise<void> {
+async function showStatus(context: CommandContext, waitSeconds: number | null): Promise<void> {
   const client = new NodeClient(context);
-  const ring = await client.getAdmin(statusSchema, '/v1/ring');
+  const ring = await (waitSeconds === null
+    ? client.getAdmin(statusSchema, '/v1/ring')
+    : waitUntilHealthy(context, client, waitSeconds));
   const node = context.flags.json ? null : await client.getAdmin(neighborsSchema, '/v1/node').catch(() => null);
   const lines = formatStatus(ring);
   if (node !== null) {
@@ -107,6 +113,28 @@ async function showStatus(context: CommandContext): Promise<void> {
     lines.push(`Reported by ${formatAddress(node)} (${neighbors}).`);
   }
   printResult(context, ring, lines);
+  if (waitSeconds !== null && ring.isSafe !== true)
+    throw new ReportedFailure(EXIT.UNAVAILABLE, `the cluster did not become healthy within ${waitSeconds} s`);
+}
+
+/** Returns the first healthy status, or the last one on timeout. Also waits for a node that is restarting. */
+async function waitUntilHealthy(
+  { deps: { clock, terminal } }: CommandContext,
+  client: NodeClient,
+  seconds: number,
+): Promise<z.infer<typeof statusSchema>> {
+  const startedAt = clock.monotonicNow();
+  const isExpired = (): boolean => elapsedMs(startedAt, clock.monotonicNow()) >= seconds * 1000;
+  for (let shownReason = ''; ; await sleep(clock, POLL_INTERVAL_MS)) {
+    const result = await client.getAdmin(statusSchema, '/v1/ring').catch((error: unknown) => {
+      if (error instanceof CommandFailure && error.exitCode === EXIT.UNAVAILABLE && !isExpired()) return error;
+      throw error;
+    });
+    if (!(result instanceof CommandFailure) && (result.isSafe === true || isExpired())) return result;
+    const reason = result instanceof CommandFailure ? result.message : result.safety;
+    if (reason !== shownReason) printNotice(terminal, `waiting: ${reason}`);
+    shownReason = reason;
+  }
 }
 
 async function leave(context: CommandContext, member: string | undefined): Promise<void> {

@@ -260,6 +260,7 @@ export const HEALTH_CAUSE_CODES = [
   'no-quorum',
   'writes-rejected',
   'split-brain',
+  'objects-damaged',
   'node-down',
   'no-voter-quorum',
   'node-not-reporting',

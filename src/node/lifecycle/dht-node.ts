@@ -42,6 +42,7 @@ import type {
 import { registerRepairGauges } from '../status/repair-gauges.ts';
 import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
 import { createClientOperations } from './client-operations.ts';
+import type { FsckSource } from './local-report.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
@@ -257,6 +258,15 @@ export class DhtNode implements NodeService {
   /** Reports why the cluster rejects all clients, such as a data migration. Null clears the report. */
   setMaintenanceReason(reason: string | null): void {
     this.#status.setMaintenanceReason(reason);
+  }
+
+  /** Includes the stored results of `dht fsck` in the health verdict. */
+  setFsckSource(getResults: FsckSource): void {
+    this.#components.reporter.setFsckSource(getResults);
+  }
+
+  get hasSecretMismatch(): boolean {
+    return this.#components.configuration.describeSecretMismatch() !== null;
   }
 
   /** Whether this node is the only member of its cluster. */

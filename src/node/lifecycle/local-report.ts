@@ -1,4 +1,5 @@
 /** Builds this node's status report, from which every node derives the cluster's health. Source: protocol#health. */
+import type { FsckResultsJson } from '../../common/domain/api-types.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { SystemRecords } from '../../kv/repair/system/system-records.ts';
@@ -14,18 +15,22 @@ interface Components extends Pick<NodeCore, 'member' | 'repair' | 'transfers'> {
   readonly configuration: ConfigurationCheck;
 }
 
+/** Returns the stored results of `dht fsck`, or null until it has read them. */
+export type FsckSource = () => Pick<FsckResultsJson, 'damaged' | 'lastRun'> | null;
+
 /** Hints and key repairs also arise under normal load, but then they are few and complete well within this time. */
 const REPAIR_GRACE_MS = 5_000;
 const REPAIR_GRACE_KEYS = 1_000;
-/** How long a reply waits for a requested anti-entropy pass. Between identical replicas, it takes milliseconds. */
-const SYNC_WAIT_MS = 500;
-const SYNC_POLL_MS = 20;
+/** How long a reply waits for a requested anti-entropy pass or the first read of the fsck results. Both are quick. */
+const REPLY_WAIT_MS = 500;
+const REPLY_POLL_MS = 20;
 
 export class LocalReporter {
   readonly #clock: Clock;
   readonly #components: Components;
   /** When this node started or last adopted a layout. The hints of a removed member are lost with it. */
   #layoutAt: MonotonicMs;
+  #getFsckResults: FsckSource = () => ({ damaged: 0, lastRun: null });
 
   constructor(clock: Clock, components: Components) {
     this.#clock = clock;
@@ -37,26 +42,29 @@ export class LocalReporter {
     this.#layoutAt = this.#clock.monotonicNow();
   }
 
+  setFsckSource(getResults: FsckSource): void {
+    this.#getFsckResults = getResults;
+  }
+
+  /** @param startsSync - Starts an anti-entropy pass, unless one is already running after an outage. */
   async report(startsSync: boolean): Promise<MemberReport> {
-    if (startsSync) await this.#sync();
+    const { repair, transfers } = this.#components;
+    if (startsSync && repair.antiEntropy.progress() === null) repair.antiEntropy.startAfterOutage();
+    const isPending = (): boolean =>
+      (startsSync && repair.antiEntropy.progress() !== null) || (this.#isServing && this.#getFsckResults() === null);
+    for (let waitedMs = 0; waitedMs < REPLY_WAIT_MS && isPending(); waitedMs += REPLY_POLL_MS)
+      await transfers.sleeper.wait(REPLY_POLL_MS);
     return this.buildReport();
   }
 
-  /** Runs an anti-entropy pass, unless one is already running after an outage, and waits briefly for it. */
-  async #sync(): Promise<void> {
-    const { repair, transfers } = this.#components;
-    if (repair.antiEntropy.progress() === null) repair.antiEntropy.startAfterOutage();
-    for (let waitedMs = 0; waitedMs < SYNC_WAIT_MS && repair.antiEntropy.progress() !== null; waitedMs += SYNC_POLL_MS)
-      await transfers.sleeper.wait(SYNC_POLL_MS);
-  }
-
   buildReport(): MemberReport {
-    const { store, member, repair, configuration } = this.#components;
+    const { store, member, repair, configuration, systemRecords } = this.#components;
     const { totalBytes, freeBytes, level, isStalled } = store.spaceView();
     const view = member.driver.current();
+    const fsck = this.#isServing ? this.#getFsckResults() : null;
     return {
       nodeId: store.nodeId,
-      isServing: view !== null && (member.driver.layoutBarrier() === null || member.confirmation.isConfirmed),
+      isServing: this.#isServing,
       totalBytes,
       freeBytes,
       storedBytes: store.totals().bodyBytes,
@@ -64,6 +72,11 @@ export class LocalReporter {
       isIndexFull: store.indexMemory().isFull,
       corruptCount: repair.corruptions.pendingCount,
       ...this.#describeRepair(),
+      isCatchingUp: repair.antiEntropy.progress() !== null || systemRecords.isRestorePending() || fsck === null,
+      fsck: {
+        damagedVersions: fsck?.damaged ?? 0,
+        finishedAtMs: fsck?.lastRun ? Date.parse(fsck.lastRun.finishedAt) : 0,
+      },
       unreachable: [...(view?.unreachable ?? [])].slice(0, MAX_REPORT_LIST_LENGTH),
       hasKeyringFailure: configuration.hasKeyringFailure,
       hasSplitBrain: member.membership.fork !== null,
@@ -71,11 +84,16 @@ export class LocalReporter {
     };
   }
 
+  get #isServing(): boolean {
+    const { driver, confirmation } = this.#components.member;
+    return driver.current() !== null && (driver.layoutBarrier() === null || confirmation.isConfirmed);
+  }
+
   #describeRepair(): Pick<
     MemberReport,
-    'overdueKeys' | 'isCatchingUp' | 'overdueHintTargets' | 'syncAgeMs' | 'hintLossAgeMs' | 'rebalanceIdleMs'
+    'overdueKeys' | 'overdueHintTargets' | 'syncAgeMs' | 'hintLossAgeMs' | 'rebalanceIdleMs'
   > {
-    const { repair, systemRecords } = this.#components;
+    const { repair } = this.#components;
     const { keys, hints, antiEntropy, catchUp } = repair;
     const now = this.#clock.monotonicNow();
     const getAgeMs = (at: MonotonicMs): number => Math.round(elapsedMs(at, now));
@@ -83,7 +101,6 @@ export class LocalReporter {
     const wallNow = this.#clock.wallNow();
     return {
       overdueKeys: isBacklog(keys.pendingCount, keys.oldestAgeMs ?? 0) ? keys.pendingCount : 0,
-      isCatchingUp: antiEntropy.progress() !== null || systemRecords.isRestorePending(),
       overdueHintTargets: hints
         .nodes()
         .filter((nodeId) => isBacklog(hints.countForNode(nodeId), wallNow - (hints.getOldestAt(nodeId) ?? wallNow)))

@@ -99,7 +99,7 @@ export class StatusReporter {
   }
 
   getRingView(): RingView {
-    const { collector, reporter } = this.#components;
+    const { collector, reporter, configuration } = this.#components;
     const layout = this.#components.member.driver.current()?.layout ?? null;
     const catchUp = this.#components.repair.catchUp.progress();
     const cleanup = this.#components.repair.cleanup.progress();
@@ -123,6 +123,7 @@ export class StatusReporter {
       repair: this.getRepairView(),
       reports: indexReports([reporter.buildReport(), ...collector.reports]),
       maintenanceReason: this.#maintenanceReason,
+      hasSecretMismatch: configuration.describeSecretMismatch() !== null,
     });
   }
 
@@ -203,9 +204,8 @@ export class StatusReporter {
   }
 
   clusterHealth(): HealthView {
-    const { total, unavailable } = this.getRingView().arcs;
-    if (total === 0) return { isOk: false, reason: 'this node has not joined a cluster yet' };
-    return { isOk: unavailable === 0, reason: `${total - unavailable} of ${total} token ranges have a quorum` };
+    const { health, safety } = this.getRingView();
+    return { isOk: health !== 'unavailable', reason: safety };
   }
 
   state(): { state: NodeState; detail: string } {

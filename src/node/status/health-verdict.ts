@@ -21,6 +21,8 @@ export interface HealthInput {
   readonly liveness: (nodeId: NodeId) => Liveness;
   /** Why the cluster rejects all clients regardless of its quorums, such as a data migration, or null. */
   readonly maintenanceReason: string | null;
+  /** Whether a member rejects this node's cluster secret, and so only seems to be down. */
+  readonly hasSecretMismatch: boolean;
 }
 
 export type HealthVerdict = Pick<RingView, 'health' | 'causes' | 'isSafe' | 'safety'>;
@@ -80,6 +82,7 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
   checkQuorums,
   checkWritability,
   checkSplitBrain,
+  checkFsckResults,
   checkDownMembers,
   checkVoters,
   checkSilentMembers,
@@ -107,8 +110,6 @@ function checkQuorums(cluster: Cluster): HealthCause | null {
     ? 'Requests for the affected objects fail with 503.'
     : 'Buckets and users are affected, so almost all requests fail with 503.';
   const nodes = listNames(layout, (nodeId) => !isUp(nodeId));
-  // A node that is waiting for a majority to confirm its log is running, so it needs no action.
-  const stopped = listNames(layout, (nodeId) => !isUp(nodeId) && !cluster.reports.has(nodeId));
   return {
     code: 'no-quorum',
     health: 'unavailable',
@@ -116,10 +117,7 @@ function checkQuorums(cluster: Cluster): HealthCause | null {
     summary:
       `${describeOutage(cluster)}. ${count} of ${ranges.length} token ranges ${count === 1 ? 'has' : 'have'} no ` +
       `quorum. ${impact}`,
-    nextStep:
-      stopped.length === 0
-        ? 'Wait for the nodes to finish starting.'
-        : `Restart or reconnect ${formatNames(stopped)}. If the data there is permanently lost, run "dht recover".`,
+    nextStep: adviseOnDownNodes(cluster, 'If the data there is permanently lost, run "dht recover".'),
   };
 }
 
@@ -152,6 +150,21 @@ function checkSplitBrain(cluster: Cluster): HealthCause | null {
   );
 }
 
+function checkFsckResults({ reports }: Cluster): HealthCause | null {
+  const [latest] = [...reports.values()]
+    .map(({ fsck }) => fsck)
+    .sort((a, b) => b.finishedAtMs - a.finishedAtMs || b.damagedVersions - a.damagedVersions);
+  const count = latest?.damagedVersions ?? 0;
+  if (count === 0) return null;
+  return {
+    code: 'objects-damaged',
+    health: 'degraded',
+    nodes: [],
+    summary: `"dht fsck" found ${count} damaged object ${count === 1 ? 'version' : 'versions'}.`,
+    nextStep: 'List them with "dht fsck --last", restore or delete them, then repeat the check.',
+  };
+}
+
 function checkDownMembers(cluster: Cluster): HealthCause | null {
   const { layout, isUp } = cluster;
   const nodes = listNames(layout, (nodeId) => !isUp(nodeId));
@@ -164,11 +177,12 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
     summary: `${describeOutage(cluster)}. All data is available with ${formatLiveReplicas(cluster)}.`,
     nextStep: isBeingRemoved
       ? `Wait until the data of ${formatNames(nodes)} has been re-replicated.`
-      : `Restart or reconnect ${formatNames(nodes)}. Replace a permanently lost node, or run "dht leave HOST:PORT".`,
+      : adviseOnDownNodes(cluster, 'Replace a permanently lost node, or run "dht leave HOST:PORT".'),
   };
 }
 
-function checkVoters({ layout, isUp }: Cluster): HealthCause | null {
+function checkVoters(cluster: Cluster): HealthCause | null {
+  const { layout, isUp } = cluster;
   if (isMajority(layout.voters, isUp)) return null;
   const nodes = listNames(layout, (nodeId) => layout.voters.includes(nodeId) && !isUp(nodeId));
   return {
@@ -176,7 +190,7 @@ function checkVoters({ layout, isUp }: Cluster): HealthCause | null {
     health: 'degraded',
     nodes,
     summary: 'The layout voters have no quorum, so nodes cannot join or leave.',
-    nextStep: 'Restart the voters that are down. If they are permanently lost, see docs/operations/recovery.md.',
+    nextStep: adviseOnDownNodes(cluster, 'If they are permanently lost, see docs/operations/recovery.md.'),
   };
 }
 
@@ -305,6 +319,15 @@ function checkReports(
     return report !== undefined && isAffected(report);
   });
   return nodes.length === 0 ? null : { code, health: 'degraded', nodes, ...describe(nodes) };
+}
+
+function adviseOnDownNodes({ layout, reports, isUp, hasSecretMismatch }: Cluster, adviceIfLost: string): string {
+  if (hasSecretMismatch)
+    return "The cluster secrets differ. Restart the node that has the wrong secret with the cluster's secret.";
+  // A node that is waiting for a majority to confirm its log is running, so it needs no action.
+  const stopped = listNames(layout, (nodeId) => !isUp(nodeId) && !reports.has(nodeId));
+  if (stopped.length === 0) return 'Wait for the nodes to finish starting.';
+  return `Restart or reconnect ${formatNames(stopped)}. ${adviceIfLost}`;
 }
 
 function isFull(report: MemberReport | undefined): boolean {

@@ -152,6 +152,6 @@ export interface NodeService extends ReplicaChecker {
    */
   readiness(): HealthView;
   startup(): HealthView;
-  /** OK if every token range has a quorum, as seen by this node. */
+  /** OK unless the verdict of `ring` is `unavailable`. */
   clusterHealth(): HealthView;
 }

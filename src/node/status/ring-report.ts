@@ -46,8 +46,9 @@ export function buildRingReport({
   repair,
   reports,
   maintenanceReason,
+  hasSecretMismatch,
 }: RingReportInput): RingView {
-  const verdict = assessHealth({ layout, reports, liveness, maintenanceReason });
+  const verdict = assessHealth({ layout, reports, liveness, maintenanceReason, hasSecretMismatch });
   if (layout === null) return buildEmptyReport(keyBits, moves, repair, verdict);
   const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
   const ranges = countRangesByHealth(layout, isUp);

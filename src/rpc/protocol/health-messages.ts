@@ -26,7 +26,7 @@ const report = field.struct({
   corruptCount: field.u32,
   /** Keys that this node knows it lacks. 0 if the queue is no longer or older than under normal load. */
   overdueKeys: field.u32,
-  /** Whether the node is running anti-entropy after an outage, or restoring the system records. */
+  /** Whether the node is running anti-entropy after an outage, or has yet to restore or read the system records. */
   isCatchingUp: field.bool,
   /** The members for which this node holds overdue hints. */
   overdueHintTargets: nodeIds,
@@ -38,6 +38,8 @@ const report = field.struct({
   hintLossAgeMs: field.u64,
   /** Time since this node adopted its layout or last received rebalance data. */
   rebalanceIdleMs: field.u64,
+  /** This node's copy of the stored results of `dht fsck`. `finishedAtMs` is 0 if it has none. */
+  fsck: field.struct({ damagedVersions: field.u64, finishedAtMs: field.u64 }),
   hasKeyringFailure: field.bool,
   hasSplitBrain: field.bool,
   /** Warnings about bootstrap-only settings that differ from the cluster's values. */

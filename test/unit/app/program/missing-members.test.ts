@@ -6,15 +6,21 @@ import { FakeAdapters } from '../../cli/commands/fake-adapters.ts';
 
 describe('missing member warning', () => {
   let log: RecordingLog;
+  let hasSecretMismatch: boolean;
 
   beforeEach(() => {
     log = new RecordingLog();
+    hasSecretMismatch = false;
   });
 
   const collectWarnings = async (...liveness: readonly string[]): Promise<unknown> => {
     const members = liveness.map((state, index) => ({ nodeId: `${index}`, name: `n:${index}`, liveness: state }));
     const { clock } = new FakeAdapters().createDeps();
-    warnIfMembersMissing({ view: () => ({ nodeId: '0' }), ring: () => ({ members }) }, { clock, log }, './data');
+    warnIfMembersMissing(
+      { hasSecretMismatch, view: () => ({ nodeId: '0' }), ring: () => ({ members }) },
+      { clock, log },
+      './data',
+    );
     await nextTick();
     return log.lines;
   };
@@ -30,6 +36,11 @@ describe('missing member warning', () => {
         },
       },
     ]);
+  });
+
+  test('is not logged if the members are unreachable because the cluster secrets differ', async () => {
+    hasSecretMismatch = true;
+    expect(await collectWarnings('alive', 'down', 'down')).toEqual([]);
   });
 
   test.each([[[]], [['alive']], [['alive', 'alive', 'down']]])(

@@ -19,6 +19,7 @@ export function buildMemberReport(nodeId: NodeId, overrides: Partial<MemberRepor
     syncAgeMs: 1_000,
     hintLossAgeMs: 2_000,
     rebalanceIdleMs: 2_000,
+    fsck: { damagedVersions: 0, finishedAtMs: 0 },
     hasKeyringFailure: false,
     hasSplitBrain: false,
     settingWarnings: [],

@@ -17,6 +17,7 @@ function buildReport(memberCount: number, replicas: number, downCount = 0): Ring
     layout,
     reports: indexReports(reports),
     maintenanceReason: null,
+    hasSecretMismatch: false,
     keyBits: 16,
     self: toHashedNodeId('n0:1'),
     liveness: (nodeId) => (downIds.includes(nodeId) ? 'down' : 'alive'),

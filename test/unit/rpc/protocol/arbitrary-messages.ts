@@ -64,6 +64,7 @@ const report = fc.record({
   syncAgeMs: fc.option(u64),
   hintLossAgeMs: u64,
   rebalanceIdleMs: u64,
+  fsck: fc.record({ damagedVersions: u64, finishedAtMs: u64 }),
   hasKeyringFailure: fc.boolean(),
   hasSplitBrain: fc.boolean(),
   settingWarnings: list(text),

@@ -1,0 +1,46 @@
+import { beforeEach, expect, test } from '@jest/globals';
+import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
+import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS, type FakeResponse } from './fake-adapters.ts';
+
+let adapters: FakeAdapters;
+beforeEach(() => {
+  adapters = new FakeAdapters();
+});
+
+const run = (...args: string[]): Promise<number> => runCommandLine(args, adapters.createDeps(), PROGRAM_OPTIONS);
+
+function buildRing(...summaries: string[]): FakeResponse {
+  return jsonResponse(200, {
+    epoch: 2,
+    phase: 'stable',
+    M: 32,
+    replicationFactor: 3,
+    arcs: { total: 1, healthy: 1, degraded: 0, unavailable: 0 },
+    moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
+    members: [],
+    warnings: [],
+    isSafe: summaries.length === 0,
+    safety: summaries.length === 0 ? 'Healthy.' : `Degraded: ${summaries[0]}`,
+    causes: summaries.map((summary) => ({ summary, nextStep: `Fix ${summary}` })),
+  });
+}
+
+test('dht status prints every cause with its next step', async () => {
+  adapters.responses = [buildRing('A.', 'B.')];
+  expect(await run('status')).toBe(EXIT.OK);
+  expect(adapters.stdout).toMatch(/^Degraded: A\.\n {2}Next step: Fix A\.\nAlso: B\.\n {2}Next step: Fix B\.\n/);
+});
+
+test('dht status --wait polls until the cluster is healthy, and shows each new reason once', async () => {
+  adapters.responses = [buildRing('A.'), buildRing('A.'), buildRing()];
+  expect(await run('status', '--wait', '60', '--json')).toBe(EXIT.OK);
+  expect(JSON.parse(adapters.stdout)).toMatchObject({ isSafe: true });
+  expect(adapters.stderr.match(/waiting: Degraded: A\./g)).toHaveLength(1);
+});
+
+test('dht status --wait prints the last status and fails on timeout', async () => {
+  adapters.responses = [buildRing('A.')];
+  expect(await run('status', '--wait', '0', '--json')).toBe(EXIT.UNAVAILABLE);
+  expect(JSON.parse(adapters.stdout)).toMatchObject({ isSafe: false });
+});

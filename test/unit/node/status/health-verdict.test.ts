@@ -1,0 +1,78 @@
+import { expect, test } from '@jest/globals';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { assessHealth, REBALANCE_STUCK_MS, type HealthInput } from '../../../../src/node/status/health-verdict.ts';
+import { indexReports } from '../../../../src/node/status/report-collector.ts';
+import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
+import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
+import { buildMemberReport } from './member-report-fixture.ts';
+
+/** Deviations from a report without problems, by member. Null means that the member does not report. */
+type Reports = readonly (Partial<MemberReport> | null)[];
+
+const NAMES = ['a:1', 'b:1', 'c:1'];
+const LAYOUT = buildInitialLayout(NAMES.map((name) => buildJoiningNode(name)));
+const MOVING: Layout = { ...LAYOUT, phase: 'moving' };
+const C = toHashedNodeId('c:1');
+const IDLE = { rebalanceIdleMs: REBALANCE_STUCK_MS };
+
+function assess(reports: Reports, input: Partial<HealthInput> = {}): ReturnType<typeof assessHealth> {
+  return assessHealth({
+    layout: LAYOUT,
+    reports: indexReports(
+      NAMES.flatMap((name, i) => (reports[i] === null ? [] : [buildMemberReport(toHashedNodeId(name), reports[i])])),
+    ),
+    liveness: () => 'alive',
+    maintenanceReason: null,
+    hasSecretMismatch: false,
+    ...input,
+  });
+}
+
+test.each<[string, Reports, Partial<HealthInput>, string]>([
+  ['no problem', [], {}, 'healthy'],
+  ['little free space', [{ space: 'low' }], {}, 'healthy'],
+  ['no cluster', [], { layout: null }, 'unavailable not-joined'],
+  ['a migration', [], { maintenanceReason: 'migrating' }, 'unavailable maintenance'],
+  ['two silent members', [{}, null, null], {}, 'degraded node-not-reporting:b:1,c:1'],
+  ['a restarting member', [{}, null], { liveness: () => 'restarting' }, 'degraded node-down:b:1'],
+  ['an unconfirmed log', [{ isServing: false }], {}, 'degraded node-down:a:1'],
+  ['a broken link', [{ unreachable: [C] }], { liveness: () => 'down' }, 'degraded partial-partition:a:1,c:1'],
+  ['a full index', [{ isIndexFull: true }], {}, 'degraded node-full:a:1'],
+  [
+    'a full member while another is down',
+    [{ space: 'full' }, null],
+    { liveness: () => 'down' },
+    'unavailable writes-rejected:a:1 node-down:b:1 node-full:a:1',
+  ],
+  ['overdue hints', [{ overdueHintTargets: [C] }], {}, 'degraded catching-up:c:1'],
+  ['overdue keys', [{ overdueKeys: 1 }], {}, 'degraded catching-up:a:1'],
+  ['anti-entropy after a restart', [{ isCatchingUp: true }], {}, 'degraded catching-up:a:1'],
+  ['hints lost since the last pass', [{ hintLossAgeMs: 500 }], {}, 'degraded catching-up:b:1,c:1'],
+  ['a wrong secret', [{ hasKeyringFailure: true }], {}, 'degraded keyring-unreadable:a:1'],
+  ['a split brain', [{ hasSplitBrain: true }], {}, 'degraded split-brain:a:1'],
+  ['a rebalance in which one member receives data', [IDLE, IDLE], { layout: MOVING }, 'healthy'],
+  ['a rebalance without progress', [IDLE, IDLE, IDLE], { layout: MOVING }, 'degraded rebalance-stuck'],
+  ['no rebalance', [IDLE, IDLE, IDLE], {}, 'healthy'],
+  ['damage in the last fsck', [{}, { fsck: { damagedVersions: 2, finishedAtMs: 5 } }], {}, 'degraded objects-damaged'],
+  [
+    'damage that a later fsck cleared',
+    [{ fsck: { damagedVersions: 2, finishedAtMs: 5 } }, { fsck: { damagedVersions: 0, finishedAtMs: 6 } }],
+    {},
+    'healthy',
+  ],
+])('assesses %s', (_, reports, input, expected) => {
+  const { health, causes, isSafe } = assess(reports, input);
+  const labels = causes.map(({ code, nodes }) => (nodes.length === 0 ? code : `${code}:${nodes.join()}`));
+  expect([health, ...labels].join(' ')).toBe(expected);
+  expect(isSafe).toBe(health === 'healthy');
+});
+
+test('does not suggest a recovery if the members only seem down because the secrets differ', () => {
+  const listSteps = (hasSecretMismatch: boolean): string =>
+    assess([{}, null, null], { liveness: () => 'down', hasSecretMismatch })
+      .causes.map(({ nextStep }) => nextStep)
+      .join();
+  expect(listSteps(false)).toContain('dht recover');
+  expect(listSteps(true)).toContain('secrets differ');
+  expect(listSteps(true)).not.toContain('recover');
+});
