@@ -59,7 +59,7 @@ membership:
 
 shutdown:
   # -- Whether a node leaves the cluster on SIGTERM. auto: leave on scale-down, otherwise restart. never: always
-  # restart. always: always leave.
+  # restart. always: leave if the checks of dht leave pass.
   leavePolicy: auto
   # -- Seconds to keep accepting connections after SIGTERM, so that load balancers can deregister the pod.
   drainDelaySeconds: 10
@@ -74,6 +74,9 @@ kubernetes:
   # -- Lets nodes use the Kubernetes API to detect scale-downs and generate the cluster secret. If false,
   # cluster.existingSecret is required and SIGTERM is treated as a restart unless shutdown.leavePolicy is always.
   enabled: true
+  # -- Reads each pod's zone from its Kubernetes node. Needed for zone-aware placement before Kubernetes 1.35. Adds a
+  # ClusterRole that may get nodes.
+  zoneFromNode: false
 
 # -- Additional node settings as environment variables, for example { DHT_LOG_LEVEL: debug }.
 config: {}

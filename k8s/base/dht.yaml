@@ -302,6 +302,10 @@ spec:
               value: "8"
             - name: DHT_OUT_AFTER
               value: "600"
+            - name: DHT_MACHINE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             # Empty before Kubernetes 1.35, the first version to copy node topology labels to pods.
             - name: DHT_ZONE
               valueFrom:

@@ -13,6 +13,8 @@ export class MockApi {
   secret: StoredSecret = { metadata: { name: 'dht-cluster', resourceVersion: '1' } };
   /** PersistentVolumeClaims in the namespace. If null, listing them is forbidden. */
   claims: readonly object[] | null = [];
+  /** The labels of each Kubernetes node. Reading any other node is forbidden. */
+  readonly nodeLabels = new Map<string, Readonly<Record<string, string>>>();
   /** The status to return for every request, or 'hang' to never respond. */
   fault: number | 'hang' | null = null;
   /** Runs once, just before the next update of the Secret is validated. */
@@ -69,6 +71,8 @@ export class MockApi {
     }
     if (url === '/api/v1/namespaces/store/persistentvolumeclaims' && this.claims !== null)
       return [200, { items: this.claims }];
+    const labels = this.nodeLabels.get(url.replace('/api/v1/nodes/', ''));
+    if (labels !== undefined) return [200, { metadata: { labels } }];
     if (url !== '/api/v1/namespaces/store/secrets/dht-cluster') return [403, { kind: 'Status', code: 403 }];
     if (method === 'GET') return [200, this.secret];
     const before = this.beforeUpdate;

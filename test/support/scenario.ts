@@ -40,7 +40,7 @@ export class Scenario {
   /** The maximum peer protocol version by node name, to emulate older releases. */
   readonly protocolMax = new Map<string, number>();
   /** The failure domains by node name. A change takes effect when the node next starts. */
-  readonly locations = new Map<string, { readonly zone: string; readonly machine: string }>();
+  readonly locations = new Map<string, { readonly zone: string | null; readonly machine: string }>();
   /** Creates the metrics registry each time a node starts. */
   createMeter: (name: string) => Meter = () => SIM_METER;
   readonly #history = new History();

@@ -181,6 +181,10 @@ spec:
               value: {{ .Values.cluster.candidates | quote }}
             - name: DHT_OUT_AFTER
               value: {{ .Values.membership.outAfterSeconds | quote }}
+            - name: DHT_MACHINE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             # Empty before Kubernetes 1.35, the first version to copy node topology labels to pods.
             - name: DHT_ZONE
               valueFrom:
@@ -193,6 +197,10 @@ spec:
               value: {{ include "dht.fullname" . }}
             - name: DHT_KUBERNETES_SECRET
               value: {{ include "dht.secretName" . }}
+            {{- if .Values.kubernetes.zoneFromNode }}
+            - name: DHT_KUBERNETES_ZONE
+              value: "true"
+            {{- end }}
             - name: DHT_LEAVE_POLICY
               value: {{ .Values.shutdown.leavePolicy }}
             - name: DHT_REAP_AFTER

@@ -120,6 +120,8 @@ function checkCombinations(settings: NodeSettings): void {
     fail('--leave-policy "auto" requires --kubernetes-stateful-set; otherwise use "never" or "always"');
   if (settings.clusterSecret !== null && settings.clusterSecretFile !== null)
     fail('DHT_CLUSTER_SECRET and --cluster-secret-file are mutually exclusive');
+  if (settings.kubernetesZone && (kubernetesSecret === null || settings.machine === ''))
+    fail('--kubernetes-zone requires --kubernetes-secret and --machine (the name of the Kubernetes node)');
   if (settings.kubernetesTokens && (kubernetesSecret === null || settings.gatewayTokensFile === null))
     fail('--kubernetes-tokens requires --kubernetes-secret and --gateway-tokens-file (the mounted "tokens" entry)');
   if ((rootAccessKey === null) !== (settings.rootSecretKey === null))

@@ -131,7 +131,7 @@ export const settingsSchema = z.object({
       'bootstrap.',
   }),
   zone: setting(matching('NAME', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), '', {
-    help: 'Failure domain of this node. Replicas are placed in different zones if there are enough zones.',
+    help: 'Failure domain of this node. Replicas and voters are spread evenly over zones. A change applies at the next start.',
   }),
   machine: setting(matching('NAME', /^[\w.-]{1,253}$/, 'up to 253 letters, digits, dots, hyphens or underscores'), '', {
     help:
@@ -234,6 +234,11 @@ export const settingsSchema = z.object({
     help:
       'Secret shared by all nodes. The nodes populate its "secret" and "clusterId" entries if they are empty. An ' +
       'existing --cluster-secret-file takes precedence over the "secret" entry.',
+  }),
+  kubernetesZone: setting(BOOLEAN, false, {
+    help:
+      'If --zone is empty, read it from the topology.kubernetes.io/zone label of the Kubernetes node that --machine ' +
+      'names. Requires permission to get nodes.',
   }),
   kubernetesTokens: setting(BOOLEAN, false, {
     help:

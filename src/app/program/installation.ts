@@ -40,6 +40,14 @@ export async function loadInstallation(
   );
 }
 
+/** Returns the node's zone, or null if it should come from the Kubernetes API but cannot be read. */
+export async function resolveZone(
+  { zone, machine, kubernetesZone }: NodeSettings,
+  installation: Installation | null,
+): Promise<string | null> {
+  return zone === '' && kubernetesZone && installation !== null ? await installation.readZone(machine) : zone;
+}
+
 /**
  * Exits the process if the node's cluster ID differs from the ID in the Secret. Also reports orphans: members whose
  * pods were removed by a scale-down before they could leave the cluster.

@@ -34,7 +34,7 @@ import {
   watchInstallationTokens,
   loadRootKey,
 } from './credentials.ts';
-import { loadInstallation, monitorInstallation } from './installation.ts';
+import { loadInstallation, monitorInstallation, resolveZone } from './installation.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
@@ -280,7 +280,10 @@ async function startNode(
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
   };
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
-  const options = toNodeOptions(settings, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax);
+  const options = {
+    ...toNodeOptions(settings, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax),
+    zone: await resolveZone(settings, installation),
+  };
   await rejectChangedHostName(deps.disk, options);
   return await withPortHint('--port', DhtNode.start(deps, options, onStartupBlocked));
 }

@@ -56,9 +56,14 @@ export type RetainedClaims =
 export type BootstrapAuthorization =
   { readonly kind: 'authorized' } | { readonly kind: 'denied'; readonly detail: string };
 
+/** The zone label of a host, which is '' if the host has none. */
+export type HostZone =
+  { readonly kind: 'known'; readonly zone: string } | { readonly kind: 'unknown'; readonly detail: string };
+
 /** Methods never reject and always complete within a bounded time. */
 export interface ClusterInfo {
   getDesiredNodes(): Promise<DesiredNodes>;
+  getHostZone(host: string): Promise<HostZone>;
   listRetainedClaims(): Promise<RetainedClaims>;
   readRecord(): Promise<ClusterRecordOutcome>;
   /** Writes the entries if the record is still at `version`. */

@@ -59,7 +59,8 @@ export interface NodeOptions {
   readonly ring: RingOptions;
   /** The values of `ring` that the operator set. A node with other `keyBits` than its cluster cannot run at all. */
   readonly explicitRing?: Partial<Omit<RingOptions, 'keyBits'>>;
-  readonly zone: string;
+  /** Null keeps the zone that the stored layout records for this node. */
+  readonly zone: string | null;
   readonly machine: string;
   readonly weight: number;
   /** The --out-after setting: how long a member may be down before it is removed. Null disables automatic removal. */

@@ -7,7 +7,7 @@
  * secret fetch, bootstrap and decommissioning are delayed or skipped.
  */
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import type { ClusterInfo, DesiredNodes, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
+import type { ClusterInfo, DesiredNodes, HostZone, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { ClusterAgreement } from './cluster-agreement.ts';
@@ -63,10 +63,19 @@ export class Installation {
 
   /** Returns the initial cluster size (the desired replica count, at most three), or null if it cannot be read. */
   async readBootstrapCount(): Promise<number | null> {
-    const desiredNodes = await this.#readWithRetry(MAX_STARTUP_READ_ATTEMPTS);
+    const desiredNodes = await this.#readDesiredWithRetry(MAX_STARTUP_READ_ATTEMPTS);
     if (desiredNodes.kind !== 'known') return null;
     this.#uidAtStart = desiredNodes.uid;
     return Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desiredNodes.replicas));
+  }
+
+  /** Returns the zone of a Kubernetes node, or null if it cannot be read. */
+  async readZone(host: string): Promise<string | null> {
+    const { info, log } = this.#deps;
+    const result = await this.#readWithRetry(MAX_STARTUP_READ_ATTEMPTS, 'the zone', () => info.getHostZone(host));
+    if (result.kind === 'known') return result.zone;
+    log.warn('Cannot read the zone of the Kubernetes node; keeping the previous zone', { host, detail: result.detail });
+    return null;
   }
 
   /** Requests permission to bootstrap a cluster. The new cluster's ID is `nodeId`. */
@@ -99,7 +108,7 @@ export class Installation {
     const { podName, statefulSet, leavePolicy } = this.#options;
     const desiredNodes =
       leavePolicy === 'auto'
-        ? await this.#readWithRetry(MAX_SHUTDOWN_READ_ATTEMPTS)
+        ? await this.#readDesiredWithRetry(MAX_SHUTDOWN_READ_ATTEMPTS)
         : ({ kind: 'unknown', detail: 'the StatefulSet was not read' } as const);
     return decideShutdown({
       policy: leavePolicy,
@@ -149,11 +158,19 @@ export class Installation {
     return desiredNodes;
   }
 
-  async #readWithRetry(maxAttempts: number): Promise<DesiredNodes> {
+  #readDesiredWithRetry(maxAttempts: number): Promise<DesiredNodes> {
+    return this.#readWithRetry(maxAttempts, 'the desired replica count', () => this.#readDesiredNodes());
+  }
+
+  async #readWithRetry<T extends DesiredNodes | HostZone>(
+    maxAttempts: number,
+    subject: string,
+    read: () => Promise<T>,
+  ): Promise<T> {
     for (let attempt = 1; ; attempt++) {
-      const desiredNodes = await this.#readDesiredNodes();
-      if (desiredNodes.kind !== 'unknown' || attempt >= maxAttempts) return desiredNodes;
-      this.#deps.log.warn('Cannot read the desired replica count', { detail: desiredNodes.detail });
+      const result = await read();
+      if (result.kind !== 'unknown' || attempt >= maxAttempts) return result;
+      this.#deps.log.warn(`Cannot read ${subject}`, { detail: result.detail });
       await new Promise<void>((resolve) => {
         this.#deps.clock.after(RETRY_DELAY_MS, resolve);
       });

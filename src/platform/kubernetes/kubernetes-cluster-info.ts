@@ -14,6 +14,7 @@ import type {
   ClusterRecord,
   ClusterRecordOutcome,
   DesiredNodes,
+  HostZone,
   RecordUpdateOutcome,
   RetainedClaims,
 } from '../../common/ports/cluster-info.ts';
@@ -33,13 +34,14 @@ export interface KubernetesClusterInfoOptions {
   readonly callTimeoutMs: number;
 }
 
-/** The resources that have a last-sync metric. PersistentVolumeClaims are read too rarely to need one. */
+/** The resources that have a last-sync metric. PersistentVolumeClaims and Nodes are read too rarely to need one. */
 const SYNC_METRIC_RESOURCES = ['statefulsets', 'secrets'] as const;
-type Resource = (typeof SYNC_METRIC_RESOURCES)[number] | 'persistentvolumeclaims';
+type Resource = (typeof SYNC_METRIC_RESOURCES)[number] | 'persistentvolumeclaims' | 'nodes';
 type Verb = 'get' | 'list' | 'update';
 
 /** Name of the chart's volume claim template. */
 const DATA_CLAIM_TEMPLATE = 'data';
+const ZONE_LABEL = 'topology.kubernetes.io/zone';
 
 type ApiResult<T> =
   | { readonly kind: 'ok'; readonly body: T }
@@ -121,6 +123,12 @@ export class KubernetesClusterInfo implements ClusterInfo {
       firstOrdinal: spec.ordinals?.start ?? 0,
       isDeleting: metadata.deletionTimestamp !== undefined,
     };
+  }
+
+  async getHostZone(name: string): Promise<HostZone> {
+    const result = await this.#call('nodes', 'get', () => this.#core.readNode({ name }));
+    if (result.kind !== 'ok') return { kind: 'unknown', detail: result.detail };
+    return { kind: 'known', zone: result.body.metadata?.labels?.[ZONE_LABEL] ?? '' };
   }
 
   async listRetainedClaims(): Promise<RetainedClaims> {
@@ -216,7 +224,7 @@ export class KubernetesClusterInfo implements ClusterInfo {
             : 'error';
     this.#requests.add(1, { resource, verb, code: CODE_LABELS.includes(code) ? code : '500' });
     const isSynced = result.kind === 'ok' || (result.kind === 'http-error' && result.code === NOT_FOUND);
-    if (isSynced && resource !== 'persistentvolumeclaims')
+    if (isSynced && resource !== 'persistentvolumeclaims' && resource !== 'nodes')
       this.#lastSync.set(this.#clock.wallNow() / 1000, { resource });
     return result;
   }

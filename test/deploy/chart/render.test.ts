@@ -36,6 +36,16 @@ describeIfHelm('rendering', () => {
     },
   );
 
+  test('gives pods their machine, and with kubernetes.zoneFromNode their zone and the permission to read it', () => {
+    expect(renderOrThrow([])).toMatch(/DHT_MACHINE\s+valueFrom:\s+fieldRef:\s+fieldPath: spec.nodeName/);
+    const text = renderOrThrow(['--set', 'kubernetes.zoneFromNode=true']);
+    expect(text).toContain('DHT_KUBERNETES_ZONE');
+    expect(parseManifests(text).filter(({ kind }) => kind.startsWith('ClusterRole'))).toMatchObject([
+      { metadata: { name: 'dht:dht' }, rules: [{ resources: ['nodes'], verbs: ['get'] }] },
+      { roleRef: { name: 'dht:dht' }, subjects: [{ name: 'dht', namespace: 'dht' }] },
+    ]);
+  });
+
   test('is deterministic', () => {
     expect(renderOrThrow([])).toBe(renderOrThrow([]));
   });

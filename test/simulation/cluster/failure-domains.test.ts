@@ -98,3 +98,15 @@ test.each<Label>(['zone', 'machine'])('a restart with a new %s moves the replica
     await expectAvailable(scenario, survivor, 'before', 'after');
   });
 });
+
+test('a node that cannot determine its zone keeps the previous one', async () => {
+  const scenario = new Scenario(ALL_RULES);
+  setLabels(scenario, 'zone', 'a');
+  const steps = async (_: Scenario, nodes: readonly SimNode[]): Promise<void> => {
+    scenario.locations.set('node:1', { zone: null, machine: 'moved' });
+    await scenario.restartAll(nodes);
+    await scenario.sleep(2_000);
+    expect(scenario.cluster.newestLayout()?.members).toMatchObject([{ zone: 'a', machine: 'moved' }]);
+  };
+  await runOnNodes(1, steps, scenario);
+});

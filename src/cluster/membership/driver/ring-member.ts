@@ -38,7 +38,9 @@ export interface RingMemberDeps {
   readonly events: MembershipDriverEvents;
 }
 
-export interface RingMemberOptions extends Pick<MembershipOptions, 'zone' | 'machine' | 'weight' | 'ring'> {
+export interface RingMemberOptions extends Pick<MembershipOptions, 'machine' | 'weight' | 'ring'> {
+  /** Null keeps the zone that the stored layout records for this node. */
+  readonly zone: string | null;
   /** How long a member may be down before it is removed automatically. Null disables removal. */
   readonly outAfterMs: number | null;
   readonly metricsPerPeer: boolean;
@@ -101,7 +103,7 @@ export class RingMember {
       {
         self: { ...names, nodeId: store.nodeId },
         bootCount: store.bootCount,
-        zone,
+        zone: zone ?? store.layout()?.members.find(({ nodeId }) => nodeId === store.nodeId)?.zone ?? '',
         machine,
         weight,
         ring,

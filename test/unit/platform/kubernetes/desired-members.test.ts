@@ -11,6 +11,7 @@ test('the desired member count follows the latest StatefulSet read, and is null 
   let desired: DesiredNodes = THREE_REPLICAS;
   const info: ClusterInfo = {
     getDesiredNodes: () => Promise.resolve(desired),
+    getHostZone: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
     listRetainedClaims: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
     readRecord: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
     updateRecord: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),

@@ -31,6 +31,16 @@ beforeEach(async () => {
 });
 afterEach(() => api.stop());
 
+test('the zone is the label of the Kubernetes node, and a failed read is not an empty zone', async () => {
+  api.nodeLabels.set('labeled', { 'topology.kubernetes.io/zone': 'eu-1a' }).set('unlabeled', {});
+  expect(await info.getHostZone('labeled')).toEqual({ kind: 'known', zone: 'eu-1a' });
+  expect(await info.getHostZone('unlabeled')).toEqual({ kind: 'known', zone: '' });
+  expect(await info.getHostZone('other')).toEqual({
+    kind: 'unknown',
+    detail: 'the Kubernetes API returned 403 for get nodes',
+  });
+});
+
 describe('desired replica count', () => {
   test('is read from the StatefulSet spec on every call', async () => {
     expect(await info.getDesiredNodes()).toEqual({
