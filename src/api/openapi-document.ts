@@ -665,9 +665,10 @@ const MANAGEMENT_PATHS: Paths = {
   '/v1/node/leave': {
     post: {
       summary: 'Decommission this node',
+      parameters: queryParameters(requests.leaveQuery),
       responses: {
         202: jsonResponse('Started. Poll GET /v1/node for progress.', 'Node'),
-        409: problemResponse('The node cannot leave in its current state.'),
+        409: problemResponse('The node cannot leave safely, or not in its current state.'),
       },
     },
   },

@@ -139,6 +139,13 @@ export const nodeQuery = z.object({
     ),
 });
 
+export const leaveQuery = z.object({
+  force: z
+    .enum(['true', 'false'])
+    .default('false')
+    .describe('Skip the safety checks, and leave even if fewer nodes than the replication factor would remain.'),
+});
+
 export const pageQuery = z.object({
   limit: pageSize(MAX_LIST_PAGE_SIZE).optional().describe('Maximum number of entries. If omitted, all are returned.'),
   cursor: percentEncoded(MAX_CURSOR_BYTES).optional().describe('The cursor of the previous page.'),

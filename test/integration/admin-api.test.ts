@@ -135,8 +135,11 @@ describe('admin API', () => {
     expect(fixture.node.removedMembers).toEqual(['a:1', 'a:1']);
   });
 
-  test('leave returns 202', async () => {
+  test('leave is checked like a removal unless it is forced', async () => {
     expect((await post('/v1/node/leave')).status).toBe(202);
+    expect((await post('/v1/node/leave?force=yes')).status).toBe(400);
+    expect((await post('/v1/node/leave?force=true')).status).toBe(202);
+    expect(fixture.node.removedMembers).toEqual(['self']);
     expect(fixture.node.leaveCount).toBe(1);
   });
 
@@ -167,7 +170,7 @@ describe('admin API', () => {
       expect(response.headers.get('www-authenticate')).toMatch(/^Bearer, Basic /);
       expect(await readProblem(response)).toMatchObject({ code: 'DHT_ERR_UNAUTHORIZED', status: 401 });
     }
-    expect(fixture.node.leaveCount).toBe(0);
+    expect(fixture.node.removedMembers).toEqual([]);
     expect((await post('/v1/node/leave', undefined, { authorization: 'Bearer correct' })).status).toBe(202);
     expect((await fixture.fetchAdmin('/v1/node')).status).toBe(200);
   });

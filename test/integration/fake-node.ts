@@ -281,7 +281,7 @@ export class FakeNode implements NodeService {
     });
   }
 
-  remove(name: string): Promise<LeaveOutcome> {
+  remove(name = 'self'): Promise<LeaveOutcome> {
     this.removedMembers.push(name);
     return Promise.resolve(this.removeOutcome);
   }

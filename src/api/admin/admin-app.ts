@@ -46,6 +46,7 @@ import {
   filesPageQuery,
   fsckQuery,
   joinBody,
+  leaveQuery,
   MAX_MEMBER_BYTES,
   nodeQuery,
   recoverBody,
@@ -200,10 +201,11 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
     .post(async (req, res) => {
       const requestId = requestIds.next();
       const node = requireStarted(deps.node());
+      const { force } = validateQuery(leaveQuery, req);
       // The body is ignored, but an aborted request must not take effect.
       const body = await collectSignedBody(req, res, MAX_JSON_BYTES);
       if (body.kind === 'aborted') return getAudit(req)?.finish(createDisconnectResult(requestId));
-      throwIfFailed(await node.leave());
+      throwIfFailed(await (force === 'true' ? node.leave() : node.remove()));
       sendJson(res, 202, node.view(), requestId);
     })
     .all(rejectUnlessPost);

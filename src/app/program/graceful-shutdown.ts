@@ -58,8 +58,16 @@ export class GracefulShutdown {
 
   async #executeShutdownAction({ kind, reason }: ReturnType<typeof decideShutdown>): Promise<void> {
     this.#deps.log.info('Shutdown action chosen', { decision: kind, reason });
-    if (kind === 'leave' && (await this.#deps.node.leave()).kind === 'leaving') await this.#closeGateway();
+    if (kind === 'leave' && (await this.#startLeave())) await this.#closeGateway();
     else await this.stop();
+  }
+
+  /** A scale-down is forced, because the pod will not return: staying would turn it into a down member. */
+  async #startLeave(): Promise<boolean> {
+    const { log, node } = this.#deps;
+    const outcome = await (this.#settings.leavePolicy === 'auto' ? node.leave() : node.remove());
+    if (outcome.kind === 'failed') log.warn('Stopping without leaving the cluster', { detail: outcome.detail });
+    return outcome.kind === 'leaving';
   }
 
   #closeGateway(): Promise<void> {

@@ -5,13 +5,13 @@
  * `arcs` are token ranges, `holds` is the version that a replica stores, and `refusal` is the reason for a rejection. A
  * layout is a numbered cluster configuration.
  */
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 import { z } from 'zod';
 import { explanationSchema, nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
 import type { ExplanationJson } from '../../common/domain/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { sleep, type CommandContext } from './command-context.ts';
-import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
 import { runFsck } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
@@ -75,8 +75,9 @@ export function registerClusterCommands(program: Command, context: CommandContex
     .command('leave [member]')
     .description('decommission the node, or the member at HOST:PORT')
     .option('--dry-run', 'only estimate the data movement, duration and risks')
-    .action((member: string | undefined, { dryRun }: { dryRun?: boolean }) =>
-      dryRun ? previewLeave(context, member) : leave(context, member),
+    .addOption(new Option('--force', 'skip the safety checks, such as the minimum number of nodes').conflicts('dryRun'))
+    .action((member: string | undefined, { dryRun, force = false }: { dryRun?: boolean; force?: boolean }) =>
+      dryRun ? previewLeave(context, member) : leave(context, member, force),
     );
   program
     .command('recover')
@@ -137,10 +138,12 @@ async function waitUntilHealthy(
   }
 }
 
-async function leave(context: CommandContext, member: string | undefined): Promise<void> {
+async function leave(context: CommandContext, member: string | undefined, isForced: boolean): Promise<void> {
+  if (isForced && member !== undefined)
+    throw createUsageError('--force applies only to the addressed node; omit the member');
   const client = new NodeClient(context);
   if (member === undefined) {
-    const node = await client.postAdmin(nodeStateSchema, '/v1/node/leave', {});
+    const node = await client.postAdmin(nodeStateSchema, `/v1/node/leave${isForced ? '?force=true' : ''}`, {});
     return printResult(context, node, [formatRemoval(formatAddress(node), false)]);
   }
   const ring = await client.postAdmin(statusSchema.pick({ members: true }), '/v1/ring/remove', { member });

@@ -37,8 +37,10 @@ import { chooseVoters, hasWantedVoters } from './voter-selection.ts';
 export interface LayoutPlanInput {
   /** Pending join requests in arrival order. Existing members are ignored. */
   readonly joins: readonly JoiningNode[];
-  /** Pending leave requests. Non-members are ignored. */
+  /** Pending forced leaves. Non-members are ignored. */
   readonly leaves: ReadonlySet<NodeId>;
+  /** Pending leaves that were checked against this layout. Each check assumed that nothing else changes (L14). */
+  readonly checkedLeaves?: ReadonlySet<NodeId>;
   /** Members due for automatic removal (automatic-removal.ts). Non-members are ignored. */
   readonly removals: ReadonlySet<NodeId>;
   /** The pending update, if any. It takes precedence over the other changes. */
@@ -148,12 +150,21 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | nu
     for (const nodeId of leaves) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
     for (const nodeId of removals) candidates.push({ joins: [], leaves: [], removals: [nodeId] });
   }
+  for (const nodeId of input.checkedLeaves ?? [])
+    if (isMember(nodeId)) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
   if (!isPlacedAsWanted(layout)) candidates.push({ joins: [], leaves: [], removals: [] });
   for (const changes of candidates) {
     const moving = buildTransitionalLayout(layout, changes, input.reportedEpochs);
-    if (moving !== null && getMovingRanges(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
+    if (moving === null) continue;
+    const isForced = [...changes.leaves, ...changes.removals].every((nodeId) => input.leaves.has(nodeId));
+    if (!isForced && countRemainingMembers(moving) < layout.replicas) continue;
+    if (getMovingRanges(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
   }
   return null;
+}
+
+function countRemainingMembers({ members }: Layout): number {
+  return members.filter(({ state }) => state === 'member' || state === 'joining').length;
 }
 
 function buildTransitionalLayout(

@@ -73,8 +73,10 @@ interface PendingJoin {
 export class LayoutLeader {
   readonly #deps: LayoutLeaderDeps;
   readonly #joins = new Map<NodeId, PendingJoin>();
-  /** Time of the latest request from each leaving node. */
+  /** Time of the latest request for each forced leave. */
   readonly #leaves = new Map<NodeId, MonotonicMs>();
+  /** Time of the latest request for each leave that was checked against the current layout. */
+  readonly #checkedLeaves = new Map<NodeId, MonotonicMs>();
   /** The updates requested in the current epoch, merged. */
   #update: { readonly value: LayoutUpdate; readonly lastRequestAt: MonotonicMs } | null = null;
   readonly #caughtUpRangeEnds = new Map<NodeId, Set<Position>>();
@@ -91,14 +93,16 @@ export class LayoutLeader {
 
   /** Whether no joins, leaves or updates are pending. */
   get isIdle(): boolean {
-    return this.#joins.size + this.#leaves.size === 0 && this.#update === null;
+    return this.#joins.size + this.#leaves.size + this.#checkedLeaves.size === 0 && this.#update === null;
   }
 
   /** Names of the nodes waiting to join or leave. */
   get pending(): { readonly joins: readonly string[]; readonly leaves: readonly string[] } {
     return {
       joins: [...this.#joins.values()].map(({ joiningNode }) => joiningNode.name),
-      leaves: [...this.#leaves.keys()].map((nodeId) => this.#deps.table.getNodeRef(nodeId)?.name ?? nodeId),
+      leaves: [...this.#leaves.keys(), ...this.#checkedLeaves.keys()].map(
+        (nodeId) => this.#deps.table.getNodeRef(nodeId)?.name ?? nodeId,
+      ),
     };
   }
 
@@ -149,8 +153,10 @@ export class LayoutLeader {
     if (layout === null) return { kind: 'leave-reply', state: 'rejected' };
     if (findMember(layout, request.nodeId) === undefined) return { kind: 'leave-reply', state: 'gone' };
     if (layout.members.length === 1 || from.epoch < layout.epoch) return { kind: 'leave-reply', state: 'rejected' };
-    if (!this.#leaves.has(request.nodeId)) this.#nextPlanAt = now;
-    this.#leaves.set(request.nodeId, now);
+    if ((request.checkedEpoch ?? layout.epoch) !== layout.epoch) return { kind: 'leave-reply', state: 'rejected' };
+    const leaves = request.checkedEpoch === null ? this.#leaves : this.#checkedLeaves;
+    if (!leaves.has(request.nodeId)) this.#nextPlanAt = now;
+    leaves.set(request.nodeId, now);
     if (from.nodeId === request.nodeId) this.#forwardToVoters(layout, request);
     return { kind: 'leave-reply', state: 'accepted' };
   }
@@ -171,18 +177,22 @@ export class LayoutLeader {
         message: 'Removing orphaned member',
         fields: { member: name },
       });
-      this.remove(nodeId, now);
+      this.remove(nodeId, null, now);
     }
   }
 
-  /** Requests a leave on behalf of a member that may be up or down. Call this repeatedly until the member has left. */
-  remove(nodeId: NodeId, now: MonotonicMs): void {
+  /**
+   * Requests a leave on behalf of a member that may be up or down. Call this repeatedly until it is decided.
+   *
+   * @param checkedEpoch - Null forces the leave.
+   */
+  remove(nodeId: NodeId, checkedEpoch: Epoch | null, now: MonotonicMs): void {
     const {
       layoutState: { layout },
       self,
     } = this.#deps;
     if (layout === null || findMember(layout, nodeId) === undefined) return;
-    const request: LeaveRequest = { kind: 'leave', nodeId };
+    const request: LeaveRequest = { kind: 'leave', nodeId, checkedEpoch };
     this.serveLeave({ nodeId: self.nodeId, epoch: layout.epoch }, request, now);
     this.#forwardToVoters(layout, request);
   }
@@ -276,6 +286,7 @@ export class LayoutLeader {
     this.#takeoverAt = null;
     this.#nextPlanAt = null;
     this.#update = null;
+    this.#checkedLeaves.clear();
     if (layout === null) {
       this.#joins.clear();
       this.#leaves.clear();
@@ -346,6 +357,7 @@ export class LayoutLeader {
     return {
       joins: [...this.#joins.values()].map((pending) => pending.joiningNode),
       leaves: new Set(this.#leaves.keys()),
+      checkedLeaves: new Set(this.#checkedLeaves.keys()),
       removals,
       update: this.#update?.value ?? null,
       live: this.#getLiveNodes(layout),
@@ -379,8 +391,9 @@ export class LayoutLeader {
     const { pendingChangeTtlMs } = this.#deps.times;
     for (const [nodeId, { lastRequestAt }] of this.#joins)
       if (elapsedMs(lastRequestAt, now) > pendingChangeTtlMs) this.#joins.delete(nodeId);
-    for (const [nodeId, lastRequestAt] of this.#leaves)
-      if (elapsedMs(lastRequestAt, now) > pendingChangeTtlMs) this.#leaves.delete(nodeId);
+    for (const leaves of [this.#leaves, this.#checkedLeaves])
+      for (const [nodeId, lastRequestAt] of leaves)
+        if (elapsedMs(lastRequestAt, now) > pendingChangeTtlMs) leaves.delete(nodeId);
     if (this.#update !== null && elapsedMs(this.#update.lastRequestAt, now) > pendingChangeTtlMs) this.#update = null;
   }
 

@@ -8,7 +8,9 @@
  * removal, this node might hold the only copy of the new layout, so it waits until a majority of the voters (the Paxos
  * acceptors for layouts) has persisted that layout. The node then notifies its ring predecessor (best effort) and may
  * stop. The last member stops and keeps its data. A node that becomes a member again before stopping starts over.
- * Source: protocol#cleanup, L9.
+ *
+ * A leave that this process was not asked for, but found in the layout, is not forced. If its rebalance is aborted and
+ * other changes have since left no spare member, the node stays. Source: protocol#cleanup, L9, L14.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -46,6 +48,7 @@ export interface LeaveDeps {
 export class LeaveProcedure {
   readonly #deps: LeaveDeps;
   #stage: 'none' | 'requested' | 'left' = 'none';
+  #isForced = false;
   #nextAttemptAt: MonotonicMs | null = null;
   /** When this node became the only member while leaving. */
   #becameLastMemberAt: MonotonicMs | null = null;
@@ -74,7 +77,9 @@ export class LeaveProcedure {
     return ownEntry.state === 'leaving' ? 'handing off its token ranges' : 'leave requested; waiting for the layout';
   }
 
+  /** Starts a forced leave. */
   begin(now: MonotonicMs): void {
+    this.#isForced = true;
     if (this.#stage !== 'none') return;
     const { layoutState } = this.#deps;
     const { layout } = layoutState;
@@ -93,9 +98,12 @@ export class LeaveProcedure {
     this.#becameLastMemberAt = null;
     if (layout === null) return;
     this.#resumeAfterRestart(layout);
+    this.#cancelIfNeeded(layout);
     // A delayed join request added this node again, so it must hand off its ranges again.
     if (this.#stage !== 'left' || findMember(layout, this.#deps.self.nodeId) === undefined) return;
     this.#stage = 'requested';
+    // The node has already handed off its data and is about to stop, so it cannot stay.
+    this.#isForced = true;
     this.#deps.failureDetector.announceRejoin();
   }
 
@@ -137,12 +145,22 @@ export class LeaveProcedure {
       this.#stage = 'requested';
   }
 
+  #cancelIfNeeded(layout: Layout): void {
+    const { effectTracker, self } = this.#deps;
+    if (this.#stage !== 'requested' || this.#isForced || findMember(layout, self.nodeId)?.state !== 'member') return;
+    if (layout.members.length > layout.replicas) return;
+    this.#stage = 'none';
+    const message = 'Leave canceled: fewer members than the replication factor would remain';
+    effectTracker.emit({ kind: 'log', level: 'warn', message, fields: { epoch: layout.epoch } });
+  }
+
   #sendLeave(layout: Layout): void {
     const { effectTracker, self, times, failureDetector } = this.#deps;
     const voter = layout.voters.find((nodeId) => !failureDetector.unreachable.has(nodeId)) ?? layout.voters[0];
     const target = voter === undefined ? undefined : findMember(layout, voter);
     if (target === undefined) return;
-    effectTracker.request<'leave'>(target, { kind: 'leave', nodeId: self.nodeId }, times.requestTimeoutMs, (result) => {
+    const request = { kind: 'leave', nodeId: self.nodeId, checkedEpoch: this.#isForced ? null : layout.epoch } as const;
+    effectTracker.request<'leave'>(target, request, times.requestTimeoutMs, (result) => {
       if (result.kind === 'reply' && result.reply.state === 'gone') this.#fetchLayout(target);
     });
   }

@@ -109,11 +109,11 @@ export type MembershipEvent =
   | { readonly kind: 'bootstrap' }
   /** Removes the named members if they are down. The orchestrator has scaled down and will not restart them. */
   | { readonly kind: 'orphans'; readonly names: readonly string[] }
-  /** Decommissions a member. The caller repeats the event until the member has left. */
-  | { readonly kind: 'remove'; readonly nodeId: NodeId }
+  /** Decommissions a member of the layout of `checkedEpoch`. The caller repeats the event until the epoch changes. */
+  | { readonly kind: 'remove'; readonly nodeId: NodeId; readonly checkedEpoch: Epoch }
   /** Updates the stable layout of this epoch. The caller repeats the event until the epoch changes. */
   | { readonly kind: 'update'; readonly epoch: Epoch; readonly update: LayoutUpdate }
-  /** Hands off all data and leaves permanently. */
+  /** Hands off all data and leaves permanently, however few members remain. */
   | { readonly kind: 'leave' }
   /** Forces a recovery without the down members. `atMs` is wall-clock time, for display only. */
   | { readonly kind: 'recover'; readonly acceptDataLoss: boolean; readonly atMs: number }

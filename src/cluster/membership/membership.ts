@@ -318,7 +318,7 @@ export class Membership {
       case 'orphans':
         return this.#leader.removeOrphans(event.names, now);
       case 'remove':
-        this.#leader.remove(event.nodeId, now);
+        this.#leader.remove(event.nodeId, event.checkedEpoch, now);
         return this.#leader.maybePropose(now);
       case 'update':
         this.#leader.requestUpdate(event.epoch, event.update, now);

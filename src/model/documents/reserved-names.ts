@@ -14,7 +14,6 @@
  *   restore/HASH           progress of the restore of a large object from its off-site copy
  *   revoked/...            the IDs of deleted users and access keys, which an import must not bring back
  *   revoked-sessions/ID    signed-out console sessions of an access key
- *   removal-lease          the member that an operator is removing
  *   provisioned/...        the users and access keys of --users-file that have been applied
  *   fsck                   the results of `dht fsck`
  *   auth-required          present if the cluster requires authentication; lists the revoked root keys
@@ -34,7 +33,6 @@ export const USER_ID_PREFIX = `${SYSTEM_PREFIX}user-id/`;
 export const KEY_PREFIX = `${SYSTEM_PREFIX}key/`;
 export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
 export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;
-export const REMOVAL_LEASE_NAME = `${SYSTEM_PREFIX}removal-lease`;
 export const FSCK_RESULTS_NAME = `${SYSTEM_PREFIX}fsck`;
 export const TARGET_PREFIX = `${SYSTEM_PREFIX}target/`;
 export const RESYNC_PREFIX = `${SYSTEM_PREFIX}resync/`;

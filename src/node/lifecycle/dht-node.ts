@@ -19,7 +19,6 @@ import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
-import { Documents } from '../../model/documents/documents.ts';
 import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
@@ -90,7 +89,7 @@ export class DhtNode implements NodeService {
     };
     this.#status = new StatusReporter(context, () => this.#commands.isLeaving);
     this.objects = createClientOperations(context, this.#status);
-    this.#commands = new MembershipCommands(context, this.#status, new Documents(this.objects), () => {
+    this.#commands = new MembershipCommands(context, this.#status, () => {
       this.#terminate({ kind: 'left' });
     });
     const { meter, clock } = deps;
@@ -332,7 +331,7 @@ export class DhtNode implements NodeService {
     return this.#commands.leave();
   }
 
-  remove(name: string): Promise<LeaveOutcome> {
+  remove(name?: string): Promise<LeaveOutcome> {
     return this.#commands.remove(name);
   }
 

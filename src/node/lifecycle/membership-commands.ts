@@ -1,14 +1,12 @@
 import { findMember } from '../../cluster/ring/placement.ts';
-import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { SYSTEM_LOSS_DETAIL } from '../../kv/repair/system/system-loss.ts';
-import type { Documents } from '../../model/documents/documents.ts';
 import type { JoinOutcome, LeaveOutcome, RecoverOutcome } from '../status/node-service.ts';
 import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
-import { acquireRemovalLease } from './removal-lease.ts';
+import { requestRemoval } from './request-removal.ts';
 import type { StatusReporter } from './status-reporter.ts';
 
 /** Extra time after which a join fails even if the membership state machine has not reported a timeout. */
@@ -22,17 +20,15 @@ const JOIN_GRACE_MS = 2_000;
 export class MembershipCommands {
   readonly #node: NodeContext;
   readonly #status: StatusReporter;
-  readonly #documents: Documents;
   readonly #onLeft: () => void;
   #recoverWaiter: ((outcome: RecoverOutcome) => void) | null = null;
   #joinWaiters: ((outcome: JoinOutcome) => void)[] = [];
   #isLeaving = false;
 
   /** @param onLeft - Called when the node has left the cluster and handed off all its data. */
-  constructor(node: NodeContext, status: StatusReporter, documents: Documents, onLeft: () => void) {
+  constructor(node: NodeContext, status: StatusReporter, onLeft: () => void) {
     this.#node = node;
     this.#status = status;
-    this.#documents = documents;
     this.#onLeft = onLeft;
   }
 
@@ -133,22 +129,25 @@ export class MembershipCommands {
     return { kind: 'leaving' };
   }
 
-  async remove(name: string): Promise<LeaveOutcome> {
-    const { clock } = this.#node.deps;
-    const getLayout = (): Layout => this.#status.requireClusterView().layout;
-    const layout = getLayout();
-    const { refusal } = await this.#status.preview({ kind: 'remove', name });
-    const member = assertDefined(
-      layout.members.find((candidate) => candidate.name === name),
-      'the previewed member',
+  async remove(name?: string): Promise<LeaveOutcome> {
+    const { layout } = this.#status.requireClusterView();
+    const { nodeId: self } = this.#components.store;
+    const member = name === undefined ? findMember(layout, self) : layout.members.find((other) => other.name === name);
+    if (member === undefined) {
+      if (name !== undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Unknown member "${name}".`);
+      return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is not a member of a cluster' };
+    }
+    if (member.state === 'leaving') return { kind: 'leaving' };
+    const { refusal } = await this.#status.preview({ kind: 'remove', name: member.name });
+    if (refusal !== null) return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: refusal };
+    const { clock, log } = this.#node.deps;
+    log.info('Removing member', { member: member.name });
+    const isStopped = (): boolean => this.#node.getTermination() !== null;
+    return await requestRemoval(
+      { driver: this.#components.member.driver, clock, isStopped },
+      member.nodeId,
+      layout.epoch,
     );
-    const rejection =
-      refusal ?? (await acquireRemovalLease({ documents: this.#documents, clock, getLayout }, member.nodeId, layout));
-    if (rejection !== null) return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: rejection };
-    if (member.nodeId === this.#components.store.nodeId) return await this.leave();
-    this.#components.removals.begin(member.nodeId, clock.monotonicNow());
-    this.#node.deps.log.info('Removing member', { member: name });
-    return { kind: 'leaving' };
   }
 
   async recover(acceptDataLoss: boolean, acceptSystemRecordLoss: boolean): Promise<RecoverOutcome> {

@@ -28,7 +28,6 @@ import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 import { createNodePeers, type NodePeers } from './node-peers.ts';
-import { PendingRemovals } from './removals.ts';
 import type { HealthService } from './request-router.ts';
 import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
 
@@ -42,7 +41,6 @@ export interface NodeComponents
   readonly coordinator: Coordinator;
   readonly caller: PeerCaller;
   readonly eventLog: EventLog;
-  readonly removals: PendingRemovals;
   readonly configuration: ConfigurationCheck;
   readonly history: CapacityHistory;
   readonly reporter: LocalReporter;
@@ -138,7 +136,6 @@ export async function assembleNode(
     discovery,
     coordinator: replication.coordinator,
     eventLog: new EventLog(store.bootCount),
-    removals: new PendingRemovals(core.member.driver),
     configuration,
     reporter,
     collector,

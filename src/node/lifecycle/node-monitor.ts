@@ -81,7 +81,6 @@ export class NodeMonitor {
     const slowdown = this.#components.transfers.rate.adjust(
       this.#components.member.membership.getNeighborSlowdown(now),
     );
-    this.#components.removals.resend(now);
     this.#components.history.sampleIfDue();
     this.#components.configuration.logNewProblems();
     const view = this.#components.member.driver.current();

@@ -136,9 +136,15 @@ export interface NodeService extends ReplicaChecker {
   join(seeds: readonly string[]): Promise<JoinOutcome>;
   capacity(): Promise<CapacityView>;
   previewChange(change: ChangeRequest): Promise<ChangePreview>;
-  /** Starts the permanent removal of a member. A live member hands off its data first. */
-  remove(name: string): Promise<LeaveOutcome>;
-  /** Starts handing off this node's data. `view().state` reports the progress. The process exits after the handoff. */
+  /**
+   * Starts the permanent removal of a member, by default this node, if `previewChange` does not reject it. Resolves when
+   * the voters have decided. A live member hands off its data first.
+   */
+  remove(name?: string): Promise<LeaveOutcome>;
+  /**
+   * Starts handing off this node's data, even if fewer members than the replication factor remain. `view().state`
+   * reports the progress. The process exits after the handoff.
+   */
   leave(): Promise<LeaveOutcome>;
   /**
    * Forces a layout of only the surviving nodes after a quorum has been lost permanently. Without `acceptDataLoss`,

@@ -122,7 +122,16 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
       detail: field.text(field.MAX_DETAIL_BYTES),
     },
   },
-  leave: { type: 0x1a, channel: 'control', replies: ['leave-reply'], fields: { nodeId: field.nodeId } },
+  leave: {
+    type: 0x1a,
+    channel: 'control',
+    replies: ['leave-reply'],
+    fields: {
+      nodeId: field.nodeId,
+      /** The only epoch in which the request applies (L14), or null for a forced leave. */
+      checkedEpoch: field.optional(field.u64),
+    },
+  },
   'leave-reply': { type: 0x1b, fields: { state: field.oneOf(['accepted', 'gone', 'rejected']) } },
   /** Asks a voter to update the layout of `epoch` (L13). The sender learns the outcome from the next layout. */
   'layout-update': {

@@ -283,7 +283,7 @@ export class LocalCluster implements ChaosCluster {
   async leave(ordinal: number, timeoutMs: number): Promise<void> {
     const pod = this.#statefulSet.pod(ordinal);
     pod.isLeaving = true;
-    await pod.node.requestAdmin('/v1/node/leave', { method: 'POST' });
+    await pod.node.requestAdmin('/v1/node/leave?force=true', { method: 'POST' });
     await waitUntil(() => Promise.resolve(!pod.isLeaving), timeoutMs, `${pod.node.name} has left`);
   }
 

@@ -52,7 +52,7 @@ export class ProcessRing implements ExerciseRing {
   }
 
   async leave(name: string): Promise<void> {
-    await this.#getNode(name).requestAdmin('/v1/node/leave', { method: 'POST' });
+    await this.#getNode(name).requestAdmin('/v1/node/leave?force=true', { method: 'POST' });
   }
 
   async kill(name: string): Promise<void> {

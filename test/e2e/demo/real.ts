@@ -156,7 +156,7 @@ async function waitForRebalance(nodeCount: number): Promise<void> {
 }
 
 async function leave(node: RealNode): Promise<void> {
-  await node.requestAdmin('/v1/node/leave', { method: 'POST' });
+  await node.requestAdmin('/v1/node/leave?force=true', { method: 'POST' });
   const exitCode = await Promise.race([node.exited, sleep(REBALANCE_TIMEOUT_MS, -1)]);
   check(exitCode === 0, 'the leaving node exits with code 0');
 }

@@ -1,8 +1,6 @@
 /** Operator commands for removing members and for reporting streaming throughput. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { Documents } from '../../../src/model/documents/documents.ts';
-import { REMOVAL_LEASE_NAME } from '../../../src/model/documents/reserved-names.ts';
 import { buildStreamingPut } from '../../support/builders.ts';
 import { runOnNodes } from './run-scenario.ts';
 
@@ -16,16 +14,15 @@ test.each([true, false])('removes a member without data loss (member up: %j)', a
     const { service } = scenario.getInstance(adminNode);
     if (!isUp) {
       removedNode.crash();
-      await scenario.waitUntil(
-        () => service.ring().members.some(({ name, liveness }) => name === removedNode.name && liveness === 'down'),
-        'the member is marked down',
-      );
+      const isDown = (): boolean =>
+        service.ring().members.some(({ name, liveness }) => name === removedNode.name && liveness === 'down');
+      expect(await scenario.sim.waitUntil(isDown, 60_000, 100)).toBe(true);
     }
     // `refusal` is the API's field name for the reason that a change would be rejected.
     expect(await service.previewChange({ kind: 'remove', name: removedNode.name })).toMatchObject({ refusal: null });
     expect(await service.remove(removedNode.name)).toEqual({ kind: 'leaving' });
     await scenario.waitUntil(
-      () => service.ring().members.length === NODE_NAMES.length - 1 && service.ring().phase === 'stable',
+      () => scenario.getInstance(adminNode).layout()?.members.length === NODE_NAMES.length - 1,
       () => JSON.stringify(service.ring().members),
     );
     await scenario.waitUntil(() => removedNode.instance() === null, 'the removed node has exited');
@@ -62,17 +59,21 @@ test('a newly joined node reports its streaming throughput, including large obje
   });
 });
 
-// Each request holds the index of the node that receives it and the index of the member to remove.
-test.each<[string, [number, number], [number, number]]>([
+// Each request holds the index of the node that receives it and the index of the member to remove, if it names one.
+test.each<[string, [number, number?], [number, number?]]>([
   ['one node', [0, 2], [0, 3]],
   ['one node that is itself removed', [0, 0], [0, 3]],
   ['two nodes', [0, 2], [1, 3]],
   ['the two removed nodes', [2, 2], [3, 3]],
+  ['two leaving nodes', [2], [3]],
+  ['a leaving node and another', [2], [0, 3]],
 ])('accepts only one of two concurrent removals through %s', async (_, first, second) => {
   await runOnNodes(4, async (scenario, nodes) => {
     const getService = (index: number) => scenario.getInstance(assertDefined(nodes[index], 'node')).service;
     const outcomes = await Promise.all(
-      [first, second].map(([via, member]) => getService(via).remove(assertDefined(NODE_NAMES[member], 'name'))),
+      [first, second].map(([via, member]) =>
+        getService(via).remove(member === undefined ? undefined : NODE_NAMES[member]),
+      ),
     );
     expect(outcomes.map(({ kind }) => kind).sort()).toEqual(['failed', 'leaving']);
     await scenario.waitUntil(() => getService(1).ring().members.length < 4, 'a member has been removed');
@@ -99,15 +100,9 @@ test('accepts the next removal as soon as the previous one has finished', async 
   });
 });
 
-test('a removal that never started blocks other removals only until its lease expires', async () => {
-  await runOnNodes(4, async (scenario, [node]) => {
+test('rejects a leave that would leave fewer nodes than the replication factor', async () => {
+  await runOnNodes(3, async (scenario, [node]) => {
     const { service } = scenario.getInstance(assertDefined(node, 'node'));
-    const nodeId = service.ring().members.find(({ name }) => name === 'node:3')?.nodeId;
-    const writeLease = (expiresAtMs: number): Promise<boolean> =>
-      new Documents(service.objects).write(REMOVAL_LEASE_NAME, { nodeId, expiresAtMs }, { kind: 'none' });
-    await writeLease(Number.MAX_SAFE_INTEGER);
-    expect(await service.remove('node:4')).toMatchObject({ detail: 'node:3 is being removed. Wait for it to finish.' });
-    await writeLease(0);
-    expect(await service.remove('node:4')).toEqual({ kind: 'leaving' });
+    expect(await service.remove()).toMatchObject({ kind: 'failed', detail: expect.stringContaining('Only 2 nodes') });
   });
 });

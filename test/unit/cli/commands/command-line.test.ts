@@ -301,6 +301,9 @@ describe('cluster commands', () => {
     expect(adapters.stdout).toBe('h:1 is serving in layout 2.\n');
     await run(['leave'], { DHT_ADMIN_URL: 'http://x:5' });
     expect(adapters.requests[1]).toMatchObject({ url: 'http://x:5/v1/node/leave', headers: {} });
+    await run(['leave', '--force'], { DHT_ADMIN_URL: 'http://x:5' });
+    expect(adapters.requests[2]).toMatchObject({ url: 'http://x:5/v1/node/leave?force=true' });
+    expect(await run(['leave', 'b:2', '--force'])).toBe(EXIT.USAGE);
   });
 
   test('leave accepts a member name and supports --dry-run', async () => {

@@ -274,7 +274,13 @@ describe('leaving', () => {
       cluster.node(a).disk.layout?.members.some((member) => member.name === d && member.state === 'member') === true;
     expectWithin(cluster, 5000, () => isMember() && cluster.checkNeighbors([a, b, c, d]).length === 0);
     for (const [i, name] of [a, b, c].entries())
-      cluster.dispatch(name, { kind: 'request', id: 1_000_000 + i, from, epoch, request: { kind: 'leave', nodeId } });
+      cluster.dispatch(name, {
+        kind: 'request',
+        id: 1_000_000 + i,
+        from,
+        epoch,
+        request: { kind: 'leave', nodeId, checkedEpoch: null },
+      });
     expect(cluster.run(cluster.nowMs + 5000, () => !isMember())).toBe(false);
   });
 

@@ -227,7 +227,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     state: fc.constantFrom('accepted' as const, 'member' as const, 'rejected' as const),
     detail: text,
   }),
-  leave: fc.record({ kind: literal('leave'), nodeId }),
+  leave: fc.record({ kind: literal('leave'), nodeId, checkedEpoch: orNull(epoch) }),
   'leave-reply': fc.record({
     kind: literal('leave-reply'),
     state: fc.constantFrom('accepted' as const, 'gone' as const, 'rejected' as const),
