@@ -39,6 +39,13 @@ export class LocationSync {
     this.#location = { advertise: self.advertise, zone, machine };
   }
 
+  /** Whether the layout lists this node under another address. */
+  get hasMoved(): boolean {
+    const { layoutState, options } = this.#deps;
+    const ownEntry = layoutState.layout === null ? undefined : findMember(layoutState.layout, options.self.nodeId);
+    return ownEntry !== undefined && ownEntry.advertise !== options.self.advertise;
+  }
+
   /** A request is valid for one epoch, so a new layout makes the next one due. */
   onLayoutChanged(): void {
     this.#nextAttemptAt = null;
@@ -56,7 +63,7 @@ export class LocationSync {
     const ownEntry = layout === null ? undefined : findMember(layout, nodeId);
     if (layout === null || ownEntry === undefined || isSameLocation(ownEntry, this.#location)) return;
     if (this.#nextAttemptAt !== null && !isAtOrAfter(now, this.#nextAttemptAt)) return;
-    const others = ownEntry.advertise === this.#location.advertise ? [] : this.#listMovedPeers(layout, now);
+    const others = this.hasMoved ? this.#listMovedPeers(layout, now) : [];
     if (others === null) return;
     this.#nextAttemptAt = plusMs(now, options.times.retryMs);
     leader.requestUpdate(layout.epoch, { ...EMPTY_UPDATE, locations: [{ nodeId, ...this.#location }, ...others] }, now);

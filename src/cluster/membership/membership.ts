@@ -356,6 +356,8 @@ export class Membership {
       case 'who-are-you':
         return this.#bootstrap.replyToDiscovery(id, layout, now);
       case 'find-successor': {
+        // An outdated address could send the joining node to the cluster of which this one is a copy.
+        if (this.#locationSync.hasMoved) return this.#reply(id, buildNotReadyFault('has not recorded its new address'));
         const node =
           layout === null ? null : findSuccessor(layout, request.position, this.#failureDetector.unreachable);
         if (node === null) return this.#reply(id, buildNotReadyFault('is not in a cluster'));

@@ -36,13 +36,9 @@ export interface CorruptLogStartupOptions {
 
 export interface CorruptNode {
   readonly nodeId: NodeId;
-  /** Member addresses from the last readable layout, plus the seeds. */
+  /** The seeds and, unless the node has moved, the member addresses from the last readable layout. */
   readonly addresses: readonly string[];
-  /**
-   * Whether the node has a new address. It may then be a copy, and the addresses in a layout may lead to the original
-   * cluster, so it contacts only its seeds and their peers.
-   */
-  readonly hasMoved?: boolean;
+  readonly advertise: string;
 }
 
 export type CorruptLogDecision =
@@ -73,7 +69,9 @@ export async function decideCorruptLogStartup(
       : layout === null
         ? NO_MEMBER_REACHABLE
         : describeQuorumLoss(layout, node.nodeId, liveNodeIds);
-    const others = node.hasMoved
+    // A moved node may be a copy, and the addresses in the layout may then lead to the original cluster.
+    const hasMoved = layout?.members.some((m) => m.nodeId === node.nodeId && m.advertise !== node.advertise) === true;
+    const others = hasMoved
       ? [...addresses, ...(await fetchPeers(deps, options, addresses))]
       : (layout?.members ?? []).filter(({ nodeId }) => nodeId !== node.nodeId).map(({ advertise }) => advertise);
     if (layout !== null && blocker === null) return { kind: 'replace-identity', rejoinSeeds: [...new Set(others)] };

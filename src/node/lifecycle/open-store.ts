@@ -189,14 +189,14 @@ async function queryCluster(
     { clock, random: random.fork('question peers'), network, meters, local, handler },
     tuning.peer,
   );
-  const hasMoved = corruptStore.addresses.length > 0 && !corruptStore.addresses.includes(advertise);
+  const hasMoved = !corruptStore.addresses.includes(advertise);
   const addresses = [...new Set([...(hasMoved ? [] : corruptStore.addresses), ...options.join])].filter(
     (candidate) => candidate !== advertise && (hasMoved || candidate !== name),
   );
   const decision = await decideCorruptLogStartup({ caller, clock }, tuning.corruptLogStartup, {
     nodeId: corruptStore.nodeId,
     addresses,
-    hasMoved,
+    advertise,
   });
   await caller.stop();
   return decision;

@@ -275,7 +275,8 @@ describe('a copy of a running cluster', () => {
     await cluster.bootstrap(ABC);
     await cluster.copyDisks(['c']);
     await cluster.restartAll(ABC);
-    await cluster.restartAll(ABC);
+    // Peers persist each other's boot counts with their next write.
+    await cluster.write(await cluster.restartAll(ABC), 'before');
     await cluster.stop();
     await cluster.copyDisks(['a', 'b']);
     const originals = await cluster.restartAll(ABC);

@@ -25,7 +25,11 @@ async function decideStartup(layoutsByPeer: Readonly<Record<string, Layout | nul
   } as unknown as PeerCaller;
   const options = { waitMs: 1_000, retryMs: 100, callTimeoutMs: 100 };
   const addresses = MEMBERS.slice(1).map(({ advertise }) => advertise);
-  const decision = decideCorruptLogStartup({ caller, clock }, options, { nodeId: toSortableNodeId('a'), addresses });
+  const decision = decideCorruptLogStartup({ caller, clock }, options, {
+    nodeId: toSortableNodeId('a'),
+    advertise: MEMBERS[0]?.advertise ?? '',
+    addresses,
+  });
   let isDecided = false;
   void decision.then(() => (isDecided = true));
   while (!isDecided) {

@@ -1,0 +1,27 @@
+/**
+ * Mutants of the checks that keep a restored copy of a cluster away from its original.
+ * Each entry is [description of the bug, original code, replacement].
+ */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const UNIT_TESTS = ['test/unit/rpc/peer/address-book.test.ts'];
+const SIMULATIONS = ['test/simulation/cluster/address-changes.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/rpc/peer/address-book.ts', UNIT_TESTS, [
+    ['a member is accepted at any address', 'isIntroduced || peer.advertise === listed', 'true'],
+    ['a moved node dials the addresses in its layout', '!(this.hasMoved || this.#avoided.has(address))', 'true'],
+    ['a copy trusts outdated seeds', 'if (!this.#isCopy) this.#avoided', 'this.#avoided'],
+    ['a copy accepts the original cluster', 'this.#isCopy && this.#avoided.has(peer.advertise)', 'false'],
+    ['an outdated process takes over an address', 'peer.bootCount <= contact.bootCount', 'false'],
+  ]),
+  ...createMutants('src/cluster/membership/location-sync.ts', SIMULATIONS, [
+    ['absent members keep their old addresses', 'this.hasMoved ? this.#listMovedPeers(layout, now) : []', '[]'],
+  ]),
+  ...createMutants('src/node/lifecycle/corrupt-log-startup.ts', SIMULATIONS, [
+    ['a corrupt copy rejoins through the old addresses', 'const others = hasMoved', 'const others = false'],
+  ]),
+  ...createMutants('src/cluster/membership/membership.ts', SIMULATIONS, [
+    ['a joining node is sent to an old address', 'if (this.#locationSync.hasMoved)', 'if (false)'],
+  ]),
+];
