@@ -3,9 +3,11 @@ import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { buildNodeDashboard } from './node.ts';
 import { buildOverviewDashboard } from './overview.ts';
 import { buildRingDashboard } from './ring.ts';
+import { buildS3Dashboard } from './s3.ts';
 
 export const buildDashboards = (): readonly Dashboard[] => [
   buildOverviewDashboard(),
+  buildS3Dashboard(),
   buildRingDashboard(),
   buildNodeDashboard(),
 ];

@@ -46,14 +46,6 @@ export function buildJobsRow(): Row {
         queries: [query(`sum by (instance) (${selector('dht_jobs_outbox_events')})`, '{{instance}}')],
       }),
       timeSeries({
-        title: 'Bucket replication',
-        unit: 'ops',
-        description:
-          'Objects copied to or deleted at replication targets. Skipped objects are missing from the copy. The lag ' +
-          'is the outbox series of "Oldest due item".',
-        queries: [query(`sum by (result) (${rate('dht_jobs_bucket_replication_total')})`, '{{result}}')],
-      }),
-      timeSeries({
         title: 'Lifecycle and usage scan rate',
         unit: 'ops',
         description: 'Records that each node reads from its own token ranges, throttled to about 2,500 per second.',

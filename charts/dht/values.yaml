@@ -352,6 +352,8 @@ metrics:
   annotations: false
   # -- Exports per-peer suspicion level and last contact time. The series count is quadratic in the cluster size.
   perPeer: false
+  # -- Exports the size of this many of the largest buckets by name. Anyone who can reach the admin port can read them.
+  buckets: 0
   podMonitor:
     # -- Creates a Prometheus Operator PodMonitor.
     enabled: false

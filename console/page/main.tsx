@@ -5,6 +5,7 @@ import type { SessionJson as Session } from '../../src/common/domain/api-types.t
 import { fetchJson, sendJson, session, formatError } from './api.ts';
 import { Buckets } from './buckets.tsx';
 import { DeletedObjects } from './deleted-objects.tsx';
+import { Metrics } from './metrics.tsx';
 import { ObjectBrowser } from './object-browser.tsx';
 import { ToastRegion, showErrorToast } from './toast.tsx';
 import { Users } from './users.tsx';
@@ -103,7 +104,7 @@ function Console({
   const views = {
     files: 'Buckets',
     ...(hasRole('own') && { people: 'Users' }),
-    ...(hasRole('see') && { ring: 'Cluster' }),
+    ...(hasRole('see') && { ring: 'Cluster', metrics: 'Metrics' }),
   };
   const [, route = '', ...parts] = hash.split('/');
   // The URL may be left over from another user's session and name a view that this user cannot access.
@@ -140,6 +141,7 @@ function Console({
       <main>
         {view === 'people' && <Users />}
         {view === 'ring' && <Cluster isOperator={isOperator} />}
+        {view === 'metrics' && <Metrics isAdmin={hasRole('own')} />}
         {view === 'files' &&
           (bucket === '' ? (
             <Buckets mayCreate={hasRole('own') || user?.mayCreateBuckets === true} />

@@ -337,6 +337,8 @@ spec:
               value: /etc/dht/cluster/tokens
             - name: DHT_METRICS_PER_PEER
               value: "false"
+            - name: DHT_METRICS_BUCKETS
+              value: "0"
             - name: DHT_LOG_LEVEL
               value: info
             - name: DHT_LOG_FORMAT

@@ -31,6 +31,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_peer_', 'Peers'],
   ['dht_storage_', 'Storage'],
   ['dht_jobs_', 'Background jobs'],
+  ['dht_bucket_', 'Buckets'],
   ['dht_fsck_', 'Object checks (`dht fsck`)'],
   ['dht_kubernetes_', 'Kubernetes'],
 ];

@@ -14,9 +14,11 @@ import {
   createExpressApp,
   requireRole,
 } from './http/express-app.ts';
+import { OperationMetrics, type OperationMetricsDeps } from './http/operation-metrics.ts';
 import { closeOnRevocation } from './http/revocation.ts';
 import { ObjectRoutes, type ObjectRoutesOptions } from './v1/objects/object-routes.ts';
 import { serveOpenApi } from './openapi-document.ts';
+import { OPERATION_NAMES } from './s3/s3-operations.ts';
 import type { S3Service } from './s3/s3-request.ts';
 import { S3Routes } from './s3/s3-routes.ts';
 import { addConfigRoutes, type ConfigRoutesDeps } from './v1/config-routes.ts';
@@ -24,7 +26,8 @@ import { addKmsRoutes, type KmsRoutesDeps } from './v1/kms-routes.ts';
 import { addReplicationRoutes } from './v1/replication-routes.ts';
 import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
 
-export interface GatewayDeps extends AdmissionDeps, UserRoutesDeps, KmsRoutesDeps, ConfigRoutesDeps {
+export interface GatewayDeps
+  extends AdmissionDeps, OperationMetricsDeps, UserRoutesDeps, KmsRoutesDeps, ConfigRoutesDeps {
   /** Returns null while the node is starting. */
   readonly service: () => S3Service | null;
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
@@ -34,7 +37,7 @@ export interface GatewayDeps extends AdmissionDeps, UserRoutesDeps, KmsRoutesDep
 export type GatewayOptions = AdmissionOptions & ObjectRoutesOptions & { readonly version: string };
 
 export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): RequestListener {
-  const admission = new Admission(deps, options);
+  const admission = new Admission(deps, new OperationMetrics(deps, OPERATION_NAMES), options);
   const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
   const s3 = new S3Routes({ ...deps, admission });
   const app = createExpressApp(deps.requestIds);

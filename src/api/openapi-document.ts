@@ -88,6 +88,9 @@ const SCHEMAS = {
   Explanation: api.explanationSchema,
   FsckPage: api.fsckPageSchema,
   FsckResults: api.fsckResultsSchema,
+  FsckSummary: api.fsckSummarySchema,
+  Activity: api.activitySchema,
+  ReplicationLag: api.replicationLagSchema,
   Listing: api.listPageSchema,
   User: api.userSchema,
   UserList: api.userListSchema,
@@ -594,6 +597,24 @@ const STATUS_PATHS: Paths = {
         404: problemResponse('The prefix matches neither a bucket nor an object.'),
         503: problemResponse('The keys cannot be listed, because a token range has no quorum or the node is starting.'),
       },
+    },
+  },
+  '/v1/activity': {
+    get: {
+      summary: 'Get the requests of the last 15 minutes and the replication lag, for the whole cluster',
+      responses: { 200: jsonResponse('Request counts, errors and latency by S3 operation.', 'Activity') },
+    },
+  },
+  '/v1/activity/replication': {
+    get: {
+      summary: 'Get the lag of each replicated bucket (requires the admin role, "own")',
+      responses: { 200: jsonResponse('The replicated buckets.', 'ReplicationLag') },
+    },
+  },
+  '/v1/fsck/summary': {
+    get: {
+      summary: 'Get the stored results of dht fsck, without names',
+      responses: { 200: jsonResponse('The counts of the last run, and of the known damage.', 'FsckSummary') },
     },
   },
   '/v1/fsck/results': {

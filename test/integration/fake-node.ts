@@ -259,6 +259,11 @@ export class FakeNode implements NodeService {
     return Promise.resolve(this.recoverOutcome);
   }
 
+  fetchActivity(): ReturnType<NodeService['fetchActivity']> {
+    const backlogs = [{ bucket: 'secret-bucket', items: 2, ageMs: 3000 }];
+    return Promise.resolve({ requests: [], backlogs, missingNodes: [] });
+  }
+
   capacity(): Promise<CapacityView> {
     return Promise.resolve({ history: [], firstFull: null, members: [{ name: 'localhost:7400', capacity: null }] });
   }

@@ -181,6 +181,9 @@ describe('admin port with bearer tokens', () => {
     '/v1/ring',
     '/v1/ring/lookup?name=secret.txt',
     '/v1/fsck',
+    '/v1/activity',
+    '/v1/activity/replication',
+    '/v1/fsck/summary',
     '/v1/fsck/results',
     '/v1/ring/capacity',
     '/v1/ring/preview?add=',
@@ -237,6 +240,22 @@ describe('admin port with bearer tokens', () => {
     }
     expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer(ANNA_TOKEN) })).toBe(401);
     expect(await getStatus('/v1/node/leave', { method: 'POST', ...bearer(OPERATOR_TOKEN) })).toBe(202);
+  });
+
+  test('shows viewers the replication lag and the fsck counts, but no bucket names', async () => {
+    await start(OPERATOR_TOKEN);
+    const counts = { versions: 7, bytes: 3, damaged: 1, unavailable: 0, unverifiable: 0, underReplicated: 0 };
+    const findings = [{ name: 'secret-bucket/key', versionId: 'null', cause: 'part-missing' }];
+    const report = { prefix: 'secret-bucket/', isDeep: true, durationMs: 5, inconclusive: 0, findings, ...counts };
+    const post = { method: 'POST', body: JSON.stringify(report) };
+    expect(await getStatus('/v1/fsck/results', { ...post, ...bearer(ANNA_TOKEN) })).toBe(401);
+    expect(await getStatus('/v1/fsck/results', { ...post, ...bearer(OPERATOR_TOKEN) })).toBe(200);
+    const read = async (path: string): Promise<unknown> => (await fixture.fetchAdmin(path, bearer(ANNA_TOKEN))).json();
+    const bodies = [await read('/v1/activity'), await read('/v1/fsck/summary')];
+    expect(bodies).toMatchObject([{ replication: { pendingKeys: 2, lagSeconds: 3 } }, { damaged: 1 }]);
+    expect(JSON.stringify(bodies)).not.toContain('secret');
+    expect(await getStatus('/v1/activity/replication', bearer(ANNA_TOKEN))).toBe(401);
+    expect(await getStatus('/v1/activity/replication', bearer(OPERATOR_TOKEN))).toBe(200);
   });
 
   test('shows object keys and digests only to administrators', async () => {

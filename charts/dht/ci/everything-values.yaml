@@ -28,6 +28,7 @@ podDisruptionBudget: { unhealthyPodEvictionPolicy: IfHealthyBudget }
 topologySpread: { hostname: hard, zone: soft }
 metrics:
   perPeer: true
+  buckets: 20
   annotations: true
   podMonitor: { enabled: true, labels: { release: prometheus } }
   prometheusRule: { enabled: true, labels: { release: prometheus }, alertLabels: { team: storage }, disabled: [DhtStorageSlow], overrides: { DhtTargetDown: { for: 10m, severity: critical } } }

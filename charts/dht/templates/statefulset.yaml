@@ -236,6 +236,8 @@ spec:
             {{- end }}
             - name: DHT_METRICS_PER_PEER
               value: {{ .Values.metrics.perPeer | quote }}
+            - name: DHT_METRICS_BUCKETS
+              value: {{ .Values.metrics.buckets | default 0 | quote }}
             - name: DHT_LOG_LEVEL
               value: {{ .Values.logging.level }}
             - name: DHT_LOG_FORMAT

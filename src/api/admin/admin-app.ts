@@ -53,6 +53,7 @@ import {
   removeMemberBody,
 } from '../request-schemas.ts';
 import { parseObjectName } from '../v1/objects/object-name.ts';
+import { addActivityRoutes } from './activity-routes.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
 import { createHealthChecks, type HealthDeps } from './health.ts';
@@ -122,6 +123,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   addStatusRoutes(app.router, deps);
   addManagementRoutes(app.router, deps);
   addFsckResultRoutes(app.router, deps);
+  addActivityRoutes(app.router, deps);
   app.use(requireViewer);
   addFallbackHandlers(app, deps);
   return app;

@@ -16,6 +16,7 @@ import { createDisconnectResult, type AuditFields } from './audit-log.ts';
 import { getContentLength, hasRequestBody } from './body-collector.ts';
 import { Exchange, type ExchangeDeps } from './exchange.ts';
 import { GatewayMetrics, type Route } from './gateway-metrics.ts';
+import type { OperationMetrics } from './operation-metrics.ts';
 import type { RequestIds } from './request-ids.ts';
 import { RequestSlots } from './request-slots.ts';
 import { ResponseMemory } from './response-memory.ts';
@@ -56,6 +57,8 @@ export interface AdmissionOptions {
 /** The API-specific handling of one request. `reject`, `serve` and `onError` must each send the response. */
 export interface AdmissionHandler {
   readonly route: Route;
+  /** The operation for the metrics, if it is known in advance. */
+  readonly operation?: string;
   /** Returns the audit log fields. Called before authentication, so that rejected requests are logged too. */
   describe?(): AuditFields;
   reject(exchange: Exchange, rejection: AuthRejection | 'overload'): void;
@@ -70,7 +73,7 @@ export class Admission {
   readonly #uploadSlots: RequestSlots;
   readonly #limiter: ConcurrencyLimiter;
 
-  constructor(deps: AdmissionDeps, options: AdmissionOptions) {
+  constructor(deps: AdmissionDeps, operations: OperationMetrics, options: AdmissionOptions) {
     this.#deps = deps;
     const { clock, log } = deps;
     this.#requestSlots = new RequestSlots(clock, options.requestsMax);
@@ -88,6 +91,7 @@ export class Admission {
       clock,
       log,
       metrics,
+      operations,
       responseMemory: new ResponseMemory(),
       listingSemaphore,
       bulkWrites,
@@ -99,6 +103,7 @@ export class Admission {
     const audit = this.#deps.access.beginAudit(req);
     audit?.set(handler.describe?.() ?? {});
     const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: handler.route });
+    if (handler.operation !== undefined) exchange.operation = handler.operation;
     const completion = runWithRevocationChecks(req, () => this.#admit(exchange, handler)).catch((error: unknown) =>
       handler.onError(exchange, error),
     );

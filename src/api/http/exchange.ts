@@ -14,6 +14,7 @@ import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { compactBuffer } from './chunk-queue.ts';
 import type { GatewayMetrics, Route } from './gateway-metrics.ts';
 import { KeepAlive, type KeepAliveOptions } from './keep-alive.ts';
+import { UNKNOWN_OPERATION, type OperationMetrics } from './operation-metrics.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
 import type { EvictableRequest } from './request-slots.ts';
 import { SMALL_RESPONSE_BYTES, type ResponseMemory } from './response-memory.ts';
@@ -23,6 +24,7 @@ export interface ExchangeDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: GatewayMetrics;
+  readonly operations: OperationMetrics;
   readonly responseMemory: ResponseMemory;
   /** Limits the total number of entries in listings that are being built. */
   readonly listingSemaphore: FairSemaphore;
@@ -61,6 +63,8 @@ export class Exchange implements EvictableRequest {
   readonly requestId: string;
   /** Undefined if auditing is off. */
   readonly audit: RequestAudit | undefined;
+  /** The name of the S3 operation, for the metrics. */
+  operation: string = UNKNOWN_OPERATION;
   /** The authenticated user name, or null for an anonymous request. */
   user: string | null = null;
   /** Security headers for the response, as alternating names and values. */
@@ -288,13 +292,10 @@ export class Exchange implements EvictableRequest {
   }
 
   recordCompletion(status: number): void {
-    this.#deps.metrics.recordResponse(
-      this.#route,
-      this.req.method ?? '',
-      status,
-      elapsedMs(this.#receivedAt, this.#deps.clock.monotonicNow()),
-      this.#bytes,
-    );
+    const { metrics, operations, clock } = this.#deps;
+    const durationMs = elapsedMs(this.#receivedAt, clock.monotonicNow());
+    metrics.recordResponse(this.#route, this.req.method ?? '', status, durationMs, this.#bytes);
+    operations.record(this.operation, status, durationMs / 1000);
   }
 
   sendProblem(code: ErrorCode, detail: string, extras: ProblemExtras = {}): void {

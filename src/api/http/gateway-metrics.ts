@@ -1,6 +1,6 @@
+import { LATENCY_BOUNDS_SECONDS } from '../../common/domain/activity.ts';
 import { declareLabels, type Counter, type Gauge, type Histogram, type Meter } from '../../common/ports/meter.ts';
 
-const DURATION_BUCKETS_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 /** 1 KiB to 16 GiB. */
 const SIZE_BUCKETS = Array.from({ length: 13 }, (_, i) => 1024 * 4 ** i);
 export const OBJECT_ROUTE = '/v1/objects/{name}';
@@ -77,7 +77,7 @@ export class GatewayMetrics {
       help: 'Time from receiving the request headers to the end of the response.',
       labelNames: ['method', 'route'],
       initial: ROUTES.flatMap((route) => Object.keys(STATUSES[route]).map((method) => ({ method, route }))),
-      buckets: DURATION_BUCKETS_SECONDS,
+      buckets: LATENCY_BOUNDS_SECONDS,
     });
     this.#requestSizes = meter.histogram({
       name: 'dht_gateway_request_size_bytes',

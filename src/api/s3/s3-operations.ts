@@ -465,6 +465,8 @@ const UNIMPLEMENTED_SUBRESOURCES = {
   '/BUCKET/KEY': ['annotation', 'encryption', 'part', 'renameObject', 'restore', 'select', 'torrent'],
 };
 
+export const OPERATION_NAMES: readonly string[] = [...new Set(OPERATIONS.map(({ name }) => name))];
+
 const OPERATIONS_BY_ROUTE = new Map(OPERATIONS.map((operation) => [operation.route, operation]));
 const UNIMPLEMENTED_PATHS = new Set(
   Object.entries(UNIMPLEMENTED_SUBRESOURCES).flatMap(([path, names]) => names.map((name) => `${path}?${name}`)),

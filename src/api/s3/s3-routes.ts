@@ -8,6 +8,7 @@ import type { Action } from '../../model/access/actions.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { RequestIdentity, AuthRejection } from '../http/authenticator.ts';
 import type { Admission } from '../http/admission.ts';
+import type { AuditFields } from '../http/audit-log.ts';
 import { hasRequestBody, discardBody } from '../http/body-collector.ts';
 import type { Exchange } from '../http/exchange.ts';
 import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
@@ -45,15 +46,19 @@ export class S3Routes {
     const hostBucket = this.#deps.hostBucket(req);
     if (!path.startsWith('/') || (hostBucket === '' && isApiPath(path))) return false;
     const isObjectRequest = hostBucket === '' ? path.indexOf('/', 1) > 0 && !/^\/[^/]*\/$/.test(path) : path !== '/';
+    const describe = (): AuditFields =>
+      describeS3Request(
+        req.method ?? '',
+        () => parseAddress(path, hostBucket),
+        () => ({ headers: req.headers, query: parseQuery(query) }),
+      );
     this.#deps.admission.begin(req, res, {
       route: isObjectRequest ? S3_OBJECT_ROUTE : S3_BUCKET_ROUTE,
-      describe: () =>
-        describeS3Request(
-          req.method ?? '',
-          () => parseAddress(path, hostBucket),
-          () => ({ headers: req.headers, query: parseQuery(query) }),
-        ),
-      reject: sendRejection,
+      describe,
+      reject: (exchange, rejection) => {
+        exchange.operation = describe().operation ?? exchange.operation;
+        sendRejection(exchange, rejection);
+      },
       onError: sendError,
       serve: async (exchange, identity) => {
         try {
@@ -87,6 +92,7 @@ export class S3Routes {
       ),
     );
     const operation = findOperation(exchange.req.method ?? '', address, rawRequest);
+    exchange.operation = operation.name;
     const { handler } = operation;
     if (handler.scope === 'service') {
       const request = rawRequest.restrictTo(operation, encodedQuery);

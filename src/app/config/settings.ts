@@ -282,6 +282,11 @@ export const settingsSchema = z.object({
       'overwrites and deletes still succeed.',
     defaultText: "half of the container's or machine's memory",
   }),
+  metricsBuckets: setting(integer(0, 1000), 0, {
+    help:
+      'Export the size and object count of this many of the largest buckets by name. Anyone who can reach the admin ' +
+      'port can read them. Set the same value on all nodes.',
+  }),
   metricsPerPeer: setting(BOOLEAN, false, {
     help:
       'Export the suspicion level and time since last contact for each peer. In a cluster of n nodes, each of ' +

@@ -5,6 +5,7 @@ import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
 import { findTokenKey, type BearerToken } from '../../api/http/bearer-tokens.ts';
+import { RequestHistory } from '../../api/http/request-history.ts';
 import type { S3Service } from '../../api/s3/s3-request.ts';
 import { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
 import { MAX_RANGE_BYTES } from '../../model/bucket-replication/target-client.ts';
@@ -20,6 +21,7 @@ import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
+import { BucketMetrics } from '../../model/jobs/bucket-metrics.ts';
 import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
@@ -47,6 +49,7 @@ export interface GatewayServices extends S3Service {
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
   readonly configBackup: ConfigBackup;
+  readonly requestHistory: RequestHistory;
   /** Returns the keys that wrap the keyring, the active one first. */
   readonly wrappingKeys: () => readonly Buffer[];
   /** Returns the keys that may have wrapped the keyring before the cluster had a secret. */
@@ -99,6 +102,7 @@ export function createGatewayServices(
     },
     createJobsOptions(settings.lifecycleDay * 1000),
   );
+  new BucketMetrics({ registers, localReplica, clock, meter }, settings.metricsBuckets);
   const identities = new Identities({
     documents,
     keyring,
@@ -143,6 +147,7 @@ export function createGatewayServices(
     kmsKeys,
     wrappingKeys,
     formerKeys,
+    requestHistory: new RequestHistory(clock),
     region: settings.s3Region,
     findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
     getDisplayName: (id) => identities.getDisplayName(id),

@@ -130,7 +130,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
 
   const node = await startNode(
     { ...settings, bootstrapExpect },
-    { clock, random, log, meter, connections, installation, secret },
+    { clock, random, log, meter, connections, installation, secret, services },
     (detail) => {
       state.blockedReason = detail;
     },
@@ -258,11 +258,12 @@ interface StartDeps {
   readonly connections: ConnectionLimits;
   readonly installation: Installation | null;
   readonly secret: ClusterSecret | null;
+  readonly services: GatewayServices;
 }
 
 async function startNode(
   settings: NodeSettings,
-  { clock, random, log, meter, connections, installation, secret }: StartDeps,
+  { clock, random, log, meter, connections, installation, secret, services }: StartDeps,
   onStartupBlocked: (detail: string | null) => void,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
@@ -276,6 +277,10 @@ async function startNode(
     log,
     meter,
     loopDelayMs: () => loopDelay.readAndReset().p99Ms,
+    getActivity: () => ({
+      requests: services.requestHistory.listSamples(),
+      backlogs: services.store.jobs.listReplicationBacklogs(),
+    }),
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
   };

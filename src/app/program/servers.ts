@@ -256,6 +256,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       requestIds,
       access,
       hostBucket,
+      requestHistory: services.requestHistory,
       service: () => (state.node === null ? null : service),
       identities: () => (state.node === null ? null : services.identities),
       kmsKeys: () => (state.node === null ? null : services.kmsKeys),

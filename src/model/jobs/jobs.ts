@@ -2,6 +2,7 @@
  * The object model's background jobs. Crash recovery, the outbox and garbage collection find their work through the
  * `work` bit of local registers. Lifecycle rules, usage and the orphan check share one scan of the node's own ranges.
  */
+import { MAX_BACKLOG_BUCKETS, type ReplicationBacklog } from '../../common/domain/activity.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -11,6 +12,7 @@ import type { Meter } from '../../common/ports/meter.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
+import { REPLICATION_SUBSCRIPTION } from '../buckets/replication-rules.ts';
 import { readAllUsage, readUsage, type UsageLookup } from '../buckets/usage.ts';
 import type { Documents } from '../documents/documents.ts';
 import type { Transactions } from '../transaction/transaction.ts';
@@ -125,6 +127,15 @@ export class Jobs {
   /** @throws DhtError DHT_ERR_OVERLOADED if the bucket has too many undelivered events. Usually served from a cache. */
   checkBacklog(bucket: Bucket): Promise<void> {
     return this.#backlog.check(bucket.name);
+  }
+
+  /** Returns the unreplicated changes in this node's own ranges, for the buckets with the highest lag. */
+  listReplicationBacklogs(): ReplicationBacklog[] {
+    return this.#sweepers
+      .flatMap((sweeper) => [...sweeper.getBacklogs(REPLICATION_SUBSCRIPTION)])
+      .map(([bucket, { items, ageMs }]) => ({ bucket, items, ageMs: Math.round(ageMs) }))
+      .sort((a, b) => b.ageMs - a.ageMs)
+      .slice(0, MAX_BACKLOG_BUCKETS);
   }
 
   /** Tries for a few seconds to deliver the events of a bucket that has no objects. Never rejects. */

@@ -90,6 +90,9 @@ export class WorkSweeper {
   readonly #throttle: Throttle;
   #sweepCount = 0;
   #backlogs = new Map<WorkJob, Backlog>();
+  /** By subscription and bucket. */
+  #deliveries = new Map<string, Map<string, Backlog>>();
+  #sweptDeliveries = this.#deliveries;
   #events = new Map<string, number>();
 
   constructor(deps: WorkSweeperDeps, source: WorkSource, options: JobsOptions) {
@@ -99,6 +102,11 @@ export class WorkSweeper {
     this.#throttle = createThrottle(deps.sleeper, PAGE_SIZE, THROTTLE_PAUSE_MS);
     for (const [job, concurrency] of Object.entries(source.concurrency))
       this.#queues.set(job as WorkJob, new TaskQueue(deps.clock, concurrency));
+  }
+
+  /** Returns the undelivered changes of a subscription in this node's own ranges by bucket, as of the last sweep. */
+  getBacklogs(subscription: string): ReadonlyMap<string, Backlog> {
+    return this.#sweptDeliveries.get(subscription) ?? new Map<string, Backlog>();
   }
 
   /** Sweeps until the sleeper is stopped. */
@@ -138,6 +146,7 @@ export class WorkSweeper {
   async #sweep(): Promise<void> {
     const sweep = ++this.#sweepCount;
     this.#backlogs = new Map();
+    this.#deliveries = new Map();
     this.#events = new Map();
     for await (const [entry, rank] of this.#listEntries(this.#throttle)) await this.#visit(entry, rank);
     for (const [name, { lastSweep }] of this.#items) if (lastSweep !== sweep) this.#items.delete(name);
@@ -145,6 +154,7 @@ export class WorkSweeper {
       queue.endSweep();
       this.#deps.metrics.setBacklog(job, this.#backlogs.get(job) ?? { items: 0, ageMs: 0 });
     }
+    this.#sweptDeliveries = this.#deliveries;
     void this.#source.onEvents?.(this.#events);
   }
 
@@ -223,8 +233,12 @@ export class WorkSweeper {
     addEvents(this.#events, schedules[0]?.task, events);
     for (const { task, dueMs } of schedules) {
       const ageMs = this.#deps.clock.wallNow() - dueMs;
-      const backlog = this.#backlogs.get(task.job) ?? { items: 0, ageMs: 0 };
-      if (ageMs >= 0) this.#backlogs.set(task.job, { items: backlog.items + 1, ageMs: Math.max(backlog.ageMs, ageMs) });
+      if (ageMs < 0) continue;
+      addToBacklog(this.#backlogs, task.job, ageMs);
+      if (task.subscription === undefined) continue;
+      const buckets = this.#deliveries.get(task.subscription) ?? new Map<string, Backlog>();
+      this.#deliveries.set(task.subscription, buckets);
+      addToBacklog(buckets, task.bucket, ageMs);
     }
   }
 
@@ -246,6 +260,11 @@ export class WorkSweeper {
     schedule.notBefore = clock.monotonicNow() + (dueInMs ?? retryDelayMs);
     return isOk;
   }
+}
+
+function addToBacklog<Key>(backlogs: Map<Key, Backlog>, key: Key, ageMs: number): void {
+  const backlog = backlogs.get(key) ?? { items: 0, ageMs: 0 };
+  backlogs.set(key, { items: backlog.items + 1, ageMs: Math.max(backlog.ageMs, ageMs) });
 }
 
 function addEvents(events: Map<string, number>, task: Task | undefined, count: number): void {

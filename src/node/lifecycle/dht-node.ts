@@ -43,6 +43,7 @@ import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.t
 import { createClientOperations } from './client-operations.ts';
 import type { FsckSource } from './local-report.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
+import { fetchActivity, type ClusterActivity } from '../status/activity.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { registerNodeCounters, type NodeCounters } from './node-counters.ts';
@@ -301,6 +302,13 @@ export class DhtNode implements NodeService {
 
   checkReplicas(name: string, record: LiveRecord, range: ByteRange): Promise<readonly ReplicaReport[]> {
     return this.#status.checkReplicas({ name, record, range });
+  }
+
+  async fetchActivity(): Promise<ClusterActivity> {
+    const { member, caller } = this.#components;
+    const view = member.driver.current();
+    if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node has not joined a cluster.');
+    return await fetchActivity(caller, view);
   }
 
   capacity(): Promise<CapacityView> {

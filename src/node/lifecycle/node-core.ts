@@ -2,6 +2,7 @@
  * The protocol components of a node, independent of how storage and transport are implemented. Production uses the
  * on-disk log and TCP connections; simulations may use in-memory versions of both.
  */
+import type { NodeActivity } from '../../common/domain/activity.ts';
 import { Transfers } from '../../kv/bodies/transfers.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import {
@@ -22,6 +23,8 @@ export interface NodeCoreDeps extends RingMemberDeps {
   readonly operations: StoreOperationMetrics;
   readonly onCleanupDone: () => void;
   readonly getSystemRecords: () => SystemRecordService;
+  /** Reports on the layers above the node. Absent if there are none. */
+  readonly getActivity?: () => NodeActivity;
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
@@ -76,6 +79,7 @@ export function buildCore(
   const isMigrating = (): boolean => store.legacyFormat !== null;
   const router = new RequestRouter({
     member,
+    getActivity: deps.getActivity,
     replication,
     repair,
     getSystemRecords,

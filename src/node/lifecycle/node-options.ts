@@ -2,6 +2,7 @@
  * Configuration and dependencies of a node. There are no defaults here: production derives the values from the
  * settings, and the simulator supplies its own.
  */
+import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -27,6 +28,8 @@ export interface NodeDeps {
   readonly loopDelayMs: () => number;
   /** Must authorize this node before it bootstraps a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
+  /** Reports on the layers above the node. Absent if there are none. */
+  readonly getActivity?: () => NodeActivity;
   /** Always `ALL_RULES`, except in tests. */
   readonly rules: Rules;
 }

@@ -3,6 +3,7 @@
  * is seed discovery, `caught` reports catch-up progress, `position-check` detects a rolled-back log, `page` streams
  * records, `missed` delivers hints, `receipts` requests acknowledgments, and `erase` purges tombstones.
  */
+import type { NodeActivity } from '../../common/domain/activity.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
@@ -40,6 +41,7 @@ export interface RequestRouterDeps {
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
+  readonly getActivity: (() => NodeActivity) | undefined;
   /** Whether the cluster may still have data in the format of an earlier release. */
   readonly isMigrating: () => boolean;
 }
@@ -139,6 +141,10 @@ export class RequestRouter implements RequestHandler {
         return getSystemRecords().handle(request);
       case 'peers':
         return this.#deps.listPeers(from);
+      case 'activity': {
+        const { requests = [], backlogs = [] } = this.#deps.getActivity?.() ?? {};
+        return { kind: 'activity-reply', backlogs, body: requests };
+      }
       case 'capacity':
         return capacity();
       case 'report':

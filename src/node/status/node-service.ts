@@ -9,6 +9,7 @@ import type { ExplanationJson, NodeJson, PreviewJson, RingJson } from '../../com
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
+import type { ClusterActivity } from './activity.ts';
 
 export type NodeView = Omit<NodeJson, keyof FilesPage>;
 export type NodeState = NodeView['state'];
@@ -135,6 +136,8 @@ export interface NodeService extends ReplicaChecker {
   /** Joins a cluster, or bootstraps a single-node cluster if `seeds` is empty. Resolves on success or failure. */
   join(seeds: readonly string[]): Promise<JoinOutcome>;
   capacity(): Promise<CapacityView>;
+  /** Gathers the recent requests and the replication backlog of all members. Needs no quorum. */
+  fetchActivity(): Promise<ClusterActivity>;
   previewChange(change: ChangeRequest): Promise<ChangePreview>;
   /**
    * Starts the permanent removal of a member, by default this node, if `previewChange` does not reject it. Resolves when

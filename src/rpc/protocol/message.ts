@@ -4,6 +4,7 @@
  * To add a message, add an entry to one of the `*-messages.ts` files and a case to `lifecycle/request-router.ts`. The
  * types are derived from the entry, and the compiler reports a missing case.
  */
+import { ACTIVITY_MESSAGES } from './activity-messages.ts';
 import { CAPACITY_MESSAGES } from './capacity-messages.ts';
 import { TRANSFER_MESSAGES } from './transfer-messages.ts';
 import { TOMBSTONE_GC_MESSAGES } from './tombstone-gc-messages.ts';
@@ -39,6 +40,7 @@ export const MESSAGES = {
   ...TOMBSTONE_GC_MESSAGES,
   ...HISTORY_MESSAGES,
   ...TURN_MESSAGES,
+  ...ACTIVITY_MESSAGES,
   ...CAPACITY_MESSAGES,
   ...HEALTH_MESSAGES,
   ...SYSTEM_MESSAGES,

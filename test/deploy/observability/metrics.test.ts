@@ -9,10 +9,11 @@ import { METRICS_REFERENCE_PATH, renderMetricsReference } from '../../../scripts
 /** A distinctive object key that the tests search for in the metrics output. */
 const OBJECT_KEY = 'conspicuous-name';
 /**
- * Allowed labels, all of low cardinality. `node_id` has one value per node and `peer` is opt-in. User names are
- * excluded because the metrics endpoint is unauthenticated.
+ * Allowed labels, all of low cardinality. `node_id` has one value per node and `peer` and `bucket` are opt-in.
+ * User names are excluded because the metrics endpoint is unauthenticated.
  */
 const ALLOWED_LABELS = new Set([
+  'bucket',
   'cause',
   'cluster_id',
   'code',

@@ -18,6 +18,7 @@ import type { Exchange } from '../../http/exchange.ts';
 import { comparesEtag } from './entity-tag.ts';
 import { uploadForm } from './form-upload.ts';
 import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/gateway-metrics.ts';
+import { V1_OPERATION } from '../../http/operation-metrics.ts';
 import { listObjects, parseListing } from './object-listing.ts';
 import { parseObjectName } from './object-name.ts';
 import { toWriteProblem } from './object-problems.ts';
@@ -58,6 +59,7 @@ export class ObjectRoutes {
     if (!isCollection && !path.startsWith(OBJECTS_PREFIX)) return false;
     const handler: AdmissionHandler = {
       route: isCollection ? COLLECTION_ROUTE : OBJECT_ROUTE,
+      operation: V1_OPERATION,
       reject: sendRejection,
       onError: handleError,
       serve: (exchange, identity) => {

@@ -463,6 +463,20 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     kind: literal('system-records-reply'),
     records: list(fc.record({ key, accepted: ballot, name, record, body })),
   }),
+  activity: fc.record({ kind: literal('activity') }),
+  'activity-reply': fc.record({
+    kind: literal('activity-reply'),
+    backlogs: list(fc.record({ bucket: fc.string(), items: u64, ageMs: u64 })),
+    body: list(
+      fc.record({
+        operation: fc.string(),
+        interval: u64,
+        clientErrors: count,
+        serverErrors: count,
+        latencies: list(count),
+      }),
+    ),
+  }),
   capacity: fc.record({ kind: literal('capacity') }),
   'capacity-reply': fc.record({
     kind: literal('capacity-reply'),

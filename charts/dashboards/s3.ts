@@ -1,0 +1,191 @@
+/** The `dht / S3` dashboard: operations, buckets, disks, bucket replication and the results of `dht fsck`. */
+import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
+import { buildDashboard, type Row } from './dashboard.ts';
+import { barGauge, expectZero, stat, timeSeries } from './panels.ts';
+import { quantile, query, rate, selector } from './queries.ts';
+
+export function buildS3Dashboard(): Dashboard {
+  return buildDashboard({
+    uid: 'dht-s3',
+    title: 'dht / S3',
+    description: 'Requests by S3 operation, bucket sizes, disk use, bucket replication and the results of dht fsck.',
+    rows: [buildOperationsRow(), buildStorageRow(), buildReplicationRow(), buildFsckRow()],
+  });
+}
+
+/** Omits idle operations, which would fill the legend. */
+const rateByOperation = (matchers = ''): string =>
+  `sum by (op) (${rate('dht_gateway_operations_total', matchers)}) > 0`;
+
+function buildOperationsRow(): Row {
+  const latency = (phi: number): string => `${quantile(phi, 'dht_gateway_operation_duration_seconds', ['op'])} > 0`;
+  const errors = (result: string): string =>
+    `sum by (op) (${rate('dht_gateway_operations_total', `result="${result}"`)}) and (${rateByOperation()})`;
+  return {
+    title: 'S3 operations',
+    panels: [
+      timeSeries({
+        title: 'Requests by operation',
+        unit: 'reqps',
+        isStacked: true,
+        description: 'Completed requests. v1 is the /v1/objects API; unknown is a malformed or unsupported request.',
+        queries: [query(rateByOperation(), '{{op}}')],
+      }),
+      timeSeries({
+        title: 'Server errors by operation',
+        unit: 'reqps',
+        description:
+          '5xx responses. If all operations fail, check the Health row of dht / Overview. 507 is a full disk.',
+        queries: [query(errors('5xx'), '{{op}}')],
+      }),
+      timeSeries({
+        title: 'Client errors by operation',
+        unit: 'reqps',
+        description: '4xx responses. Many clients probe for keys, so 404 is normal for HeadObject and GetObject.',
+        queries: [query(errors('4xx'), '{{op}}')],
+      }),
+      timeSeries({
+        title: 'Latency by operation, median',
+        unit: 's',
+        width: 12,
+        description: 'Time from the request headers to the end of the response. It grows with the size of the object.',
+        queries: [query(latency(0.5), '{{op}}')],
+      }),
+      timeSeries({
+        title: 'Latency by operation, p99',
+        unit: 's',
+        width: 12,
+        limit: 1,
+        description: 'A high p99 with a normal median suggests large objects or one slow node; see dht / Node.',
+        queries: [query(latency(0.99), '{{op}}')],
+      }),
+    ],
+  };
+}
+
+function buildStorageRow(): Row {
+  // Two nodes can export a bucket for a moment when the exporting node changes.
+  const byBucket = (series: string): string => `max by (job, bucket) (${selector(series)})`;
+  const note =
+    'Only the largest buckets are named, as many as metrics.buckets (--metrics-buckets) allows, by default none; ' +
+    'the rest is (other). One node exports all buckets, so select all instances.';
+  const capacity = selector('dht_storage_disk_capacity_bytes');
+  const used = `(${capacity} - ${selector('dht_storage_disk_available_bytes')})`;
+  return {
+    title: 'Buckets and disks',
+    panels: [
+      timeSeries({
+        title: 'Bucket sizes',
+        unit: 'bytes',
+        width: 12,
+        isStacked: true,
+        description: `Includes noncurrent versions, but not replicas. Measured every few minutes. ${note}`,
+        queries: [query(byBucket('dht_bucket_size_bytes'), '{{bucket}}')],
+      }),
+      timeSeries({
+        title: 'Objects by bucket',
+        unit: 'short',
+        width: 12,
+        isStacked: true,
+        description: `Includes noncurrent versions. Measured every few minutes. ${note}`,
+        queries: [query(byBucket('dht_bucket_objects'), '{{bucket}}')],
+      }),
+      barGauge({
+        title: 'Disk use by node',
+        unit: 'percentunit',
+        width: 12,
+        min: 0,
+        max: 1,
+        steps: [
+          [null, 'green'],
+          [0.8, 'orange'],
+          [0.9, 'red'],
+        ],
+        description: 'Used fraction of each data volume. Above 90%, expand the volume or add a node.',
+        queries: [query(`max by (instance) (${used} / ${capacity})`, '{{instance}}')],
+      }),
+      timeSeries({
+        title: 'Used disk space by node',
+        unit: 'bytes',
+        width: 12,
+        description: 'Used space on each data volume, including replicas and the files of other applications.',
+        queries: [query(`max by (instance) ${used}`, '{{instance}}')],
+      }),
+    ],
+  };
+}
+
+function buildReplicationRow(): Row {
+  const outbox = (series: string): string => selector(series, 'kind="outbox"');
+  return {
+    title: 'Bucket replication',
+    panels: [
+      timeSeries({
+        title: 'Replication lag',
+        unit: 's',
+        limit: 900,
+        description:
+          'Age of the oldest change that has not reached its target. Excludes keys whose owner is down, and objects ' +
+          'that the backfill has not reached. If it keeps growing, check the target. The console names the bucket.',
+        queries: [query(`max by (job) (${outbox('dht_jobs_backlog_age_seconds')})`, '{{job}}')],
+      }),
+      timeSeries({
+        title: 'Keys waiting for replication',
+        unit: 'short',
+        description: 'Keys with changes that have not reached their target. Each is counted by one node only.',
+        queries: [query(`sum by (job) (${outbox('dht_jobs_backlog_items')})`, '{{job}}')],
+      }),
+      timeSeries({
+        title: 'Replicated objects',
+        unit: 'ops',
+        description:
+          'Objects copied to or deleted at replication targets, and failed attempts. Skipped objects are missing ' +
+          'from the copy.',
+        queries: [query(`sum by (result) (${rate('dht_jobs_bucket_replication_total')})`, '{{result}}')],
+      }),
+    ],
+  };
+}
+
+/** Every node exports the same stored results, so the queries use max. */
+function buildFsckRow(): Row {
+  const size = { width: 6, height: 6 };
+  const finishedAt = `max by (job) (${selector('dht_fsck_last_run_timestamp_seconds', 'kind="full"')})`;
+  return {
+    title: 'Object checks (dht fsck)',
+    panels: [
+      stat({
+        ...size,
+        title: 'Damaged versions',
+        unit: 'short',
+        steps: expectZero('red'),
+        valueLabels: { '-1': 'never checked' },
+        description: 'Versions that dht fsck found damaged and no later run has cleared. dht fsck --last names them.',
+        queries: [
+          query(
+            `max by (job) (${selector('dht_fsck_damaged_versions')}) - ` +
+              `(max by (job) (${selector('dht_fsck_last_run_timestamp_seconds')}) == bool 0)`,
+            '{{job}}',
+          ),
+        ],
+      }),
+      stat({
+        ...size,
+        title: 'Last full check',
+        unit: 'dateTimeFromNow',
+        valueLabels: { 0: 'never' },
+        description: 'When dht fsck last completed for all objects. Damage since then is not shown in this row.',
+        queries: [query(`${finishedAt} * 1000`, '{{job}}')],
+      }),
+      barGauge({
+        title: 'Result of the last check',
+        unit: 'short',
+        width: 12,
+        height: size.height,
+        min: 0,
+        description: 'Versions that the last completed run checked, and its findings. It may have covered one prefix.',
+        queries: [query(`max by (job, status) (${selector('dht_fsck_last_run_versions')})`, '{{status}}')],
+      }),
+    ],
+  };
+}

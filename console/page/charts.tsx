@@ -1,0 +1,120 @@
+/** Line charts and bars, as inline SVG. Every chart also gives its values as text. */
+import type { JSX } from 'preact';
+import { useState } from 'preact/hooks';
+
+export interface Line {
+  readonly label: string;
+  /** Selects the color and the dash pattern. */
+  readonly tone: 'accent' | 'warn' | 'bad';
+  /** One per entry of the chart's `times`. Null leaves a gap. */
+  readonly values: readonly (number | null)[];
+}
+
+interface LineChartProps {
+  readonly title: string;
+  /** Evenly spaced Unix times in milliseconds. */
+  readonly times: readonly number[];
+  readonly lines: readonly Line[];
+  readonly format: (value: number) => string;
+}
+
+const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: 'short' });
+const PRECISE_TIME = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium' });
+
+/** The legend shows the values under the pointer, or else the latest ones. */
+export function LineChart({ title, times, lines, format }: LineChartProps): JSX.Element {
+  const [hovered, setHovered] = useState<number | null>(null);
+  const last = times.length - 1;
+  const index = Math.min(hovered ?? last, last);
+  const getPeak = ({ values }: Line): number => Math.max(0, ...values.map((value) => value ?? 0));
+  const max = roundUp(Math.max(...lines.map(getPeak)));
+  const hover = ({ clientX, currentTarget }: PointerEvent & { readonly currentTarget: Element }): void => {
+    const { left, width } = currentTarget.getBoundingClientRect();
+    setHovered(Math.max(0, Math.round(((clientX - left) / width) * last)));
+  };
+  return (
+    <figure class="chart">
+      <figcaption>
+        <strong>{title}</strong> <small>{hovered === null ? '' : PRECISE_TIME.format(times[index])}</small>
+      </figcaption>
+      <div class="plot">
+        <div class="y-axis" aria-hidden="true">
+          {[max, max / 2, 0].map((value) => (
+            <small key={value}>{format(value)}</small>
+          ))}
+        </div>
+        <svg
+          viewBox={`0 0 ${last} 100`}
+          preserveAspectRatio="none"
+          role="img"
+          aria-label={`${title}. ${lines.map((line) => `${line.label}: peak ${format(getPeak(line))}.`).join(' ')}`}
+          onPointerMove={hover}
+          onPointerLeave={() => setHovered(null)}
+        >
+          <path
+            class="guide"
+            d={`M0 0H${last}M0 50H${last}M0 100H${last}${hovered === null ? '' : `M${index} 0V100`}`}
+          />
+          {lines.map(({ label, tone, values }) => (
+            <path key={label} class={tone} d={toPath(values, max)} />
+          ))}
+        </svg>
+        <div class="x-axis" aria-hidden="true">
+          <small>{TIME.format(times[0])}</small>
+          <small>{TIME.format(times[last])}</small>
+        </div>
+      </div>
+      <ul class="legend">
+        {lines.map(({ label, tone, values: { [index]: value = null } }) => (
+          <li key={label}>
+            <svg viewBox="0 0 20 4" aria-hidden="true">
+              <path class={tone} d="M1 2H19" />
+            </svg>
+            {label} <strong>{value === null ? '–' : format(value)}</strong>
+          </li>
+        ))}
+      </ul>
+    </figure>
+  );
+}
+
+function toPath(values: Line['values'], max: number): string {
+  // "h0" draws a dot for a value between two gaps.
+  const toCommand = (value: number | null, i: number): string =>
+    value === null
+      ? ''
+      : `${(values[i - 1] ?? null) === null ? 'M' : 'L'}${i} ${(100 - (100 * value) / max).toFixed(1)}h0`;
+  return values.map(toCommand).join('');
+}
+
+/** Returns a round maximum for an axis. */
+function roundUp(value: number): number {
+  if (value <= 0) return 1;
+  const unit = 10 ** Math.floor(Math.log10(value));
+  return unit * ([1, 2, 4, 6, 8].find((factor) => factor * unit >= value) ?? 10);
+}
+
+export interface Bar {
+  readonly label: string;
+  readonly text: string;
+  /** From 0 to 1. Null if the value is unknown. */
+  readonly fraction: number | null;
+  readonly tone?: Line['tone'];
+}
+
+export function Bars({ label, bars }: { readonly label: string; readonly bars: readonly Bar[] }): JSX.Element {
+  return (
+    <ul class="bars" aria-label={label}>
+      {bars.map(({ label: name, text, fraction, tone = 'accent' }) => (
+        <li key={name}>
+          <span>{name}</span> <span class={tone === 'accent' ? 'muted' : tone}>{text}</span>
+          {fraction !== null && (
+            <svg aria-hidden="true">
+              <rect class={tone} width={`${fraction > 0 ? Math.max(0.5, 100 * fraction) : 0}%`} height="100%" />
+            </svg>
+          )}
+        </li>
+      ))}
+    </ul>
+  );
+}

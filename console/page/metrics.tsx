@@ -1,0 +1,224 @@
+/** Metrics page: requests, bucket sizes, disk use, replication lag and the results of `dht fsck`. */
+import type { ComponentChildren, JSX } from 'preact';
+import { useEffect, useRef } from 'preact/hooks';
+import type {
+  ActivityJson,
+  FsckResultsJson,
+  FsckSummaryJson,
+  LagJson,
+  ReplicationLagJson,
+} from '../../src/common/domain/api-types.ts';
+import type { CapacityView } from '../../src/node/status/node-service.ts';
+import { fetchJson } from './api.ts';
+import { Bars, type Bar } from './charts.tsx';
+import { formatBytes, formatCount, formatDate, formatDuration, formatPercent } from './formats.ts';
+import { listBuckets } from './objects.ts';
+import { RequestMetrics } from './request-metrics.tsx';
+import { ErrorMessage, useRequest } from './widgets.tsx';
+
+const POLL_INTERVAL_MS = 10_000;
+/** For requests that read every bucket's settings. */
+const SLOW_POLL_INTERVAL_MS = 30_000;
+const MAX_BUCKETS = 10;
+/** The threshold of the alert DhtOutboxBacklog. */
+const HIGH_LAG_SECONDS = 900;
+
+interface Polled<T> {
+  readonly value: T | null;
+  readonly error: string;
+}
+
+/** Waits `intervalMs` after each response, so that slow responses do not pile up. Pauses while the page is hidden. */
+function usePolling<T>(load: () => Promise<T>, intervalMs: number): Polled<T> {
+  const timer = useRef<ReturnType<typeof setTimeout>>();
+  const schedule = (): void => {
+    timer.current = setTimeout(() => (document.hidden ? schedule() : request.reload()), intervalMs);
+  };
+  const request: ReturnType<typeof useRequest<T>> = useRequest(() => load().finally(schedule), []);
+  useEffect(() => () => clearTimeout(timer.current), []);
+  return request;
+}
+
+function useAdminApi<T>(path: string, intervalMs = POLL_INTERVAL_MS): Polled<T> {
+  return usePolling(() => fetchJson<T>(`/admin/v1/${path}`), intervalMs);
+}
+
+export function Metrics({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element {
+  const { value: activity, error } = useAdminApi<ActivityJson>('activity');
+  return (
+    <>
+      <div class="toolbar">
+        <h1>Metrics</h1>
+      </div>
+      <ErrorMessage text={error} />
+      {activity !== null && activity.missingNodes.length > 0 && (
+        <p class="error" role="status">
+          No reply from {activity.missingNodes.join(', ')}. Requests and replication lag cover only the other nodes.
+        </p>
+      )}
+      <div class="metrics">
+        {activity !== null && <RequestMetrics activity={activity} />}
+        <BucketSizes isAdmin={isAdmin} />
+        <DiskUse />
+        <Card title="Replication lag">
+          {isAdmin ? <LagByBucket /> : activity && <TotalLag {...activity.replication} />}
+        </Card>
+        <FsckResults isAdmin={isAdmin} />
+      </div>
+    </>
+  );
+}
+
+function Card(props: {
+  readonly title: string;
+  readonly error?: string;
+  readonly children: ComponentChildren;
+}): JSX.Element {
+  return (
+    <section class="card" aria-label={props.title}>
+      <h2>{props.title}</h2>
+      <ErrorMessage text={props.error ?? ''} />
+      {props.children}
+    </section>
+  );
+}
+
+/** The node returns only the buckets and sizes that the user may see. */
+function BucketSizes({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element {
+  const { value, error } = usePolling(listBuckets, SLOW_POLL_INTERVAL_MS);
+  const measured = (value ?? []).flatMap(({ name, used }) => (used === null ? [] : [{ name, ...used }]));
+  measured.sort((a, b) => b.bytes - a.bytes);
+  const bars = measured.slice(0, MAX_BUCKETS).map(({ name, bytes, objects }) => ({
+    label: name,
+    text: `${formatBytes(bytes)}, ${formatCount(objects, 'object')}`,
+    fraction: bytes / (measured[0]?.bytes || 1),
+  }));
+  const total = formatBytes(measured.reduce((sum, { bytes }) => sum + bytes, 0));
+  const [counted] = measured.map((bucket) => bucket.counted).sort();
+  const unknownCount = (value?.length ?? 0) - measured.length;
+  return (
+    <Card title="Bucket sizes" error={error}>
+      {value?.length === 0 && <p class="muted">{isAdmin ? 'No buckets.' : 'You have access to no buckets.'}</p>}
+      <Bars label="Largest buckets" bars={bars} />
+      <small>
+        {counted !== undefined &&
+          `${total} in ${formatCount(measured.length, 'bucket')} as of ${formatDate(counted)}, without replicas. `}
+        {unknownCount > 0 &&
+          `${formatCount(unknownCount, 'bucket')} not measured yet${isAdmin ? '' : ', or not fully visible to you'}.`}
+      </small>
+    </Card>
+  );
+}
+
+function DiskUse(): JSX.Element {
+  const { value, error } = useAdminApi<CapacityView>('ring/capacity', SLOW_POLL_INTERVAL_MS);
+  const bars = (value?.members ?? []).map(({ name: label, capacity }): Bar => {
+    if (capacity === null) return { label, text: 'No reply', fraction: null, tone: 'bad' };
+    const { totalBytes, freeBytes, bodyBytes } = capacity;
+    const fraction = 1 - freeBytes / (totalBytes || 1);
+    const text = `${formatPercent(fraction)} of ${formatBytes(totalBytes)}; objects: ${formatBytes(bodyBytes)}`;
+    return { label, text, fraction, tone: fraction >= 0.9 ? 'bad' : fraction >= 0.8 ? 'warn' : 'accent' };
+  });
+  bars.sort((a, b) => a.label.localeCompare(b.label, undefined, { numeric: true }));
+  return (
+    <Card title="Disk use" error={error}>
+      <Bars label="Disk use by node" bars={bars} />
+    </Card>
+  );
+}
+
+function formatLag({ pendingKeys, lagSeconds }: LagJson): string {
+  return pendingKeys === 0
+    ? 'No changes waiting'
+    : `${formatDuration(lagSeconds)}, ${formatCount(pendingKeys, 'key')} waiting`;
+}
+
+function TotalLag(lag: LagJson): JSX.Element {
+  return (
+    <>
+      <p>{formatLag(lag)}.</p>
+      <small>Administrators can see the lag of each bucket.</small>
+    </>
+  );
+}
+
+function LagByBucket(): JSX.Element {
+  const { value, error } = useAdminApi<ReplicationLagJson>('activity/replication', SLOW_POLL_INTERVAL_MS);
+  if (value === null) return <ErrorMessage text={error} />;
+  const { buckets, missingNodes } = value;
+  if (buckets.length === 0) return <p class="muted">No bucket is replicated to another S3 service.</p>;
+  const scaleSeconds = Math.max(HIGH_LAG_SECONDS, buckets[0]?.lagSeconds ?? 0);
+  const bars = buckets.slice(0, MAX_BUCKETS).map((bucket): Bar => ({
+    label: `${bucket.name} → ${bucket.target}`,
+    text: formatLag(bucket),
+    fraction: bucket.lagSeconds / scaleSeconds,
+    tone: bucket.lagSeconds >= HIGH_LAG_SECONDS ? 'bad' : bucket.lagSeconds >= 60 ? 'warn' : 'accent',
+  }));
+  return (
+    <>
+      <Bars label="Buckets with the highest lag" bars={bars} />
+      <small>
+        Age of the oldest change that has not reached the target; a full bar is {formatDuration(scaleSeconds)}. Excludes
+        objects that the backfill has not reached
+        {missingNodes.length > 0 && `, and the keys of ${formatCount(missingNodes.length, 'node')} that did not reply`}.
+      </small>
+    </>
+  );
+}
+
+function FsckResults({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element {
+  const { value, error } = useAdminApi<FsckSummaryJson>('fsck/summary');
+  return (
+    <Card title="Object check" error={error}>
+      {value?.lastRun === null && (
+        <p class="muted">
+          No check has completed yet. Run <code>dht fsck</code>.
+        </p>
+      )}
+      {value?.lastRun && <FsckSummary {...value} lastRun={value.lastRun} />}
+      {isAdmin && value !== null && value.damaged > 0 && <DamagedVersions key={value.lastRun?.finishedAt} />}
+    </Card>
+  );
+}
+
+function FsckSummary({ damaged, lastRun, lastFullRunAt }: FsckSummaryJson & { readonly lastRun: object }): JSX.Element {
+  const { isDeep, isFull, finishedAt, versions, unavailable, unverifiable, underReplicated } = lastRun;
+  const counts = { damaged: lastRun.damaged, unavailable, unverifiable, 'under-replicated': underReplicated };
+  const findings = Object.entries(counts).map(([status, count]) => `${count.toLocaleString()} ${status}`);
+  const tone = damaged > 0 ? 'bad' : unavailable + underReplicated > 0 ? 'warn' : 'up';
+  return (
+    <>
+      <p class={`state ${tone}`}>
+        <strong>{damaged > 0 ? formatCount(damaged, 'damaged version') : 'No damage found'}</strong>
+      </p>
+      <p>
+        The last {isDeep ? 'deep check' : 'check'} ({formatDate(finishedAt)}) covered{' '}
+        {isFull ? 'all objects' : 'one prefix'}, {formatCount(versions, 'version')}: {findings.join(', ')}.
+      </p>
+      {!isFull && <p>Last check of all objects: {lastFullRunAt === null ? 'never' : formatDate(lastFullRunAt)}.</p>}
+    </>
+  );
+}
+
+function DamagedVersions(): JSX.Element {
+  const { value, error } = useRequest(() => fetchJson<FsckResultsJson>('/admin/v1/fsck/results'), []);
+  if (value === null) return <ErrorMessage text={error} />;
+  return (
+    <>
+      <ul class="events damage" tabIndex={0} aria-label="Damaged versions">
+        {value.listed.map(({ name, versionId, cause }) => (
+          <li key={`${name} ${versionId}`}>
+            {name}{' '}
+            <small>
+              {cause}, version {versionId ?? 'unknown'}
+            </small>
+          </li>
+        ))}
+      </ul>
+      <small>
+        {value.overflow !== null && 'The list is incomplete. '}Restore or delete these versions, then run{' '}
+        <code>dht fsck{value.listed.some(({ isDeep }) => isDeep) && ' --deep'}</code> again.
+      </small>
+    </>
+  );
+}
