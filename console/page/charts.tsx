@@ -16,18 +16,21 @@ interface LineChartProps {
   readonly times: readonly number[];
   readonly lines: readonly Line[];
   readonly format: (value: number) => string;
+  /** Keeps one outlier from flattening all other values. */
+  readonly isLogarithmic?: boolean;
 }
 
 const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: 'short' });
 const PRECISE_TIME = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium' });
 
 /** The legend shows the values under the pointer, or else the latest ones. */
-export function LineChart({ title, times, lines, format }: LineChartProps): JSX.Element {
+export function LineChart({ title, times, lines, format, isLogarithmic = false }: LineChartProps): JSX.Element {
   const [hovered, setHovered] = useState<number | null>(null);
   const last = times.length - 1;
   const index = Math.min(hovered ?? last, last);
   const getPeak = ({ values }: Line): number => Math.max(0, ...values.map((value) => value ?? 0));
-  const max = roundUp(Math.max(...lines.map(getPeak)));
+  const peak = Math.max(...lines.map(getPeak));
+  const scale = isLogarithmic ? createLogScale(peak) : createLinearScale(peak);
   const hover = ({ clientX, currentTarget }: PointerEvent & { readonly currentTarget: Element }): void => {
     const { left, width } = currentTarget.getBoundingClientRect();
     setHovered(Math.max(0, Math.round(((clientX - left) / width) * last)));
@@ -39,7 +42,7 @@ export function LineChart({ title, times, lines, format }: LineChartProps): JSX.
       </figcaption>
       <div class="plot">
         <div class="y-axis" aria-hidden="true">
-          {[max, max / 2, 0].map((value) => (
+          {scale.ticks.map((value) => (
             <small key={value}>{format(value)}</small>
           ))}
         </div>
@@ -56,7 +59,7 @@ export function LineChart({ title, times, lines, format }: LineChartProps): JSX.
             d={`M0 0H${last}M0 50H${last}M0 100H${last}${hovered === null ? '' : `M${index} 0V100`}`}
           />
           {lines.map(({ label, tone, values }) => (
-            <path key={label} class={tone} d={toPath(values, max)} />
+            <path key={label} class={tone} d={toPath(values, scale)} />
           ))}
         </svg>
         <div class="x-axis" aria-hidden="true">
@@ -78,20 +81,32 @@ export function LineChart({ title, times, lines, format }: LineChartProps): JSX.
   );
 }
 
-function toPath(values: Line['values'], max: number): string {
-  // "h0" draws a dot for a value between two gaps.
-  const toCommand = (value: number | null, i: number): string =>
-    value === null
-      ? ''
-      : `${(values[i - 1] ?? null) === null ? 'M' : 'L'}${i} ${(100 - (100 * value) / max).toFixed(1)}h0`;
+interface Scale {
+  /** The values at the top, middle and bottom. */
+  readonly ticks: readonly number[];
+  /** Returns the height of a value, from 0 to 1. */
+  readonly getHeight: (value: number) => number;
+}
+
+function toPath(values: Line['values'], { getHeight }: Scale): string {
+  const toCommand = (value: number | null, i: number): string => {
+    if (value === null) return '';
+    // "h0" draws a dot for a value between two gaps.
+    return `${(values[i - 1] ?? null) === null ? 'M' : 'L'}${i} ${(100 - 100 * getHeight(value)).toFixed(1)}h0`;
+  };
   return values.map(toCommand).join('');
 }
 
-/** Returns a round maximum for an axis. */
-function roundUp(value: number): number {
-  if (value <= 0) return 1;
-  const unit = 10 ** Math.floor(Math.log10(value));
-  return unit * ([1, 2, 4, 6, 8].find((factor) => factor * unit >= value) ?? 10);
+function createLinearScale(peak: number): Scale {
+  const unit = 10 ** Math.floor(Math.log10(peak || 1));
+  const max = unit * ([1, 2, 4, 6, 8].find((factor) => factor * unit >= peak) ?? 10);
+  return { ticks: [max, max / 2, 0], getHeight: (value) => value / max };
+}
+
+/** Spans four powers of ten. Lower values lie on the axis. */
+function createLogScale(peak: number): Scale {
+  const max = 10 ** Math.ceil(Math.log10(peak || 1));
+  return { ticks: [max, max / 100, max / 10_000], getHeight: (value) => Math.max(0, 1 + Math.log10(value / max) / 4) };
 }
 
 export interface Bar {

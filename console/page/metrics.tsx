@@ -184,7 +184,9 @@ function FsckResults({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element {
 function FsckSummary({ damaged, lastRun, lastFullRunAt }: FsckSummaryJson & { readonly lastRun: object }): JSX.Element {
   const { isDeep, isFull, finishedAt, versions, unavailable, unverifiable, underReplicated } = lastRun;
   const counts = { damaged: lastRun.damaged, unavailable, unverifiable, 'under-replicated': underReplicated };
-  const findings = Object.entries(counts).map(([status, count]) => `${count.toLocaleString()} ${status}`);
+  const findings = Object.entries(counts)
+    .filter(([, count]) => count > 0)
+    .map(([status, count]) => `${count.toLocaleString()} ${status}`);
   const tone = damaged > 0 ? 'bad' : unavailable + underReplicated > 0 ? 'warn' : 'up';
   return (
     <>
@@ -192,8 +194,9 @@ function FsckSummary({ damaged, lastRun, lastFullRunAt }: FsckSummaryJson & { re
         <strong>{damaged > 0 ? formatCount(damaged, 'damaged version') : 'No damage found'}</strong>
       </p>
       <p>
-        The last {isDeep ? 'deep check' : 'check'} ({formatDate(finishedAt)}) covered{' '}
-        {isFull ? 'all objects' : 'one prefix'}, {formatCount(versions, 'version')}: {findings.join(', ')}.
+        Last check: {formatDate(finishedAt)}, {isFull ? 'all objects' : 'one prefix'}
+        {isDeep && ', deep'}. {formatCount(versions, 'version')} checked: {findings.join(', ') || 'no findings'}.
+        {damaged > lastRun.damaged && ' Damage from an earlier check has not been cleared.'}
       </p>
       {!isFull && <p>Last check of all objects: {lastFullRunAt === null ? 'never' : formatDate(lastFullRunAt)}.</p>}
     </>

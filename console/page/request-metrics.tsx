@@ -9,7 +9,7 @@ const MIN_INTERVAL_MS = 5000;
 const ALL = 'All operations';
 const NUMBER = new Intl.NumberFormat(undefined, { maximumSignificantDigits: 3 });
 
-const formatRate = (perSecond: number): string => `${NUMBER.format(perSecond)}/s`;
+const formatRate = (perSecond: number): string => `${NUMBER.format(Math.round(perSecond * 1000) / 1000)}/s`;
 
 function formatLatency(seconds: number | null): string {
   if (seconds === null) return '–';
@@ -76,7 +76,8 @@ function RequestCharts({
         ]}
       />
       <LineChart
-        title="Latency"
+        title="Latency (log scale)"
+        isLogarithmic
         times={times}
         format={formatLatency}
         lines={[
