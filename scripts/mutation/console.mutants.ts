@@ -6,6 +6,20 @@ const APP = { file: 'src/api/console/console-app.ts', tests };
 
 export const MUTANTS: readonly Mutant[] = [
   {
+    file: 'src/api/admin/activity-routes.ts',
+    tests: ['test/integration/gateway-authentication.test.ts'],
+    name: 'a viewer can list the replicated buckets',
+    from: "'/v1/activity/replication', 'own'",
+    to: "'/v1/activity/replication', 'see'",
+  },
+  {
+    file: 'src/model/fsck/results.ts',
+    tests: ['test/unit/model/fsck/results.test.ts'],
+    name: 'a shallow check clears the damage that a deep check found',
+    from: '(isDeep || !damage.isDeep) &&',
+    to: '',
+  },
+  {
     ...SESSIONS,
     name: 'revoked sessions are accepted',
     from: 'sessions.some(({ id }) => id === session.id)',

@@ -119,7 +119,8 @@ function formatScope({ prefix, isDeep }: Pick<FsckRunJson, 'prefix' | 'isDeep'>)
 
 function formatTotals({ versions, bytes, damaged, unavailable, unverifiable, underReplicated }: Totals): string {
   const counts = `${damaged} damaged, ${unavailable} unavailable, ${unverifiable} unverifiable`;
-  return `Checked ${formatVersionCount(versions)} (${formatBytes(bytes)}): ${counts}, ${underReplicated} under-replicated.`;
+  const checked = `Checked ${formatVersionCount(versions)} (${formatBytes(bytes)})`;
+  return `${checked}: ${counts}, ${underReplicated} under-replicated.`;
 }
 
 async function waitForRebalance(context: CommandContext, progress: ProgressLine, seconds: number): Promise<void> {

@@ -42,7 +42,7 @@ export class FsckResultStore {
     return this.#cached;
   }
 
-  /** Returns the results that this node last read, or null if it has read none, and refreshes them in the background. */
+  /** Returns the results of the last read, or null before the first, and refreshes them in the background. */
   getCached(): FsckResultsJson | null {
     const now = this.#deps.clock.monotonicNow();
     if (!this.#isRefreshing && (this.#refreshedAt === null || elapsedMs(this.#refreshedAt, now) >= REFRESH_MS)) {

@@ -35,7 +35,8 @@ export class BucketMetrics {
   constructor(deps: BucketMetricsDeps, maxNames: number) {
     this.#deps = deps;
     this.#maxNames = maxNames;
-    const note = `One node exports it; the others report 0. Buckets beyond --metrics-buckets are added up as ${REMAINDER}.`;
+    const note =
+      'One node exports it; the others report 0. ' + `Buckets beyond --metrics-buckets are added up as ${REMAINDER}.`;
     const labelNames = ['bucket'];
     this.#bytes = deps.meter.gauge({
       name: 'dht_bucket_size_bytes',
