@@ -62,6 +62,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/simulation/harness/swarm-main.ts', '--seeds', '1000', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 's3', '--seeds', '10000', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 's3-ring', '--seeds', '200', '--jobs', '2'],
+      ['test/simulation/harness/swarm-main.ts', '--part', 'restore', '--seeds', '300', '--jobs', '2'],
     ],
   },
   chaos: {

@@ -57,6 +57,13 @@ membership:
   # -- Seconds before a down member is removed if its ordinal is outside the StatefulSet's replica count.
   reapAfterSeconds: 600
 
+restore:
+  # -- ID of a restore from volume snapshots of all pods; see docs/operations/snapshot-restore.md. Use a new ID for each
+  # restore. It takes effect once, so it can stay set.
+  id: ""
+  # -- Ordinals of the pods that have no snapshot. The restore removes their members.
+  without: []
+
 shutdown:
   # -- Whether a node leaves the cluster on SIGTERM. auto: leave on scale-down, otherwise restart. never: always
   # restart. always: leave if the checks of dht leave pass.

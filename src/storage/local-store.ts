@@ -25,6 +25,7 @@ import {
   MAX_RECORD_CHUNK_CRCS,
   MAX_RECORD_VALUE_BYTES,
 } from '../common/domain/limits.ts';
+import type { RestoreProgress } from '../common/domain/restore.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../common/domain/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
@@ -598,6 +599,20 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
   clearLegacyFormat(): Promise<void> {
     return this.legacyFormat === null ? Promise.resolve() : this.#updateIdentity({ legacyFormat: null });
+  }
+  get restoreProgress(): RestoreProgress | null {
+    return this.#identity.restore ?? null;
+  }
+  /** Null finishes the restore. A restore supersedes a detected rollback. */
+  saveRestoreProgress(progress: RestoreProgress | null): Promise<void> {
+    return this.#updateIdentity({ restore: progress ?? undefined, rolledBackAfter: undefined });
+  }
+  /** @see Identity.rolledBackAfter */
+  get rolledBackAfter(): string | null {
+    return this.#identity.rolledBackAfter ?? null;
+  }
+  markRolledBack(restoreId: string): Promise<void> {
+    return this.#updateIdentity({ rolledBackAfter: restoreId });
   }
   layout(): Layout | null {
     return this.#state.node.layout;

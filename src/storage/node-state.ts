@@ -7,6 +7,7 @@
 import { isZeroBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import type { ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
 import type { Layout } from '../common/domain/layout.ts';
+import { countRestores } from '../common/domain/restore.ts';
 import type { Position } from '../common/domain/ring-position.ts';
 import type { LogRecord } from './log/log-record.ts';
 import type { LayoutSlot } from './register-store.ts';
@@ -36,6 +37,8 @@ export class NodeState {
   readonly #peers = new Map<NodeId, PeerPosition>();
 
   adoptLayout(layout: Layout): void {
+    // A restore from snapshots rolls back every member's log on purpose.
+    if (countRestores(layout) > countRestores(this.layout)) this.#peers.clear();
     this.layout = layout;
     this.slot = EMPTY_SLOT;
     this.caughtUpRanges = new Set();

@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { ReplicationPageJson } from '../../src/common/domain/api-types.ts';
 import { NoResponseError, type HttpRequest, type HttpResponse } from '../../src/common/ports/http-client.ts';
 import { REPLICATION_SUBSCRIPTION } from '../../src/model/buckets/replication-rules.ts';
+import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
 import { RESYNC_PREFIX, TARGET_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { createTestObjectStore } from '../support/object-model-factory.ts';
@@ -430,6 +431,20 @@ describe('after the source has lost writes', () => {
     expect(await deliver()).toBe(0);
     await runDailyComparison();
     expect([await readCopy('key'), await verify()]).toEqual(['lost', [difference]]);
+    await put('key', 'later');
+    await deliver();
+    expect(await readCopy('key')).toBe('later');
+  });
+
+  test('a new write is replicated even if the lost writes had a higher epoch', async () => {
+    await configure();
+    await put('key', 'first');
+    const restore = takeSnapshot();
+    const above = { ...ZERO_BALLOT, epoch: 9 };
+    await source.registers.update({ name: 'data/key', opId: null, above, change: () => ({ kind: 'delete' }) });
+    await put('key', 'lost');
+    await deliver();
+    restore();
     await put('key', 'later');
     await deliver();
     expect(await readCopy('key')).toBe('later');

@@ -186,6 +186,9 @@ true
 {{- if ne .Values.podManagementPolicy "Parallel" -}}
 {{- $errors = append $errors "podManagementPolicy must be Parallel: OrderedReady deadlocks because the first pod is not ready until its peers start" -}}
 {{- end -}}
+{{- if and .Values.restore.without (not .Values.restore.id) -}}
+{{- $errors = append $errors "restore.without requires restore.id" -}}
+{{- end -}}
 {{- $minGraceSeconds := add .Values.shutdown.drainDelaySeconds .Values.shutdown.httpDrainSeconds .Values.shutdown.flushSeconds 15 -}}
 {{- if lt (int .Values.terminationGracePeriodSeconds) (int $minGraceSeconds) -}}
 {{- $errors = append $errors (printf "terminationGracePeriodSeconds is %d but must be at least %d (drain delay + HTTP drain + flush + 15 s)" (int .Values.terminationGracePeriodSeconds) (int $minGraceSeconds)) -}}

@@ -125,6 +125,18 @@ spec:
               value: {{ include "dht.seeds" . }}
             - name: DHT_BOOTSTRAP_EXPECT
               value: {{ .Values.cluster.bootstrapExpect | quote }}
+            {{- with .Values.restore.id }}
+            - name: DHT_RESTORE
+              value: {{ . | quote }}
+            {{- end }}
+            {{- with .Values.restore.without }}
+            {{- $names := list }}
+            {{- range . }}
+            {{- $names = append $names (printf "%s-%d:%d" (include "dht.fullname" $) (int .) (int $.Values.peer.port)) }}
+            {{- end }}
+            - name: DHT_RESTORE_WITHOUT
+              value: {{ join "," $names | quote }}
+            {{- end }}
             - name: DHT_LISTEN
               value: "::"
             - name: DHT_HTTP_LISTEN

@@ -130,6 +130,7 @@ function checkCombinations(settings: NodeSettings): void {
     fail('DHT_ROOT_ACCESS_KEY and --root-key-file are mutually exclusive');
   if (tlsCertFile !== null && tlsKeyFile === null) fail('--tls-cert-file requires --tls-key-file');
   if (tlsKeyFile !== null && tlsCertFile === null) fail('--tls-key-file requires --tls-cert-file');
+  if (settings.restoreWithout.length > 0 && settings.restore === null) fail('--restore-without requires --restore');
   if (settings.noJoin && join.length > 0) fail('--no-join and --join are mutually exclusive');
   if (bootstrapExpect > 1 && bootstrapExpect > join.length)
     fail(`--bootstrap-expect is ${bootstrapExpect}, which exceeds the number of --join addresses (${join.length})`);

@@ -114,6 +114,14 @@ export const settingsSchema = z.object({
   noJoin: setting(BOOLEAN, false, {
     help: 'Wait for POST /v1/node/join. By default, an empty node without --join bootstraps a new cluster.',
   }),
+  restore: setting(matching('ID', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), null, {
+    help:
+      'Restore the cluster from volume snapshots of all nodes. Use the same ID on every node, and a new ID for each ' +
+      'restore. It takes effect once, so it can stay set. A node with this setting never bootstraps a cluster.',
+  }),
+  restoreWithout: setting(SEED_ADDRESSES, [], {
+    help: 'Names of the members that have no snapshot, which --restore then removes. Use the same list on every node.',
+  }),
   replicas: setting(integer(1, 9), 3, {
     help: "Replication factor. Applies only at bootstrap; a joining node adopts the cluster's value.",
   }),

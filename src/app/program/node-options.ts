@@ -24,6 +24,9 @@ export function toNodeOptions(
     join: settings.join.map(formatAddress),
     bootstrapExpect: settings.bootstrapExpect,
     isAutoJoinDisabled: settings.noJoin,
+    ...(settings.restore !== null && {
+      restore: { id: settings.restore, without: settings.restoreWithout.map(formatAddress) },
+    }),
     ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
     explicitRing: {
       ...(isExplicit('replicas') && { replicas }),

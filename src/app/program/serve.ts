@@ -4,7 +4,7 @@ import type { NodeSettings } from '../config/settings.ts';
 import { getBindInterfaces } from '../config/parse-settings.ts';
 import { isLoopback } from '../../common/domain/node-address.ts';
 import { assertNever } from '../../common/domain/assert.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { ALL_RULES } from '../../common/domain/rules.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
@@ -45,7 +45,8 @@ import { isAuthDisabled, withPortHint, openServers, type ServerState, type Serve
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { createInitialUsers, parseInitialUsers, type InitialUser } from './initial-users.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
-import { completeUpgrade } from './upgrade.ts';
+import { completeRestore } from './restore.ts';
+import { completeUpgrade, type UpgradeDeps } from './upgrade.ts';
 import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
 
 const READY_POLL_MS = 50;
@@ -131,14 +132,12 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   const node = await startNode(
     { ...settings, bootstrapExpect },
     { clock, random, log, meter, connections, installation, secret, services },
-    (detail) => {
-      state.blockedReason = detail;
-    },
+    state,
   );
   node.setPorts(ports);
   node.setFsckSource(() => services.store.fsckResults.getCached());
   state.node = node;
-  const whenUpgraded = completeUpgrade(node, {
+  const upgradeDeps: UpgradeDeps = {
     wrappingKeys: services.wrappingKeys,
     formerKeys: services.formerKeys,
     onMaintenance: (reason) => {
@@ -148,7 +147,9 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
     clock,
     random: random.fork('migration'),
     log,
-  });
+  };
+  const upgrade = (): Promise<void> => completeUpgrade(node, upgradeDeps);
+  const whenUpgraded = node.unfinishedRestore === null ? upgrade() : completeRestore(node, upgradeDeps).then(upgrade);
   const { host, port, nodeId } = node.view();
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { clock, log });
@@ -264,7 +265,7 @@ interface StartDeps {
 async function startNode(
   settings: NodeSettings,
   { clock, random, log, meter, connections, installation, secret, services }: StartDeps,
-  onStartupBlocked: (detail: string | null) => void,
+  state: ServerState,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
   const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
@@ -290,7 +291,9 @@ async function startNode(
     zone: await resolveZone(settings, installation),
   };
   await rejectChangedHostName(deps.disk, options);
-  return await withPortHint('--port', DhtNode.start(deps, options, onStartupBlocked));
+  const onBlocked = (detail: string | null): void => void (state.blockedReason = detail);
+  const onRestoreProgress = (detail: string | null): void => void (state.waitReason = detail);
+  return await withPortHint('--port', DhtNode.start(deps, options, onBlocked, onRestoreProgress));
 }
 
 /** Logs when the node becomes ready, and warns about common reasons why it does not. */
@@ -331,6 +334,7 @@ function logExitReason(termination: NodeTermination, log: Log): void {
     case 'identity-lost':
       return log.error('Node identity lost; restart to rejoin as a new node', {
         detail: termination.detail,
+        ...(termination.isRolledBack && { advice: ERRORS.DHT_ERR_ROLLED_BACK.remedy }),
       });
     case 'failed':
       return log.error('Node failed', { code: termination.code, detail: termination.detail });

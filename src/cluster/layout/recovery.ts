@@ -30,6 +30,18 @@ import { computeRecoveryRanges } from './layout-ranges.ts';
 import { isMajority } from './next-layout.ts';
 import { chooseInitialVoters } from './voter-selection.ts';
 
+/**
+ * A recovery raises the layout epoch by this value plus a random amount. The new epoch thus exceeds any that the lost
+ * members may have reached, and is unlikely to equal that of another recovery. After MAX_RECOVERIES such jumps, the
+ * epoch still fits in the storage index's 32-bit field.
+ */
+const MIN_EPOCH_JUMP = 2 ** 16;
+const EPOCH_JUMP_RANGE = 2 ** 25;
+
+export function drawRecoveryEpoch({ epoch }: Layout, random: { intBelow(bound: number): number }): number {
+  return epoch + MIN_EPOCH_JUMP + random.intBelow(EPOCH_JUMP_RANGE);
+}
+
 /** The impact of permanently losing a set of members. */
 export interface RecoveryAssessment {
   /** False if the voters and every range still have a majority. */

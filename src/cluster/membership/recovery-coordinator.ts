@@ -23,7 +23,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_RECOVERIES } from '../../common/domain/limits.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { assessRecovery, describeRecoveryCost, buildRecoveryLayout } from '../layout/recovery.ts';
+import { assessRecovery, describeRecoveryCost, buildRecoveryLayout, drawRecoveryEpoch } from '../layout/recovery.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { NodeRef, PeerReply, RecoverAdoptRequest, RecoverPrepareRequest } from '../../rpc/protocol/message.ts';
 import { findMember } from '../ring/placement.ts';
@@ -31,14 +31,6 @@ import type { EffectTracker } from './effect-tracker.ts';
 import type { LayoutState } from './layout-state.ts';
 import type { MemberTable } from './member-table.ts';
 import type { MembershipTimes } from './membership-options.ts';
-
-/**
- * A recovery raises the layout epoch by this value plus a random amount. The new epoch thus exceeds any that the lost
- * members may have reached, and is unlikely to equal that of another recovery. After MAX_RECOVERIES such jumps, the
- * epoch still fits in the storage index's 32-bit field.
- */
-const MIN_EPOCH_JUMP = 2 ** 16;
-const EPOCH_JUMP_RANGE = 2 ** 25;
 
 export interface RecoveryCoordinatorDeps {
   readonly self: NodeRef;
@@ -163,7 +155,7 @@ export class RecoveryCoordinator {
       return this.#reject('the layout changed during the recovery; check dht status');
     const { layout, lostIds } = attempt;
     const lost = layout.members.filter((member) => lostIds.has(member.nodeId)).map((member) => member.advertise);
-    const epoch = layout.epoch + MIN_EPOCH_JUMP + random.intBelow(EPOCH_JUMP_RANGE);
+    const epoch = drawRecoveryEpoch(layout, random);
     const recoveryLayout = buildRecoveryLayout(
       layout,
       lostIds,

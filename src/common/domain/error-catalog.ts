@@ -227,6 +227,14 @@ export const ERRORS = {
     title: 'The data directory is in use by another process',
     remedy: 'Stop that process first.',
   },
+  DHT_ERR_ROLLED_BACK: {
+    status: 500,
+    retryable: false,
+    title: 'The data directory is older than the cluster remembers',
+    remedy:
+      'If all volumes were restored from snapshots, start every node with --restore and a new ID. If only this one ' +
+      'was, start the other members; this node then rejoins empty. See docs/operations/snapshot-restore.md.',
+  },
   DHT_ERR_DATA_DIR_NEWER: {
     status: 500,
     retryable: false,

@@ -55,9 +55,9 @@ export interface RecoveryRecord {
   readonly epoch: Epoch;
   /** Epoch of the layout that the recovery started from. */
   readonly fromEpoch: Epoch;
-  /** Wall-clock time on the coordinating node, for display only. */
+  /** Wall-clock time on the coordinating node. For a restore from snapshots, a lower bound on their times. */
   readonly atMs: number;
-  /** Name of the coordinating node. */
+  /** Name of the coordinating node, or the ID of a restore from snapshots (restore.ts). */
   readonly by: string;
   /** Advertised addresses of the removed members. */
   readonly lost: readonly string[];

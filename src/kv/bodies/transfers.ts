@@ -26,6 +26,21 @@ export interface TransfersOptions extends BackgroundRateOptions {
   readonly transferTimeoutMs: number;
 }
 
+function getReaderOptions({ bodies, transferTimeoutMs }: TransfersOptions): RemoteBodyReaderOptions {
+  return {
+    chunkBytes: bodies.chunkBytes,
+    fetchBytes: Math.min(4 * bodies.chunkBytes, MAX_FRAME_BODY_BYTES),
+    readAheadWindowBytes: 8 * bodies.chunkBytes,
+    callTimeoutMs: transferTimeoutMs,
+    progressTimeoutMs: bodies.progressTimeoutMs,
+  };
+}
+
+export function getDownloadOptions(options: TransfersOptions): BodyDownloadOptions {
+  // Fetch one chunk per request, because the store writes one chunk at a time.
+  return { ...getReaderOptions(options), ...options.downloads, fetchBytes: options.bodies.chunkBytes };
+}
+
 export class Transfers {
   readonly #transferredBytes: Counter;
   readonly sleeper: Sleeper;
@@ -35,7 +50,6 @@ export class Transfers {
   readonly readerOptions: RemoteBodyReaderOptions;
 
   constructor({ clock, meter, caller, store, views }: TransfersDeps, options: TransfersOptions) {
-    const { bodies } = options;
     this.#transferredBytes = meter.counter({
       name: 'dht_rebalance_transferred_bytes_total',
       help:
@@ -45,13 +59,7 @@ export class Transfers {
     });
     this.sleeper = new Sleeper(clock);
     this.rate = new BackgroundThrottle(this.sleeper, options);
-    this.readerOptions = {
-      chunkBytes: bodies.chunkBytes,
-      fetchBytes: Math.min(4 * bodies.chunkBytes, MAX_FRAME_BODY_BYTES),
-      readAheadWindowBytes: 8 * bodies.chunkBytes,
-      callTimeoutMs: options.transferTimeoutMs,
-      progressTimeoutMs: bodies.progressTimeoutMs,
-    };
+    this.readerOptions = getReaderOptions(options);
     this.downloads = new BodyDownloads(
       {
         caller,
@@ -61,8 +69,7 @@ export class Transfers {
         onBytes: this.recordReceived,
         throttle: this.rate.throttleReceive,
       },
-      // Fetch one chunk per request, because the store writes one chunk at a time.
-      { ...this.readerOptions, ...options.downloads, fetchBytes: bodies.chunkBytes },
+      getDownloadOptions(options),
     );
   }
 

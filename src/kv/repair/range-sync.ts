@@ -424,7 +424,7 @@ function getPrecedingKey(key: ObjectKey): ObjectKey {
 }
 
 /** Returns the last key covered by every page, or null if all sources are exhausted. */
-function findLastCoveredKey(pages: readonly SourcePage['page'][]): ObjectKey | null {
+export function findLastCoveredKey(pages: readonly SourcePage['page'][]): ObjectKey | null {
   let end: ObjectKey | null = null;
   for (const page of pages) {
     const last = page.entries.at(-1)?.key;

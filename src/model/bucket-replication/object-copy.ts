@@ -8,7 +8,7 @@ import { isSignableHeader } from '../../common/s3-client/signing.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import type { ManagedKey } from '../encryption/object-cipher.ts';
 import type { ObjectMetadata, ObjectVersion, Tags } from '../records/object-version.ts';
-import { toSeq } from '../records/seq.ts';
+import { parseSeq, toSeq } from '../records/seq.ts';
 import { encodeComponent, type Fields } from './target-client.ts';
 
 export const SSE_HEADER = 'x-amz-server-side-encryption';
@@ -64,7 +64,8 @@ export function isAheadOfSource(copy: TargetHeaders, bucket: Bucket, revision: s
   if (!isOwnCopy(copy, bucket)) return false;
   const ballot = parseBallot(revision);
   const seq = copy.get(SOURCE_HEADER)?.split('-').at(-2) ?? '';
-  return ballot === null || seq > toSeq(ballot);
+  // A restore can continue in a lower epoch than the lost writes had. Its own writes are still later by the clock.
+  return ballot === null || (seq > toSeq(ballot) && parseSeq(seq).hlc >= ballot.hlc);
 }
 
 /**

@@ -15,6 +15,8 @@ const TABLE_CODES = {
   'upload-entry': 'l',
   manifest: 'm',
   part: 'p',
+  /** Exists only during a restore from snapshots (SALVAGE_PREFIX). */
+  salvage: 's',
   upload: 'u',
   /** A noncurrent version, newest first. */
   version: 'v',

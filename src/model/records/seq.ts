@@ -19,6 +19,10 @@ export function toSeq({ epoch, hlc }: Pick<Ballot, 'epoch' | 'hlc'>): Seq {
   return epoch.toString(16).padStart(EPOCH_DIGITS, '0') + hlc.toString(16).padStart(CLOCK_DIGITS, '0');
 }
 
+export function parseSeq(seq: Seq): Pick<Ballot, 'epoch' | 'hlc'> {
+  return { epoch: parseInt(seq.slice(0, EPOCH_DIGITS), 16), hlc: parseInt(seq.slice(EPOCH_DIGITS), 16) };
+}
+
 export function formatVersionId(seq: Seq): string {
   return seq.startsWith(LEGACY_EPOCH) ? seq.slice(EPOCH_DIGITS) : seq;
 }

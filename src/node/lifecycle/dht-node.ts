@@ -12,7 +12,7 @@
  */
 import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
 import { assertLimits } from '../../common/domain/limits.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
@@ -53,6 +53,7 @@ import { NodeMonitor } from './node-monitor.ts';
 import type { NodeDeps, NodeTermination, NodeOptions } from './node-options.ts';
 import { NodeReplica } from './node-replica.ts';
 import { getNodeDirectory } from './node-storage.ts';
+import { findUnfinishedRestore } from './pending-restore.ts';
 import { JoinAndLayoutMetrics } from './join-and-layout-metrics.ts';
 import { StatusReporter } from './status-reporter.ts';
 import { registerMaintenanceMetrics } from './maintenance-metrics.ts';
@@ -135,6 +136,7 @@ export class DhtNode implements NodeService {
    * to serve; see `readiness`.
    *
    * @param onBlocked - Called with the reason when startup is blocked, and with null when it resumes.
+   * @param onRestoreProgress - Likewise, while the node merges snapshots. That can wait for other nodes indefinitely.
    * @throws DhtError if the data directory is corrupt, locked, in a newer format or owned by another node, if the port
    * is in use, or if the disk fails or stalls.
    */
@@ -142,6 +144,7 @@ export class DhtNode implements NodeService {
     deps: NodeDeps,
     options: NodeOptions,
     onBlocked: (detail: string | null) => void = () => {},
+    onRestoreProgress: (detail: string | null) => void = () => {},
   ): Promise<DhtNode> {
     assertLimits();
     const node = new DhtNode(deps, options);
@@ -149,13 +152,13 @@ export class DhtNode implements NodeService {
       const code = termination.kind === 'failed' ? termination.code : 'DHT_ERR_DISK_FAILED';
       throw new DhtError(code, 'detail' in termination ? termination.detail : termination.kind);
     });
-    const events = node.#createEventHandlers(onBlocked);
+    const events = { ...node.#createEventHandlers(onBlocked), onRestoreProgress };
     node.#componentsOrNull = await Promise.race([failure, assembleNode(deps, options, node.#counters, events)]);
     node.#startComponents();
     return node;
   }
 
-  #createEventHandlers(onBlocked: (detail: string | null) => void): NodeEvents {
+  #createEventHandlers(onBlocked: (detail: string | null) => void): Omit<NodeEvents, 'onRestoreProgress'> {
     return {
       onStartupBlocked: onBlocked,
       onTerminated: (termination) => {
@@ -180,8 +183,8 @@ export class DhtNode implements NodeService {
       onLeft: () => {
         this.#commands.onRemovedFromLayout();
       },
-      onIdentityLost: (detail) => {
-        this.#terminate({ kind: 'identity-lost', detail });
+      onIdentityLost: (detail, isRolledBack) => {
+        this.#terminate({ kind: 'identity-lost', detail, isRolledBack });
       },
       onDiskFailed: (error) => {
         this.#terminate({ kind: 'failed', code: 'DHT_ERR_DISK_FAILED', detail: String(error) });
@@ -228,6 +231,16 @@ export class DhtNode implements NodeService {
       disk: this.#deps.disk,
       directory: getNodeDirectory(this.#options.dataDirectory, address),
     }));
+  }
+
+  /** The restore from snapshots that the object model has yet to complete. Until then, no client may be served. */
+  get unfinishedRestore(): RecoveryRecord | null {
+    return findUnfinishedRestore(this.#components.store);
+  }
+
+  /** Never rejects. After a failure, the next start finds that the restore is complete. */
+  finishRestore(): Promise<void> {
+    return this.#components.store.saveRestoreProgress(null).catch(() => undefined);
   }
 
   /** Cluster events observed since this process started. */
@@ -365,8 +378,14 @@ export class DhtNode implements NodeService {
     }
     this.#terminate({ kind: 'stopped' });
     const peerAddresses = this.#components.addressBook.listMemberAddresses();
+    const loss = this.#termination?.kind === 'identity-lost' ? this.#termination : null;
+    // If all volumes were rolled back, every node would discard its data. The next start decides (open-store.ts).
+    if (loss?.isRolledBack === true)
+      await this.#components.store.markRolledBack(this.#options.restore?.id ?? '').catch((error: unknown) => {
+        this.#deps.log.error('Failed to record the rollback; the next start checks again', { detail: String(error) });
+      });
     await this.#components.close();
-    if (this.#termination?.kind !== 'identity-lost') return;
+    if (loss === null || loss.isRolledBack) return;
     const { disk, random, log } = this.#deps;
     const directory = getNodeDirectory(this.#options.dataDirectory, this.#components.address);
     await renewIdentity({ disk, random: random.fork('renewal') }, directory, peerAddresses).catch((error: unknown) => {

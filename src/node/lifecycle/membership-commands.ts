@@ -44,7 +44,11 @@ export class MembershipCommands {
   joinAtStartup(layout: Layout | null): void {
     const { store } = this.#components;
     const { driver } = this.#components.member;
-    const { join, bootstrapExpect, isAutoJoinDisabled } = this.#node.options;
+    const { join, bootstrapExpect, isAutoJoinDisabled, restore } = this.#node.options;
+    if (layout === null && restore !== undefined)
+      this.#node.deps.log.warn(
+        'The data directory holds no snapshot; with --restore, this node can only join a cluster',
+      );
     if (layout === null && store.rejoinSeeds.length > 0) {
       driver.dispatch({
         kind: 'join',
@@ -57,11 +61,11 @@ export class MembershipCommands {
       driver.dispatch({
         kind: 'join',
         seeds: join,
-        initialNames: join.slice(0, bootstrapExpect),
+        initialNames: restore === undefined ? join.slice(0, bootstrapExpect) : [],
         ifAlreadyMember: 'keep-cluster',
         timeoutMs: null,
       });
-    } else if (layout === null && !isAutoJoinDisabled) {
+    } else if (layout === null && !isAutoJoinDisabled && restore === undefined) {
       driver.dispatch({ kind: 'bootstrap' });
     }
   }

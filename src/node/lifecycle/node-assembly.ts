@@ -28,6 +28,8 @@ import type { NodeEvents } from './node-events.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 import { createNodePeers, type NodePeers } from './node-peers.ts';
+import { findUnfinishedRestore } from './pending-restore.ts';
+import { restoreFromSnapshots } from './snapshot-restore.ts';
 import type { HealthService } from './request-router.ts';
 import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
 
@@ -63,6 +65,12 @@ export async function assembleNode(
   const onCorrupt = (key: ObjectKey): void => coreRef.core?.repair.onCorruption(key);
   const storage = await openStorage(deps, options, address, { counters, events, meters, onCorrupt });
   const { store, diskMonitor, operations } = storage;
+  const closeAndRethrow = async (error: unknown): Promise<never> => {
+    await closeStorage(storage);
+    throw error;
+  };
+  const restoreContext = { deps, options, names, port: address.port, store, meters };
+  await restoreFromSnapshots({ ...restoreContext, onProgress: events.onRestoreProgress }).catch(closeAndRethrow);
   const handler: RequestHandler = {
     handle: (from, request, remainingMs, epoch) =>
       assertDefined(coreRef.core ?? null, 'node core').router.handle(from, request, remainingMs, epoch),
@@ -96,6 +104,7 @@ export async function assembleNode(
       capacity: getCapacity,
       health,
       listPeers,
+      isRestoring: () => findUnfinishedRestore(store) !== null,
     },
     options,
     names,
@@ -119,10 +128,7 @@ export async function assembleNode(
     { ...options.tuning.scrub, directory },
   );
 
-  await peers.server.listen(options.listenHost, address.port).catch(async (error: unknown) => {
-    await closeStorage(storage);
-    throw error;
-  });
+  await peers.server.listen(options.listenHost, address.port).catch(closeAndRethrow);
   repair.start();
   return {
     ...core,

@@ -22,6 +22,8 @@ export interface NodeCoreDeps extends RingMemberDeps {
   readonly store: RepairStore;
   readonly operations: StoreOperationMetrics;
   readonly onCleanupDone: () => void;
+  /** Whether a restore from snapshots is unfinished. */
+  readonly isRestoring?: () => boolean;
   readonly getSystemRecords: () => SystemRecordService;
   /** Reports on the layers above the node. Absent if there are none. */
   readonly getActivity?: () => NodeActivity;
@@ -76,7 +78,7 @@ export function buildCore(
     { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp, isRestorePending },
     tuning,
   );
-  const isMigrating = (): boolean => store.legacyFormat !== null;
+  const isMigrating = (): boolean => store.legacyFormat !== null || deps.isRestoring?.() === true;
   const router = new RequestRouter({
     member,
     getActivity: deps.getActivity,

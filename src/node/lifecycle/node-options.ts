@@ -59,6 +59,8 @@ export interface NodeOptions {
   readonly bootstrapExpect: number;
   /** Wait for an explicit join command instead of bootstrapping a cluster. */
   readonly isAutoJoinDisabled: boolean;
+  /** The --restore and --restore-without settings. */
+  readonly restore?: { readonly id: string; readonly without: readonly string[] };
   readonly ring: RingOptions;
   /** The values of `ring` that the operator set. A node with other `keyBits` than its cluster cannot run at all. */
   readonly explicitRing?: Partial<Omit<RingOptions, 'keyBits'>>;
@@ -84,8 +86,8 @@ export type NodeTermination =
   | { readonly kind: 'left' }
   /**
    * The write-ahead log lost acknowledged writes (protocol R16), or another process is running with the same node ID.
-   * On shutdown the log is archived, and on the next start the node joins under a new ID.
+   * On the next start the node joins under a new ID; after a rollback, only if the cluster has a quorum without it.
    */
-  | { readonly kind: 'identity-lost'; readonly detail: string }
+  | { readonly kind: 'identity-lost'; readonly detail: string; readonly isRolledBack: boolean }
   /** The disk failed a write or returned corrupt data. */
   | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };

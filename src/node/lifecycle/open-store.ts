@@ -7,9 +7,7 @@ import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
-import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { LocalNode } from '../../rpc/peer/local-node.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
@@ -20,6 +18,8 @@ import { CEILING_LEAD_MS } from '../../storage/promise-ceiling.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import { LocalStore, type OpenOutcome } from '../../storage/local-store.ts';
 import { decideCorruptLogStartup, type CorruptLogDecision } from './corrupt-log-startup.ts';
+import { createDetachedNode } from './detached-node.ts';
+import { findPendingRestore } from './pending-restore.ts';
 import { openWhenUnlocked } from './lock-wait.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
@@ -62,7 +62,11 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   ).catch((error: unknown) => {
     throw toStartupError(directory, error);
   });
-  if (outcome.kind !== 'corrupt') return waitForPromiseCeiling(requireOpened(outcome, directory), clock);
+  if (outcome.kind !== 'corrupt') {
+    const store = requireOpened(outcome, directory);
+    const isRolledBack = store.rolledBackAfter !== null && findPendingRestore(store, context.options) === null;
+    return await (isRolledBack ? replaceRolledBackStore(context, store) : waitForPromiseCeiling(store, clock));
+  }
   counters.corruptions.add(1, { stage: 'startup' });
   const corruption = `${outcome.file} at offset ${outcome.offset}: ${outcome.detail}`;
   log.error('Stored data is corrupt; checking whether the cluster has a quorum without this node', {
@@ -81,6 +85,23 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     directory,
   });
   await renewIdentity({ disk, random: random.fork('renewal') }, directory, decision.rejoinSeeds);
+  return requireOpened(await open(context), directory);
+}
+
+/** Rejoins empty only if the cluster has a quorum without this node, which it lacks if many volumes were rolled back. */
+async function replaceRolledBackStore(context: OpenStoreContext, store: LocalStore): Promise<LocalStore> {
+  const { deps, directory, disk } = context;
+  const addresses = store.layout()?.members.map(({ advertise }) => advertise) ?? [];
+  await store.close();
+  const decision = await queryCluster(context, { nodeId: store.nodeId, addresses });
+  if (decision.kind === 'blocked')
+    throw new DhtError(
+      'DHT_ERR_ROLLED_BACK',
+      `${directory} was rolled back, and was left unchanged because the cluster may still need it: ` +
+        `${decision.detail}. To restore snapshots of all nodes, start every node with --restore and a new ID`,
+    );
+  deps.log.warn('The log was rolled back; rejoining as a new member and keeping the old log', { directory });
+  await renewIdentity({ disk, random: deps.random.fork('renewal') }, directory, decision.rejoinSeeds);
   return requireOpened(await open(context), directory);
 }
 
@@ -164,7 +185,7 @@ function requireOpened(outcome: OpenOutcome, directory: string): LocalStore {
 /** Queries the other members under a temporary node ID, because the old ID must never be used again. */
 async function queryCluster(
   { deps, options, address, meters }: OpenStoreContext,
-  corruptStore: OpenOutcome & { kind: 'corrupt' },
+  corruptStore: { readonly nodeId: NodeId | null; readonly addresses: readonly string[] },
 ): Promise<CorruptLogDecision> {
   const { clock, network, random } = deps;
   const { tuning } = options;
@@ -172,16 +193,8 @@ async function queryCluster(
   const name = formatAddress(address);
   const advertise = options.advertise ?? name;
   // The fork labels only name independent random streams.
-  const identity: PeerIdentity = { nodeId: random.fork('question').hex(16) as NodeId, name, advertise, bootCount: 1 };
-  const local: LocalNode = {
-    versions: options.versions,
-    identity: () => identity,
-    clusterId: () => null,
-    bootPosition: () => ({ bootCount: 1, position: 0 }),
-    epoch: () => 0,
-    isMember: () => false,
-    onPeerSeen: () => undefined,
-  };
+  const nodeId = random.fork('question').hex(16) as NodeId;
+  const local = createDetachedNode({ nodeId, name, advertise }, options.versions);
   const handler: RequestHandler = {
     handle: () => Promise.reject(new Error('Unexpected request to a client-only peer.')),
   };

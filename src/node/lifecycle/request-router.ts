@@ -42,9 +42,19 @@ export interface RequestRouterDeps {
   readonly health: HealthService;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly getActivity: (() => NodeActivity) | undefined;
-  /** Whether the cluster may still have data in the format of an earlier release. */
+  /** Whether the data may still be in the format of an earlier release, or await reconciliation after a restore. */
   readonly isMigrating: () => boolean;
 }
+
+const NOT_RESTORING = {
+  kind: 'restore-status-reply',
+  id: '',
+  stage: 'running',
+  lastWriteMs: 0,
+  advertise: '',
+  without: [],
+  peers: [],
+} as const;
 
 export class RequestRouter implements RequestHandler {
   readonly #deps: RequestRouterDeps;
@@ -145,6 +155,8 @@ export class RequestRouter implements RequestHandler {
         const { requests = [], backlogs = [] } = this.#deps.getActivity?.() ?? {};
         return { kind: 'activity-reply', backlogs, body: requests };
       }
+      case 'restore-status':
+        return { ...NOT_RESTORING, layout: member.driver.current()?.layout ?? null };
       case 'capacity':
         return capacity();
       case 'report':

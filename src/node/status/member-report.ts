@@ -1,5 +1,6 @@
 /** User-facing status messages about down members, node removal and disaster recovery. */
 import type { NodeId } from '../../common/domain/ids.ts';
+import { getRestoreId } from '../../common/domain/restore.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { describeRemovalGuard, type DownMember, type RemovalDecision } from '../../cluster/layout/automatic-removal.ts';
 import { isMajority } from '../../cluster/layout/next-layout.ts';
@@ -70,7 +71,7 @@ export function assessRemoval(
 
 export function listRecoveryWarnings(layout: Layout, fork: ClusterFork | null): string[] {
   const warnings: string[] = [];
-  const recovery = layout.recoveries.at(-1);
+  const recovery = layout.recoveries.findLast((record) => getRestoreId(record) === null);
   if (recovery !== undefined) {
     warnings.push(
       `This cluster was recovered with possible data loss at ${new Date(recovery.atMs).toISOString()} by ` +

@@ -15,6 +15,7 @@ import { LIST_MESSAGES } from './list-messages.ts';
 import type { Channel, MessageEntry, RequestOptions } from './message-entry.ts';
 import { REGISTER_MESSAGES } from './register-messages.ts';
 import { REPAIR_MESSAGES } from './repair-messages.ts';
+import { RESTORE_MESSAGES } from './restore-messages.ts';
 import { MEMBERSHIP_MESSAGES } from './membership-messages.ts';
 import { STAGE_MESSAGES } from './stage-messages.ts';
 import { SYSTEM_MESSAGES } from './system-messages.ts';
@@ -37,6 +38,7 @@ export const MESSAGES = {
   ...STAGE_MESSAGES,
   ...LIST_MESSAGES,
   ...REPAIR_MESSAGES,
+  ...RESTORE_MESSAGES,
   ...TOMBSTONE_GC_MESSAGES,
   ...HISTORY_MESSAGES,
   ...TURN_MESSAGES,
@@ -118,6 +120,7 @@ export type AcknowledgmentsRequest = MessageByKind['receipts'];
 export type AcknowledgmentsReply = MessageByKind['receipts-reply'];
 export type InspectRequest = MessageByKind['inspect'];
 export type InspectReply = MessageByKind['inspect-reply'];
+export type RestoreStatus = MessageByKind['restore-status-reply'];
 export type FaultReply = MessageByKind['fault'];
 export type BallotsRequest = MessageByKind['ballots'];
 export type BallotsReply = MessageByKind['ballots-reply'];

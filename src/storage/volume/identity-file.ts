@@ -12,6 +12,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { isValidId, type NodeId } from '../../common/domain/ids.ts';
+import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/restore.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
 
@@ -46,6 +47,10 @@ export interface Identity {
   readonly rejoinSeeds: readonly string[];
   /** The format version from which the directory was upgraded, until its data has been migrated. Otherwise null. */
   readonly legacyFormat: number | null;
+  /** Set while a restore from snapshots is unfinished. */
+  readonly restore?: RestoreProgress | undefined;
+  /** Set once the log is known to be rolled back (R16), to the value that --restore had then, or ''. */
+  readonly rolledBackAfter?: string | undefined;
 }
 
 export type IdentityOutcome =
@@ -106,6 +111,8 @@ export function formatIdentity(identity: Identity): string {
     logSalt,
     ...(hasLog && { hasLog }),
     ...(legacyFormat !== null && { legacyFormat }),
+    restore: identity.restore,
+    rolledBackAfter: identity.rolledBackAfter,
     ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin: rejoinSeeds }),
   });
   return `${line}\ncrc32 ${computeChecksum(line)}\n`;
@@ -136,6 +143,8 @@ function parseIdentity(text: string): IdentityOutcome {
     hasLog = false,
     rejoin: rejoinSeeds = [],
     legacyFormat = format === IDENTITY_FORMAT_VERSION ? null : format,
+    restore,
+    rolledBackAfter,
   } = value as Record<string, unknown>;
   // Check the version first, because a newer format may use a different checksum.
   if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION)
@@ -154,6 +163,8 @@ function parseIdentity(text: string): IdentityOutcome {
     !/^log(-[0-9a-f]{32})?$/.test(logName) ||
     typeof hasLog !== 'boolean' ||
     (legacyFormat !== null && typeof legacyFormat !== 'number') ||
+    (restore !== undefined && !isRestoreProgress(restore)) ||
+    (rolledBackAfter !== undefined && typeof rolledBackAfter !== 'string') ||
     !Array.isArray(rejoinSeeds) ||
     !rejoinSeeds.every((address) => typeof address === 'string')
   ) {
@@ -171,6 +182,13 @@ function parseIdentity(text: string): IdentityOutcome {
       hasLog,
       rejoinSeeds,
       legacyFormat,
+      ...(restore !== undefined && { restore }),
+      ...(rolledBackAfter !== undefined && { rolledBackAfter }),
     },
   };
+}
+
+function isRestoreProgress(value: unknown): value is RestoreProgress {
+  const { id, stage, lastWriteMs } = (value ?? {}) as Record<string, unknown>;
+  return typeof id === 'string' && typeof lastWriteMs === 'number' && RESTORE_STAGES.some((known) => known === stage);
 }

@@ -3,17 +3,18 @@
  * wire protocol and the filesystem, so they run much faster than a full-node simulation.
  *
  * `registers` is per-key Paxos and `layouts` is cluster reconfiguration. `s3-ring` is the S3 layer on a simulated
- * cluster.
+ * cluster, and `restore` restores such a cluster from volume snapshots.
  */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';
 import { runLayouts } from './memory/layout-run.ts';
 import { runRegisters } from './memory/register-run.ts';
+import { runRestoreSimulation } from './s3/restore-run.ts';
 import { runS3Cluster } from './s3/s3-cluster-run.ts';
 import { runS3Simulation } from './s3/s3-run.ts';
 
-export type Component = 'registers' | 'layouts' | 'membership' | 's3' | 's3-ring';
-export const COMPONENTS: readonly Component[] = ['registers', 'layouts', 'membership', 's3', 's3-ring'];
+export type Component = 'registers' | 'layouts' | 'membership' | 's3' | 's3-ring' | 'restore';
+export const COMPONENTS: readonly Component[] = ['registers', 'layouts', 'membership', 's3', 's3-ring', 'restore'];
 
 export interface ComponentRun {
   /** Null if the run passed. */
@@ -31,6 +32,8 @@ export async function runComponent(component: Component, seed: number): Promise<
       return runS3Simulation(seed);
     case 's3-ring':
       return runS3Cluster(seed);
+    case 'restore':
+      return runRestoreSimulation(seed);
     case 'membership': {
       const { violations, counts } = runMembershipStress(seed);
       return { violation: violations.length === 0 ? null : violations.join('; '), counts: { ...counts } };

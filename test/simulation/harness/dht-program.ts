@@ -33,6 +33,7 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
         join: nodeConfig.seeds,
         bootstrapExpect: nodeConfig.bootstrapExpect,
         isAutoJoinDisabled: false,
+        ...(nodeConfig.restore && { restore: nodeConfig.restore }),
         ring: options.ring,
         zone: '',
         machine: '',

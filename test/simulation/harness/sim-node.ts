@@ -8,6 +8,7 @@ import { assert } from '../../../src/common/domain/assert.ts';
 import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeService, NodeView } from '../../../src/node/status/node-service.ts';
 import type { ByteNetwork } from '../../../src/common/ports/byte-network.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
@@ -49,6 +50,7 @@ export interface SimNodeConfig {
   /** Addresses to join. The first `bootstrapExpect` of them bootstrap the cluster together. */
   readonly seeds: readonly string[];
   readonly bootstrapExpect: number;
+  readonly restore?: NodeOptions['restore'] | undefined;
 }
 
 /** A running node, as seen by the checkers. */
@@ -303,6 +305,14 @@ export class SimNode {
     this.crash();
     this.#config = { ...this.#config, seeds, bootstrapExpect: 1 };
     this.#deps.sim.note(this.name, 'disk is restored from an old snapshot');
+    this.disk.restore(snapshot);
+  }
+
+  /** Crashes the node and replaces its disk, as part of a restore of all nodes with this --restore setting. */
+  restoreBackup(snapshot: DiskSnapshot, restore: SimNodeConfig['restore']): void {
+    this.crash();
+    this.#config = { ...this.#config, restore };
+    this.#deps.sim.note(this.name, 'disk is restored from a backup');
     this.disk.restore(snapshot);
   }
 

@@ -35,7 +35,7 @@ export interface MembershipDriverEvents {
   onJoinFailed: (code: ErrorCode, detail: string) => void;
   onLeft: () => void;
   /** The log lost acknowledged state (R16), or another process has the same identity. */
-  onIdentityLost: (detail: string) => void;
+  onIdentityLost: (detail: string, isRolledBack: boolean) => void;
   onRecovered: (layout: Layout) => void;
   onRecoveryRejected: (detail: string) => void;
   onDiskFailed: (error: unknown) => void;
@@ -259,7 +259,7 @@ export class MembershipDriver implements ViewSource {
         deps.events.onLeft();
         return;
       case 'duplicate-identity':
-        deps.events.onIdentityLost(effect.detail);
+        deps.events.onIdentityLost(effect.detail, false);
         return;
       case 'recovered':
         deps.events.onRecovered(effect.layout);

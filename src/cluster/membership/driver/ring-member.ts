@@ -158,6 +158,7 @@ export class RingMember {
             `acknowledged state was lost: ${reportedBy} last saw this node at boot ${lastSeen.bootCount}, ` +
               `log position ${lastSeen.position}, but the disk has boot ${recovered.bootCount}, ` +
               `position ${recovered.position}`,
+            true,
           );
         },
       },

@@ -206,12 +206,12 @@ export function createBody(content: string): Buffer {
   return Buffer.alloc(Number(content.split(':')[1]), `${content};`);
 }
 
-function identifyBody(bytes: Buffer): string {
+export function identifyBody(bytes: Buffer): string {
   const content = /^\w+:\d+(?=;)/.exec(bytes.toString('latin1', 0, 32))?.[0];
   return content !== undefined && bytes.equals(createBody(content)) ? content : 'corrupt';
 }
 
-async function readBody({ body, open, version }: FoundObject): Promise<Buffer> {
+export async function readBody({ body, open, version }: FoundObject): Promise<Buffer> {
   if (body !== null) return body;
   const reader = open({ offset: 0, length: version.content.size });
   const chunks: Buffer[] = [];

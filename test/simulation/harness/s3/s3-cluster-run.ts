@@ -119,7 +119,7 @@ class S3ClusterRun {
   }
 }
 
-function createCluster(sim: Simulation, network: SimNetwork): SimCluster {
+export function createCluster(sim: Simulation, network: SimNetwork): SimCluster {
   const { space } = NODE_TUNING.store;
   const startInstance = createDhtInstance({
     ring: { keyBits: 48, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 },

@@ -9,6 +9,7 @@
 import { fc } from '../../../support/property-testing.ts';
 import { SPACE_LEVELS } from '../../../../src/common/domain/space-level.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
+import { RESTORE_STAGES } from '../../../../src/common/domain/restore.ts';
 import { ERRORS, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, NodeId, OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_EPOCH, MAX_OBJECT_BYTES } from '../../../../src/common/domain/limits.ts';
@@ -476,6 +477,17 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
         latencies: list(count),
       }),
     ),
+  }),
+  'restore-status': fc.record({ kind: literal('restore-status') }),
+  'restore-status-reply': fc.record({
+    kind: literal('restore-status-reply'),
+    id: hex(8),
+    stage: fc.constantFrom(...RESTORE_STAGES),
+    lastWriteMs: u64,
+    advertise: address,
+    without: list(address),
+    peers: list(address),
+    layout: orNull(layout),
   }),
   capacity: fc.record({ kind: literal('capacity') }),
   'capacity-reply': fc.record({

@@ -1,0 +1,21 @@
+/** Holds back clients and background work until a restore from snapshots is complete (src/model/restore). */
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import { reconcileSnapshots } from '../../model/restore/reconciliation.ts';
+import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
+import type { UpgradeDeps } from './upgrade.ts';
+
+/** Sets the maintenance reason before it first yields. Never rejects. */
+export async function completeRestore(
+  node: DhtNode,
+  { onMaintenance, clock, log }: Pick<UpgradeDeps, 'onMaintenance' | 'clock' | 'log'>,
+): Promise<void> {
+  const restore = node.unfinishedRestore;
+  if (restore === null) return;
+  const onProgress = (detail: string): void => onMaintenance(`${restore.by}: ${detail}`);
+  onProgress('reconciling objects');
+  const isResponsible = (): boolean => node.localReplica.getRank(SYSTEM_POSITION) === 0;
+  await reconcileSnapshots({ registers: node.objects, restore, isResponsible, onProgress, clock, log });
+  await node.finishRestore();
+  log.info('Restore complete', { epoch: restore.epoch });
+  onMaintenance(null);
+}

@@ -1,0 +1,57 @@
+/** Shared vocabulary of a restore from volume snapshots. Source: protocol#snapshot-restore. */
+import { MAX_HLC_SKEW_MS } from './limits.ts';
+import type { Layout, RecoveryRecord } from './layout.ts';
+import { PARTITION_KEY_END, ROW_PREFIX } from './partition.ts';
+
+/**
+ * A node's progress, in order. `gathering`: it waits for the other members. `adopted`: it has stored the restore
+ * layout. `copied`: it has the newest record of each of its registers. `merged`: it also has the salvage rows.
+ * `running`: it takes part in the ordinary protocol.
+ */
+export const RESTORE_STAGES = ['gathering', 'adopted', 'copied', 'merged', 'running'] as const;
+export type RestoreStage = (typeof RESTORE_STAGES)[number];
+
+export const MAX_RESTORE_ID_LENGTH = 63;
+
+/** The durable state of an unfinished restore. */
+export interface RestoreProgress {
+  readonly id: string;
+  readonly stage: RestoreStage;
+  /** Unix milliseconds of the last write in this node's snapshot, or 0 if it has no records. */
+  readonly lastWriteMs: number;
+}
+
+/** Salvage rows name the partitions that need reconciliation. Those with an ID hold a head that lost the merge. */
+export const SALVAGE_PREFIX = `${ROW_PREFIX}s`;
+
+/** A record's ballot predates its commit, and comes from another node's clock. */
+const CUT_MARGIN_MS = 5 * MAX_HLC_SKEW_MS;
+/** Node names contain no spaces, so this cannot be the coordinator of a forced recovery. */
+const AUTHOR_PREFIX = 'restore ';
+
+export function formatSalvageName(partitionKey: string, id: string): string {
+  return SALVAGE_PREFIX + partitionKey + PARTITION_KEY_END + id;
+}
+
+/** Returns the `by` field of the recovery record that a restore adds to the layout. */
+export function formatRestoreAuthor(id: string): string {
+  return AUTHOR_PREFIX + id;
+}
+
+/** Returns null for a forced recovery. */
+export function getRestoreId({ by }: RecoveryRecord): string | null {
+  return by.startsWith(AUTHOR_PREFIX) ? by.slice(AUTHOR_PREFIX.length) : null;
+}
+
+export function findRestore(layout: Layout | null, id: string): RecoveryRecord | null {
+  return layout?.recoveries.find((record) => getRestoreId(record) === id) ?? null;
+}
+
+export function countRestores(layout: Layout | null): number {
+  return layout?.recoveries.filter((record) => getRestoreId(record) !== null).length ?? 0;
+}
+
+/** Whether a write with this timestamp (Unix milliseconds) may have committed after the first snapshot. */
+export function mayFollowFirstSnapshot(writtenMs: number, restore: Pick<RecoveryRecord, 'atMs'>): boolean {
+  return writtenMs >= restore.atMs - CUT_MARGIN_MS;
+}

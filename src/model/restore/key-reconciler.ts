@@ -1,0 +1,261 @@
+/**
+ * Makes the head, version rows and uploads of one key agree after a merge of snapshots.
+ *
+ * Everything is read first, and every write is conditional on what was read, so a run that was paused until clients
+ * are served again changes nothing of theirs. The salvage rows are deleted last, so an interrupted run can be repeated.
+ * Source: protocol#snapshot-restore.
+ */
+import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { RecoveryRecord } from '../../common/domain/layout.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import {
+  KEEP,
+  type RegisterChange,
+  type Registers,
+  type RegisterState,
+  type StagedBody,
+} from '../../common/domain/register-update.ts';
+import { mayFollowFirstSnapshot } from '../../common/domain/restore.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Version } from '../records/object-version.ts';
+import { decodeHead, decodeRow, decodeVersionRow, encodeHead, encodeRow } from '../records/record-codec.ts';
+import { encodeUploadRow, encodeVersionRow } from '../records/record-codec.ts';
+import type { Head } from '../records/records.ts';
+import { formatRowName, toAliasRow, toVersionRow, type Table } from '../records/row-names.ts';
+import { scanRecords, type NamedRecord } from '../records/scan.ts';
+import { NULL_VERSION_ID, parseSeq, toSeq } from '../records/seq.ts';
+import { getLiveRecord, hasImportedId, hasOwnBody, KeyRegisters } from '../transaction/key-registers.ts';
+import type { HeadSnapshot } from '../transaction/key-registers.ts';
+import type { MultipartData, UploadData } from '../uploads/upload-data.ts';
+import { encodeUploadEntry, findRowUpload, formatPartName, formatUploadName } from '../uploads/upload-records.ts';
+import { isSpreadPart, type StoredUpload } from '../uploads/upload-records.ts';
+import { UploadRegisters } from '../uploads/upload-registers.ts';
+import { selectVersions, type VersionFacts } from './version-plan.ts';
+
+export interface KeyReconcilerDeps {
+  readonly registers: Registers;
+  readonly uploadData: Pick<UploadData, 'readManifest'>;
+  readonly restore: Pick<RecoveryRecord, 'atMs'>;
+  readonly log: Log;
+}
+
+/** A version, and the register that holds it. It omits the metadata, because a key can have very many versions. */
+interface FoundVersion extends VersionFacts, Pick<Version, 'modifiedMs'> {
+  readonly origin: 'head' | 'row' | 'salvage';
+  readonly name: string;
+  readonly recordVersion: Ballot;
+  readonly upload: MultipartData | null;
+}
+
+const DELETE: RegisterChange = { kind: 'delete' };
+
+export class KeyReconciler {
+  readonly #deps: KeyReconcilerDeps;
+  readonly #key: KeyRegisters;
+
+  /** @param name - The key's full name, "bucket/key". */
+  constructor(deps: KeyReconcilerDeps, name: string) {
+    this.#deps = deps;
+    this.#key = new KeyRegisters(deps.registers, name, true);
+  }
+
+  /** @throws DhtError if a register is unavailable or has changed. The caller should retry. */
+  async run(): Promise<void> {
+    const salvage = await Array.fromAsync(this.#scan('salvage'));
+    const snapshot = await this.#key.readHead();
+    // The migration has yet to convert a head without a value.
+    if (snapshot.found === null || snapshot.found.record.value !== undefined) await this.#reconcile(snapshot, salvage);
+    for (const { name, record } of salvage) await this.#replace(name, record.version, DELETE);
+  }
+
+  async #reconcile(snapshot: HeadSnapshot, salvage: readonly NamedRecord[]): Promise<void> {
+    const { head, found } = snapshot;
+    await this.#applyPending(snapshot, salvage);
+    const current = found && head.current && (await this.#describe('head', this.#key.name, found.record, head.current));
+    const rows: FoundVersion[] = [];
+    for await (const { name, record } of this.#scan('version'))
+      rows.push(await this.#describe('row', name, record, decodeVersionRow(record).version));
+    const salvaged: FoundVersion[] = [];
+    for (const { name, record } of salvage) {
+      const version = decodeHead(record).current;
+      if (version !== null) salvaged.push(await this.#describe('salvage', name, record, version));
+    }
+    const uploads = await Array.fromAsync(this.#scan('upload'));
+    if (!(await this.#key.isHeadUnchanged(snapshot))) throw new DhtError('DHT_ERR_CONFLICT', 'a key has changed');
+
+    const kept = await this.#archive(selectVersions({ current, nullSeq: head.nullSeq, rows, salvaged }), salvaged);
+    await this.#rewriteHead(snapshot, kept[0] ?? null);
+    const keptSeqs = new Set(kept.map(({ seq }) => seq));
+    for (const row of rows) if (!keptSeqs.has(row.seq)) await this.#replace(row.name, row.recordVersion, DELETE);
+    const users = Map.groupBy(kept, ({ upload }) => upload?.uploadId);
+    for (const upload of uploads) await this.#recount(upload, users.get(findRowUpload(upload.name)?.id) ?? []);
+    await this.#recheckUploadRows();
+    for (const { id, isComplete } of current === null ? rows : [current, ...rows])
+      if (!isComplete)
+        this.#deps.log.warn('Dropped a multipart object that was completed after the first snapshot', {
+          key: this.#key.name,
+          versionId: id,
+        });
+  }
+
+  /** The operation history proves which of the salvaged heads were chosen. */
+  async #applyPending(snapshot: HeadSnapshot, salvage: readonly NamedRecord[]): Promise<void> {
+    await this.#key.applyPending(snapshot);
+    for (const { record } of salvage)
+      if (snapshot.found?.record.ops.some(({ version }) => equalBallots(version, record.version)) === true)
+        await this.#key.applyChanges(decodeHead(record).pending, record.version);
+  }
+
+  async #describe(
+    origin: FoundVersion['origin'],
+    name: string,
+    record: LiveRecord,
+    version: Version,
+  ): Promise<FoundVersion> {
+    const { seq, prev, id, modifiedMs } = version;
+    const upload = version.kind === 'object' && version.content.data.kind === 'upload' ? version.content.data : null;
+    const isRecent = mayFollowFirstSnapshot(
+      getBallotWallMs({ ...record.version, ...parseSeq(seq) }),
+      this.#deps.restore,
+    );
+    // An older version that lacks data was damaged before the snapshots, and is left to `dht fsck`.
+    const isComplete = upload === null || (!isRecent && origin !== 'salvage') || (await this.#hasAllParts(upload));
+    return { seq, prev, id, modifiedMs, isRecent, isComplete, origin, name, recordVersion: record.version, upload };
+  }
+
+  async #hasAllParts({ uploadId, manifestId }: MultipartData): Promise<boolean> {
+    const rows = new UploadRegisters(this.#deps.registers, { name: this.#key.name, id: uploadId });
+    if ((await rows.readRow()) === null) return false;
+    const manifest = await this.#deps.uploadData.readManifest(rows.upload, manifestId).catch((error: unknown) => {
+      if (isCorruption(error)) return { parts: [] };
+      throw error;
+    });
+    if (manifest === null) return false;
+    const parts = manifest.parts.filter(({ register }) => register === undefined);
+    const missing = new Set(parts.map((part) => formatPartName(rows.upload, part)));
+    for await (const { name } of rows.scanParts(parts.some(({ number }) => isSpreadPart(number)))) missing.delete(name);
+    return missing.size === 0;
+  }
+
+  /** Gives the salvaged noncurrent versions their rows. Returns the versions without those that were deleted. */
+  async #archive(versions: readonly FoundVersion[], salvaged: readonly FoundVersion[]): Promise<FoundVersion[]> {
+    const kept: FoundVersion[] = [];
+    for (const found of versions) {
+      const isCurrent = found.origin === 'head' || (found === versions[0] && found.id === NULL_VERSION_ID);
+      let exists = true;
+      // Even an existing row can be outdated, because a promoted version keeps its row while its protection changes.
+      for (const copy of salvaged) if (!isCurrent && copy.seq === found.seq) exists = await this.#writeRow(copy);
+      if (exists) kept.push(found);
+    }
+    return kept;
+  }
+
+  /** Returns false if the row has a tombstone. */
+  async #writeRow(found: FoundVersion): Promise<boolean> {
+    const row = toVersionRow(found.seq);
+    const stamp = toSeq(found.recordVersion);
+    const { version, body } = await this.#copy(found, formatRowName(this.#key.name, row));
+    const write = encodeVersionRow({ stamp, version }, body === null ? 'none' : 'staged');
+    const change = ({ record }: RegisterState): RegisterChange =>
+      record === null || (record.kind === 'object' && decodeVersionRow(record).stamp < stamp) ? write : KEEP;
+    await this.#key.updateRow(row, change, { body });
+    if ((await this.#key.readRow(row)) === null) return false;
+    const alias = encodeRow({ stamp, seq: version.seq });
+    if (hasImportedId(version))
+      await this.#key.updateRow(toAliasRow(version.id), ({ record }) => (record ? KEEP : alias));
+    return true;
+  }
+
+  /** Also clears the pending changes, which would otherwise overwrite the recounted references. */
+  async #rewriteHead(snapshot: HeadSnapshot, next: FoundVersion | null): Promise<void> {
+    const { found } = snapshot;
+    const head = { ...snapshot.head, pending: [] };
+    if (found === null) return;
+    if (head.current === null || next?.origin === 'head') {
+      if (snapshot.head.pending.length > 0) await this.#key.replaceHead(snapshot, head);
+      return;
+    }
+    const { version: current = null, body = null } = next === null ? {} : await this.#copy(next, this.#key.name);
+    const rolledBack: Head = {
+      ...head,
+      current,
+      // A newer revision would let bucket replication overwrite its copy of the dropped version.
+      revision: current === null ? '' : formatBallot({ ...found.record.version, ...parseSeq(current.seq) }),
+      nullSeq: current?.id === NULL_VERSION_ID ? current.seq : head.nullSeq,
+      isArchivable: true,
+    };
+    await this.#replace(this.#key.name, found.record.version, encodeHead(rolledBack, body ? 'staged' : 'none'), body);
+    if (await this.#key.isHeadUnchanged(snapshot)) throw new DhtError('DHT_ERR_CONFLICT', 'a head was not rewritten');
+  }
+
+  /** Reads a version again, and stages its body for another register. */
+  async #copy(source: FoundVersion, name: string): Promise<{ version: Version; body: StagedBody | null }> {
+    const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: true });
+    if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
+    const decode = (record: LiveRecord): Version | null =>
+      source.origin === 'row' ? decodeVersionRow(record).version : decodeHead(record).current;
+    const version = found.kind === 'found' ? decode(found.record) : null;
+    if (found.kind !== 'found' || version === null) throw new DhtError('DHT_ERR_CONFLICT', 'a version has changed');
+    return { version, body: hasOwnBody(version) ? await this.#key.copyBody(source.name, found, name) : null };
+  }
+
+  /** The stamp stays, because every later commit has a higher epoch. */
+  async #recount({ name, record }: NamedRecord, users: readonly FoundVersion[]): Promise<void> {
+    const row = decodeRow<StoredUpload>(record);
+    const oldest = users.at(-1);
+    const entryName = formatUploadName({ name: this.#key.name, id: findRowUpload(name)?.id ?? '' }, 'upload-entry');
+    if (oldest?.upload) {
+      const { seq, id, prev, modifiedMs, upload } = oldest;
+      const completion = row.completion ?? { seq, id, prev, modifiedMs };
+      const next = {
+        ...row,
+        state: 'attached',
+        refs: users.length,
+        manifestId: upload.manifestId,
+        completion,
+      } as const;
+      if (row.state !== 'attached' || row.refs !== next.refs)
+        await this.#replace(name, record.version, encodeUploadRow(next));
+    } else if (row.state === 'attached')
+      await this.#replace(name, record.version, encodeUploadRow({ ...row, state: 'garbage', refs: 0 }));
+    else if (row.state === 'open' && row.parameters !== null)
+      // The entry's deletion can outlive the commit that closed the upload.
+      await this.#replace(entryName, null, encodeUploadEntry(row.parameters));
+  }
+
+  /** Has the collector decide again on recent rows, whose upload row may be in another state or lost. */
+  async #recheckUploadRows(): Promise<void> {
+    for (const table of ['upload-entry', 'manifest', 'part'] as const) {
+      for await (const { name, record } of this.#scan(table)) {
+        const { value = '', contentType, meta, version, hasWork = false } = record;
+        const isRecent = mayFollowFirstSnapshot(getBallotWallMs(version), this.#deps.restore);
+        if (hasWork || !(isRecent || table === 'upload-entry')) continue;
+        const write = { value, contentType, meta, body: 'current', hasWork: true, isHidden: false } as const;
+        await this.#replace(name, version, { kind: 'write', ...write });
+      }
+    }
+  }
+
+  /** @param expected - The version that the register must have, or null if it must have no live record. */
+  async #replace(name: string, expected: Ballot | null, next: RegisterChange, body?: StagedBody | null): Promise<void> {
+    const outcome = await this.#deps.registers.update({
+      ...{ name, opId: null, isIdempotent: true, freesSpace: true, body: body ?? null },
+      change: (state) => {
+        const version = getLiveRecord(state)?.version ?? null;
+        return (version && expected ? equalBallots(version, expected) : version === expected) ? next : KEEP;
+      },
+    });
+    if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
+  }
+
+  #scan(table: Table): AsyncGenerator<NamedRecord, void> {
+    const prefix = formatRowName(this.#key.name, { table, id: '' });
+    return scanRecords(this.#deps.registers, { prefix, limit: MAX_LIST_PAGE_SIZE });
+  }
+}
+
+export function isCorruption(error: unknown): error is DhtError {
+  return error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED';
+}

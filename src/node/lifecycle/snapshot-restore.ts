@@ -1,0 +1,285 @@
+/**
+ * The part of a restore from volume snapshots that precedes a node's ordinary startup.
+ *
+ * ```
+ *   gathering --> adopted --> copied --> merged --> running     each step waits for all members
+ *            layout    merge      merge again,
+ *                                 for the salvage rows
+ * ```
+ * Until then, the node has its own peer server, which serves only the status and the stored records. It does not vote,
+ * repair or collect garbage. The object model finishes the restore (model/restore). Source: protocol#snapshot-restore.
+ */
+import { assertDefined } from '../../common/domain/assert.ts';
+import { getBallotWallMs } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { findRestore, RESTORE_STAGES, type RestoreProgress, type RestoreStage } from '../../common/domain/restore.ts';
+import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
+import { buildRestoreLayout, planRestore, type RestorePlan } from '../../cluster/layout/restore-plan.ts';
+import { assessRecovery, drawRecoveryEpoch } from '../../cluster/layout/recovery.ts';
+import { findMember } from '../../cluster/ring/placement.ts';
+import { SnapshotMerge } from '../../kv/repair/snapshot-merge.ts';
+import type { RestoreStatus } from '../../rpc/protocol/message.ts';
+import { findPendingRestore } from './pending-restore.ts';
+import { createRestorePeers, type RestorePeers, type RestorePeersDeps } from './restore-peers.ts';
+
+export interface SnapshotRestoreContext extends RestorePeersDeps {
+  readonly port: number;
+  /** Called with what the restore is doing or waiting for, and with null when the ordinary startup resumes. */
+  readonly onProgress: (detail: string | null) => void;
+}
+
+type Statuses = ReadonlyMap<NodeId, RestoreStatus>;
+
+const POLL_MS = 250;
+const SCAN_BATCH_SIZE = 10_000;
+
+/**
+ * Resolves when the node may start. Does nothing unless a restore is pending.
+ *
+ * @throws DhtError if the other members have completed the restore without this volume, or if the port is in use.
+ */
+export async function restoreFromSnapshots(context: SnapshotRestoreContext): Promise<void> {
+  const id = findPendingRestore(context.store, context.options);
+  if (id === null) return;
+  const saved = context.store.restoreProgress;
+  const isResumed = saved?.id === id && findRestore(context.store.layout(), id) !== null;
+  // An interrupted merge has copied later writes, so the time of the snapshot can no longer be measured.
+  const lastWriteMs = saved?.lastWriteMs ?? (await findLastWriteMs(context));
+  await new SnapshotRestore(context, isResumed ? saved : { id, stage: 'gathering', lastWriteMs }).run();
+}
+
+class SnapshotRestore {
+  readonly #context: SnapshotRestoreContext;
+  readonly #sleeper: Sleeper;
+  readonly #peers: RestorePeers;
+  /** Where to look for the other members, whose addresses may have changed. */
+  readonly #addresses: Set<string>;
+  #progress: RestoreProgress;
+  #statuses: Statuses = new Map();
+  #lastLogged = '';
+
+  constructor(context: SnapshotRestoreContext, progress: RestoreProgress) {
+    this.#context = context;
+    this.#progress = progress;
+    this.#sleeper = new Sleeper(context.deps.clock);
+    this.#addresses = new Set(context.options.join);
+    this.#peers = createRestorePeers(context, this.#sleeper, (from) => {
+      this.#addAddresses([from.advertise]);
+      return this.#getStatus();
+    });
+  }
+
+  async run(): Promise<void> {
+    const { options, port, onProgress } = this.#context;
+    try {
+      await this.#peers.server.listen(options.listenHost, port);
+      if (this.#progress.stage === 'gathering') await this.#gather();
+      while (this.#progress.stage === 'adopted' || this.#progress.stage === 'copied') {
+        await this.#waitForMembers();
+        if (await this.#merge()) await this.#advance(this.#progress.stage === 'adopted' ? 'copied' : 'merged');
+      }
+      if (this.#progress.stage === 'gathering') return;
+      await this.#waitForMembers();
+      await this.#advance('running');
+    } finally {
+      this.#sleeper.stop();
+      await this.#peers.close();
+      onProgress(null);
+    }
+  }
+
+  /** Leaves the stage unchanged if the restore layout omits this node, which then rejoins like any removed member. */
+  async #gather(): Promise<void> {
+    const { store, names } = this.#context;
+    // At a new address, the old ones may belong to the original cluster.
+    const hasMoved = findMember(this.#layout, store.nodeId)?.advertise !== names.advertise;
+    for (; ; await this.#sleeper.wait(POLL_MS)) {
+      const layouts = [this.#layout, ...[...this.#statuses.values()].flatMap(({ layout }) => layout ?? [])];
+      if (!hasMoved) for (const { members } of layouts) this.#addAddresses(members.map(({ advertise }) => advertise));
+      await this.#poll(this.#addresses);
+      const layout = this.#findRestoreLayout() ?? this.#propose();
+      if (layout === null) continue;
+      if (findMember(layout, store.nodeId) === undefined) return;
+      await this.#rejectIfLeftBehind();
+      await store.saveRestoreProgress({ ...this.#progress, stage: 'adopted' });
+      await store.adoptLayout(layout, []);
+      await this.#advance('adopted');
+      return;
+    }
+  }
+
+  #findRestoreLayout(): Layout | null {
+    const layouts = [...this.#statuses.values()].map(({ layout }) => layout);
+    return layouts.find((layout) => findRestore(layout, this.#progress.id) !== null) ?? null;
+  }
+
+  /** Returns null unless all members are present and it is this node's turn to build the layout. */
+  #propose(): Layout | null {
+    const { store, deps } = this.#context;
+    const self = { ...this.#getStatus(), layout: this.#layout };
+    const snapshots = [...this.#statuses].filter(([, { id, layout }]) => id === self.id || layout === null);
+    const plan = planRestore(self, new Map([...snapshots, [store.nodeId, self]]));
+    if (plan.kind === 'blocked') this.#report(`cannot proceed: ${plan.detail}`);
+    else if (plan.kind === 'waiting')
+      this.#report(
+        `waiting for ${this.#describeMembers(plan.members)}. Start every member with --restore ${self.id}, or ` +
+          'name those that have no snapshot in --restore-without',
+      );
+    else if (plan.members[0]?.nodeId !== store.nodeId) this.#report(`waiting for ${plan.members[0]?.name ?? ''}`);
+    else {
+      this.#warnAboutLoss(plan);
+      return buildRestoreLayout(plan, self.id, drawRecoveryEpoch(plan.newest, deps.random.fork('restore epoch')));
+    }
+    return null;
+  }
+
+  #warnAboutLoss({ newest, skipped, hasDifferentLayouts }: RestorePlan): void {
+    const { log } = this.#context.deps;
+    const { lostShare, atRiskShare } = assessRecovery(newest, new Set(skipped.map(({ nodeId }) => nodeId)));
+    if (lostShare + atRiskShare > 0)
+      log.warn('Some token ranges have no quorum of snapshots; objects may be lost', { lostShare, atRiskShare });
+    if (hasDifferentLayouts) log.warn('The layout changed between the snapshots; run dht fsck after the restore');
+  }
+
+  /** Resolves once every member has reached this node's stage. */
+  async #waitForMembers(): Promise<void> {
+    const { id, stage } = this.#progress;
+    const others = this.#layout.members.filter(({ nodeId }) => nodeId !== this.#context.store.nodeId);
+    for (; ; await this.#sleeper.wait(POLL_MS)) {
+      await this.#poll(others.map(({ advertise }) => advertise));
+      await this.#rejectIfLeftBehind();
+      if (this.#isAnyMemberRunning()) return;
+      const lagging = others.filter(({ nodeId }) => {
+        const status = this.#statuses.get(nodeId);
+        return status?.id !== id || RESTORE_STAGES.indexOf(status.stage) < RESTORE_STAGES.indexOf(stage);
+      });
+      if (lagging.length === 0) return;
+      this.#report(`waiting for ${this.#describeMembers(lagging)}`);
+    }
+  }
+
+  /** A member runs only after all have merged. */
+  #isAnyMemberRunning(): boolean {
+    const { id } = this.#progress;
+    return [...this.#statuses.values()].some(({ stage, layout }) => stage === 'running' && findRestore(layout, id));
+  }
+
+  /** The restore must not excuse a volume that was rolled back afterward (R16). */
+  async #rejectIfLeftBehind(): Promise<void> {
+    const { id, stage } = this.#progress;
+    if (stage === 'merged' || !this.#isAnyMemberRunning()) return;
+    await this.#context.store.markRolledBack(id);
+    throw new DhtError(
+      'DHT_ERR_ROLLED_BACK',
+      `the other members have completed restore ${id}, and this volume is older. Restart the node to rejoin empty`,
+    );
+  }
+
+  /** Returns false if the merge must be repeated. */
+  async #merge(): Promise<boolean> {
+    const { deps, options, store, onProgress } = this.#context;
+    const { id, stage } = this.#progress;
+    const { caller, downloads } = this.#peers;
+    const activity = `merging the snapshots, pass ${stage === 'adopted' ? 1 : 2} of 2`;
+    this.#report(activity);
+    const merge = new SnapshotMerge(
+      {
+        ...{ store, caller, downloads, log: deps.log, random: this.#peers.random },
+        self: store.nodeId,
+        layout: this.#layout,
+        restore: assertDefined(findRestore(this.#layout, id), 'restore record'),
+        onProgress: (done, total) => onProgress(`restore ${id}: ${activity}: ${done} of ${total} token ranges`),
+      },
+      { ...options.tuning, callTimeoutMs: options.tuning.transferTimeoutMs },
+    );
+    try {
+      await merge.run();
+      return true;
+    } catch (error) {
+      if (!(error instanceof DhtError)) throw error;
+      this.#report(`retrying the merge: ${error.message}`);
+      await this.#sleeper.wait(options.tuning.repairRetryMs);
+      return false;
+    }
+  }
+
+  async #poll(addresses: Iterable<string>): Promise<void> {
+    const { store, names, options } = this.#context;
+    const statuses = new Map<NodeId, RestoreStatus>();
+    const query = async (advertise: string): Promise<void> => {
+      const outcome = await this.#peers.caller.call<'restore-status'>(
+        { nodeId: null, advertise },
+        { kind: 'restore-status' },
+        options.tuning.transferTimeoutMs,
+      );
+      if (outcome.kind !== 'reply' || outcome.reply.kind !== 'restore-status-reply') return;
+      const { from, reply } = outcome;
+      if (from === store.nodeId || statuses.get(from)?.id === this.#progress.id) return;
+      statuses.set(from, reply);
+    };
+    await Promise.all([...addresses].filter((address) => address !== '' && address !== names.advertise).map(query));
+    this.#statuses = statuses;
+    for (const { id, peers } of statuses.values()) if (id === this.#progress.id) this.#addAddresses(peers);
+  }
+
+  #addAddresses(addresses: readonly string[]): void {
+    for (const address of addresses) if (this.#addresses.size < 2 * MAX_MEMBERS) this.#addresses.add(address);
+  }
+
+  #getStatus(): RestoreStatus {
+    const { names, options } = this.#context;
+    const peers = [...this.#statuses.values()].filter(({ id }) => id === this.#progress.id);
+    return {
+      kind: 'restore-status-reply',
+      ...this.#progress,
+      advertise: names.advertise,
+      without: options.restore?.without ?? [],
+      peers: peers.slice(0, MAX_MEMBERS).map(({ advertise }) => advertise),
+      layout: this.#peers.getDurableLayout(),
+    };
+  }
+
+  #describeMembers(members: Layout['members']): string {
+    const descriptions = members.map(({ nodeId, name }) => {
+      const id = this.#statuses.get(nodeId)?.id;
+      if (id === this.#progress.id) return name;
+      if (id === undefined) return `${name} (no reply)`;
+      return `${name} (${id === '' ? 'running without this --restore' : `started with --restore ${id}`})`;
+    });
+    return descriptions.sort().join(', ');
+  }
+
+  async #advance(stage: RestoreStage): Promise<void> {
+    const progress = { ...this.#progress, stage };
+    await this.#context.store.saveRestoreProgress(progress);
+    this.#progress = progress;
+    this.#peers.publishLayout();
+  }
+
+  #report(detail: string): void {
+    const { id } = this.#progress;
+    this.#context.onProgress(`restore ${id}: ${detail}`);
+    if (detail !== this.#lastLogged) this.#context.deps.log.info('Restoring from snapshots', { id, detail });
+    this.#lastLogged = detail;
+  }
+
+  get #layout(): Layout {
+    return assertDefined(this.#context.store.layout(), 'layout');
+  }
+}
+
+async function findLastWriteMs({ store, deps }: SnapshotRestoreContext): Promise<number> {
+  const sleeper = new Sleeper(deps.clock);
+  const wholeRing = { from: 0 as Position, to: 0 as Position };
+  let lastWriteMs = 0;
+  for (let after: ObjectKey | null = null; ; await sleeper.wait(0)) {
+    const { entries, isLast } = store.scan(wholeRing, after, SCAN_BATCH_SIZE);
+    for (const { accepted } of entries) lastWriteMs = Math.max(lastWriteMs, getBallotWallMs(accepted));
+    if (isLast) return lastWriteMs;
+    after = entries.at(-1)?.key ?? null;
+  }
+}

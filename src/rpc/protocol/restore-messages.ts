@@ -1,0 +1,26 @@
+/** The message through which nodes coordinate a restore from volume snapshots. Source: protocol#snapshot-restore. */
+import { MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { MAX_RESTORE_ID_LENGTH, RESTORE_STAGES } from '../../common/domain/restore.ts';
+import { defineMessages } from './message-entry.ts';
+import * as field from './message-fields.ts';
+
+const addresses = field.list(field.address, MAX_MEMBERS, 2);
+
+export const RESTORE_MESSAGES = defineMessages({
+  'restore-status': { type: 0xc8, channel: 'data', replies: ['restore-status-reply'], fields: {} },
+  'restore-status-reply': {
+    type: 0xc9,
+    fields: {
+      /** Empty if the stage is `running`. */
+      id: field.text(MAX_RESTORE_ID_LENGTH),
+      stage: field.oneOf(RESTORE_STAGES),
+      lastWriteMs: field.u64,
+      advertise: field.address,
+      /** The member names in --restore-without. */
+      without: addresses,
+      /** The addresses at which the receiver has reached other nodes of this restore. */
+      peers: addresses,
+      layout: field.optionalLayout,
+    },
+  },
+});

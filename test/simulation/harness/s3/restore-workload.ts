@@ -1,0 +1,216 @@
+/**
+ * The clients of a snapshot restore simulation, and its invariant (I31). Each key has one writer, so the order of its
+ * requests is known without a history checker.
+ */
+import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
+import { decide, type Authorization } from '../../../../src/model/access/decision.ts';
+import { createAdminUser } from '../../../../src/model/access/principal.ts';
+import type { ObjectModel } from '../../../../src/model/object-model.ts';
+import { NO_PROTECTION } from '../../../../src/model/records/object-version.ts';
+import { between, chance, pick, type SimRandom } from '../sim-random.ts';
+import type { Simulation } from '../simulation.ts';
+import { Violation } from './key-checker.ts';
+import { createBody, describeError, identifyBody, readBody } from './s3-client.ts';
+
+interface Write {
+  /** "LABEL:SIZE", or null for a delete without a version ID. */
+  readonly content: string | null;
+  readonly isMultipart: boolean;
+  /** Null unless the write was acknowledged. */
+  versionId: string | null;
+  isBeforeSnapshots: boolean;
+  deletion: 'none' | 'requested' | 'before-snapshots';
+}
+
+interface Key {
+  readonly bucket: 'versioned' | 'plain';
+  readonly key: string;
+  readonly writes: Write[];
+}
+
+const KEYS_PER_BUCKET = 6;
+const READ = { customerKey: null, consistency: 'linearizable', wantBody: true } as const;
+const METADATA = { contentType: '', user: [], headers: {} };
+
+export class RestoreWorkload {
+  readonly #sim: Simulation;
+  readonly #random: SimRandom;
+  readonly #pickModel: () => ObjectModel;
+  readonly #keys = (['versioned', 'plain'] as const).flatMap((bucket) =>
+    Array.from({ length: KEYS_PER_BUCKET }, (_, i): Key => ({ bucket, key: `k${i}`, writes: [] })),
+  );
+  #labelCount = 0;
+  isRunning = true;
+  isBeforeSnapshots = true;
+
+  constructor(sim: Simulation, pickModel: () => ObjectModel) {
+    this.#sim = sim;
+    this.#random = sim.random.fork('workload');
+    this.#pickModel = pickModel;
+  }
+
+  async createBuckets(): Promise<void> {
+    await this.#pickModel().buckets.create('versioned', { owner: 'owner', versioning: 'enabled' }, true);
+    await this.#pickModel().buckets.create('plain', { owner: 'owner' }, true);
+  }
+
+  /** Resolves once `isRunning` is false and all requests have ended. */
+  async run(): Promise<void> {
+    const runClient = async (key: Key): Promise<void> => {
+      const thinkMs = pick(this.#random, [500, 1_500, 4_000]);
+      while (this.isRunning) {
+        await this.#act(key).catch(describeError);
+        await this.#sim.clock.sleep(between(this.#random, 0, thinkMs));
+      }
+    };
+    await Promise.all(this.#keys.map(runClient));
+  }
+
+  /** @returns The number of versions. @throws Violation */
+  async check(): Promise<number> {
+    let count = 0;
+    for (const key of this.#keys) {
+      const stored = await this.#readVersions(key);
+      count += stored.size;
+      if (key.bucket === 'plain') checkValue(key, stored.get('null') ?? null);
+      else checkVersions(key, stored);
+    }
+    return count;
+  }
+
+  /** Writes to every key, and checks that the write is current and does not reuse the ID of a lost one. */
+  async overwriteAll(): Promise<void> {
+    this.isBeforeSnapshots = true;
+    for (const key of this.#keys) {
+      const ids = key.writes.map(({ versionId }) => versionId ?? '');
+      await this.#put(key);
+      const id = key.writes.at(-1)?.versionId ?? '';
+      if (id !== 'null' && ids.some((earlier) => earlier >= id)) throw new Violation(`I31: version ${id} is not new`);
+    }
+  }
+
+  /** Deletes the newest version first, so that each of the others is promoted. */
+  async deleteAll(): Promise<void> {
+    for (const key of this.#keys) {
+      const { model, authz } = await this.#connect(key);
+      for (const id of (await this.#readVersions(key)).keys())
+        await model.objects.deleteVersion(authz, id, { bypassesGovernance: false });
+      const { uploads } = await model.uploads.list(await model.buckets.get(key.bucket), {
+        ...{ prefix: key.key, delimiter: '', keyMarker: '', idMarker: '', limit: 1_000 },
+      });
+      for (const { id } of uploads) await model.uploads.abort(await model.uploads.get(authz, id));
+    }
+  }
+
+  #act(key: Key): Promise<void> {
+    const action = pick(this.#random, ['put', 'put', 'multipart', 'multipart', 'copy', 'delete']);
+    if (action === 'put') return this.#put(key);
+    if (action === 'multipart') return this.#upload(key);
+    return action === 'copy' ? this.#copyInPlace(key) : this.#delete(key);
+  }
+
+  async #put(key: Key): Promise<void> {
+    const { model, authz } = await this.#connect(key);
+    const content = this.#createContent();
+    const request = { ...this.#createAttributes(), body: { data: createBody(content), checksumAlgorithm: null } };
+    await this.#record(key, content, false, async () => (await model.objects.put(authz, request)).version.id);
+  }
+
+  async #upload(key: Key): Promise<void> {
+    const { model, authz } = await this.#connect(key);
+    const content = this.#createContent();
+    const upload = await model.uploads.create(authz, { ...this.#createAttributes(), owner: 'owner', checksum: null });
+    // Parts above 16 lie outside the key's partition.
+    const number = pick(this.#random, [1, between(this.#random, 17, 32) | 0]);
+    const body = { data: createBody(content), checksumAlgorithm: null };
+    const { etag } = await model.uploads.putPart(upload, number, { body, customerKey: null });
+    const parts = [{ number, etag, checksum: null }];
+    await this.#record(key, content, true, async () => (await model.uploads.complete(authz, upload.id, { parts })).id);
+  }
+
+  /** The new version shares the upload of a multipart object. */
+  async #copyInPlace(key: Key): Promise<void> {
+    const { model, authz } = await this.#connect(key);
+    const found = await model.reader.get(authz, { ...READ, versionId: null });
+    if (found.kind !== 'found') return;
+    const { data, encryption } = found.version.content;
+    const request = { metadata: METADATA, protection: NO_PROTECTION, checksumAlgorithm: null };
+    const copy = async (): Promise<string> =>
+      (await model.objects.copy(authz, found, { ...request, encryption: encryption && { kind: 'sse-s3' } })).version.id;
+    await this.#record(key, identifyBody(await readBody(found)), data.kind === 'upload', copy);
+  }
+
+  async #delete(key: Key): Promise<void> {
+    const { model, authz } = await this.#connect(key);
+    const victim = key.writes.at(-pick(this.#random, [1, 1, 2, 3]));
+    if (key.bucket === 'plain' || !victim?.versionId || chance(this.#random, 0.3))
+      return this.#record(key, null, false, async () => (await model.objects.delete(authz, {})).marker?.id ?? 'null');
+    if (victim.deletion === 'none') victim.deletion = 'requested';
+    await model.objects.deleteVersion(authz, victim.versionId, { bypassesGovernance: false });
+    if (this.isBeforeSnapshots) victim.deletion = 'before-snapshots';
+  }
+
+  async #record(key: Key, content: string | null, isMultipart: boolean, send: () => Promise<string>): Promise<void> {
+    const write: Write = { content, isMultipart, versionId: null, isBeforeSnapshots: false, deletion: 'none' };
+    key.writes.push(write);
+    write.versionId = await send();
+    write.isBeforeSnapshots = this.isBeforeSnapshots;
+  }
+
+  /** Returns the content of each listed version by its ID, newest first. That of a delete marker is null. */
+  async #readVersions(key: Key): Promise<Map<string, string | null>> {
+    const { model, authz } = await this.#connect(key);
+    const request = { prefix: key.key, delimiter: null, limit: 1_000, after: null };
+    const stored = new Map<string, string | null>();
+    const read = async (versionId: string): Promise<string | null> => {
+      const found = await model.reader.get(authz, { ...READ, versionId });
+      return found.kind === 'found' ? identifyBody(await readBody(found)) : 'absent';
+    };
+    for (const { version } of (await model.listings.listVersions(authz, request)).versions) {
+      const content = version.kind === 'object' ? await read(version.id).catch(describeError) : null;
+      if (stored.has(version.id) || !key.writes.some((write) => write.content === content))
+        throw new Violation(`I31: version ${version.id} of ${authz.name} is listed, but reads as ${content}`);
+      stored.set(version.id, content);
+    }
+    return stored;
+  }
+
+  async #connect({ bucket, key }: Key): Promise<{ model: ObjectModel; authz: Authorization }> {
+    const model = this.#pickModel();
+    const request = { principal: createAdminUser('user'), action: 's3:PutObject', bucket, key } as const;
+    const { access } = await model.buckets.get(bucket);
+    const decision = decide({ ...request, settings: access, conditionValues: () => [] });
+    if (decision.kind !== 'granted') throw new Error('Expected an administrator to be authorized.');
+    return { model, authz: decision.authorization };
+  }
+
+  #createContent(): string {
+    return `w${++this.#labelCount}:${chance(this.#random, 0.1) ? MAX_INLINE_BODY_BYTES + 1 : 20}`;
+  }
+
+  #createAttributes() {
+    const encryption = chance(this.#random, 0.3) ? ({ kind: 'sse-s3' } as const) : null;
+    return { metadata: METADATA, protection: NO_PROTECTION, encryption };
+  }
+}
+
+function checkVersions({ key, writes }: Key, stored: ReadonlyMap<string, string | null>): void {
+  for (const { versionId, content, isBeforeSnapshots, deletion } of writes) {
+    if (versionId === null) continue;
+    if (isBeforeSnapshots && deletion === 'none' && stored.get(versionId) !== content)
+      throw new Violation(`I31: version ${versionId} of ${key} (${content}) is lost`);
+    if (deletion === 'before-snapshots' && stored.has(versionId))
+      throw new Violation(`I31: version ${versionId} of ${key} was deleted before the snapshots, and is back`);
+  }
+}
+
+/** The value must be the last one acknowledged before the snapshots, or a later one. */
+function checkValue({ key, writes }: Key, content: string | null): void {
+  const first = writes.findLastIndex(({ isBeforeSnapshots }) => isBeforeSnapshots);
+  const allowed = writes.slice(Math.max(first, 0)).map((write) => write.content);
+  // If all replicas stored a multipart object whose parts are lost, no snapshot has the value that it replaced.
+  if (first < 0 || writes.some(({ isMultipart }, i) => i > first && isMultipart)) allowed.push(null);
+  // A write with an unknown outcome can take effect late.
+  allowed.push(...writes.filter(({ versionId }) => versionId === null).map((write) => write.content));
+  if (!allowed.includes(content)) throw new Violation(`I31: ${key} is ${content}, not one of ${allowed.join(', ')}`);
+}
