@@ -15,7 +15,7 @@ import { findReplicaSets } from '../ring/placement.ts';
 import { compareByNodeId } from './initial-layout.ts';
 import { computeInitialRanges } from './layout-ranges.ts';
 import { compareLineage } from './lineage.ts';
-import { getVoterCount } from './voter-selection.ts';
+import { chooseInitialVoters } from './voter-selection.ts';
 
 /** What a node reports about its snapshot. */
 export interface Snapshot {
@@ -88,7 +88,7 @@ export function buildRestoreLayout(plan: RestorePlan, id: string, epoch: number)
     epoch,
     phase: 'stable',
     members,
-    voters: members.slice(0, getVoterCount(members.length, newest.replicas)).map(({ nodeId }) => nodeId),
+    voters: chooseInitialVoters(members, newest.replicas),
     ranges: computeInitialRanges(members, newest),
     recoveries: [...newest.recoveries, { epoch, fromEpoch: newest.epoch, atMs, by: formatRestoreAuthor(id), lost }],
   };
