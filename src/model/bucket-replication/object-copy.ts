@@ -16,6 +16,16 @@ export const SSE_HEADER = 'x-amz-server-side-encryption';
 const SOURCE_HEADER = 'x-amz-meta-dht-source';
 /** Lets a restore use the same KMS key again. */
 const KMS_KEY_HEADER = 'x-amz-meta-dht-kms-key';
+/** MinIO drops these headers, or rewrites their values, so the copy repeats them as metadata. */
+const REPEATED_HEADERS = [
+  ['website-redirect-location', 'x-amz-meta-dht-redirect'],
+  ['expires', 'x-amz-meta-dht-expires'],
+] as const;
+const RESERVED_HEADERS: readonly string[] = [
+  SOURCE_HEADER,
+  KMS_KEY_HEADER,
+  ...REPEATED_HEADERS.map(([, name]) => name),
+];
 const META_PREFIX = 'x-amz-meta-';
 const COPIED_HEADERS = [
   'cache-control',
@@ -93,7 +103,11 @@ export function buildCopyHeaders(bucket: Bucket, version: ObjectVersion): Fields
   headers.set(SSE_HEADER, content.encryption === null ? '' : 'AES256');
   for (const [name, value] of headers) if (value === '') headers.delete(name);
   for (const [name, value] of metadata.user) headers.set(META_PREFIX + name, value);
-  headers.delete(KMS_KEY_HEADER);
+  for (const name of RESERVED_HEADERS) headers.delete(name);
+  for (const [name, header] of REPEATED_HEADERS) {
+    const value = metadata.headers[name];
+    if (value !== undefined) headers.set(header, value);
+  }
   if (content.encryption?.kind === 'sse-kms') headers.set(KMS_KEY_HEADER, content.encryption.keyId);
   headers.set(SOURCE_HEADER, formatSourceId(bucket, version));
   return Object.fromEntries([...headers].map(([name, value]) => [name, encodeHeader(value)]));
@@ -103,11 +117,12 @@ export function buildCopyHeaders(bucket: Bucket, version: ObjectVersion): Fields
 export function parseCopyHeaders(copy: TargetHeaders): { metadata: ObjectMetadata; encryption: ManagedKey | null } {
   const fields = new Map([...copy].map(([name, value]) => [name, decodeHeader(value)]));
   const user = [...fields]
-    .filter(([name]) => name.startsWith(META_PREFIX) && name !== SOURCE_HEADER && name !== KMS_KEY_HEADER)
+    .filter(([name]) => name.startsWith(META_PREFIX) && !RESERVED_HEADERS.includes(name))
     .map(([name, value]) => [name.slice(META_PREFIX.length), value] as const);
   const stored = [
     ...COPIED_HEADERS.map((name) => [name, fields.get(name)] as const),
     ['website-redirect-location', fields.get('x-amz-website-redirect-location')] as const,
+    ...REPEATED_HEADERS.map(([name, header]) => [name, fields.get(header)] as const),
   ];
   const headers = Object.fromEntries(stored.filter(([, value]) => value !== undefined));
   const metadata = { contentType: fields.get('content-type') ?? 'binary/octet-stream', user, headers };
