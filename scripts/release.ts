@@ -77,6 +77,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
     checkPrerequisites: requireOldCommit,
     commands: [['test/e2e/upgrade/main.ts'], ['test/e2e/upgrade/main.ts', '--nodes', '5', '--skip-gc']],
   },
+  offsite: {
+    description: 'replicates to MinIO and to a second cluster while killing both sides, then restores; needs minio',
+    checkPrerequisites: () => void requireProgram('minio'),
+    commands: [
+      ['test/e2e/offsite/main.ts', '--target', 'minio'],
+      ['test/e2e/offsite/main.ts', '--target', 'dht'],
+    ],
+  },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',
     commands: [['test/e2e/demo/real.ts']],

@@ -1,0 +1,37 @@
+/** Mutants for the import of a configuration and the restore from an off-site copy. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/integration/offsite-restore.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/api/v1/config-routes.ts', TESTS, [
+    ['anyone may export', 'adminOnly, exportConfig', 'exportConfig'],
+    ['anyone may import', 'adminOnly, json(importOptions', 'json(importOptions'],
+  ]),
+  ...createMutants('src/api/v1/replication-routes.ts', TESTS, [
+    ['anyone may list the copy', 'adminOnly, listMissing', 'listMissing'],
+    ['anyone may restore', 'adminOnly, restoreObject', 'restoreObject'],
+    ['anyone may resume', 'adminOnly, resume', 'resume'],
+  ]),
+  ...createMutants('src/model/config-backup/import-steps.ts', TESTS, [
+    ['a dry run creates', 'dryRun || (await create())', '(await create())'],
+    ['a deleted key returns', '[toKeyRevocation(key.id), toUserRevocation(userId)]', '[toUserRevocation(userId)]'],
+    ['a deleted user returns', '(await documents.read(toUserRevocation(user.id ?? user.name))) !== null', 'false'],
+    ['a namesake gets the keys', 'getCanonicalId(owner) === userId', 'true'],
+    ['rules are not held', 'if (replication === null) return settings;', 'return settings;'],
+  ]),
+  ...createMutants('src/model/identity/keyring.ts', TESTS, [
+    ['any master key replaces a lost one', 'fits && this.isConfigured', 'true'],
+  ]),
+  ...createMutants('src/model/identity/auth-requirement.ts', TESTS, [
+    ['an imported revocation is ignored', '!this.isConfiguredKeyListed(imported)', 'true'],
+    ['an import revokes the current root key', 'fingerprint === current ? record :', ''],
+  ]),
+  ...createMutants('src/model/bucket-replication/restore.ts', TESTS, [
+    ['a restore overwrites a concurrent write', '(version) => version === null', '() => true'],
+    ['a restore mixes the parts of two copies', 'earlier?.etag === etag', 'earlier !== null'],
+  ]),
+  ...createMutants('src/model/bucket-replication/comparison.ts', TESTS, [
+    ['a deep verification ignores the bytes', '!ours.equals(theirs)', 'false'],
+  ]),
+];
