@@ -1,7 +1,7 @@
 /** The `dht / S3` dashboard: operations, buckets, disks, bucket replication and the results of `dht fsck`. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import { buildDashboard, type Row } from './dashboard.ts';
-import { barGauge, expectZero, stat, timeSeries } from './panels.ts';
+import { barGauge, stat, timeSeries } from './panels.ts';
 import { quantile, query, rate, selector } from './queries.ts';
 
 export function buildS3Dashboard(): Dashboard {
@@ -158,7 +158,11 @@ function buildFsckRow(): Row {
         ...size,
         title: 'Damaged versions',
         unit: 'short',
-        steps: expectZero('red'),
+        steps: [
+          [null, 'blue'],
+          [0, 'green'],
+          [1, 'red'],
+        ],
         valueLabels: { '-1': 'never checked' },
         description: 'Versions that dht fsck found damaged and no later run has cleared. dht fsck --last names them.',
         queries: [
