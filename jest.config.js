@@ -30,7 +30,7 @@ const SLOW_TESTS = [
   'test/simulation/cluster/address-changes.test.ts',
   'test/simulation/cluster/object-availability.test.ts',
   'test/simulation/cluster/object-model.test.ts',
-  'test/simulation/cluster/root-key-rotation.test.ts',
+  'test/simulation/cluster/authentication.test.ts',
   'test/simulation/cluster/system-restore.test.ts',
   'test/simulation/must-fail/explorer-rules.test.ts',
   'test/simulation/must-fail/layout-rules.test.ts',

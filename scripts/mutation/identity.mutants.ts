@@ -3,6 +3,38 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
+    'src/model/identity/token-revocations.ts',
+    ['test/unit/model/identity/token-revocations.test.ts'],
+    [
+      ['rotation: a revoked token is valid', '!this.#isRevoked(token)', 'true'],
+      ['rotation: a token is valid before the first read', '!this.#hasRead &&', 'false &&'],
+      ['rotation: an outdated file revokes newer tokens', 'stale.length > 0 ||', ''],
+      ['rotation: a missing file revokes every token', '|| tokens.length === 0', ''],
+    ],
+  ),
+  ...createMutants(
+    'src/model/identity/keyring.ts',
+    ['test/unit/model/identity/keyring.test.ts'],
+    [
+      ['rotation: a revoked cluster secret returns', 'i === 0 || !isRevoked(stored, key)', 'true'],
+      ['rotation: the active cluster secret gets no copy', 'i === 0 ||', ''],
+      [
+        'rotation: an outdated node removes the new cluster secret',
+        'added.length === 0)',
+        'added.length === 0 && (newer !== undefined || stored.secondKey === undefined))',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/model/identity/auth-requirement.ts',
+    ['test/unit/model/identity/auth-requirement.test.ts'],
+    [
+      ['rotation: a revoked root key becomes current', '|| revoked.includes(fingerprint)', ''],
+      ['rotation: a restart forgets the revoked root keys', 'this.#save(JSON.stringify(this.#revocations));', ''],
+      ['rotation: the root key needs no quorum', "freshness === 'current' ?", 'false ?'],
+    ],
+  ),
+  ...createMutants(
     'src/model/identity/identities.ts',
     ['test/unit/model/identity/identities.test.ts'],
     [

@@ -55,8 +55,8 @@ export interface AuthenticatorOptions {
   readonly resolveAuthMode?: () => Promise<void> | null;
   /** Like `resolveAuthMode`, but reads only what this node has saved, so it needs no quorum. */
   readonly restoreAuthMode?: () => Promise<void> | null;
-  /** Returns the current contents of the tokens file. */
-  readonly gatewayTokens: () => readonly BearerToken[];
+  /** Returns the tokens in the tokens file that are not revoked. Rejects with a DhtError if that is unknown. */
+  readonly gatewayTokens: (freshness: Freshness) => readonly BearerToken[] | Promise<readonly BearerToken[]>;
   /** Returns the token derived from the cluster secret, or null if no secret is available. */
   readonly operatorToken: () => string | null;
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
@@ -132,7 +132,7 @@ export class Authenticator {
     this.#externalRequests.add(req);
   }
 
-  /** Marks a request that must work without a quorum. A root key is then valid unless it is known to be revoked. */
+  /** Marks a request that must work without a quorum. A root key or token is then valid unless known to be revoked. */
   markRecovery(req: IncomingMessage): void {
     this.#recoveryRequests.add(req);
   }
@@ -291,7 +291,7 @@ export class Authenticator {
   /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
   async #authenticateToken(req: IncomingMessage, credential: PresentedToken): Promise<User | null> {
     const findKey = this.#getKeyFinder(req);
-    const { user, keyId } = await this.#findTokenUser(credential, (id) => findAndAuditKey(req, id, findKey));
+    const { user, keyId } = await this.#findTokenUser(req, credential, (id) => findAndAuditKey(req, id, findKey));
     // A token from the tokens file is accepted with any Basic user name. Throttling must therefore ignore the name, or
     // an attacker could evade it by varying the name.
     const attempt = {
@@ -300,7 +300,7 @@ export class Authenticator {
       isValid: user !== null,
     } as const;
     if (!this.#options.isAuthDisabled()) await this.throttle?.check(req, { ...attempt, user: user?.name });
-    if (user !== null) recheckUser(req, user, async () => (await this.#findTokenUser(credential, findKey)).user);
+    if (user !== null) recheckUser(req, user, async () => (await this.#findTokenUser(req, credential, findKey)).user);
     return user;
   }
 
@@ -309,6 +309,7 @@ export class Authenticator {
    * secret.
    */
   async #findTokenUser(
+    req: IncomingMessage,
     { token, name }: PresentedToken,
     findKey: AuthenticatorOptions['findKey'],
   ): Promise<{ readonly user: User | null; readonly keyId: string }> {
@@ -318,7 +319,8 @@ export class Authenticator {
     const colonIndex = name === null ? token.indexOf(':') : -1;
     const id = name ?? token.slice(0, Math.max(colonIndex, 0));
     const secret = token.slice(colonIndex + 1);
-    const fileTokenName = findTokenName(secret, gatewayTokens());
+    const freshness = this.#recoveryRequests.has(req) ? 'last-known' : 'current';
+    const fileTokenName = findTokenName(secret, await gatewayTokens(freshness));
     if (fileTokenName !== null && (colonIndex < 0 || fileTokenName === id))
       return { user: createTokenUser(fileTokenName), keyId: colonIndex < 0 ? '' : id };
     const key = id === '' ? null : await findKey(id);

@@ -15,6 +15,7 @@ import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
 import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { Identities } from '../../model/identity/identities.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
+import { TokenRevocations } from '../../model/identity/token-revocations.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
@@ -46,6 +47,7 @@ export interface GatewayServices extends S3Service {
   readonly identities: Identities;
   readonly findAccessKey: Identities['findKey'];
   readonly authRequirement: AuthRequirement;
+  readonly tokenRevocations: TokenRevocations<BearerToken>;
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
   readonly configBackup: ConfigBackup;
@@ -74,6 +76,7 @@ export function createGatewayServices(
     log,
     rootKey,
   });
+  const tokenRevocations = new TokenRevocations({ documents, localReplica, clock, log, tokens });
   const formerKeys = (): readonly Buffer[] =>
     rootKey === null ? [] : [deriveWrappingKey(Buffer.from(rootKey.secret))];
   // The other nodes could not read a keyring that was created with a revoked root key.
@@ -143,6 +146,7 @@ export function createGatewayServices(
     configBackup,
     identities,
     authRequirement,
+    tokenRevocations,
     keyring,
     kmsKeys,
     wrappingKeys,
@@ -151,7 +155,9 @@ export function createGatewayServices(
     region: settings.s3Region,
     findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
     getDisplayName: (id) => identities.getDisplayName(id),
-    findAccessKey: async (id, freshness) => findTokenKey(id, tokens()) ?? (await identities.findKey(id, freshness)),
+    findAccessKey: async (id, freshness) =>
+      (findTokenKey(id, tokens()) && findTokenKey(id, await tokenRevocations.listValid(freshness))) ??
+      (await identities.findKey(id, freshness)),
   };
 }
 

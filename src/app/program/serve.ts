@@ -56,6 +56,8 @@ const RETRY_MS = 2_000;
 const AUTH_POLL_MS = 30_000;
 /** Interval between checks of whether this node's root key has been revoked. */
 const ROOT_KEY_POLL_MS = 2_000;
+/** Interval between exchanges of revoked gateway tokens with the cluster. */
+const TOKEN_POLL_MS = 2_000;
 /** Sampling interval for event loop delay, which the node uses to assess its own health. */
 const HEALTH_SAMPLE_MS = 200;
 const MAX_USERS_FILE_BYTES = 1024 * 1024;
@@ -129,9 +131,14 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
     hasTls: tls !== null,
   });
 
+  const network = new NodeNetwork({
+    secret: settings.insecureTransport ? null : secret,
+    onLookup: countLookups(meter),
+    handshakesMax: connections.handshakes,
+  });
   const node = await startNode(
     { ...settings, bootstrapExpect },
-    { clock, random, log, meter, connections, installation, secret, services },
+    { clock, random, log, meter, connections, installation, secret, services, network },
     state,
   );
   node.setPorts(ports);
@@ -158,7 +165,8 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   // leave the gateway unauthenticated.
   if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
 
-  const provisioning = { services, initialUsers, hasSecret: secret !== null, whenUpgraded };
+  const dropSecondSecret = (): void => network.dropSecondSecret();
+  const provisioning = { services, initialUsers, hasSecret: secret !== null, whenUpgraded, dropSecondSecret };
   startBackgroundWork(settings, node, provisioning, { clock, log });
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
@@ -179,20 +187,25 @@ interface Provisioning {
   readonly hasSecret: boolean;
   /** Provisioning before the migration would create a second keyring. */
   readonly whenUpgraded: Promise<void>;
+  /** Stops accepting peer connections with the second cluster secret. */
+  readonly dropSecondSecret: () => void;
 }
 
 /** Starts background work, and creates the configured users and buckets once the node is ready. */
 function startBackgroundWork(
   { buckets, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
   node: DhtNode,
-  { services, initialUsers, hasSecret, whenUpgraded }: Provisioning,
+  { services, initialUsers, hasSecret, whenUpgraded, dropSecondSecret }: Provisioning,
   { clock, log }: { readonly clock: NodeClock; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
   const provision = async (): Promise<void> => {
     // This comes first, because a new root key must not revoke the one that the keyring is still wrapped with.
     await keyring.rewrap();
-    if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
+    if (keyring.isSecondSecretRevoked) {
+      dropSecondSecret();
+      log.error('Ignoring the second cluster secret, which has been revoked', { detail: 'remove its line' });
+    } else if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
     // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
     await authRequirement.enable(hasSecret ? identities : null);
     await createInitialUsers({ identities, keyring, documents: store.documents, log }, initialUsers);
@@ -219,6 +232,12 @@ function startBackgroundWork(
         .finally(pollAuthMode);
     });
   };
+  const pollTokens = (): void =>
+    void services.tokenRevocations
+      .synchronize()
+      .catch((error: unknown) => log.debug('Failed to store the revoked tokens', { detail: String(error) }))
+      .finally(() => clock.after(TOKEN_POLL_MS, pollTokens));
+  if (gatewayTokensFile !== null) void whenUpgraded.then(pollTokens);
   void authRequirement.restore();
   if (rootAccessKey !== null || (gatewayTokensFile === null && !anonymous)) pollAuthMode();
   store.start();
@@ -260,20 +279,21 @@ interface StartDeps {
   readonly installation: Installation | null;
   readonly secret: ClusterSecret | null;
   readonly services: GatewayServices;
+  readonly network: NodeNetwork;
 }
 
 async function startNode(
   settings: NodeSettings,
-  { clock, random, log, meter, connections, installation, secret, services }: StartDeps,
+  { clock, random, log, meter, connections, installation, secret, services, network }: StartDeps,
   state: ServerState,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
   const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
-  const { handshakes: handshakesMax, peers: acceptedConnectionsMax } = connections;
+  const { peers: acceptedConnectionsMax } = connections;
   const deps = {
     clock,
     random,
-    network: new NodeNetwork({ secret: transportSecret, onLookup: countLookups(meter), handshakesMax }),
+    network,
     disk: new NodeDisk(),
     log,
     meter,

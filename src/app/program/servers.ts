@@ -186,7 +186,7 @@ function createAuthenticator({
     isAuthDisabled: allowsAnonymous,
     resolveAuthMode: () => (isModeUnknown() ? authRequirement.refresh() : null),
     restoreAuthMode: () => (isModeUnknown() ? authRequirement.restore() : null),
-    gatewayTokens: () => state.tokens.current ?? [],
+    gatewayTokens: (freshness) => services.tokenRevocations.listValid(freshness),
     findKey: (id, freshness) => services.findAccessKey(id, freshness),
     wallNow: () => clock.wallNow(),
     hostBucket,

@@ -14,6 +14,7 @@
  *   restore/HASH           progress of the restore of a large object from its off-site copy
  *   revoked/...            the IDs of deleted users and access keys, which an import must not bring back
  *   revoked-sessions/ID    signed-out console sessions of an access key
+ *   revoked-token/HASH     a gateway token that was removed from a tokens file
  *   snapshots/EPOCH        present once the restore from snapshots that created this epoch is complete
  *   provisioned/...        the users and access keys of --users-file that have been applied
  *   fsck                   the results of `dht fsck`
@@ -40,6 +41,7 @@ export const RESYNC_PREFIX = `${SYSTEM_PREFIX}resync/`;
 export const REPLICATION_LEASE_PREFIX = `${SYSTEM_PREFIX}replication-lease/`;
 export const SNAPSHOT_RESTORE_PREFIX = `${SYSTEM_PREFIX}snapshots/`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
+export const REVOKED_TOKEN_PREFIX = `${SYSTEM_PREFIX}revoked-token/`;
 export const PROVISIONED_PREFIX = `${SYSTEM_PREFIX}provisioned/`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;
 export const FORMER_MASTER_KEY_PREFIX = `${SYSTEM_PREFIX}former-master-key/`;

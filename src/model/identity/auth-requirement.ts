@@ -60,7 +60,7 @@ type Revocations = Pick<AuthRecord, 'salt' | 'revoked'>;
 const SALT_BYTES = 16;
 const FINGERPRINT_BYTES = 16;
 /** How long a request that must work without a quorum waits for one. */
-const QUORUM_WAIT_MS = 1_000;
+export const QUORUM_WAIT_MS = 1_000;
 
 export class AuthRequirement {
   readonly #deps: AuthRequirementDeps;

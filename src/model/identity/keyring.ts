@@ -2,7 +2,8 @@
  * Envelope encryption for stored secrets. SigV4 verification needs the secret itself, so a hash cannot be stored
  * instead. Secrets are encrypted with AES-256-GCM under a random master key, which is wrapped with a key derived from
  * the cluster secret. Rotating the cluster secret only rewraps the master key. During a rotation it is wrapped with
- * both secrets, so that dropping either one loses nothing.
+ * both secrets, so that dropping either one loses nothing. A rotation only moves forward: a node with an outdated
+ * secret file can neither remove the newer secret nor bring back a revoked one.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -11,6 +12,7 @@ import { FORMER_MASTER_KEY_PREFIX, KEY_PREFIX, KEYRING_NAME, KMS_KEY_PREFIX } fr
 import { deriveKey, unwrap, wrap } from './key-wrapping.ts';
 
 const MASTER_KEY_BYTES = 32;
+const FINGERPRINT_BYTES = 16;
 /** The associated data of the wrapped master key. Stored keyrings depend on it. */
 const MASTER_KEY_CONTEXT = '\0vault';
 const FORMER_KEY_CONTEXT = '\0former-master-key';
@@ -28,8 +30,14 @@ export interface KeyringDeps {
 
 /** The master key, wrapped once per cluster secret. All property names are part of the stored format. */
 export interface StoredKeyring {
+  /** Wrapped with the older secret. */
   readonly key: string;
+  /** Wrapped with the newer secret, during a rotation. */
   readonly secondKey?: string;
+  /** The fingerprint of the older secret, during a rotation. The node that revokes that secret no longer has it. */
+  readonly keyId?: string;
+  /** The fingerprints of the secrets that rotations have replaced. */
+  readonly revoked?: readonly string[];
 }
 
 /** A result of `encrypt`, with the context that decrypts it. */
@@ -49,6 +57,7 @@ export class Keyring {
   readonly #deps: KeyringDeps;
   readonly #pendingLoads = new Map<KeyUse, Promise<Buffer>>();
   #masterKey: Buffer | null = null;
+  #isSecondSecretRevoked = false;
 
   constructor(deps: KeyringDeps) {
     this.#deps = deps;
@@ -59,7 +68,12 @@ export class Keyring {
     return this.#deps.wrappingKeys().length > 0;
   }
 
-  /** Wraps the master key with the configured secrets, and with no other. */
+  /** Whether a rotation has replaced this node's second secret. False until the keyring has been read. */
+  get isSecondSecretRevoked(): boolean {
+    return this.#isSecondSecretRevoked;
+  }
+
+  /** Wraps the master key with the configured secrets, and revokes an older one that is no longer configured. */
   async rewrap(): Promise<void> {
     if ((await this.#deps.documents.read(KEYRING_NAME)) !== null) await this.#getMasterKey('decrypt');
   }
@@ -172,7 +186,7 @@ export class Keyring {
     await documents.write(KEYRING_NAME, keyring, { kind: 'absent' }, { freesSpace: true });
   }
 
-  /** Unwraps the master key, and leaves it wrapped with exactly the configured secrets. */
+  /** Unwraps the master key, and rewraps it if the configured secrets advance a rotation. */
   async #unwrapMasterKey(document: Document, keys: readonly Buffer[]): Promise<Buffer> {
     const { documents, formerKeys, isReadOnly = false } = this.#deps;
     const masterKey = unwrapWithAny(document, [...keys, ...(formerKeys?.() ?? [])]);
@@ -183,16 +197,19 @@ export class Keyring {
           'of --cluster-secret-file. If the cluster had no secret, restore the previous root key. See ' +
           'docs/operations/credentials.md.',
       );
-    if (!isReadOnly && !isWrappedWith(document, keys))
-      await documents.update(KEYRING_NAME, (current) =>
-        isWrappedWith(current, keys) ? null : this.#wrapMasterKey(masterKey, keys),
-      );
+    const rewrap = (current: Document): StoredKeyring | null => {
+      const plan = planRotation(current.value as StoredKeyring, keys);
+      return plan && { ...this.#wrapMasterKey(masterKey, plan.keys), revoked: plan.revoked };
+    };
+    if (!isReadOnly && planRotation(document.value as StoredKeyring, keys) !== null)
+      await documents.update(KEYRING_NAME, rewrap);
+    this.#isSecondSecretRevoked = keys.slice(1).some((key) => isRevoked(document.value as StoredKeyring, key));
     return masterKey;
   }
 
   #wrapMasterKey(masterKey: Buffer, keys: readonly Buffer[]): StoredKeyring {
     const [key = '', secondKey] = keys.map((each) => wrap(each, masterKey, MASTER_KEY_CONTEXT, this.#deps.random));
-    return { key, ...(secondKey !== undefined && { secondKey }) };
+    return { key, ...(secondKey !== undefined && { secondKey, keyId: computeFingerprint(keys[0] as Buffer) }) };
   }
 }
 
@@ -212,8 +229,29 @@ function unwrapWithAny(document: Pick<Document, 'value'>, keys: readonly Buffer[
   return results.find((masterKey) => masterKey !== null) ?? null;
 }
 
-function isWrappedWith(document: Document, keys: readonly Buffer[]): boolean {
-  return (
-    listWrappedKeys(document).length === keys.length && keys.every((key) => unwrapWithAny(document, [key]) !== null)
-  );
+/** Returns the keys to wrap the master key with, the older one first, or null if the keyring needs no change. */
+function planRotation(
+  stored: StoredKeyring,
+  configured: readonly Buffer[],
+): { readonly keys: readonly Buffer[]; readonly revoked: readonly string[] } | null {
+  // The active secret always gets a copy, because it may be the only one that the operator keeps.
+  const keys = configured.filter((key, i) => i === 0 || !isRevoked(stored, key));
+  const findKey = (wrapped: string | undefined): Buffer | undefined =>
+    keys.find((key) => wrapped !== undefined && unwrap(key, wrapped, MASTER_KEY_CONTEXT) !== null);
+  const [older, newer] = [findKey(stored.key), findKey(stored.secondKey)];
+  const kept = [older, newer].filter((key) => key !== undefined);
+  const added = keys.filter((key) => !kept.some((other) => other.equals(key)));
+  if (older !== undefined && added.length === 0) return null;
+  const replaced = older === undefined && stored.keyId !== undefined ? [stored.keyId] : [];
+  const revoked = [...(stored.revoked ?? []), ...replaced];
+  const addedIds = added.map(computeFingerprint);
+  return { keys: [...kept, ...added], revoked: revoked.filter((id) => !addedIds.includes(id)) };
+}
+
+function isRevoked({ revoked = [] }: StoredKeyring, key: Buffer): boolean {
+  return revoked.includes(computeFingerprint(key));
+}
+
+function computeFingerprint(key: Buffer): string {
+  return deriveKey(key, 'cluster secret fingerprint').toString('hex', 0, FINGERPRINT_BYTES);
 }

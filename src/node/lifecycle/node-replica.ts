@@ -27,6 +27,8 @@ const END_OF_SCAN: LocalPage = { entries: [], next: null };
 
 export class NodeReplica implements LocalReplica {
   readonly #deps: NodeReplicaDeps;
+  /** Only this class creates state files, so a missing one need not be looked up for every request. */
+  readonly #exists = new Map<StateFile, boolean>();
 
   constructor(deps: NodeReplicaDeps) {
     this.#deps = deps;
@@ -71,8 +73,11 @@ export class NodeReplica implements LocalReplica {
   }
 
   async readState(name: StateFile): Promise<string | null> {
+    if (this.#exists.get(name) === false) return null;
     try {
-      const file = await this.#deps.disk.open(this.#getPath(name), 'read');
+      const file = await openIfExists(this.#deps.disk, this.#getPath(name), 'read');
+      if (!this.#exists.has(name)) this.#exists.set(name, file !== null);
+      if (file === null) return null;
       const bytes = await file
         .size()
         .then((size) => file.read(0, size))
@@ -87,6 +92,7 @@ export class NodeReplica implements LocalReplica {
   async writeState(name: StateFile, text: string): Promise<void> {
     const { disk, directory } = this.#deps;
     const bytes = Buffer.from(`${text}\n${crc32(text)}\n`);
+    this.#exists.set(name, true);
     const existing = await openIfExists(disk, this.#getPath(name), 'update');
     const file = existing ?? (await disk.open(this.#getPath(name), 'create'));
     const padding = Buffer.alloc(Math.max(0, MIN_FILE_BYTES - bytes.length), ' ');

@@ -39,7 +39,7 @@ export class NodeNetwork implements ByteNetwork {
   readonly #resolver: NameResolver;
   /** The key for outgoing connections, or null for plain TCP. */
   readonly #activeKey: TransportKey | null;
-  readonly #acceptedKeys: ReadonlyMap<string, Buffer>;
+  readonly #acceptedKeys: Map<string, Buffer>;
   readonly #handshakesMax: number;
 
   constructor(options: NodeNetworkOptions) {
@@ -53,6 +53,12 @@ export class NodeNetwork implements ByteNetwork {
         return [identity, psk] as const;
       }),
     );
+  }
+
+  /** Accepts new connections only with the active secret from now on. */
+  dropSecondSecret(): void {
+    for (const identity of this.#acceptedKeys.keys())
+      if (identity !== this.#activeKey?.identity) this.#acceptedKeys.delete(identity);
   }
 
   async dial(address: NodeAddress, timeoutMs: number): Promise<ByteStream> {

@@ -8,6 +8,7 @@
  *   log/*.ckpt       checkpoints (see checkpoint-format.ts)
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
  *   auth-state       revoked root keys (see model/identity/auth-requirement.ts)
+ *   token-state      revoked gateway tokens (see model/identity/token-revocations.ts)
  *   lock             held while a process uses the directory
  *
  * Unrecoverable data fails startup. The store never starts empty in a directory that had data.

@@ -58,6 +58,35 @@ test.each([
   expect(await createKeyring(store, finalKey).decrypt(ciphertext, 'key a')).toBe('hello');
 });
 
+test('a node that missed the rotation does not remove the new secret', async () => {
+  const store = new MemoryObjects();
+  const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  for (const keys of [[OLD_KEY, NEW_KEY], [NEW_KEY, OLD_KEY], [OLD_KEY]]) await createKeyring(store, ...keys).rewrap();
+  expect(await createKeyring(store, NEW_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
+});
+
+test('a node that missed the last step does not bring back the old secret', async () => {
+  const store = new MemoryObjects();
+  await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  for (const keys of [[OLD_KEY, NEW_KEY], [NEW_KEY]]) await createKeyring(store, ...keys).rewrap();
+  const stale = createKeyring(store, NEW_KEY, OLD_KEY);
+  await stale.rewrap();
+  expect(stale.isSecondSecretRevoked).toBe(true);
+  await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
+});
+
+test.each([
+  ['replaces an abandoned secret', [[1, 2], [1], [1, 3], [3]], [1, 2]],
+  ['follows one that lacked its last step', [[1, 2], [2, 3], [3]], [1, 2]],
+  ['returns to a revoked secret', [[1, 2], [2], [2, 1], [1, 2], [1]], [2]],
+])('a rotation that %s leaves only the last one', async (_case, files, removed) => {
+  const store = new MemoryObjects();
+  const open = (file: readonly number[]): Keyring => createKeyring(store, ...file.map((n) => Buffer.alloc(32, n)));
+  const ciphertext = await open([1]).encrypt('hello', 'key a');
+  for (const file of files) expect(await open(file).decrypt(ciphertext, 'key a')).toBe('hello');
+  await expect(open(removed).rewrap()).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
+});
+
 test('a wrong secret changes nothing', async () => {
   const store = new MemoryObjects();
   const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');

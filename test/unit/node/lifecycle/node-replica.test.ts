@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
@@ -51,6 +51,17 @@ describe('a state file', () => {
     await disk.makeDirectory('/data');
     return new NodeReplica({ disk, directory: '/data' } as NodeReplicaDeps);
   }
+
+  test('that is missing is looked up only once', async () => {
+    const disk = new SimDisk({ clock: createTestClock(), random: createTestRandom('disk') }, options).boot();
+    await disk.makeDirectory('/data');
+    const open = jest.spyOn(disk, 'open');
+    const replica = new NodeReplica({ disk, directory: '/data' } as NodeReplicaDeps);
+    for (let i = 0; i < 3; i++) expect(await replica.readState('auth-state')).toBeNull();
+    expect(open).toHaveBeenCalledTimes(1);
+    await replica.writeState('auth-state', 'saved');
+    expect(await replica.readState('auth-state')).toBe('saved');
+  });
 
   test('survives a crash, and can grow to 8 KiB on a full disk', async () => {
     const volume = new SimDisk({ clock: createTestClock(), random: createTestRandom('disk') }, options);
