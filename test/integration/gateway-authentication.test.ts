@@ -260,6 +260,15 @@ describe('admin port with bearer tokens', () => {
 
   test('shows object keys and digests only to administrators', async () => {
     await start(OPERATOR_TOKEN);
+    const post = (path: string, method: string, body: object): Promise<Response> =>
+      fetch(`http://127.0.0.1:${fixture.port}${path}`, {
+        method,
+        body: JSON.stringify(body),
+        ...bearer(OPERATOR_TOKEN),
+      });
+    await post('/v1/users/olga', 'PUT', { roles: ['see', 'run'] });
+    await post('/v1/users/olga/keys', 'POST', { accessKey: 'olga', secretKey: 'secret-of-olga' });
+    expect(await getStatus('/v1/ring', bearer('olga:secret-of-olga'))).toBe(200);
     for (const path of [
       '/v1/node?files=true',
       '/v1/node?limit=1&files=true',
@@ -267,7 +276,8 @@ describe('admin port with bearer tokens', () => {
       '/v1/fsck',
       '/v1/fsck/results',
     ]) {
-      expect([path, await getStatus(path, bearer(ANNA_TOKEN))]).toEqual([path, 401]);
+      for (const token of [ANNA_TOKEN, 'olga:secret-of-olga'])
+        expect([path, await getStatus(path, bearer(token))]).toEqual([path, 401]);
       expect([path, await getStatus(path, bearer(OPERATOR_TOKEN))]).toEqual([path, 200]);
     }
     fixture.node.registers.entries.clear();

@@ -240,14 +240,17 @@ function explainPlacement(node: NodeService, req: IncomingMessage): Promise<Expl
   return node.explainPlacement(parsed.name);
 }
 
-function checkObjects(deps: AdminDeps, node: NodeService, req: IncomingMessage): Promise<FsckPageJson> {
+async function checkObjects(deps: AdminDeps, node: NodeService, req: IncomingMessage): Promise<FsckPageJson> {
   const { prefix, deep, cursor = null } = validateQuery(fsckQuery, req);
   // Records that await migration would be reported as damaged.
   const reason = deps.maintenanceReason();
   if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', reason);
   const { buckets, ciphers, uploadData } = deps.store;
   const services = { registers: node.objects, replicas: node, buckets, ciphers, uploadData, clock: deps.clock };
-  return checkPage(services, { prefix, isDeep: deep === 'true', cursor });
+  const page = await checkPage(services, { prefix, isDeep: deep === 'true', cursor });
+  const recoveries = cursor === null ? node.ring().recoveries : [];
+  const losses = recoveries.flatMap(({ atMs, lostShare: share }) => (share === undefined ? [] : [{ atMs, share }]));
+  return losses.length === 0 ? page : { ...page, losses };
 }
 
 function createSignInLink(deps: AdminDeps, req: IncomingMessage): SignInLinkJson {

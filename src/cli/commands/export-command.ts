@@ -15,7 +15,7 @@ import { resolveClusterSecret } from './connection-settings.ts';
 import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { DISCARDING_OUTPUT, saveObject } from './export-files.ts';
 import { parseNonEmpty } from './option-parsers.ts';
-import { formatBytes, formatObjectCount, printNotice, printResult } from './output.ts';
+import { formatBytes, formatObjectCount, formatShare, printNotice, printResult } from './output.ts';
 import { TransferProgress } from './transfer-progress.ts';
 
 interface ExportFlags {
@@ -194,10 +194,6 @@ function describeGap({ noQuorumShare, noReplicaShare, missingNodes }: RingCovera
     `${formatShare(noReplicaShare)} has no replica. Objects there may be missing, outdated or already deleted.` +
     (missingNodes.length > 0 ? ` Add the directories of ${missingNodes.join(', ')}.` : '')
   );
-}
-
-function formatShare(share: number): string {
-  return share > 0 && share < 0.001 ? '<0.1%' : `${(share * 100).toFixed(1)}%`;
 }
 
 function formatTotals({ objects, bytes }: Totals): string {

@@ -12,11 +12,20 @@ import {
   type FsckRunJson,
 } from '../../common/domain/api-types.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { SkippedRange } from '../../common/domain/object-operation.ts';
 import { sleep, type CommandContext, type CommandDeps } from './command-context.ts';
 import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { parseNonEmpty } from './option-parsers.ts';
-import { CLEAR_LINE, escapeControlCharacters, formatBytes, printNotice, printResult, ResultWriter } from './output.ts';
+import {
+  CLEAR_LINE,
+  escapeControlCharacters,
+  formatBytes,
+  formatShare,
+  printNotice,
+  printResult,
+  ResultWriter,
+} from './output.ts';
 
 export interface FsckOptions {
   readonly prefix: string;
@@ -74,7 +83,8 @@ export async function runFsck(context: CommandContext, options: FsckOptions): Pr
     progress.clear();
     throw error instanceof CommandFailure ? report.abort(error) : error;
   }
-  await storeResult(context, client, report.summarize());
+  // A stored run would clear the known damage in the ranges that it skipped.
+  if (!report.hasSkippedRanges) await storeResult(context, client, report.summarize());
   report.finish();
 }
 
@@ -151,6 +161,8 @@ class Report {
   readonly #damaged: FsckReportJson['findings'][number][] = [];
   readonly #startedAt: MonotonicMs;
   #inconclusive = 0;
+  readonly #skippedRanges = new Map<number, SkippedRange>();
+  #losses: NonNullable<FsckPageJson['losses']> = [];
   #versions = 0;
   #bytes = 0;
   #lastKey: string | null = null;
@@ -163,8 +175,10 @@ class Report {
     this.#findings = new ResultWriter(context.deps.terminal, context.flags.json, true);
   }
 
-  add({ versions, bytes, findings, lastKey }: FsckPageJson): void {
+  add({ versions, bytes, findings, lastKey, skippedRanges = [], losses }: FsckPageJson): void {
     this.#start();
+    for (const range of skippedRanges) this.#skippedRanges.set(range.to, range);
+    this.#losses = losses ?? this.#losses;
     this.#versions += versions;
     this.#bytes += bytes;
     this.#lastKey = lastKey;
@@ -174,6 +188,10 @@ class Report {
       if (this.#context.flags.json || finding.status !== 'under-replicated' || count <= MAX_UNDER_REPLICATED_LINES)
         this.#findings.write(finding, formatFinding(finding));
     }
+  }
+
+  get hasSkippedRanges(): boolean {
+    return this.#skippedRanges.size > 0;
   }
 
   get totals(): Totals {
@@ -196,6 +214,13 @@ class Report {
 
   /** @throws ReportedFailure if any version is damaged or could not be checked. */
   finish(): void {
+    if (this.hasSkippedRanges) {
+      const exitCode = this.#counts.damaged > 0 ? EXIT.ERROR : EXIT.UNAVAILABLE;
+      const message = describeSkipped([...this.#skippedRanges.values()]);
+      const failure = new ReportedFailure(exitCode, message, 'DHT_ERR_NO_QUORUM');
+      this.#end(failure);
+      throw failure;
+    }
     this.#end(null);
     const { damaged, unavailable, unverifiable } = this.#counts;
     if (damaged > 0) throw new ReportedFailure(EXIT.ERROR, `found damage in ${formatVersionCount(damaged)}; ${HELP}`);
@@ -231,11 +256,20 @@ class Report {
     if (flags.json) {
       const { prefix, isDeep, parent } = this.#options;
       const error = failure && { message: failure.message, code: failure.code };
-      const rest = JSON.stringify({ prefix, isDeep, isComplete: failure === null, ...totals, ...(error && { error }) });
+      const gaps = { skippedRanges: [...this.#skippedRanges.values()], losses: this.#losses };
+      const rest = JSON.stringify({
+        prefix,
+        isDeep,
+        isComplete: failure === null,
+        ...totals,
+        ...gaps,
+        ...(error && { error }),
+      });
       return deps.terminal.print(`,${rest.slice(1)}${parent === undefined ? '' : '}'}\n`);
     }
     const omitted = totals.underReplicated - MAX_UNDER_REPLICATED_LINES;
     if (omitted > 0) deps.terminal.print(`... and ${omitted} more under-replicated; --json lists all.\n`);
+    for (const loss of this.#losses) deps.terminal.print(`${describeLoss(loss)}\n`);
     deps.terminal.print(`${failure === null ? '' : 'Incomplete. '}${formatTotals(totals)}\n`);
   }
 }
@@ -269,6 +303,20 @@ function formatFinding({ status, bucket, key, versionId, cause, detail }: FsckFi
 
 function formatName(bucket: string | null, key: string): string {
   return bucket === null ? key : `${bucket}/${key}`;
+}
+
+function describeSkipped(ranges: readonly SkippedRange[]): string {
+  const share = formatShare(ranges.reduce((sum, range) => sum + range.share, 0));
+  const nodes = [...new Set(ranges.flatMap(({ unreachable }) => unreachable))].sort().join(', ');
+  const count = `${ranges.length} token ${ranges.length === 1 ? 'range' : 'ranges'}`;
+  return `skipped ${share} of the key space (${count} without a quorum); restart ${nodes} and check again`;
+}
+
+function describeLoss({ atMs, share }: NonNullable<FsckPageJson['losses']>[number]): string {
+  return (
+    `The recovery at ${new Date(atMs).toISOString()} lost every replica of ${formatShare(share)} of the key space. ` +
+    'About that share of the older objects is gone and cannot be named.'
+  );
 }
 
 function formatVersionCount(count: number): string {

@@ -65,3 +65,8 @@ export class ResultWriter {
     if (this.#format === 'json-array') this.#output.print(this.#count === 0 ? '[]\n' : ']\n');
   }
 }
+
+/** Formats a fraction of the ring as a percentage. */
+export function formatShare(share: number): string {
+  return share > 0 && share < 0.001 ? '<0.1%' : `${(share * 100).toFixed(1)}%`;
+}

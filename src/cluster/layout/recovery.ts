@@ -113,6 +113,7 @@ export function buildRecoveryLayout(
       skipsDiscard: true,
     };
   };
+  const { lostShare } = assessRecovery(layout, lostIds);
   const ranges: LayoutRange[] = computeRecoveryRanges(layout, survivors, record.epoch, getSourceSet);
   return {
     ...layout,
@@ -121,7 +122,7 @@ export function buildRecoveryLayout(
     members: [...survivors, ...lost].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1)),
     voters: chooseInitialVoters(survivors, layout.replicas),
     ranges: recoveryReadsSurvivors ? ranges : ranges.map((range) => ({ ...range, old: range.new })),
-    recoveries: [...layout.recoveries, record],
+    recoveries: [...layout.recoveries, { ...record, ...(lostShare > 0 && { lostShare }) }],
     ...(needsSystemRestore(layout, lostIds) && { restoresSystemRecords: true }),
   };
 }

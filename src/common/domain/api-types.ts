@@ -349,7 +349,9 @@ export const ringSchema = z.object({
   isRemovable: boolean,
   removal: string,
   /** Operator-initiated recoveries, oldest first. */
-  recoveries: z.array(z.object({ epoch: int, fromEpoch: int, atMs: number, by: string, lost: strings })),
+  recoveries: z.array(
+    z.object({ epoch: int, fromEpoch: int, atMs: number, by: string, lost: strings, lostShare: number.optional() }),
+  ),
   warnings: strings,
 });
 export type RingJson = InferJson<typeof ringSchema>;
@@ -403,6 +405,14 @@ export const fsckPageSchema = z.object({
   versions: int.describe('Versions, including delete markers, whose check ended in this page.'),
   bytes: int.describe('Object bytes that this page covers, not counting replicas.'),
   findings: z.array(fsckFindingSchema),
+  skippedRanges: z
+    .array(z.object({ from: int, to: int, share: number, unreachable: strings }))
+    .optional()
+    .describe('The token ranges (from, to] without a quorum, whose keys this page omits.'),
+  losses: z
+    .array(z.object({ atMs: number, share: number }))
+    .optional()
+    .describe('On the first page: the recoveries that lost every replica of a share of the key space.'),
   lastKey: string.nullable().describe('The full name at which the page ends, or null for the last page.'),
   cursor: nextCursor,
 });

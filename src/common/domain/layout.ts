@@ -61,6 +61,8 @@ export interface RecoveryRecord {
   readonly by: string;
   /** Advertised addresses of the removed members. */
   readonly lost: readonly string[];
+  /** Fraction of the ring that had no surviving replica. Absent if none, or if release 0.2 ran the recovery. */
+  readonly lostShare?: number;
 }
 
 export interface Layout {

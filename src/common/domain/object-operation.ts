@@ -100,6 +100,18 @@ export interface ListRequest {
   readonly records?: 'none' | 'all';
   /** Whether hidden records are listed like any other. By default they are skipped, like tombstones. */
   readonly includesHidden?: boolean;
+  /** Omits the keys of token ranges whose quorum is known to be unreachable, instead of failing. */
+  readonly skipsUnavailable?: boolean;
+}
+
+/** The token range (from, to], whose keys a page omits. */
+export interface SkippedRange {
+  readonly from: number;
+  readonly to: number;
+  /** Its fraction of the key space. */
+  readonly share: number;
+  /** The names of its unreachable replicas. */
+  readonly unreachable: readonly string[];
 }
 
 export interface ListedObject {
@@ -119,6 +131,8 @@ export type ListOutcome =
       readonly objects: readonly ListedObject[];
       readonly commonPrefixes: readonly string[];
       readonly cursor: string | null;
+      /** Present only if `skipsUnavailable` took effect. */
+      readonly skippedRanges?: readonly SkippedRange[];
     }
   | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
 

@@ -23,6 +23,8 @@ const RECOVERIES_FLAG = 2;
 const SYSTEM_RESTORE_FLAG = 4;
 /** Flag in a member's state byte: a machine label follows. Layouts of release 0.2 never set it. */
 const MACHINE_FLAG = 0x80;
+/** In the phase byte: each recovery record ends with its lost share. */
+const LOST_SHARES_FLAG = 64;
 const MAX_LIST_LENGTH = 100_000;
 
 export function writeLayout(writer: BinaryWriter, layout: Layout): void {
@@ -32,6 +34,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
     if (index === undefined) throw new RangeError(`layout references non-member ${id}`);
     w.u16(index);
   };
+  const hasLostShares = layout.recoveries.some(({ lostShare }) => lostShare !== undefined);
   writer.u8(LAYOUT_ENCODING_VERSION);
   writer.hex(layout.clusterId, 16);
   writer.u64(layout.epoch);
@@ -42,6 +45,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
   writer.u8(
     (layout.phase === 'stable' ? 0 : REBALANCING_FLAG) +
       (layout.recoveries.length === 0 ? 0 : RECOVERIES_FLAG) +
+      (hasLostShares ? LOST_SHARES_FLAG : 0) +
       (layout.restoresSystemRecords === true ? SYSTEM_RESTORE_FLAG : 0),
   );
   writer.list(layout.members, (w, m) => {
@@ -75,6 +79,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
     w.list(recovery.lost, (v, name) => {
       v.text(name);
     });
+    if (hasLostShares) w.f64(recovery.lostShare ?? 0);
   });
 }
 
@@ -90,7 +95,7 @@ export function readLayout(reader: BinaryReader): Layout {
   const tokensPerNode = reader.u16();
   const candidatesPerToken = reader.u16();
   const phase = reader.u8();
-  if (phase > (REBALANCING_FLAG | RECOVERIES_FLAG | SYSTEM_RESTORE_FLAG))
+  if ((phase & ~LOST_SHARES_FLAG) > (REBALANCING_FLAG | RECOVERIES_FLAG | SYSTEM_RESTORE_FLAG))
     throw new DecodeError(`invalid layout phase ${phase}`);
   const readPosition = (r: BinaryReader): Position => {
     const position = r.u64();
@@ -132,6 +137,7 @@ export function readLayout(reader: BinaryReader): Layout {
           atMs: r.u64(),
           by: r.text(),
           lost: r.list(MAX_MEMBERS, 2, (v) => v.text()),
+          ...((phase & LOST_SHARES_FLAG) !== 0 && readLostShare(r)),
         }));
   return {
     clusterId,
@@ -147,4 +153,9 @@ export function readLayout(reader: BinaryReader): Layout {
     recoveries,
     ...((phase & SYSTEM_RESTORE_FLAG) !== 0 && { restoresSystemRecords: true }),
   };
+}
+
+function readLostShare(reader: BinaryReader): Pick<RecoveryRecord, 'lostShare'> {
+  const lostShare = reader.f64();
+  return lostShare > 0 ? { lostShare } : {};
 }

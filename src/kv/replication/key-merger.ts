@@ -9,12 +9,19 @@
 import { compareBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
+import type { SkippedRange } from '../../common/domain/object-operation.ts';
 import type { ListedEntry } from '../../rpc/protocol/message.ts';
-import { majoritySize, getVotingSets, listAllReplicas, type ReplicaSets } from '../register/joint-quorum.ts';
+import {
+  JointQuorum,
+  majoritySize,
+  getVotingSets,
+  listAllReplicas,
+  type ReplicaSets,
+} from '../register/joint-quorum.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findPartitionPosition, getNamePosition } from '../../common/domain/hasher.ts';
 import { getAllReplicaSets, findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
-import { computeRingShares } from '../../cluster/ring/shares.ts';
+import { computeRingShares, getRangeShare } from '../../cluster/ring/shares.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import type { ListLowerBound } from '../../common/domain/list-cursor.ts';
 import { NameStream, type NameSelection } from './name-stream.ts';
@@ -23,7 +30,7 @@ import { RingQuorum } from './ring-quorum.ts';
 
 export interface MergedKey {
   readonly name: string;
-  /** The highest accepted record, or null if only nodes outside the replica set reported the key. */
+  /** The highest accepted record, or null if the key's range is skipped or only other nodes reported the key. */
   readonly entry: ListedEntry | null;
   /** The replicas that reported `entry`. */
   readonly holders: readonly NodeId[];
@@ -36,6 +43,8 @@ export type FillOutcome =
   { readonly kind: 'filled' } | { readonly kind: 'superseded' } | { readonly kind: 'failed'; readonly detail: string };
 
 export class KeyMerger {
+  /** By the end of the range. Empty unless the listing skips unavailable ranges. */
+  readonly skippedRanges: ReadonlyMap<number, SkippedRange>;
   readonly #context: OperationContext;
   readonly #view: ClusterView;
   readonly #ranges: readonly ReplicaSets[];
@@ -43,13 +52,23 @@ export class KeyMerger {
   /** Streams of the nodes that still take part in the merge. */
   #streams: readonly NameStream[];
 
-  constructor(context: OperationContext, view: ClusterView, selection: NameSelection, from: ListLowerBound) {
+  constructor(
+    context: OperationContext,
+    view: ClusterView,
+    selection: NameSelection,
+    from: ListLowerBound,
+    skipsUnavailable = false,
+  ) {
     this.#context = context;
     this.#view = view;
     const { layout } = view;
     const position = findPartitionPosition(selection.prefix, layout.keyBits);
     const partition = position === null ? null : findReplicaSets(layout, position);
-    this.#ranges = partition === null ? getAllReplicaSets(layout) : [partition];
+    const ranges = partition === null ? getAllReplicaSets(layout) : [partition];
+    this.skippedRanges = new Map(
+      skipsUnavailable ? findUnavailable(view, ranges).map((range) => [range.to, range]) : [],
+    );
+    this.#ranges = skipsUnavailable ? ranges.filter(({ end }) => !this.skippedRanges.has(end)) : ranges;
     this.#quorum = new RingQuorum(this.#ranges, context.rules);
     this.#streams =
       partition === null
@@ -79,7 +98,7 @@ export class KeyMerger {
       const { nextEntry, nodeId } = stream;
       if (nextEntry?.name !== name) continue;
       stream.advance();
-      if (!replicaSets.all.includes(nodeId)) continue;
+      if (!replicaSets.all.includes(nodeId) || this.skippedRanges.has(replicaSets.end)) continue;
       const order = highest === null ? 1 : compareBallots(nextEntry.accepted, highest.accepted);
       if (order < 0) continue;
       holders = order > 0 ? [nodeId] : [...holders, nodeId];
@@ -188,6 +207,20 @@ export class KeyMerger {
 }
 
 const MAX_REPORTED_NODES = 5;
+
+function findUnavailable(
+  { layout, unreachable }: ClusterView,
+  ranges: ReturnType<typeof getAllReplicaSets>,
+): SkippedRange[] {
+  return ranges
+    .filter((sets) => new JointQuorum(sets).isImpossible(unreachable))
+    .map((sets) => ({
+      from: sets.from,
+      to: sets.end,
+      share: getRangeShare(sets, layout.keyBits),
+      unreachable: sets.all.filter((id) => unreachable.has(id)).map((id) => findMember(layout, id)?.name ?? id),
+    }));
+}
 
 function hasMajority(replicas: readonly NodeId[], holders: readonly NodeId[]): boolean {
   return holders.filter((nodeId) => replicas.includes(nodeId)).length >= majoritySize(replicas.length);

@@ -11,7 +11,7 @@ import { findPartitionPosition } from '../../common/domain/hasher.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_LIST_PAGE_SIZE, MAX_NAME_BYTES } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
-import type { ListedObject, ListOutcome, ListRequest } from '../../common/domain/object-operation.ts';
+import type { ListedObject, ListOutcome, ListRequest, SkippedRange } from '../../common/domain/object-operation.ts';
 import { isPartitionPrefix } from '../../common/domain/partition.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { isVisibleEntry } from '../../rpc/protocol/list-messages.ts';
@@ -92,6 +92,8 @@ class PageLister {
   #hasSkippedKeys = false;
   readonly #objects: (ListedEntry & RecordRef)[] = [];
   readonly #commonPrefixes: string[] = [];
+  /** Of all attempts, by the end of the range. */
+  readonly #skippedRanges = new Map<number, SkippedRange>();
 
   constructor(
     context: OperationContext,
@@ -152,13 +154,14 @@ class PageLister {
   }
 
   async #scan(view: ClusterView): Promise<ScanResult> {
-    const { prefix, delimiter, limit, includesHidden = false } = this.#request;
+    const { prefix, delimiter, limit, includesHidden = false, skipsUnavailable } = this.#request;
     const from = this.#position === null ? truncateBound(this.#request.from ?? null) : getResumeBound(this.#position);
     const isBeforePrefix = from !== null && compareNames(from.name, prefix) < 0;
     const isPastPrefix = from === null ? this.#position !== null : !isBeforePrefix && !from.name.startsWith(prefix);
     if (isPastPrefix) return { kind: 'end' };
     const selection = { prefix, delimiter, includesHidden };
-    const merger = new KeyMerger(this.#context, view, selection, isBeforePrefix ? null : from);
+    const merger = new KeyMerger(this.#context, view, selection, isBeforePrefix ? null : from, skipsUnavailable);
+    for (const [end, range] of merger.skippedRanges) this.#skippedRanges.set(end, range);
     for (;;) {
       const result = await this.#consumeBuffered(merger);
       if (result !== null) return result;
@@ -260,7 +263,8 @@ class PageLister {
 
   async #buildPage(kind: 'more' | 'end'): Promise<ListOutcome> {
     const cursor = kind === 'end' || this.#position === null ? null : encodeCursor(this.#position);
-    const page = { kind: 'page', commonPrefixes: this.#commonPrefixes, cursor } as const;
+    const skipped = this.#skippedRanges.size > 0 && { skippedRanges: [...this.#skippedRanges.values()] };
+    const page = { kind: 'page', commonPrefixes: this.#commonPrefixes, cursor, ...skipped } as const;
     if (this.#request.records !== 'all' || this.#objects.length === 0)
       return { ...page, objects: this.#objects.map(toListedObject) };
     const records = await this.#queue.recordLoads.run(this.#request.prefix, this.#objects.length, () =>

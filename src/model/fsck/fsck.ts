@@ -61,7 +61,7 @@ const UNKNOWN_BUCKET: Problem = { cause: 'bucket-unknown', detail: 'The cluster 
 /**
  * Returns at most one finding per version, in the page in which its check ends.
  *
- * @throws DhtError DHT_ERR_NO_QUORUM if the keys cannot be listed, which needs a quorum of every token range;
+ * @throws DhtError DHT_ERR_NO_QUORUM if the keys cannot be listed, other than in the ranges that the page skips;
  *   DHT_ERR_NOT_FOUND if the prefix matches neither a bucket nor an object; DHT_ERR_REQUEST_INVALID for a bad cursor.
  */
 export function checkPage(deps: FsckDeps, request: FsckRequest, limits = FSCK_LIMITS): Promise<FsckPageJson> {
@@ -88,15 +88,22 @@ class PageChecker {
     const start = this.#start;
     const from = start === null ? FIRST_CLIENT_NAME : { name: start.name, isInclusive: start.seq !== null };
     const listing = { prefix, from, delimiter: null, cursor: null, limit: this.#limits.keys, includesHidden: true };
-    const { objects, cursor } = await readPage(this.#deps.registers, { ...listing, records: 'all' });
-    if (start === null && objects.length === 0 && cursor === null) await this.#requireBucket();
+    const page = await readPage(this.#deps.registers, { ...listing, records: 'all', skipsUnavailable: true });
+    const { objects, cursor, skippedRanges } = page;
+    if (start === null && objects.length === 0 && cursor === null && skippedRanges === undefined)
+      await this.#requireBucket();
     const runStep = async (step: Step): Promise<Result> => ({ ...step, problem: await step.run() });
     const concurrency = isDeep ? DEEP_CONCURRENCY : CONCURRENCY;
     const results = await pMap(this.#listSteps(objects), runStep, { concurrency });
     const { position, ...totals } = summarize(start, results);
     const lastListed = cursor === null ? null : parseCursor(cursor);
     const next = this.#isTruncated ? position : lastListed && toPositionAfterKey(lastListed.text);
-    return { ...totals, lastKey: next?.name ?? null, cursor: next && encodePosition(next) };
+    return {
+      ...totals,
+      ...(skippedRanges && { skippedRanges }),
+      lastKey: next?.name ?? null,
+      cursor: next && encodePosition(next),
+    };
   }
 
   /** A mistyped name must not pass as healthy. */

@@ -73,9 +73,12 @@ export function listRecoveryWarnings(layout: Layout, fork: ClusterFork | null): 
   const warnings: string[] = [];
   const recovery = layout.recoveries.findLast((record) => getRestoreId(record) === null);
   if (recovery !== undefined) {
+    const { lostShare } = recovery;
+    const loss =
+      lostShare === undefined ? '' : ` No replica survived for ${(lostShare * 100).toFixed(2)}% of the key space.`;
     warnings.push(
       `This cluster was recovered with possible data loss at ${new Date(recovery.atMs).toISOString()} by ` +
-        `${recovery.by}, which removed ${recovery.lost.join(', ')} (epoch ${recovery.fromEpoch} to ${recovery.epoch}).`,
+        `${recovery.by}, which removed ${recovery.lost.join(', ')} (epoch ${recovery.fromEpoch} to ${recovery.epoch}).${loss}`,
     );
   }
   if (fork !== null) {

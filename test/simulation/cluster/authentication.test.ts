@@ -58,7 +58,7 @@ test('a revoked token does not return with an outdated file, and its successor s
   const node = await startNode(flags, {});
   const send = async (url: string, token: string): Promise<number> =>
     (await fetch(url, { headers: { authorization: `Bearer ${token}` } })).status;
-  const waitForState = (text: RegExp): Promise<void> => {
+  const waitForState = (text: RegExp): Promise<number> => {
     const stateFile = path.join(cluster.directory, 'data', `localhost_${node.port}`, 'token-state');
     const isSaved = (): Promise<boolean> =>
       readFile(stateFile, 'utf8').then(

@@ -77,6 +77,23 @@ describe('dht fsck', () => {
     expect(await run('fsck', '--last', '--deep')).toBe(EXIT.USAGE);
   });
 
+  test('continues past token ranges without a quorum, and reports each once', async () => {
+    const range = { from: 1, to: 9, share: 0.125, unreachable: ['b:1', 'a:1'] };
+    const page = { versions: 1, bytes: 0, findings: [], lastKey: null, skippedRanges: [range] };
+    adapters.responses = ['next', null].map((cursor) => jsonResponse(200, { ...page, cursor }));
+    expect(await run('fsck', '--json')).toBe(EXIT.UNAVAILABLE);
+    expect(JSON.parse(adapters.stdout)).toMatchObject({ isComplete: false, versions: 2, skippedRanges: [range] });
+    expect(adapters.stderr).toContain('12.5% of the key space (1 token range without a quorum); restart a:1, b:1');
+    expect(adapters.requests.map(({ method }) => method)).toEqual(['GET', 'GET']);
+  });
+
+  test('reports the share of the key space that a recovery lost', async () => {
+    const page = { versions: 1, bytes: 0, findings: [], lastKey: null, cursor: 'next' };
+    adapters.responses = [jsonResponse(200, { ...page, losses: [{ atMs: 0, share: 0.1 }] }), buildPage([])];
+    expect(await run('fsck')).toBe(EXIT.OK);
+    expect(adapters.stdout).toContain('lost every replica of 10.0% of the key space');
+  });
+
   test('rejects an empty name', async () => {
     expect(await run('fsck', '')).toBe(EXIT.USAGE);
   });

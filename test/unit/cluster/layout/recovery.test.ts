@@ -275,3 +275,13 @@ function encodeLayout(layout: Layout): Uint8Array {
   writeLayout(writer, layout);
   return writer.finish();
 }
+
+test('the layout records the share of the ring that lost every replica, also after a later recovery', () => {
+  const [layout, lostIds] = [createLayout(5, 2), toNodeIds(1, 2, 3, 4)];
+  const { lostShare } = assessRecovery(layout, lostIds);
+  const recovered = buildRecoveryLayout(layout, lostIds, RECOVERY);
+  const writer = new BinaryWriter();
+  writeLayout(writer, { ...recovered, recoveries: [...recovered.recoveries, RECOVERY] });
+  expect(lostShare).toBeGreaterThan(0);
+  expect(readLayout(new BinaryReader(writer.finish())).recoveries).toEqual([{ ...RECOVERY, lostShare }, RECOVERY]);
+});

@@ -1,4 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { getNamePosition } from '../../../../src/common/domain/hasher.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import { MAX_NAME_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { ListOutcome } from '../../../../src/common/domain/object-operation.ts';
@@ -211,6 +213,24 @@ describe('a listing', () => {
       detail: '3 of 3 token ranges have no quorum; no reply from b:7000, c:7000',
     });
     expect(cluster.clock.nowMs).toBeLessThan(OPTIONS.unreachableTimeoutMs + OPTIONS.backOffMaxMs);
+  });
+
+  test('skips and reports the token ranges without a quorum, but only on request', async () => {
+    const layout = buildStableLayout(Array.from('abcde', (name, i) => buildMember(name, [50 * i + 1])));
+    const cluster = new ListingCluster(layout, LIST_LIMITS);
+    const names = Array.from({ length: 40 }, (_, i) => `n${i}`).sort();
+    for (const name of names) for (const { id } of cluster.nodes) cluster.write(id, name, ballot(1), 'object', 7);
+    const unreachable = new Set(cluster.nodes.slice(3).map(({ id }) => id));
+    const node = cluster.nodes[0] as ListingNode;
+    node.views.view = { ...node.views.view, unreachable };
+    cluster.injectFault = (to) => (unreachable.has(to) ? 'lose' : undefined);
+    const hasQuorum = (name: string): boolean =>
+      findReplicaSets(layout, getNamePosition(name, layout.keyBits)).all.filter((id) => unreachable.has(id)).length < 2;
+    expect(names.every(hasQuorum)).toBe(false);
+    const { objects, skippedRanges } = expectPage(await cluster.list(node, { limit: 50, skipsUnavailable: true }));
+    expect(objects.map(({ name }) => name)).toEqual(names.filter(hasQuorum));
+    expect(skippedRanges).toContainEqual({ from: 101, to: 151, share: 50 / 256, unreachable: ['d:7000', 'e:7000'] });
+    expect(await cluster.list(node, {})).toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
   });
 
   test('succeeds if nodes recover before the deadline', async () => {

@@ -205,6 +205,17 @@ test('reports a lagging replica only if it does not catch up', async () => {
   expect(causes).toEqual(['under-replicated replica-missing']);
 });
 
+test('asks to skip unavailable token ranges, and does not mistake their keys for a mistyped name', async () => {
+  const fixture = await StoreFixture.create();
+  const list = fixture.registers.list.bind(fixture.registers);
+  const skippedRanges = [{ from: 0, to: 0, share: 1, unreachable: ['a'] }];
+  fixture.registers.list = async (request) => ({
+    ...(await list(request)),
+    ...(request.skipsUnavailable === true && { skippedRanges }),
+  });
+  expect(await fsck(fixture, { prefix: 'unlisted/' })).toMatchObject({ versions: 0 });
+});
+
 test('fails if it cannot list the keys, or if nothing has the name', async () => {
   const fixture = await StoreFixture.create();
   expect(await fsck(fixture, { prefix: `${BUCKET}/` })).toMatchObject({ versions: 0 });

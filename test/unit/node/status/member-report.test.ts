@@ -58,12 +58,13 @@ describe('warnings', () => {
   test('reports a past recovery and a split brain', () => {
     const layout: Layout = {
       ...buildLayout(2),
-      recoveries: [{ epoch: 99, fromEpoch: 7, atMs: 0, by: 'n0:1', lost: ['n2:1'] }],
+      recoveries: [{ epoch: 99, fromEpoch: 7, atMs: 0, by: 'n0:1', lost: ['n2:1'], lostShare: 0.13 }],
     };
     const [recoveryWarning, forkWarning] = listRecoveryWarnings(layout, { epoch: 300, members: ['n2:1'] });
     expect(recoveryWarning).toContain(
       'recovered with possible data loss at 1970-01-01T00:00:00.000Z by n0:1, which removed n2:1 (epoch 7 to 99)',
     );
+    expect(recoveryWarning).toContain('No replica survived for 13.00% of the key space');
     expect(forkWarning).toContain('Split brain: n2:1 is in another cluster (epoch 300)');
     expect(listRecoveryWarnings(buildLayout(2), null)).toEqual([]);
   });
