@@ -225,6 +225,15 @@ describe('TLS with the cluster secret', () => {
     const { port: rotatedPort } = await startEchoServer(OTHER_SECRET);
     await expect(dial(`${SECRET}\n${OTHER_SECRET}`, rotatedPort)).rejects.toMatchObject(UNAUTHENTICATED);
   });
+
+  test('rejects the second secret once it is dropped', async () => {
+    const network = createNetwork(`${SECRET}\n${OTHER_SECRET}`);
+    const listener = await network.listen('127.0.0.1', 0, (stream) => cleanups.push(() => stream.destroy()));
+    cleanups.push(() => listener.close());
+    network.dropSecondSecret();
+    await expect(dial(OTHER_SECRET, listener.port)).rejects.toMatchObject(UNAUTHENTICATED);
+    (await dial(SECRET, listener.port)).destroy();
+  });
 });
 
 describe('dial', () => {

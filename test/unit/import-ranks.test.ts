@@ -118,7 +118,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   status: ['domain', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
   documents: ['domain', 'ports'],
   encryption: ['domain', 'ports', 'documents', 'identity'],
-  identity: ['domain', 'ports', 'access', 'documents'],
+  identity: ['domain', 'ports', 'pacing', 'access', 'documents'],
   records: ['domain', 'encoding', 'access', 'encryption'],
   buckets: MODEL_BASE,
   transaction: [...MODEL_BASE, 'buckets'],

@@ -9,6 +9,7 @@
  */
 import { scryptSync } from 'node:crypto';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -185,14 +186,7 @@ export class AuthRequirement {
 
   async #tryRefresh(): Promise<void> {
     await this.restore();
-    await new Promise<void>((resolve) => {
-      const timer = this.#deps.clock.after(QUORUM_WAIT_MS, resolve);
-      const finish = (): void => {
-        timer.cancel();
-        resolve();
-      };
-      this.refresh().then(finish, finish);
-    });
+    await new Sleeper(this.#deps.clock).withTimeout(this.refresh(), QUORUM_WAIT_MS).catch(() => null);
   }
 
   async #read(): Promise<void> {

@@ -239,7 +239,7 @@ function planRotation(
   const findKey = (wrapped: string | undefined): Buffer | undefined =>
     keys.find((key) => wrapped !== undefined && unwrap(key, wrapped, MASTER_KEY_CONTEXT) !== null);
   const [older, newer] = [findKey(stored.key), findKey(stored.secondKey)];
-  const kept = [older, newer].filter((key) => key !== undefined);
+  const kept = [...new Set([older, newer])].filter((key) => key !== undefined);
   const added = keys.filter((key) => !kept.some((other) => other.equals(key)));
   if (older !== undefined && added.length === 0) return null;
   const replaced = older === undefined && stored.keyId !== undefined ? [stored.keyId] : [];

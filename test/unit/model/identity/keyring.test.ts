@@ -87,6 +87,13 @@ test.each([
   await expect(open(removed).rewrap()).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
 });
 
+test('a keyring that was created with a repeated line can be rotated', async () => {
+  const store = new MemoryObjects();
+  const ciphertext = await createKeyring(store, OLD_KEY, OLD_KEY).encrypt('hello', 'key a');
+  await createKeyring(store, OLD_KEY, NEW_KEY).rewrap();
+  expect(await createKeyring(store, NEW_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
+});
+
 test('a wrong secret changes nothing', async () => {
   const store = new MemoryObjects();
   const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
