@@ -9,8 +9,8 @@ import { createOfflineExport } from '../../src/app/program/offline-export.ts';
 import { runCommandLine } from '../../src/cli/commands/command-line.ts';
 import { CHUNK_BYTES } from '../../src/common/domain/limits.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
-import type { ClusterId } from '../../src/common/domain/ids.ts';
-import type { Layout } from '../../src/common/domain/layout.ts';
+import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
+import type { Layout, LayoutRange } from '../../src/common/domain/layout.ts';
 import { isSystemName } from '../../src/common/domain/partition.ts';
 import type { Position } from '../../src/common/domain/ring-position.ts';
 import { getSlice } from '../../src/common/encoding/system-record-encoding.ts';
@@ -19,6 +19,7 @@ import { createEncryptionServices } from '../../src/model/encryption/encryption-
 import type { EncryptionRequest } from '../../src/model/encryption/object-cipher.ts';
 import { parseRowName } from '../../src/model/records/row-names.ts';
 import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
+import { NodeExportDirectory } from '../../src/platform/runtime/export-directory.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../src/platform/runtime/node-disk.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
@@ -27,6 +28,7 @@ import { SystemCopyFile } from '../../src/storage/system-copy-file.ts';
 import { openStore } from '../bench/disk-store.ts';
 import { buildLayout, buildMember } from '../support/builders.ts';
 import { authorizeOwner, createTestObjectStore } from '../support/object-model-factory.ts';
+import { RecordingLog } from '../support/recording-log.ts';
 import { silentLog } from '../support/silent-log.ts';
 import { BUCKET, buildPut, StoreFixture } from '../support/store-fixture.ts';
 import { FakeAdapters, PROGRAM_OPTIONS } from '../unit/cli/commands/fake-adapters.ts';
@@ -42,7 +44,7 @@ interface Line {
 
 const SECRET = '6f1c0a9be47d42d3a85b19c7e02f64b8';
 const LARGE = randomBytes(2 * CHUNK_BYTES + 5);
-const ports = { clock: new NodeClock(), random: new NodeRandom(), log: silentLog };
+const ports = { clock: new NodeClock(), random: new NodeRandom(), log: new RecordingLog() };
 
 let root: string;
 let fixture: StoreFixture;
@@ -96,6 +98,23 @@ async function replicate(nodes: readonly number[], isIncluded = (_name: string):
       await store.accept(key, name, record.version, record);
     });
   await Promise.all(nodes.flatMap((node) => copyTo(stores[node] as LocalStore)));
+}
+
+const toNodeIds = (...nodes: number[]): NodeId[] => nodes.map((node) => (stores[node] as LocalStore).nodeId);
+
+/** Has the nodes adopt the next layout, in which the only range has changed. */
+async function changeRange(
+  nodes: readonly number[],
+  range: Partial<LayoutRange>,
+  rest: Partial<Layout> = {},
+): Promise<void> {
+  layout = {
+    ...layout,
+    epoch: layout.epoch + 1,
+    ranges: [{ ...(layout.ranges[0] as LayoutRange), ...range }],
+    ...rest,
+  };
+  await Promise.all(nodes.map((node) => (stores[node] as LocalStore).adoptLayout(layout, [])));
 }
 
 async function putObject(key: string, body: string | Buffer, encryption: EncryptionRequest | null): Promise<void> {
@@ -200,7 +219,7 @@ test('exports more keys than one page holds, when each replica lacks some', asyn
 });
 
 test('renames the objects whose keys cannot be paths', async () => {
-  const odd = ['a', 'a//b', '../../escape', 'data/', 'x'.repeat(300)];
+  const odd = ['a', 'a//b', '../../escape', 'data/', 'x'.repeat(300), '/etc/absolute', '.', `${'ä'.repeat(128)}/b`];
   for (const key of [...odd, 'a/b']) await fixture.put(key, {}, key);
   await fixture.put('', {}, 'folder/');
   await replicate([0, 1]);
@@ -212,6 +231,62 @@ test('renames the objects whose keys cannot be paths', async () => {
   expect(await readOutput('photos/a/b')).toBe('a/b');
   expect(await fs.readdir(path.join(root, 'out/photos/folder'))).toEqual([]);
   expect((await fs.readdir(root)).sort()).toEqual(['data', 'out']);
+});
+
+test('a name outside any bucket cannot write to the directory of the manifest', async () => {
+  await fixture.peer.objects.put(await fixture.authorizeName('_DHT/partial/0'), buildPut('data'));
+  await replicate([0, 1]);
+  await stopNodes();
+  expect(await runExport([0, 1], ['--dry-run'])).toMatchObject({ code: 0, summary: { renamed: 1 } });
+});
+
+test('the output never overwrites a file, as a case-insensitive file system would', async () => {
+  const output = await NodeExportDirectory.create(path.join(root, 'out'));
+  const results: boolean[] = [];
+  for (const text of ['first', 'second']) {
+    const file = await output.createFile();
+    await file.append(Buffer.from(text));
+    results.push(await file.commit(['a'], 0));
+    await file.close();
+  }
+  await output.close();
+  expect([results, await readOutput('a')]).toEqual([[true, false], 'first']);
+});
+
+test('during a rebalance, only the previous replica set makes a quorum', async () => {
+  await fixture.put('data');
+  await replicate([0, 1]);
+  await changeRange([0, 1, 2, 3], { new: toNodeIds(1, 2, 3) }, { phase: 'moving' });
+  await stopNodes();
+  expect(await runExport([2, 3], ['--dry-run'])).toMatchObject({ code: 1 });
+  expect(await runExport([0, 2], ['--dry-run'])).toMatchObject({ code: 0, summary: { exported: 1 } });
+});
+
+test('a node that stopped before it regained a range does not count as its replica', async () => {
+  await fixture.put('data');
+  await replicate([0, 1]);
+  await changeRange([1, 2], { replicaStartEpochs: new Map(toNodeIds(0).map((id) => [id, layout.epoch + 1])) });
+  await stopNodes();
+  expect(await runExport([0, 1], ['--dry-run'])).toMatchObject({ code: 1, summary: { noQuorumShare: 1 } });
+});
+
+test('during a recovery, every source is needed, and a directory from before it gets a warning', async () => {
+  await fixture.put('data');
+  await replicate([2]);
+  const recovery = { epoch: layout.epoch + 1, fromEpoch: layout.epoch, atMs: 0, by: 'node:0', lost: [] };
+  await changeRange([0, 1, 2], {}, { phase: 'moving', recoveries: [recovery] });
+  await stopNodes();
+  expect(await runExport([0, 1], ['--dry-run'])).toMatchObject({ code: 1 });
+  expect(await runExport([0, 1, 2, 3], ['--dry-run'])).toMatchObject({ code: 0, summary: { exported: 1 } });
+  expect(JSON.stringify(ports.log.lines)).toMatch(/predates a recovery[^}]*node_3/);
+});
+
+test('notices a node that was started after its directory was opened', async () => {
+  await stopNodes();
+  const options = { directories: [getDirectory(0)], clusterSecret: null, rootSecretKey: null };
+  const cluster = await createOfflineExport(ports).openCluster(options);
+  stores.push(await openStore(getDirectory(0), { segmentBytes: 1 << 20 }));
+  await expect(cluster.checkStillStopped().finally(() => cluster.close())).rejects.toThrow('running node');
 });
 
 test('reads around corruption, and leaves no file for an object that it cannot read', async () => {

@@ -50,7 +50,9 @@ export class StoppedNodes {
         const store = await openStore(deps, directory);
         if (store !== null) stores.push(store);
       }
-      return new StoppedNodes(stores);
+      const nodes = new StoppedNodes(stores);
+      warnIfRecovered(deps, nodes);
+      return nodes;
     } catch (error) {
       for (const store of stores) await store.close();
       throw error;
@@ -143,6 +145,15 @@ async function openStore(deps: StoppedNodesDeps, directory: string): Promise<Rea
   deps.log.warn('Skipping the data directory of a node that has not joined a cluster', { directory });
   await outcome.store.close();
   return null;
+}
+
+/** Such a directory may have the only copy of objects that the recovered cluster, and so the export, does not have. */
+function warnIfRecovered({ log }: StoppedNodesDeps, { stores, layout }: StoppedNodes): void {
+  for (const { directory, state } of stores)
+    if ((state.node.layout?.recoveries.length ?? 0) < layout.recoveries.length)
+      log.warn('This directory predates a recovery; export it separately to get the objects that were lost', {
+        directory,
+      });
 }
 
 /** Two copies of one node must not count as two replicas. */

@@ -1,0 +1,31 @@
+/** Mutants for `dht export`: what it may read, trust and write. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/integration/offline-export.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/kv/offline/stopped-nodes.ts', TESTS, [
+    ['a running node is read', 'await deps.isLocked(directory)', 'false'],
+    ['a restart is ignored', 'await store.hasRestarted()', 'false'],
+    ['a copy of a node counts twice', 'checkDistinct(stores);', ''],
+    ['a replica that missed its return counts', '>= (startEpochs?.get(nodeId) ?? 0)', '>= 0'],
+    ['a majority suffices during a recovery', 'isRecoveryLayout(this.layout) ?', 'false ?'],
+    ['new replicas count toward the quorum', 'old.includes(identity.nodeId)', 'true'],
+  ]),
+  ...createMutants('src/kv/offline/offline-registers.ts', TESTS, [
+    ['a previous replica resurrects a key', 'if (hasQuorum) return candidates;', ''],
+  ]),
+  ...createMutants('src/platform/runtime/export-directory.ts', TESTS, [
+    ['the output may have files', "names.some((name) => name !== 'lost+found')", 'false'],
+    [
+      'the output may be in a data directory',
+      'isWithinDirectory(realPath, await resolveLinks(dataDirectory))',
+      'false',
+    ],
+    ['a file is overwritten', 'lstatSync(target, { throwIfNoEntry: false }) !== undefined', 'false'],
+  ]),
+  ...createMutants('src/cli/commands/export-files.ts', TESTS, [
+    ['a key may leave the output', 'toPathSegments(name);', "name.split('/');"],
+    ['a key may use the reserved directory', 'segments?.[0]?.toLowerCase() === EXPORT_RESERVED_NAME', 'false'],
+  ]),
+];
