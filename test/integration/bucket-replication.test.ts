@@ -129,8 +129,12 @@ describe('targets', () => {
     expect((await callApi('DELETE', 'targets/offsite')).status).toBe(404);
   });
 
-  test('even the owner of a bucket can neither use targets nor change replication', async () => {
+  test('even an operator who owns the bucket can neither use targets nor change replication', async () => {
     const credential = await source.addUser('anna', [], true);
+    await source.identities.saveUser(
+      { name: 'anna', grants: [], mayCreateBuckets: true, roles: ['see', 'run'] },
+      'any',
+    );
     await source.send('PUT', '/own', { credential });
     for (const method of ['PUT', 'DELETE'])
       expect((await source.send(method, '/own?replication', { credential, body: toConfig(rule()) })).status).toBe(403);
@@ -297,6 +301,41 @@ describe('delivery', () => {
     expect(await readCopy('key')).toBe('secret');
   });
 
+  test.each([
+    ['one request', 1],
+    ['parts', 9 * 2 ** 20],
+  ])('a target that stops encrypting after the probe keeps no plaintext that was sent in %s', async (_name, size) => {
+    const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+    await target.send('PUT', '/copy?versioning', { body });
+    await configure();
+    await put('first', 'a', { [SSE]: 'AES256' });
+    await deliver();
+    intercept = IGNORE_SSE;
+    await put('key', Buffer.alloc(size), { [SSE]: 'AES256' });
+    expect(await deliver()).toBe(0);
+    expect((await target.send('GET', '/copy?versions')).text).not.toContain('<Key>key</Key>');
+  });
+
+  test('a large object that is deleted during its upload never appears at the target', async () => {
+    await configure(rule());
+    await put('key', Buffer.alloc(9 * 2 ** 20));
+    intercept = async (request, forward) => {
+      if (request.url.includes('partNumber=2')) await source.send('DELETE', '/data/key');
+      return await forward();
+    };
+    await deliver();
+    expect((await target.send('HEAD', '/copy/key')).status).toBe(404);
+  });
+
+  test('a delete leaves an object that someone else wrote to the target', async () => {
+    await configure();
+    await put('key', 'a');
+    await deliver();
+    await target.send('PUT', '/copy/key', { body: 'foreign' });
+    await source.send('DELETE', '/data/key');
+    expect([await deliver(), await readCopy('key')]).toEqual([0, 'foreign']);
+  });
+
   test('a plaintext copy of an encrypted object is reported and replaced', async () => {
     await configure();
     await put('key', 'secret', { [SSE]: 'AES256' });
@@ -376,6 +415,15 @@ describe('comparison', () => {
     expect(await verify()).toEqual([]);
     expect(await readCopy('adopted')).toBe('a');
   }, 60_000);
+
+  test('the record of a bucket without a configuration is removed only once it is old', async () => {
+    const { resync } = source.replication;
+    await resync.register('data');
+    await resync.runIfDue('data');
+    expect(await resync.listBucketNames()).toEqual(['data']);
+    await runDailyComparison();
+    expect(await resync.listBucketNames()).toEqual([]);
+  });
 
   test('ExistingObjectReplication can be disabled', async () => {
     await put('old', 'a');

@@ -1,0 +1,52 @@
+/** Mutants for the checks that keep bucket replication from deleting, overwriting or exposing data. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/integration/bucket-replication.test.ts'];
+const DIRECTORY = 'src/model/bucket-replication';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(`${DIRECTORY}/replicator.ts`, TESTS, [
+    ['deletes are always replicated', 'replicatesDeletes && (await', '(await'],
+    ['a foreign object is deleted', '|| !isOwnCopy(copy, bucket)', ''],
+    ['an ambiguous key is deleted', 'isAmbiguousKey(key) ? null :', ''],
+    ['the copy of a lost object is deleted', 'if (isAheadOfSource(copy, bucket, revision))', 'if (false)'],
+    ['the copy of a lost write is overwritten', 'copy !== null && isAheadOfSource(copy, bucket, revision)', 'false'],
+  ]),
+  ...createMutants(`${DIRECTORY}/transfer.ts`, TESTS, [
+    ['encryption is not probed', 'if (SSE_HEADER in headers) await this.#probeEncryption(transfer);', ''],
+    ['a plaintext copy is kept', "await client.deleteObject(key, response.get('x-amz-version-id'));", ''],
+    ['a plaintext version is only hidden', "key, response.get('x-amz-version-id')", 'key'],
+    [
+      'plaintext parts are completed',
+      'if (!this.#confirmEncryption(transfer, response)) throw createEncryptionError(); etags',
+      'etags',
+    ],
+    ['a superseded upload is completed', 'if (!(await transfer.isWanted())) return;', ''],
+  ]),
+  ...createMutants(`${DIRECTORY}/resync.ts`, TESTS, [
+    ['a new resync record is deleted', 'ageMs > ORPHAN_AGE_MS', 'true'],
+  ]),
+  ...createMutants(
+    `${DIRECTORY}/lease.ts`,
+    ['test/unit/model/bucket-replication/lease.test.ts'],
+    [
+      ["another node's lease is released", 'held?.renewedMs === this.#renewedMs', 'held !== null'],
+      ['a held lease is taken', '!isFree ||', ''],
+    ],
+  ),
+  ...createMutants(`${DIRECTORY}/bucket-replication.ts`, TESTS, [
+    ['a target in use is removed', 'buckets !== undefined', 'false'],
+    ['a cycle is accepted', '.at(-1) === name', '.at(-1) === null'],
+    ['a bucket is its own destination', 'destination.bucket === name &&', 'false &&'],
+  ]),
+  ...createMutants(`${DIRECTORY}/targets.ts`, TESTS, [
+    ['a target is replaced without a request', "mayReplace ? 'none' : 'absent'", "'none'"],
+  ]),
+  ...createMutants('src/api/v1/replication-routes.ts', TESTS, [
+    ['any user manages targets', "requireRole('own', deps)", "requireRole('none', deps)"],
+    ['an operator manages targets', "requireRole('own', deps)", "requireRole('run', deps)"],
+  ]),
+  ...createMutants('src/model/access/decision.ts', TESTS, [
+    ['a bucket owner configures replication', "if (action === 's3:PutReplicationConfiguration') return DENIED;", ''],
+  ]),
+];
