@@ -14,6 +14,7 @@ import {
   PROVISIONED_PREFIX,
   REVOKED_PREFIX,
   REVOKED_SESSIONS_PREFIX,
+  REVOKED_TOKEN_PREFIX,
   USER_ID_PREFIX,
 } from '../documents/reserved-names.ts';
 
@@ -22,7 +23,13 @@ type LocalState = 'state' | 'subscriptions' | 'heldRules';
 export type PortableSettings = Omit<BucketSettings, LocalState>;
 
 /** System records without secrets, which are copied as they are. */
-export const MARKER_PREFIXES = [USER_ID_PREFIX, PROVISIONED_PREFIX, REVOKED_PREFIX, REVOKED_SESSIONS_PREFIX] as const;
+export const MARKER_PREFIXES = [
+  USER_ID_PREFIX,
+  PROVISIONED_PREFIX,
+  REVOKED_PREFIX,
+  REVOKED_SESSIONS_PREFIX,
+  REVOKED_TOKEN_PREFIX,
+] as const;
 
 const [string, number, boolean] = [z.string(), z.number(), z.boolean()];
 const name = string.regex(/^[^\0]{1,256}$/);

@@ -103,9 +103,12 @@ export class Keyring {
     return deriveKey(await this.#getMasterKey(use), ...labels);
   }
 
-  /** Returns the master key, wrapped with each configured secret. */
+  /** Returns the master key, wrapped with each configured secret that is not revoked. */
   async exportWrapped(): Promise<StoredKeyring> {
-    return this.#wrapMasterKey(await this.#getMasterKey('encrypt'), this.#deps.wrappingKeys());
+    const masterKey = await this.#getMasterKey('encrypt');
+    const keys = this.#deps.wrappingKeys().slice(0, this.#isSecondSecretRevoked ? 1 : undefined);
+    const { key, secondKey } = this.#wrapMasterKey(masterKey, keys);
+    return { key, ...(secondKey !== undefined && { secondKey }) };
   }
 
   /** Reverses `exportWrapped` with the given wrapping keys or this node's own. Returns null if none fits. */

@@ -72,6 +72,8 @@ test('a node that missed the last step does not bring back the old secret', asyn
   const stale = createKeyring(store, NEW_KEY, OLD_KEY);
   await stale.rewrap();
   expect(stale.isSecondSecretRevoked).toBe(true);
+  expect(stale.unwrapExported(await stale.exportWrapped(), [])).not.toBeNull();
+  expect(Object.keys(await stale.exportWrapped())).toEqual(['key']);
   await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
 });
 
