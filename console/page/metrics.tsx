@@ -30,7 +30,7 @@ interface Polled<T> {
 
 /** Waits `intervalMs` after each response, so that slow responses do not pile up. Pauses while the page is hidden. */
 function usePolling<T>(load: () => Promise<T>, intervalMs: number): Polled<T> {
-  const timer = useRef<ReturnType<typeof setTimeout>>();
+  const timer = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
   const schedule = (): void => {
     timer.current = setTimeout(() => (document.hidden ? schedule() : request.reload()), intervalMs);
   };
