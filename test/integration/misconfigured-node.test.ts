@@ -80,9 +80,11 @@ test('joining nodes and members report a wrong secret and ignored bootstrap-only
   await expectReport(seed, 'Cluster secret mismatch', 'error', `does not match that of localhost:${port}`);
   await kill(restarted);
 
-  await spawnNode(port, SECRET).waitForLog('Ready');
+  const repaired = spawnNode(port, SECRET, '--key-bits', '16');
+  await repaired.waitForLog('Ready');
+  await expectReport(repaired, 'Bootstrap-only setting is ignored', 'warn', '--key-bits 16, but the cluster uses 48');
   await waitUntil(
-    async () => !(await getWarnings(seed)).includes('secret'),
+    async () => /^(?!.*secret).*--key-bits 16/s.test(await getWarnings(seed)),
     () => seed.stderr,
   );
 }, 90_000);

@@ -15,17 +15,20 @@ const PLACEHOLDER_HOST = 'new-node';
 /**
  * @param program - The command line that invokes this program.
  * @param port - Returns this node's bound peer port.
+ * @param getKeyBits - Returns the cluster's key bits, which may differ from the setting.
  */
 export function createDeploymentPlatform(
   settings: NodeSettings,
   program: readonly string[],
   port: () => number,
+  getKeyBits = (): number => settings.keyBits,
 ): DeploymentPlatform {
   const { kubernetesStatefulSet, kubernetesNamespace } = settings;
   if (kubernetesStatefulSet !== null)
     return createKubernetesPlatform(kubernetesStatefulSet, kubernetesNamespace ?? 'default', settings.port);
   return {
-    describeNextNode: (host, members) => planNextProcess(settings, { program, port: port(), host, members }),
+    describeNextNode: (host, members) =>
+      planNextProcess({ ...settings, keyBits: getKeyBits() }, { program, port: port(), host, members }),
     describeRemoval: () => null,
   };
 }

@@ -30,6 +30,7 @@ export function toNodeOptions(
     ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
     explicitRing: {
       ...(isExplicit('replicas') && { replicas }),
+      ...(isExplicit('keyBits') && { keyBits }),
       ...(isExplicit('tokens') && { tokensPerNode: tokens }),
       ...(isExplicit('candidates') && { candidatesPerToken: candidates }),
     },

@@ -223,6 +223,7 @@ function createApps(
     settings,
     getProgramCommand(),
     () => state.node?.view().port ?? settings.port,
+    () => state.node?.view().M ?? settings.keyBits,
   );
   const { store } = context.services;
   const admin = createAdminApp(

@@ -11,6 +11,7 @@ import type { NodeOptions } from './node-options.ts';
 
 const BOOTSTRAP_FLAGS = [
   ['replicas', '--replicas'],
+  ['keyBits', '--key-bits'],
   ['tokensPerNode', '--tokens'],
   ['candidatesPerToken', '--candidates'],
 ] as const;

@@ -30,6 +30,7 @@ import type { NodeDeps, NodeOptions } from './node-options.ts';
 import { createNodePeers, type NodePeers } from './node-peers.ts';
 import { findUnfinishedRestore } from './pending-restore.ts';
 import { restoreFromSnapshots } from './snapshot-restore.ts';
+import { withKeyBits } from './open-store.ts';
 import type { HealthService } from './request-router.ts';
 import { getNodeDirectory, openStorage, type NodeStorage } from './node-storage.ts';
 
@@ -106,7 +107,7 @@ export async function assembleNode(
       listPeers,
       isRestoring: () => findUnfinishedRestore(store) !== null,
     },
-    options,
+    withKeyBits(options, store.layout()?.keyBits ?? options.ring.keyBits),
     names,
   );
   coreRef.core = core;

@@ -62,8 +62,8 @@ export interface NodeOptions {
   /** The --restore and --restore-without settings. */
   readonly restore?: { readonly id: string; readonly without: readonly string[] };
   readonly ring: RingOptions;
-  /** The values of `ring` that the operator set. A node with other `keyBits` than its cluster cannot run at all. */
-  readonly explicitRing?: Partial<Omit<RingOptions, 'keyBits'>>;
+  /** The values of `ring` that the operator set. */
+  readonly explicitRing?: Partial<RingOptions>;
   /** Null keeps the zone that the stored layout records for this node. */
   readonly zone: string | null;
   readonly machine: string;

@@ -52,7 +52,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   const outcome = await openWhenUnlocked(
     clock,
     lockWait,
-    () => open(context),
+    () => openWithStoredKeyBits(context),
     () => {
       log.warn('Data directory is locked by another process; waiting for it to exit', {
         directory,
@@ -118,6 +118,25 @@ async function waitForPromiseCeiling(store: LocalStore, clock: Clock): Promise<L
       clock.after(aheadMs, resolve);
     });
   return store;
+}
+
+/**
+ * A member keeps its cluster's key bits whatever `--key-bits` says. A store without a layout is still rejected, because
+ * its value is not known to be the cluster's.
+ */
+async function openWithStoredKeyBits(context: OpenStoreContext): Promise<OpenOutcome> {
+  const { options, address } = context;
+  const outcome = await open(context);
+  if (outcome.kind !== 'foreign' || outcome.name !== formatAddress(address)) return outcome;
+  const stored = await open({ ...context, options: withKeyBits(options, outcome.keyBits) });
+  if (stored.kind !== 'opened') return stored.kind === 'in-use' ? stored : outcome;
+  if (stored.store.layout() !== null) return stored;
+  await stored.store.close();
+  return outcome;
+}
+
+export function withKeyBits(options: NodeOptions, keyBits: number): NodeOptions {
+  return { ...options, ring: { ...options.ring, keyBits } };
 }
 
 function open({

@@ -59,8 +59,8 @@ export class StatusReporter {
 
   getNodeView(ports: Pick<NodeView, 'httpPort' | 'adminPort'>): NodeView {
     const { store } = this.#components;
-    const { keyBits } = this.#node.options.ring;
     const view = this.#components.member.driver.current();
+    const { keyBits } = view?.layout ?? this.#node.options.ring;
     const neighbors = view === null ? null : computeNeighbors(view.layout, view.self, view.unreachable);
     const { state, detail } = this.state();
     // A node outside any cluster is its own successor and predecessor.

@@ -149,7 +149,7 @@ test('is degraded until a corrupt replica is repaired', async () => {
       await scenario.sleep(1_000);
       for (const [path, bytes] of c.disk.snapshot())
         if (bytes.includes(body)) c.disk.flipBit(path, bytes.indexOf(body), 2);
-      await scenario.waitUntil(() => scenario.getInstance(c).service.view().storage.scrub.corrupt > 0, 'detection');
+      while (scenario.getInstance(c).service.view().storage.scrub.corrupt === 0) await scenario.sleep(500);
       expect(await getVerdict(scenario, [a, b, c])).toEqual(['degraded', 'corrupt-replicas']);
       await expectRecovery(scenario, [a, b, c]);
     },
