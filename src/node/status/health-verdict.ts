@@ -3,7 +3,7 @@
  * metrics all show this one result. Source: protocol#health; docs/operations/health.md.
  */
 import { isMajority } from '../../cluster/layout/next-layout.ts';
-import { findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import type { ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
@@ -324,8 +324,9 @@ function checkReports(
 function adviseOnDownNodes({ layout, reports, isUp, hasSecretMismatch }: Cluster, adviceIfLost: string): string {
   if (hasSecretMismatch)
     return "The cluster secrets differ. Restart the node that has the wrong secret with the cluster's secret.";
-  // A node that is waiting for a majority to confirm its log is running, so it needs no action.
-  const stopped = listNames(layout, (nodeId) => !isUp(nodeId) && !reports.has(nodeId));
+  // A node that is waiting for a majority to confirm its log is running, and a lost one is being removed.
+  const isLost = (nodeId: NodeId): boolean => findMember(layout, nodeId)?.state === 'lost';
+  const stopped = listNames(layout, (nodeId) => !isUp(nodeId) && !reports.has(nodeId) && !isLost(nodeId));
   if (stopped.length === 0) return 'Wait for the nodes to finish starting.';
   return `Restart or reconnect ${formatNames(stopped)}. ${adviceIfLost}`;
 }

@@ -76,3 +76,12 @@ test('does not suggest a recovery if the members only seem down because the secr
   expect(listSteps(true)).toContain('secrets differ');
   expect(listSteps(true)).not.toContain('recover');
 });
+
+test('does not suggest another recovery while the survivor of one is starting', () => {
+  const members = LAYOUT.members.map((m) => (m.name === 'a:1' ? m : { ...m, state: 'lost' as const }));
+  const { causes } = assess([{ isServing: false }, null, null], {
+    layout: { ...MOVING, members },
+    liveness: () => 'down',
+  });
+  expect(causes[0]?.nextStep).toBe('Wait for the nodes to finish starting.');
+});

@@ -1,0 +1,17 @@
+/** Mutants for the health verdict. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/unit/node/status/health-verdict.test.ts', 'test/simulation/cluster/health.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/node/status/health-verdict.ts', TESTS, [
+    ['a silent member is healthy', '  checkSilentMembers,\n', ''],
+    ['a full member is healthy', '  checkFullMembers,\n', ''],
+    ['known damage is healthy', '  checkFsckResults,\n', ''],
+    ['lost hints are ignored', 'loss !== undefined &&', 'false &&'],
+  ]),
+  ...createMutants('src/kv/repair/repair.ts', TESTS, [['dropped hints are forgotten', "reason !== 'left'", 'false']]),
+  ...createMutants('src/node/lifecycle/node-monitor.ts', TESTS, [
+    ['repairs keep their backoff after space is freed', 'this.#retryRepairsIfSpaceFreed();', ''],
+  ]),
+];
