@@ -54,18 +54,19 @@ export interface NodeComponents
 
 export async function assembleNode(
   deps: NodeDeps,
-  options: NodeOptions,
+  requested: NodeOptions,
   counters: NodeCounters,
   events: NodeEvents,
 ): Promise<NodeComponents> {
-  const address = await resolveAddress(deps, options);
-  const names = { name: formatAddress(address), advertise: options.advertise ?? formatAddress(address) };
+  const address = await resolveAddress(deps, requested);
+  const names = { name: formatAddress(address), advertise: requested.advertise ?? formatAddress(address) };
   const meters = new PeerMeters(deps.meter);
   const coreRef: { core?: NodeCore } = {};
 
   const onCorrupt = (key: ObjectKey): void => coreRef.core?.repair.onCorruption(key);
-  const storage = await openStorage(deps, options, address, { counters, events, meters, onCorrupt });
+  const storage = await openStorage(deps, requested, address, { counters, events, meters, onCorrupt });
   const { store, diskMonitor, operations } = storage;
+  const options = withKeyBits(requested, store.layout()?.keyBits ?? requested.ring.keyBits);
   const closeAndRethrow = async (error: unknown): Promise<never> => {
     await closeStorage(storage);
     throw error;
@@ -107,7 +108,7 @@ export async function assembleNode(
       listPeers,
       isRestoring: () => findUnfinishedRestore(store) !== null,
     },
-    withKeyBits(options, store.layout()?.keyBits ?? options.ring.keyBits),
+    options,
     names,
   );
   coreRef.core = core;
