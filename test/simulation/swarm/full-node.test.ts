@@ -9,7 +9,8 @@ import type { SwarmTotals } from '../harness/swarm-summary.ts';
 import { findCoverageGaps, formatTotals } from '../harness/swarm-summary.ts';
 
 const HARNESS_DIRECTORY = path.resolve(import.meta.dirname, '../harness');
-const SEEDS = 500;
+/** `npm run test:release -- swarm` runs more. */
+const SEEDS = 150;
 const JOBS = 2;
 /** To check determinism, every Nth seed runs twice and the digests of the two traces are compared. */
 const REPEAT_EVERY = 20;
