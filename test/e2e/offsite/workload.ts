@@ -81,7 +81,7 @@ export class Workload {
   /** Compares keys and bytes. For a restored bucket, also compares everything else that a restore promises. */
   async check(client: s3.S3Client, Bucket: string, kind: 'copy' | 'restored'): Promise<void> {
     const { Contents = [] } = await client.send(new s3.ListObjectsV2Command({ Bucket }));
-    assert.deepEqual(Contents.map(({ Key }) => Key).sort(), [...this.#expected.keys()].sort());
+    assert.deepEqual(Contents.map(({ Key = '' }) => Key).sort(), [...this.#expected.keys()].sort());
     for (const [Key, { sha256, attributes }] of this.#expected) {
       const object = await client.send(new s3.GetObjectCommand({ Bucket, Key }));
       assert.equal(hash('sha256', (await object.Body?.transformToByteArray()) ?? ''), sha256, Key);
@@ -89,12 +89,17 @@ export class Workload {
       if (kind === 'copy') continue;
       const { TagSet = [] } = await client.send(new s3.GetObjectTaggingCommand({ Bucket, Key }));
       assert.deepEqual(
-        [Key, COMPARED.map((name) => object[name]), object.Metadata, TagSet.map((tag) => [tag.Key, tag.Value]).sort()],
+        [
+          Key,
+          COMPARED.map((name) => object[name]),
+          object.Metadata,
+          TagSet.map((tag) => `${tag.Key}=${tag.Value}`).sort(),
+        ],
         [
           Key,
           COMPARED.map((name) => attributes[name]),
           attributes.Metadata ?? {},
-          [...new URLSearchParams(attributes.Tagging)],
+          [...new URLSearchParams(attributes.Tagging)].map((tag) => tag.join('=')),
         ],
       );
     }
