@@ -85,6 +85,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/e2e/offsite/main.ts', '--target', 'dht'],
     ],
   },
+  drill: {
+    description: 'destroys and restores a cluster with the commands of the backup guides; needs aws, mc and minio',
+    checkPrerequisites: () => (['aws', 'mc', 'minio'] as const).forEach(requireProgram),
+    commands: [['test/e2e/drill/main.ts']],
+  },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',
     commands: [['test/e2e/demo/real.ts']],

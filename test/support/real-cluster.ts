@@ -95,6 +95,19 @@ export class RealNode {
     return this.requestAdmin(`/v1/ring/lookup?name=${encodeURIComponent(name)}`);
   }
 
+  /** Makes `child` the node's process, and appends its output to the log file. */
+  attach(child: ChildProcess): void {
+    const log = createWriteStream(this.logFile, { flags: 'a' });
+    child.stdout?.pipe(log, { end: false });
+    child.stderr?.pipe(log, { end: false });
+    this.process = child;
+    this.exited = new Promise((resolve) => {
+      child.once('exit', (code) => {
+        resolve(code);
+      });
+    });
+  }
+
   kill(signal: NodeJS.Signals): void {
     this.process?.kill(signal);
   }
@@ -169,7 +182,6 @@ export class RealCluster {
     entryPoint: string | null = null,
     environment: Readonly<Record<string, string>> = {},
   ): void {
-    const log = createWriteStream(node.logFile, { flags: 'a' });
     const child = spawn(
       process.execPath,
       [
@@ -204,14 +216,7 @@ export class RealCluster {
         },
       },
     );
-    child.stdout.pipe(log, { end: false });
-    child.stderr.pipe(log, { end: false });
-    node.process = child;
-    node.exited = new Promise((resolve) => {
-      child.once('exit', (code) => {
-        resolve(code);
-      });
-    });
+    node.attach(child);
   }
 
   getDataDirectory(node: RealNode): string {

@@ -4,27 +4,16 @@
  * Every `sh` code block is executed, in one shell per page. It must succeed unless its documented output is an AWS CLI
  * error. If a `text` block follows, the output must match it, ignoring whitespace; `...` matches any text.
  */
-import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
+import { readExamples, type Example } from './examples.ts';
 import { requireProgram, run } from './installed.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 const SETUP_PAGE = 'docs/guides/setup.md';
-const EXAMPLE = /^```sh\n([^]*?)^```\n(?:\n```text\n([^]*?)^```)?/gm;
-
-interface Example {
-  readonly commands: string;
-  /** The documented stdout and stderr, if any. */
-  readonly output: string | undefined;
-}
-
-async function readExamples(page: string): Promise<Example[]> {
-  const markdown = await readFile(path.join(ROOT, page), 'utf8');
-  return [...markdown.matchAll(EXAMPLE)].map(([, commands = '', output]) => ({ commands, output }));
-}
 
 const pages = ['docs/reference/v1-api.md'];
 for (const file of await readdir(path.join(ROOT, 'docs/guides'))) {

@@ -79,8 +79,8 @@ export class Workload {
   }
 
   /** Compares keys and bytes. For a restored bucket, also compares everything else that a restore promises. */
-  async check(client: s3.S3Client, Bucket: string, kind: 'copy' | 'restored'): Promise<void> {
-    const { Contents = [] } = await client.send(new s3.ListObjectsV2Command({ Bucket }));
+  async check(client: s3.S3Client, Bucket: string, kind: 'copy' | 'restored', Prefix = ''): Promise<void> {
+    const { Contents = [] } = await client.send(new s3.ListObjectsV2Command({ Bucket, Prefix }));
     assert.deepEqual(Contents.map(({ Key = '' }) => Key).sort(), [...this.#expected.keys()].sort());
     for (const [Key, { sha256, attributes }] of this.#expected) {
       const object = await client.send(new s3.GetObjectCommand({ Bucket, Key }));
@@ -138,9 +138,14 @@ export class Workload {
   }
 }
 
-async function uploadParts(client: s3.S3Client, input: s3.CreateMultipartUploadRequest, bytes: Buffer): Promise<void> {
+export async function uploadParts(
+  client: s3.S3Client,
+  input: s3.CreateMultipartUploadRequest,
+  bytes: Buffer,
+): Promise<void> {
   const { UploadId } = await client.send(new s3.CreateMultipartUploadCommand(input));
-  const upload = { Bucket: input.Bucket, Key: input.Key, UploadId };
+  const { Bucket, Key, SSECustomerAlgorithm, SSECustomerKey } = input;
+  const upload = { Bucket, Key, UploadId, SSECustomerAlgorithm, SSECustomerKey };
   const Parts: s3.CompletedPart[] = [];
   for (let offset = 0; offset < bytes.length; offset += PART_BYTES) {
     const [PartNumber, Body] = [Parts.length + 1, bytes.subarray(offset, offset + PART_BYTES)];
