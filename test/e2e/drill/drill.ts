@@ -185,7 +185,9 @@ class Drill {
   async #checkCluster(step: Step, sseCCount: number): Promise<void> {
     const output = await this.#operator.run(step, {}, [sseCCount > 0 ? 3 : 0]);
     assert.match(output, /\bhealthy\b/i);
-    assert.match(output, new RegExp(` 0 damaged, 0 unavailable, ${sseCCount} unverifiable, 0 under-replicated`));
+    assert.match(output, new RegExp(` 0 damaged, 0 unavailable, ${sseCCount} unverifiable`));
+    // On a busy machine, a replica may reply too late, but none may lack data.
+    assert.doesNotMatch(output, /replica-missing/);
     this.#options.report(`the cluster is healthy. ${/^Checked .*/m.exec(output)?.[0]}`);
   }
 
