@@ -200,7 +200,8 @@ describe('recovery assessment', () => {
           /those objects are lost\. Buckets, users and the keyring will be restored .* may be lost\. To avoid/.source,
       ),
     );
-    const layout = createLayout(7, 7);
+    // The replication factor has been raised, and the voters have not followed yet.
+    const layout = { ...createLayout(7, 7), voters: createLayout(7, 3).voters };
     const text = describeRecoveryCost(layout, new Set(layout.voters.slice(0, 3)));
     expect(text).toMatch(
       / No object is lost: every token range has a majority of its replicas\. The voters have no majority, /,
