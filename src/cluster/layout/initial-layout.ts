@@ -5,7 +5,8 @@
  */
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
-import { allocateTokens, type TokenAllocationOptions } from '../ring/token-allocation.ts';
+import { allocateTokens, isWeighted, type TokenAllocationOptions } from '../ring/token-allocation.ts';
+import { balanceTokens } from '../ring/token-balancing.ts';
 import { computeInitialRanges } from './layout-ranges.ts';
 import { chooseInitialVoters } from './voter-selection.ts';
 
@@ -28,10 +29,10 @@ export interface InitialLayoutOptions extends TokenAllocationOptions {
 
 export function createInitialLayout(options: InitialLayoutOptions): Layout {
   const { clusterId, keyBits, replicas, tokensPerNode, candidatesPerToken } = options;
-  const members: LayoutMember[] = [];
+  const joined: LayoutMember[] = [];
   for (const joiningNode of options.members)
-    members.push({ ...joiningNode, tokens: allocateTokens(joiningNode, members, options), state: 'member' });
-  members.sort(compareByNodeId);
+    joined.push({ ...joiningNode, tokens: allocateTokens(joiningNode, joined, options), state: 'member' });
+  const members = isWeighted(joined, options) ? balanceTokens(joined, options) : joined.sort(compareByNodeId);
   return {
     clusterId,
     epoch: 1,

@@ -7,6 +7,8 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { isWeighted } from '../ring/token-allocation.ts';
+import { balanceTokens } from '../ring/token-balancing.ts';
 
 /** The attributes that follow a node's settings on every start. */
 export type MemberLocation = Pick<LayoutMember, 'advertise' | 'zone' | 'machine'>;
@@ -57,5 +59,11 @@ export function applyUpdate(layout: Layout, requested: LayoutUpdate): Layout | n
     ...update.locations.find(({ nodeId }) => nodeId === member.nodeId),
     ...update.weights.find(({ nodeId }) => nodeId === member.nodeId),
   }));
-  return { ...layout, epoch: layout.epoch + 1, replicas: update.replicas ?? layout.replicas, members };
+  const next = { ...layout, epoch: layout.epoch + 1, replicas: update.replicas ?? layout.replicas, members };
+  const hasNewDomain = members.some(
+    ({ zone, machine }, i) => zone !== layout.members[i]?.zone || machine !== layout.members[i].machine,
+  );
+  const affectsLoad = hasNewDomain || update.replicas !== null || update.weights.length > 0;
+  const isOrWasWeighted = isWeighted(members, next) || isWeighted(layout.members, layout);
+  return affectsLoad && isOrWasWeighted ? { ...next, members: balanceTokens(members, next) } : next;
 }

@@ -17,7 +17,8 @@
  *
  * A rebalance batches all pending changes. If the batch is not feasible, only the first feasible change is
  * applied. Changes that arrive during a rebalance wait for the next one. An automatic removal (automatic-removal.ts) is
- * handled like a leave. A new nodeId with an existing name inherits that member's tokens. The last member cannot leave.
+ * handled like a leave. A new nodeId with an existing name inherits that member's tokens and weight.
+ * The last member cannot leave.
  * The effective replication factor is the configured one, capped at the number of members. A rebalance also starts
  * without a membership change if the present replica lists differ from the wanted ones, as they may after an update
  * (layout-update.ts). Source: protocol L3, L4, L5, L6, L11, L13.
@@ -27,7 +28,8 @@ import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../commo
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { getAllReplicaSets, type ReplicaSets } from '../ring/placement.ts';
-import { allocateTokens } from '../ring/token-allocation.ts';
+import { allocateTokens, isWeighted } from '../ring/token-allocation.ts';
+import { balanceTokens } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { compareByNodeId, type JoiningNode } from './initial-layout.ts';
 import { computeStableRanges, computeTransitionalRanges, isPlacedAsWanted } from './layout-ranges.ts';
@@ -180,10 +182,10 @@ function buildTransitionalLayout(
     const replacedMember = layout.members.find((member) => member.name === joiningNode.name);
     remaining = remaining.filter((member) => member !== replacedMember);
     const tokens = replacedMember?.tokens ?? allocateTokensCached(joiningNode, [...remaining, ...joining], layout);
-    joining.push({ ...joiningNode, tokens, state: 'joining' });
+    joining.push({ ...joiningNode, tokens, weight: (replacedMember ?? joiningNode).weight, state: 'joining' });
   }
-  const after = [...remaining, ...joining];
-  if (after.length === 0) return null;
+  if (remaining.length + joining.length === 0) return null;
+  const after = balanceTokensCached([...remaining, ...joining], layout);
   const isReplaced = ({ name }: LayoutMember): boolean => joining.some((member) => member.name === name);
   const departing = layout.members
     .filter((member) => !remaining.includes(member))
@@ -217,6 +219,22 @@ function allocateTokensCached(
   const tokens = allocateTokens(joiningNode, current, layout);
   cache.set(key, tokens);
   return tokens;
+}
+
+const balancedCache = new WeakMap<Layout, Map<string, readonly LayoutMember[]>>();
+
+/** Restores the balance of a weighted cluster that gains or loses a name. Replacing a member moves only its data. */
+function balanceTokensCached(members: readonly LayoutMember[], layout: Layout): readonly LayoutMember[] {
+  const names = new Set(layout.members.map(({ name }) => name));
+  const hasSameNames = members.length === names.size && members.every(({ name }) => names.has(name));
+  if (hasSameNames || !isWeighted(members, layout)) return members;
+  const cache = balancedCache.get(layout) ?? new Map<string, readonly LayoutMember[]>();
+  balancedCache.set(layout, cache);
+  if (cache.size >= MAX_CACHED_ALLOCATIONS) cache.clear();
+  const key = JSON.stringify(members.map(({ tokens: _, ...member }) => member));
+  const balanced = cache.get(key) ?? balanceTokens(members, layout);
+  cache.set(key, balanced);
+  return balanced;
 }
 
 // ----------------------------------------------------------------------------------------------- moving -> stable

@@ -7,6 +7,8 @@
  * breaks the tie when the cluster is so small that every member stores everything. Tokens are chosen greedily, and
  * later passes choose each one again with the others in place.
  *
+ * If the weights differ, the number of tokens is proportional to the weight, and token-balancing.ts corrects the rest.
+ *
  * Invariants: the result is deterministic. Only a first token can collide with another token, in which case nodeId
  * breaks the tie. If the ring has too few free positions, the member gets fewer tokens.
  * Rejected: bisecting the widest range, which leaves a node with 1.4 times the mean load in clusters of up to ten
@@ -51,6 +53,32 @@ const PASSES = 3;
 const OWNERSHIP_WEIGHT = 0.2;
 /** Hash attempts per candidate before the ring is considered full. */
 const ATTEMPTS_PER_CANDIDATE = 8;
+/** Below this many key bits, members can have too few tokens because the ring is full. */
+const MIN_KEY_BITS_FOR_ALL_TOKENS = 20;
+
+export const MAX_TOKENS_PER_MEMBER = 256;
+/** Weights add no tokens beyond this total, so that a layout and its successor fit in one frame. */
+export const MAX_WEIGHTED_TOKENS = 3_000;
+
+/** Whether the members' weights differ, or their token counts show that they once did. */
+export function isWeighted(members: readonly WeightedMember[], options: TokenAllocationOptions): boolean {
+  return members.some(
+    ({ weight, tokens }) =>
+      weight !== members[0]?.weight ||
+      (tokens.length !== options.tokensPerNode && options.keyBits >= MIN_KEY_BITS_FOR_ALL_TOKENS),
+  );
+}
+
+/** Returns the number of tokens that gives a joining node as many per unit of weight as the members have. */
+function getTokenCount(weight: number, members: readonly WeightedMember[], options: TokenAllocationOptions): number {
+  if (!isWeighted(members, options) && members.every((member) => member.weight === weight))
+    return options.tokensPerNode;
+  const tokenCount = members.reduce((sum, member) => sum + member.tokens.length, 0);
+  const weightSum = members.reduce((sum, member) => sum + member.weight, 0);
+  // The search of token-balancing.ts adds more if they help, at a bounded cost.
+  const limit = Math.min(4 * options.tokensPerNode, MAX_TOKENS_PER_MEMBER, MAX_WEIGHTED_TOKENS - tokenCount);
+  return Math.max(1, Math.min(Math.round((weight * tokenCount) / weightSum), Math.max(limit, options.tokensPerNode)));
+}
 
 export function allocateTokens(
   joiningNode: TokenRequest,
@@ -59,7 +87,8 @@ export function allocateTokens(
 ): Position[] {
   const address = assertDefined(parseAddress(joiningNode.name), `address of ${joiningNode.name}`);
   const tokens = [computeNodeKey(address, options.keyBits)];
-  if (options.tokensPerNode === 1) return tokens;
+  const tokenCount = getTokenCount(joiningNode.weight, existingMembers, options);
+  if (tokenCount === 1) return tokens;
 
   const self: WeightedMember = {
     nodeId: joiningNode.nodeId,
@@ -69,8 +98,9 @@ export function allocateTokens(
     weight: joiningNode.weight,
   };
   const score = new BalanceScore([...existingMembers, self], options);
-  for (let pass = 0; pass < PASSES; pass++) {
-    for (let i = 1; i < options.tokensPerNode; i++) {
+  const passes = tokenCount > options.tokensPerNode ? 1 : PASSES;
+  for (let pass = 0; pass < passes; pass++) {
+    for (let i = 1; i < tokenCount; i++) {
       const previous = tokens[i];
       if (previous !== undefined) score.remove(previous, self.nodeId);
       const best = findBestCandidate(score, joiningNode, i, options);
@@ -113,13 +143,14 @@ function findBestCandidate(
  * Tracks each member's stored and owned load, in ring positions, as single tokens are inserted and removed. All sums
  * are integers below 2^53, so there is no rounding drift.
  */
-class BalanceScore {
+export class BalanceScore {
   readonly #ring: TokenRing;
   readonly #replicas: number;
   readonly #ringSize: number;
   readonly #weights: readonly number[];
   readonly #storedLoad: number[];
   readonly #primaryLoad: number[];
+  #walkSteps = 0;
 
   constructor(members: readonly WeightedMember[], options: TokenAllocationOptions) {
     this.#ring = buildTokenRing(members);
@@ -130,6 +161,16 @@ class BalanceScore {
     this.#storedLoad = members.map(() => 0);
     this.#primaryLoad = members.map(() => 0);
     this.#addLoad(0, this.#ring.positions.length, 1);
+  }
+
+  /** Ring positions that each member replicates, in node ID order. */
+  get storedLoad(): readonly number[] {
+    return this.#storedLoad;
+  }
+
+  /** Tokens visited so far, as a deterministic measure of CPU time. */
+  get walkSteps(): number {
+    return this.#walkSteps;
   }
 
   isTaken(position: Position): boolean {
@@ -197,7 +238,8 @@ class BalanceScore {
     for (let i = 0; i < rangeCount; i++) {
       const index = (from + i + total) % total;
       const length = this.#getRangeLength(index);
-      const { list } = walkPreferenceList(this.#ring, index, this.#replicas);
+      const { list, steps } = walkPreferenceList(this.#ring, index, this.#replicas);
+      this.#walkSteps += steps;
       list.forEach((memberIndex, rank) => {
         this.#storedLoad[memberIndex] = (this.#storedLoad[memberIndex] as number) + sign * length;
         if (rank === 0) this.#primaryLoad[memberIndex] = (this.#primaryLoad[memberIndex] as number) + sign * length;

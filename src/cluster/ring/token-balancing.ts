@@ -1,0 +1,150 @@
+/**
+ * Adds and drops tokens until every member's load is proportional to its weight.
+ *
+ * Token counts in proportion to the weights are not enough: a member stores a key at most once, so heavy members fall
+ * short, and a member with few tokens is at the mercy of their positions. This local search therefore works on the real
+ * load. It accepts a step only if the data flows from fuller members to clearly emptier ones, which keeps the movement
+ * near the minimum and needs no special case for targets that zones or the replication factor make unreachable.
+ *
+ * Invariants: the result is deterministic, and every member keeps its first token (its Chord key).
+ * Cost: bounded by `MAX_WALK_STEPS`, because the search runs on the event loop.
+ */
+import { hasher } from '../../common/domain/hasher.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import {
+  BalanceScore,
+  MAX_TOKENS_PER_MEMBER,
+  MAX_WEIGHTED_TOKENS,
+  type TokenAllocationOptions,
+  type WeightedMember,
+} from './token-allocation.ts';
+
+/** The search ends when the fullest and the emptiest member differ by less than this fraction of the mean. */
+const TOLERANCE = 0.08;
+/** The least difference in utilization, as a fraction of the mean, that justifies moving data. */
+const MIN_GAP = 0.02;
+const CANDIDATES_PER_STEP = 48;
+/** A member is skipped after this many consecutive attempts without a step. */
+const MAX_FAILURES = 3;
+const MAX_WALK_STEPS = 6_000_000;
+
+interface NamedMember extends WeightedMember {
+  readonly name: string;
+}
+
+interface MemberState<T> {
+  readonly member: T;
+  readonly index: number;
+  readonly tokens: Position[];
+  attempts: number;
+  failures: number;
+}
+
+interface Step {
+  readonly position: Position;
+  readonly kind: 'insert' | 'remove';
+}
+
+/** Returns the members, in node ID order, with adjusted tokens. */
+export function balanceTokens<T extends NamedMember>(members: readonly T[], options: TokenAllocationOptions): T[] {
+  return new TokenSearch(members, options).run();
+}
+
+class TokenSearch<T extends NamedMember> {
+  readonly #states: readonly MemberState<T>[];
+  readonly #score: BalanceScore;
+  readonly #keyBits: number;
+  /** Load per unit of weight if the load were proportional. */
+  readonly #meanUtilization: number;
+  readonly #firstTokens: ReadonlySet<Position | undefined>;
+
+  constructor(members: readonly T[], options: TokenAllocationOptions) {
+    this.#states = members
+      .toSorted((a, b) => (a.nodeId < b.nodeId ? -1 : 1))
+      .map((member, index) => ({ member, index, tokens: [...member.tokens], attempts: 0, failures: 0 }));
+    this.#score = new BalanceScore(members, options);
+    this.#keyBits = options.keyBits;
+    this.#meanUtilization = sum(this.#score.storedLoad) / sum(members.map(({ weight }) => weight));
+    this.#firstTokens = new Set(members.map(({ tokens }) => tokens[0]));
+  }
+
+  run(): T[] {
+    // One member's steps can open up steps for a member that had none.
+    while (this.#runRound()) for (const state of this.#states) state.failures = 0;
+    return this.#states.map(({ member, tokens }) => ({ ...member, tokens }));
+  }
+
+  /** Takes steps until no member finds one. Returns whether there was any. */
+  #runRound(): boolean {
+    let hasChanged = false;
+    for (let state = this.#selectMember(); state !== undefined; state = this.#selectMember()) {
+      const step = this.#findBestStep(state);
+      state.attempts++;
+      state.failures = step === null ? state.failures + 1 : 0;
+      if (step === null) continue;
+      hasChanged = true;
+      this.#score[step.kind](step.position, state.member.nodeId);
+      if (step.kind === 'insert') state.tokens.push(step.position);
+      else state.tokens.splice(state.tokens.indexOf(step.position), 1);
+    }
+    return hasChanged;
+  }
+
+  /** Returns the member that is farthest from the mean and may still improve, or undefined if the search is over. */
+  #selectMember(): MemberState<T> | undefined {
+    const utilizations = this.#states.map((state) => this.#getUtilization(state));
+    const isBalanced = Math.max(...utilizations) - Math.min(...utilizations) < TOLERANCE;
+    if (isBalanced || this.#score.walkSteps > MAX_WALK_STEPS) return undefined;
+    const getError = (state: MemberState<T>): number => Math.abs(this.#getUtilization(state) - 1);
+    return this.#states.filter(({ failures }) => failures < MAX_FAILURES).sort((a, b) => getError(b) - getError(a))[0];
+  }
+
+  /** 1 is the mean. */
+  #getUtilization({ member, index }: MemberState<T>): number {
+    return (this.#score.storedLoad[index] as number) / member.weight / this.#meanUtilization;
+  }
+
+  #findBestStep(state: MemberState<T>): Step | null {
+    const before = [...this.#score.storedLoad];
+    let best: Step | null = null;
+    let bestValue = 0;
+    for (const step of this.#listSteps(state)) {
+      this.#score[step.kind](step.position, state.member.nodeId);
+      const value = this.#rateChange(before);
+      this.#score[step.kind === 'insert' ? 'remove' : 'insert'](step.position, state.member.nodeId);
+      if (value > bestValue) [best, bestValue] = [step, value];
+    }
+    return best;
+  }
+
+  /** Rates the change from the loads `before` by its gain in balance and its gain per byte moved. 0 rejects it. */
+  #rateChange(before: readonly number[]): number {
+    let gain = 0;
+    let moved = 0;
+    for (const { member, index } of this.#states) {
+      const [from, to] = [before[index] as number, this.#score.storedLoad[index] as number];
+      gain += ((from - to) * (from + to)) / (2 * member.weight * this.#meanUtilization);
+      moved += Math.max(0, to - from);
+    }
+    const gap = moved === 0 ? 0 : gain / moved;
+    return gap < MIN_GAP ? 0 : gain * gap;
+  }
+
+  /** A full member drops a token. Otherwise, or if that has failed, the member gains one. */
+  #listSteps(state: MemberState<T>): Step[] {
+    const { member, tokens, attempts, failures } = state;
+    if (this.#getUtilization(state) > 1 && failures === 0)
+      return tokens.filter((token) => !this.#firstTokens.has(token)).map((position) => ({ position, kind: 'remove' }));
+    const total = sum(this.#states.map((other) => other.tokens.length));
+    if (tokens.length >= MAX_TOKENS_PER_MEMBER || total >= MAX_WEIGHTED_TOKENS) return [];
+    return Array.from({ length: CANDIDATES_PER_STEP }, (_, i) =>
+      hasher(`${member.name}#${total}.${attempts}.${i}`, this.#keyBits),
+    )
+      .filter((position) => !this.#score.isTaken(position))
+      .map((position) => ({ position, kind: 'insert' }));
+  }
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
