@@ -65,6 +65,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/simulation/harness/swarm-main.ts', '--part', 'restore', '--seeds', '300', '--jobs', '2'],
     ],
   },
+  topology: {
+    description: 'changes of the replication factor and the weights under faults, and the balance of weighted clusters',
+    commands: [[...JEST, 'cluster/topology.test', 'token-balancing.test']],
+    environment: { TOPOLOGY_SEEDS: '200', WEIGHT_SEEDS: '100' },
+  },
   chaos: {
     description: 'every local chaos scenario; needs root, and an idle machine for the timing limits',
     checkPrerequisites: () => {

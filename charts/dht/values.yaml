@@ -37,8 +37,10 @@ cluster:
   # -- Existing Secret with a `secret` key of at least 32 bytes. The nodes add `clusterId` and `tokens` to it. If empty,
   # the chart creates `<fullname>-cluster` and the first pod populates it.
   existingSecret: ""
-  # -- Replicas per object, capped at the number of nodes.
+  # -- Replicas per object, capped at the number of nodes. For an existing cluster, run `dht topology replicas` first.
   replicationFactor: 3
+  # -- Weight with which a node joins: a number, or `auto` for the size of its volume in GiB. Empty means 1.
+  weight: ""
   # -- Tokens (virtual nodes) per node on the hash ring.
   tokens: 16
   # -- Candidate positions evaluated per token. The one that gives the best balance is used.
@@ -323,7 +325,7 @@ networkPolicy:
 podDisruptionBudget:
   # -- Creates a PodDisruptionBudget if there is more than one node.
   enabled: true
-  # -- Maximum pods evicted at a time. Keep it at 1 for a replication factor of 3.
+  # -- Maximum pods evicted at a time. Keep it at 1 for a replication factor of 3; 5 allows 2.
   maxUnavailable: 1
   # -- Minimum available pods. Mutually exclusive with maxUnavailable.
   minAvailable: null

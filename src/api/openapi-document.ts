@@ -85,6 +85,7 @@ const SCHEMAS = {
   Node: api.nodeSchema,
   Ring: api.ringSchema,
   Preview: api.previewSchema,
+  TopologyChange: api.topologyChangeSchema,
   Explanation: api.explanationSchema,
   FsckPage: api.fsckPageSchema,
   FsckResults: api.fsckResultsSchema,
@@ -659,6 +660,17 @@ const MANAGEMENT_PATHS: Paths = {
         202: jsonResponse('Started. Poll GET /v1/ring for progress.', 'Ring'),
         400: problemResponse('Invalid body, or the member does not exist.'),
         409: problemResponse('Rejected, for the reason shown by the preview.'),
+      },
+    },
+  },
+  '/v1/ring/topology': {
+    post: {
+      summary: 'Change the replication factor or the weights of members, or preview the change',
+      requestBody: jsonBody(requests.topologyBody),
+      responses: {
+        200: jsonResponse('The effect of the change. Poll GET /v1/ring until isSettled.', 'TopologyChange'),
+        400: problemResponse('Invalid body, or a member does not exist.'),
+        409: problemResponse('Rejected, for the reason shown by a dry run, or not confirmed.'),
       },
     },
   },

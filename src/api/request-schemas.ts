@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { configFileSchema } from '../common/domain/api-types.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../common/domain/limits.ts';
 import { parseAddress } from '../common/domain/node-address.ts';
+import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../common/domain/topology.ts';
 import { USER_PERMISSIONS } from '../model/access/actions.ts';
 import { ROLES } from '../model/access/principal.ts';
 import { isBucketName } from '../model/buckets/bucket.ts';
@@ -184,6 +185,20 @@ const seed = z.string().refine((text) => (parseAddress(text)?.port ?? 0) !== 0, 
 
 export const joinBody = z.object({ seeds: z.array(seed).max(MAX_SEEDS) });
 export const removeMemberBody = z.object({ member: z.string().min(1).describe('host:port') });
+export const topologyBody = z
+  .strictObject({
+    replicationFactor: z.int().min(1).max(MAX_REPLICATION_FACTOR).optional(),
+    weights: z
+      .record(z.string(), z.union([z.number().min(MIN_WEIGHT).max(MAX_WEIGHT), z.literal('auto')]))
+      .optional()
+      .describe('By member (host:port). "auto" is the size of the volume in GiB.'),
+    dryRun: z.boolean().default(false),
+    acceptFewerReplicas: z.boolean().default(false).describe('Required to lower the replication factor.'),
+  })
+  .refine(
+    ({ replicationFactor, weights = {} }) => replicationFactor !== undefined || Object.keys(weights).length > 0,
+    'Specify replicationFactor or weights',
+  );
 export const recoverBody = z.object({
   acceptDataLoss: z.boolean().default(false),
   acceptSystemRecordLoss: z.boolean().default(false),

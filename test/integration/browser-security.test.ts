@@ -176,6 +176,7 @@ describe('cross-site request protection', () => {
     ['admin', 'GET', '/v1/ring/capacity'],
     ['admin', 'GET', '/v1/ring/preview?add='],
     ['admin', 'POST', '/v1/ring/remove'],
+    ['admin', 'POST', '/v1/ring/topology'],
     ['admin', 'POST', '/v1/node/leave'],
     ['admin', 'POST', '/v1/node/join'],
     ['admin', 'POST', '/v1/ring/recover'],

@@ -35,6 +35,8 @@ import type {
   RecoverOutcome,
   RingView,
   ChangeRequest,
+  TopologyChange,
+  TopologyRequest,
 } from '../../src/node/status/node-service.ts';
 import { buildNodeView } from '../support/builders.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
@@ -208,6 +210,8 @@ export class FakeNode implements NodeService {
       causes: [],
       isSafe: true,
       safety: 'Healthy.',
+      isSettled: true,
+      usableCapacity: null,
       isRemovable: false,
       removal: 'The last member cannot be removed.',
       recoveries: [],
@@ -284,6 +288,12 @@ export class FakeNode implements NodeService {
       bytesPerSecond: 4,
       risks: [],
     });
+  }
+
+  async changeTopology({ replicationFactor = 3, dryRun }: TopologyRequest): Promise<TopologyChange> {
+    const { name: _, ...preview } = await this.previewChange({ kind: 'add', name: '' });
+    const outcome = dryRun === true ? 'previewed' : 'applied';
+    return { ...preview, outcome, epoch: 2, replicationFactor, members: [], usableCapacity: null };
   }
 
   remove(name = 'self'): Promise<LeaveOutcome> {

@@ -198,7 +198,14 @@ describe('admin port with bearer tokens', () => {
     '/metrics/',
     '/livez/../v1/node',
   ];
-  const OPERATOR_PATHS = ['/v1/sign-in-link', '/v1/ring/remove', '/v1/node/join', '/v1/node/leave', '/v1/ring/recover'];
+  const OPERATOR_PATHS = [
+    '/v1/sign-in-link',
+    '/v1/ring/remove',
+    '/v1/ring/topology',
+    '/v1/node/join',
+    '/v1/node/leave',
+    '/v1/ring/recover',
+  ];
   const PUBLIC_PATHS = ['/livez', '/readyz', '/startupz', '/healthz/cluster', '/metrics'];
   const basic = (password: string): { headers: { authorization: string } } => ({
     headers: { authorization: `Basic ${Buffer.from(`any name:${password}`).toString('base64')}` },

@@ -135,6 +135,7 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/ring/capacity',
     '/v1/ring/preview',
     '/v1/ring/remove',
+    '/v1/ring/topology',
     '/v1/sign-in-link',
     '/v1/events',
     '/v1/node',

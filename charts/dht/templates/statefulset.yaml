@@ -187,6 +187,10 @@ spec:
               value: /var/lib/dht
             - name: DHT_REPLICAS
               value: {{ .Values.cluster.replicationFactor | quote }}
+            {{- with .Values.cluster.weight }}
+            - name: DHT_WEIGHT
+              value: {{ toJson . | trimAll "\"" | quote }}
+            {{- end }}
             - name: DHT_TOKENS
               value: {{ .Values.cluster.tokens | quote }}
             - name: DHT_CANDIDATES

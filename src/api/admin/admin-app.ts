@@ -51,6 +51,7 @@ import {
   nodeQuery,
   recoverBody,
   removeMemberBody,
+  topologyBody,
 } from '../request-schemas.ts';
 import { parseObjectName } from '../v1/objects/object-name.ts';
 import { addActivityRoutes } from './activity-routes.ts';
@@ -193,7 +194,12 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
     { schema: removeMemberBody, maxBytes: MAX_MEMBER_BYTES, tooLargeCode, status: 202 },
     (node, request) => removeMember(platform, node, request),
   );
+  const changeTopology = jsonHandler({ schema: topologyBody, tooLargeCode }, (node, { req, body }) => {
+    getAudit(req)?.set({ change: JSON.stringify(body) });
+    return node.changeTopology(body);
+  });
 
+  router.route('/v1/ring/topology').all(requireOperator).post(changeTopology).all(rejectUnlessPost);
   router.route('/v1/node/join').all(requireOperator).post(join).all(rejectUnlessPost);
   router.route('/v1/ring/recover').all(requireOperator).post(recover).all(rejectUnlessPost);
   router.route('/v1/ring/remove').all(requireOperator).post(remove).all(rejectUnlessPost);

@@ -51,6 +51,7 @@ const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^POST \/v1\/node\/join$/, 'JoinCluster'],
   [/^POST \/v1\/node\/leave$/, 'LeaveCluster'],
   [/^POST \/v1\/ring\/remove$/, 'RemoveMember'],
+  [/^POST \/v1\/ring\/topology$/, 'ChangeTopology'],
   [/^POST \/v1\/ring\/recover$/, 'RecoverCluster'],
   [/^POST \/v1\/sign-in-link$/, 'CreateSignInLink'],
 ];

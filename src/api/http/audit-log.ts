@@ -57,6 +57,7 @@ const TEXT_FIELDS = [
   'targetKmsKey',
   'replicationTarget',
   'member',
+  'change',
 ] as const;
 
 const CREATING_OPERATIONS = ['PutObject', 'PostObject', 'CopyObject', 'CompleteMultipartUpload', 'DeleteObject'];

@@ -7,6 +7,7 @@ import { z } from 'zod';
 import { assert } from '../../common/domain/assert.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import { MAX_KEY_BITS, MIN_KEY_BITS } from '../../common/domain/ring-position.ts';
+import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
 import {
   ACCESS_KEY,
   ADDRESS,
@@ -27,6 +28,7 @@ import {
   SECRET_KEY,
   SEED_ADDRESSES,
   type ValueType,
+  WEIGHT,
 } from './value-types.ts';
 
 export const DEFAULT_HTTP_CONNECTIONS = 4096;
@@ -122,8 +124,8 @@ export const settingsSchema = z.object({
   restoreWithout: setting(SEED_ADDRESSES, [], {
     help: 'Names of the members that have no snapshot, which --restore then removes. Use the same list on every node.',
   }),
-  replicas: setting(integer(1, 9), 3, {
-    help: "Replication factor. Applies only at bootstrap; a joining node adopts the cluster's value.",
+  replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {
+    help: 'Replication factor. Applies only at bootstrap; change it later with "dht topology replicas".',
   }),
   keyBits: setting(integer(MIN_KEY_BITS, MAX_KEY_BITS, 'M'), MAX_KEY_BITS, {
     help: 'Size of the hash space in bits (M); the hash ring has 2^M positions. Applies only at bootstrap.',
@@ -145,6 +147,11 @@ export const settingsSchema = z.object({
     help:
       'Failure domain of this node within its zone. Give nodes that share a host the same name, so that replicas are ' +
       'placed on different hosts. By default, each node counts as a machine of its own.',
+  }),
+  weight: setting(WEIGHT, 1, {
+    help:
+      'Capacity of this node relative to the others; auto is the size of its volume in GiB. Applies only when the ' +
+      'node joins; change it later with "dht topology weights".',
   }),
   outAfter: setting(seconds(0, MONTH_SECONDS), 600, {
     help:

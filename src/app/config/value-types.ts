@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { MIN_CLUSTER_SECRET_BYTES } from '../../common/domain/limits.ts';
 import { formatAddress, isSameAddress, parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import { parseWeight, WEIGHT_VALUES, type WeightSetting } from '../../common/domain/topology.ts';
 import { isInRange } from '../../model/access/ip-range.ts';
 import { isHost } from './host-name.ts';
 
@@ -25,6 +26,15 @@ export function integer(min: number, max: number, placeholder = 'COUNT'): ValueT
     .pipe(z.number().min(min).max(max));
   return { schema, placeholder, allowedValues: `an integer from ${min} to ${max}` };
 }
+
+export const WEIGHT: ValueType<WeightSetting> = {
+  schema: z
+    .string()
+    .transform(parseWeight)
+    .pipe(z.union([z.number(), z.literal('auto')])),
+  placeholder: 'WEIGHT',
+  allowedValues: WEIGHT_VALUES,
+};
 
 export function seconds(min: number, max: number): ValueType<number> {
   return integer(min, max, 'SECONDS');

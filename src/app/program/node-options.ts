@@ -33,10 +33,11 @@ export function toNodeOptions(
       ...(isExplicit('keyBits') && { keyBits }),
       ...(isExplicit('tokens') && { tokensPerNode: tokens }),
       ...(isExplicit('candidates') && { candidatesPerToken: candidates }),
+      ...(isExplicit('weight') && settings.weight !== 'auto' && { weight: settings.weight }),
     },
     zone: settings.zone,
     machine: settings.machine,
-    weight: 1,
+    weight: settings.weight,
     // `outAfter` is the public setting for how many seconds a member may be down before it is removed automatically.
     outAfterMs: settings.outAfter === 0 ? null : settings.outAfter * 1000,
     metricsPerPeer: settings.metricsPerPeer,

@@ -8,7 +8,7 @@
 import { Option, type Command } from 'commander';
 import { z } from 'zod';
 import { explanationSchema, nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
-import type { ExplanationJson } from '../../common/domain/api-types.ts';
+import type { ExplanationJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { sleep, type CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
@@ -35,6 +35,7 @@ const statusSchema = ringSchema
     isSafe: z.boolean().optional(),
     safety: z.string(),
     causes: z.array(z.object({ summary: z.string(), nextStep: z.string() })).optional(),
+    usableCapacity: ringSchema.shape.usableCapacity.optional(),
     removal: z.string().optional(),
     warnings: z.array(z.string()),
   });
@@ -48,7 +49,7 @@ interface RecoverOptions {
 }
 
 const POLL_INTERVAL_MS = 1000;
-const MAX_WAIT_SECONDS = 7 * 24 * 3600;
+export const MAX_WAIT_SECONDS = 7 * 24 * 3600;
 
 export function registerClusterCommands(program: Command, context: CommandContext): void {
   program
@@ -163,8 +164,16 @@ async function previewLeave(context: CommandContext, member: string | undefined)
   const preview = await client.getAdmin(removalPreviewSchema, `/v1/ring/preview?remove=${encodeURIComponent(name)}`);
   if (preview.refusal !== null)
     return printResult(context, preview, [`${preview.name} cannot leave now. ${preview.refusal}`]);
-  printResult(context, preview, [
-    `Removing ${preview.name} would move about ${formatBytes(preview.bytes)} in ${preview.arcs} token ranges and ` +
+  printResult(context, preview, formatMovement(`Removing ${preview.name} would`, preview));
+}
+
+/** @param subject - Starts the sentence, as in "The rebalance would". */
+export function formatMovement(
+  subject: string,
+  preview: Pick<PreviewJson, 'bytes' | 'arcs' | 'seconds' | 'receivers' | 'risks'>,
+): string[] {
+  return [
+    `${subject} move about ${formatBytes(preview.bytes)} in ${preview.arcs} token ranges and ` +
       `take about ${Math.ceil(preview.seconds)} s:`,
     ...formatTable(
       preview.receivers.map((target) => [
@@ -174,11 +183,17 @@ async function previewLeave(context: CommandContext, member: string | undefined)
       ]),
     ),
     ...preview.risks,
-  ]);
+  ];
+}
+
+export function formatUsableCapacity(capacity: RingJson['usableCapacity']): string[] {
+  if (capacity === null) return [];
+  const { totalBytes, freeBytes, limitedBy } = capacity;
+  return [`Usable capacity: ${formatBytes(totalBytes)}, ${formatBytes(freeBytes)} free, limited by ${limitedBy}.`];
 }
 
 const formatAddress = ({ host, port }: { readonly host: string; readonly port: number }): string => `${host}:${port}`;
-const formatPercent = (fraction: number): string => `${(fraction * 100).toFixed(1)}%`;
+export const formatPercent = (fraction: number): string => `${(fraction * 100).toFixed(1)}%`;
 
 function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
   const { members, arcs: ranges, moves } = ring;
@@ -208,6 +223,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
       `M = ${ring.M}.`,
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
+    ...formatUsableCapacity(ring.usableCapacity ?? null),
   ];
   if (moves.arcs > 0) {
     const eta = moves.estimatedSeconds === null ? '' : `, about ${Math.ceil(moves.estimatedSeconds)} s`;

@@ -5,6 +5,7 @@ import { registerKeyCommands, registerUserCommands } from './access-commands.ts'
 import { registerBucketCommands } from './bucket-command.ts';
 import { registerCanaryCommand } from './canary-command.ts';
 import { registerClusterCommands } from './cluster-commands.ts';
+import { registerTopologyCommands } from './topology-command.ts';
 import type { CommandContext, CommandDeps, CommandOptions, GlobalFlags } from './command-context.ts';
 import { registerCompletionCommand } from './completion-command.ts';
 import { registerConfigCommands } from './config-command.ts';
@@ -117,6 +118,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerReplicationCommands(program, context);
   registerConfigCommands(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
+  registerTopologyCommands(program, context);
   registerFsckCommand(program, context);
   registerCanaryCommand(program, context);
   registerCompletionCommand(program.commandsGroup('Other:'), context);

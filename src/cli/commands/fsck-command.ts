@@ -275,7 +275,7 @@ class Report {
 }
 
 /** One line on stderr that is overwritten on a terminal, and otherwise repeated at intervals. */
-class ProgressLine {
+export class ProgressLine {
   readonly #deps: CommandDeps;
   #loggedAt: MonotonicMs | null = null;
 

@@ -6,7 +6,8 @@
  * - The number of members that are up is at least the replication factor.
  * - The replicas can still be spread over as many machines as before.
  * - At most max(1, machines / 4) machines have an unavailable member. More suggests a partition or an outage, not a lost
- *   disk or host. With fewer machines than replicas, members are counted instead.
+ *   disk or host. With fewer machines than replicas, members are counted instead. Five replicas raise the
+ *   minimum to 2.
  * - The member's zone is not entirely down, which also suggests an outage.
  *
  * The decision uses one node's local view and may be wrong. It is only a proposal that needs a majority of the voters,
@@ -111,7 +112,8 @@ function findBlockingGuard(
     return { kind: 'no-spare-node', up: up.length, members: members.length, needed: layout.replicas };
   const unavailable = members.filter((other) => unavailableMembers.has(other.nodeId));
   const outage = measureOutage(members, unavailable, layout.replicas);
-  if (outage.down > Math.max(1, Math.floor(outage.total / 4))) return outage;
+  const toleratedFailures = Math.floor((layout.replicas - 1) / 2);
+  if (outage.down > Math.max(1, toleratedFailures, Math.floor(outage.total / 4))) return outage;
   if (!up.some((other) => other.zone === member.zone)) return { kind: 'whole-zone', zone: member.zone };
   const upMachines = countMachines(up);
   if (upMachines < layout.replicas && countMachines([...up, member]) > upMachines)

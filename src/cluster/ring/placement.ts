@@ -30,6 +30,8 @@ interface LayoutIndex {
   readonly ends: Float64Array;
   readonly sets: readonly ReplicaSets[];
   readonly members: ReadonlyMap<NodeId, LayoutMember>;
+  /** Size of the largest `old` set, apart from the system records' own range. */
+  readonly placedReplicas: number;
 }
 
 const indexCache = new WeakMap<Layout, LayoutIndex>();
@@ -67,9 +69,13 @@ export function findMember(layout: Layout, nodeId: NodeId): LayoutMember | undef
   return getIndex(layout).members.get(nodeId);
 }
 
-/** Returns the replication factor, capped at the number of members that have finished joining. */
+/**
+ * Returns the replication factor, capped at the number of members that have finished joining. A raised factor counts
+ * only once its rebalance is complete.
+ */
 export function getEffectiveReplicas(layout: Layout): number {
-  return Math.min(layout.replicas, layout.members.filter((member) => member.state !== 'joining').length);
+  const memberCount = layout.members.filter((member) => member.state !== 'joining').length;
+  return Math.min(layout.replicas, memberCount, getIndex(layout).placedReplicas);
 }
 
 /** Whether the replica sets before and after the rebalance have different members. */
@@ -94,6 +100,10 @@ function getIndex(layout: Layout): LayoutIndex {
     ends: Float64Array.from(ranges, (range) => range.end),
     sets,
     members: new Map(layout.members.map((member) => [member.nodeId, member])),
+    placedReplicas: ranges.reduce(
+      (max, { end, old }) => (end === SYSTEM_POSITION && ranges.length > 1 ? max : Math.max(max, old.length)),
+      0,
+    ),
   };
   indexCache.set(layout, index);
   return index;

@@ -289,6 +289,11 @@ const memberStorageSchema = z.object({
   isIndexFull: boolean,
 });
 
+const usableCapacity = z
+  .object({ totalBytes: int, freeBytes: int, limitedBy: string.describe('The node that fills first.') })
+  .nullable()
+  .describe('Bytes of objects, counted once, that fit until the first node is full. Null if unknown.');
+
 export const ringSchema = z.object({
   clusterId: string.nullable(),
   epoch: int,
@@ -322,6 +327,8 @@ export const ringSchema = z.object({
     }),
   ),
   voters: strings,
+  isSettled: boolean.describe('False while a rebalance or a change of voters is running or due.'),
+  usableCapacity,
   arcs: z.object({ total: int, healthy: int, degraded: int, unavailable: int }).describe('Token ranges by health.'),
   moves: z.object({ arcs: int, keysLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() }),
   repair: z.object({
@@ -539,3 +546,13 @@ export const previewSchema = z.object({
   risks: strings,
 });
 export type PreviewJson = InferJson<typeof previewSchema>;
+
+/** Apart from `outcome` and `epoch`, describes the cluster after the change, or as it is if the change is rejected. */
+export const topologyChangeSchema = previewSchema.omit({ name: true, command: true, isElsewhere: true }).extend({
+  outcome: z.enum(['applied', 'previewed', 'unchanged']),
+  epoch: int,
+  replicationFactor: int,
+  members: z.array(z.object({ name: string, weight: number, heldShare: number })),
+  usableCapacity,
+});
+export type TopologyChangeJson = InferJson<typeof topologyChangeSchema>;

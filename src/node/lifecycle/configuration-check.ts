@@ -124,13 +124,25 @@ export class ConfigurationCheck {
 
   #findIgnoredSettings(): readonly Problem[] {
     const layout = this.#deps.getLayout();
-    return BOOTSTRAP_FLAGS.flatMap(([key, flag]): Problem[] => {
+    const problems = BOOTSTRAP_FLAGS.flatMap(([key, flag]): Problem[] => {
       const value = this.#explicitRing[key];
       if (layout === null || value === undefined || value === layout[key]) return [];
       const detail =
         `${this.#name} was started with ${flag} ${value}, but the cluster uses ${layout[key]}. ` +
-        `The setting applies only at bootstrap; remove it or set it to ${layout[key]}.`;
+        `The setting applies only at bootstrap; remove it or set it to ${layout[key]}.` +
+        (key === 'replicas' ? ` To change the cluster instead, run "dht topology replicas ${value}".` : '');
       return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
     });
+    return [...problems, ...this.#findIgnoredWeight(layout)];
+  }
+
+  #findIgnoredWeight(layout: Layout | null): readonly Problem[] {
+    const { weight } = this.#explicitRing;
+    const actual = layout?.members.find(({ name }) => name === this.#name)?.weight;
+    if (weight === undefined || actual === undefined || weight === actual) return [];
+    const detail =
+      `${this.#name} was started with --weight ${weight}, but its weight is ${actual}. The setting applies only ` +
+      `when a node joins; update it, or run "dht topology weights ${this.#name}=${weight}".`;
+    return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
   }
 }

@@ -37,6 +37,8 @@ import type {
   RingEventSource,
   RingView,
   ChangeRequest,
+  TopologyChange,
+  TopologyRequest,
 } from '../status/node-service.ts';
 import { registerRepairGauges } from '../status/repair-gauges.ts';
 import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
@@ -350,6 +352,10 @@ export class DhtNode implements NodeService {
 
   leave(): Promise<LeaveOutcome> {
     return this.#commands.leave();
+  }
+
+  changeTopology(request: TopologyRequest): Promise<TopologyChange> {
+    return this.#commands.changeTopology(request);
   }
 
   remove(name?: string): Promise<LeaveOutcome> {

@@ -1,13 +1,15 @@
 import { findMember } from '../../cluster/ring/placement.ts';
+import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { SYSTEM_LOSS_DETAIL } from '../../kv/repair/system/system-loss.ts';
-import type { JoinOutcome, LeaveOutcome, RecoverOutcome } from '../status/node-service.ts';
+import type { JoinOutcome, LeaveOutcome, RecoverOutcome, TopologyRequest } from '../status/node-service.ts';
 import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { requestRemoval } from './request-removal.ts';
 import type { StatusReporter } from './status-reporter.ts';
+import { changeTopology, type TopologyChangeDeps } from './topology-change.ts';
 
 /** Extra time after which a join fails even if the membership state machine has not reported a timeout. */
 const JOIN_GRACE_MS = 2_000;
@@ -152,6 +154,19 @@ export class MembershipCommands {
       member.nodeId,
       layout.epoch,
     );
+  }
+
+  async changeTopology(request: TopologyRequest): Promise<TopologyChangeJson> {
+    const deps: TopologyChangeDeps = {
+      clock: this.#node.deps.clock,
+      driver: this.#components.member.driver,
+      getLayout: () => this.#status.requireClusterView().layout,
+      isStopped: () => this.#node.getTermination() !== null,
+    };
+    const result = await changeTopology(deps, request, await this.#status.fetchPreviewInput());
+    const { outcome, epoch, replicationFactor } = result;
+    if (outcome === 'applied') this.#node.deps.log.info('Topology changed', { epoch, replicationFactor });
+    return result;
   }
 
   async recover(acceptDataLoss: boolean, acceptSystemRecordLoss: boolean): Promise<RecoverOutcome> {

@@ -3,6 +3,7 @@
  * through the peer client, which passes requests for the local node back to the core. To break this cycle, the
  * reference to the core is resolved lazily.
  */
+import { getVolumeWeight } from '../../common/domain/topology.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
@@ -108,7 +109,7 @@ export async function assembleNode(
       listPeers,
       isRestoring: () => findUnfinishedRestore(store) !== null,
     },
-    options,
+    { ...options, weight: options.weight === 'auto' ? getVolumeWeight(store.spaceView().totalBytes) : options.weight },
     names,
   );
   coreRef.core = core;

@@ -3,6 +3,7 @@
  * settings, and the simulator supplies its own.
  */
 import type { NodeActivity } from '../../common/domain/activity.ts';
+import type { WeightSetting } from '../../common/domain/topology.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -62,12 +63,12 @@ export interface NodeOptions {
   /** The --restore and --restore-without settings. */
   readonly restore?: { readonly id: string; readonly without: readonly string[] };
   readonly ring: RingOptions;
-  /** The values of `ring` that the operator set. */
-  readonly explicitRing?: Partial<RingOptions>;
+  /** The values of `ring` and `weight` that the operator set. */
+  readonly explicitRing?: Partial<RingOptions & { readonly weight: number }>;
   /** Null keeps the zone that the stored layout records for this node. */
   readonly zone: string | null;
   readonly machine: string;
-  readonly weight: number;
+  readonly weight: WeightSetting;
   /** The --out-after setting: how long a member may be down before it is removed. Null disables automatic removal. */
   readonly outAfterMs: number | null;
   /** Export per-peer metrics, which adds n² series in a cluster of n nodes. */

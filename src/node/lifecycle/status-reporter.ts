@@ -10,7 +10,7 @@ import { getRingSize } from '../../common/domain/ring-position.ts';
 import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
 import { toAddressView } from '../status/address-view.ts';
 import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
-import { planChange, previewChange } from '../status/change-preview.ts';
+import { planChange, previewChange, type ChangePreviewInput } from '../status/change-preview.ts';
 import { explain } from '../status/explain.ts';
 import { listFilesPage } from '../status/files-listing.ts';
 import type {
@@ -174,14 +174,14 @@ export class StatusReporter {
   }
 
   async preview(request: ChangeRequest): Promise<ChangePreview> {
+    const change = planChange(request, this.requireClusterView().layout);
+    return previewChange(change, await this.fetchPreviewInput());
+  }
+
+  async fetchPreviewInput(): Promise<ChangePreviewInput> {
     const view = this.requireClusterView();
-    const change = planChange(request, view.layout);
     const capacity = await fetchCapacity(this.#components.caller, view);
-    return previewChange(change, {
-      layout: view.layout,
-      isUp: (nodeId) => isLive(this.liveness(nodeId)),
-      capacity,
-    });
+    return { layout: view.layout, isUp: (nodeId) => isLive(this.liveness(nodeId)), capacity };
   }
 
   requireClusterView(): ClusterView {

@@ -15,9 +15,15 @@ import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { isAtLeast, computeSpaceLevel } from '../../common/domain/space-level.ts';
 import type { JoiningNode } from '../../cluster/layout/initial-layout.ts';
 import { hasLiveMajorities, planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
-import { findReplicaSets, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import {
+  findReplicaSets,
+  getAllReplicaSets,
+  getEffectiveReplicas,
+  type ReplicaSets,
+} from '../../cluster/ring/placement.ts';
 import { getRangeShare, computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-service.ts';
+import { sumShares } from './usable-capacity.ts';
 
 /** Assumed streaming rate until one has been measured. Typical of a slow disk or a shared gigabit link. */
 export const DEFAULT_STREAM_BYTES_PER_SECOND = 20 * 2 ** 20;
@@ -25,6 +31,15 @@ export const DEFAULT_STREAM_BYTES_PER_SECOND = 20 * 2 ** 20;
 export type PlannedChange =
   | { readonly kind: 'add'; readonly joiningNode: JoiningNode }
   | { readonly kind: 'remove'; readonly member: LayoutMember };
+
+/** `update`: the layout is already updated, and only its replica sets are still to change. */
+type RebalanceCause = PlannedChange | { readonly kind: 'update' };
+
+type Estimate = Omit<ChangePreview, 'name'>;
+
+type RebalancePreview =
+  | { readonly preview: Estimate; readonly transitionalLayout: Layout }
+  | { readonly preview: Estimate & { readonly refusal: string }; readonly transitionalLayout: null };
 
 export interface ChangePreviewInput {
   readonly layout: Layout;
@@ -36,7 +51,7 @@ export interface ChangePreviewInput {
 /** ID of the hypothetical node to be added. */
 const PLACEHOLDER_NODE_ID = '0'.repeat(32) as NodeId;
 
-const EMPTY_PREVIEW: Omit<ChangePreview, 'name' | 'refusal'> = {
+export const EMPTY_PREVIEW: Omit<ChangePreview, 'name' | 'refusal'> = {
   arcs: 0,
   bytes: 0,
   receivers: [],
@@ -59,7 +74,7 @@ export function planChange({ kind, name }: ChangeRequest, { members }: Layout): 
         advertise: name,
         zone: members[0]?.zone ?? '',
         machine: '',
-        weight: 1,
+        weight: members[0]?.weight ?? 1,
       },
     };
   }
@@ -70,17 +85,27 @@ export function planChange({ kind, name }: ChangeRequest, { members }: Layout): 
 
 export function previewChange(change: PlannedChange, input: ChangePreviewInput): ChangePreview {
   const { name } = change.kind === 'add' ? change.joiningNode : change.member;
-  const reject = (reason: string): ChangePreview => ({ ...EMPTY_PREVIEW, name, refusal: reason });
   const rejection =
     change.kind === 'add' ? validateAdd(change.joiningNode, input) : validateRemove(change.member, input);
-  if (rejection !== null) return reject(rejection);
+  if (rejection !== null) return { ...EMPTY_PREVIEW, name, refusal: rejection };
+  return { name, ...previewRebalance(change, input).preview };
+}
+
+export function previewRebalance(change: RebalanceCause, input: ChangePreviewInput): RebalancePreview {
+  const reject = (refusal: string): RebalancePreview => ({
+    preview: { ...EMPTY_PREVIEW, refusal },
+    transitionalLayout: null,
+  });
   const transitionalLayout = planTransitionalLayout(change, input);
   if (transitionalLayout === null)
     return reject('Too many replicas are down for some token ranges. Restart those nodes first.');
 
   const { capacity } = input;
   const { rangeCount, receivers } = computeReceivers(transitionalLayout, estimateLogicalBytes(input));
+  const [before, after] = [sumShares(transitionalLayout, 'old'), sumShares(transitionalLayout, 'new')];
   const fullNodeNames = receivers.flatMap(({ nodeId, name: receiver, bytes }) => {
+    // Lowering the weight of a full node is the remedy, even if the node receives a range in exchange.
+    if ((after.get(nodeId) ?? 0) < (before.get(nodeId) ?? 0)) return [];
     const volume = capacity.get(nodeId);
     return volume !== undefined && wouldBeFull(volume, bytes) ? [receiver] : [];
   });
@@ -89,8 +114,7 @@ export function previewChange(change: PlannedChange, input: ChangePreviewInput):
 
   const rates = [...capacity.values()].map((member) => member.copyBytesPerSecond).filter((rate) => rate > 0);
   const bytesPerSecond = rates.length === 0 ? DEFAULT_STREAM_BYTES_PER_SECOND : Math.min(...rates);
-  return {
-    name,
+  const preview = {
     refusal: null,
     arcs: rangeCount,
     bytes: receivers.reduce((sum, { bytes }) => sum + bytes, 0),
@@ -101,6 +125,7 @@ export function previewChange(change: PlannedChange, input: ChangePreviewInput):
     bytesPerSecond,
     risks: describeRisks(change, transitionalLayout, input),
   };
+  return { preview, transitionalLayout };
 }
 
 function validateAdd({ name }: JoiningNode, { layout }: ChangePreviewInput): string | null {
@@ -124,7 +149,7 @@ function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangePre
 }
 
 /** Returns the layout that would apply during the rebalance, or null if the change cannot proceed. */
-function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangePreviewInput): Layout | null {
+function planTransitionalLayout(change: RebalanceCause, { layout, isUp }: ChangePreviewInput): Layout | null {
   const live = new Set(layout.members.map(({ nodeId }) => nodeId).filter(isUp));
   if (change.kind === 'add') live.add(change.joiningNode.nodeId);
   const input: LayoutPlanInput = {
@@ -137,7 +162,8 @@ function planTransitionalLayout(change: PlannedChange, { layout, isUp }: ChangeP
     layoutAgeMs: 0,
     caughtUpForMs: 0,
   };
-  return planNextLayout(layout, input, { abortAfterMs: Infinity, catchUpWaitMs: 0 });
+  const next = planNextLayout(layout, input, { abortAfterMs: Infinity, catchUpWaitMs: 0 });
+  return next?.phase === 'moving' ? next : null;
 }
 
 function estimateLogicalBytes({ layout, capacity }: ChangePreviewInput): number {
@@ -188,7 +214,7 @@ function wouldBeFull({ totalBytes, freeBytes }: MemberCapacity, bytes: number): 
 }
 
 function describeRisks(
-  change: PlannedChange,
+  change: RebalanceCause,
   transitionalLayout: Layout,
   { layout, isUp }: ChangePreviewInput,
 ): readonly string[] {
@@ -196,7 +222,7 @@ function describeRisks(
   const replicas = Math.min(...sets.map(({ old }) => old.filter(isUp).length));
   const risks = [
     `During the rebalance, each object has at least ${replicas} ${replicas === 1 ? 'replica' : 'replicas'}` +
-      (replicas < Math.min(layout.replicas, layout.members.length) ? ', below the replication factor.' : '.'),
+      (replicas < getEffectiveReplicas(layout) ? ', below the replication factor.' : '.'),
   ];
   const isUpDuringChange = (nodeId: NodeId): boolean =>
     isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiningNode.nodeId);
@@ -210,7 +236,7 @@ function describeRisks(
       : `If one more node fails during the rebalance, up to ${Math.ceil((worstCase / sets.length) * 100)}% of the ` +
           'data is unavailable until it returns.',
   );
-  const nodeCount = layout.members.length + (change.kind === 'add' ? 1 : -1);
+  const nodeCount = layout.members.length + { add: 1, remove: -1, update: 0 }[change.kind];
   if (nodeCount < layout.replicas)
     risks.push(`Afterward, ${nodeCount} nodes hold ${nodeCount} replicas, below the replication factor.`);
   else if (nodeCount === layout.replicas)

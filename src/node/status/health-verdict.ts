@@ -294,7 +294,11 @@ function checkMissingWrites({ layout, reports }: Cluster): HealthCause | null {
 function checkReplicaCount({ layout }: Cluster): HealthCause | null {
   const replicas = getEffectiveReplicas(layout);
   if (replicas > 1 && replicas === layout.replicas) return null;
-  const missing = layout.replicas - replicas;
+  const missing = layout.replicas - Math.min(layout.replicas, layout.members.length);
+  const withEnoughNodes =
+    replicas < layout.replicas
+      ? 'Wait for the rebalance.'
+      : 'Raise the replication factor with "dht topology replicas".';
   return {
     code: 'too-few-replicas',
     health: 'degraded',
@@ -303,7 +307,7 @@ function checkReplicaCount({ layout }: Cluster): HealthCause | null {
       replicas === 1
         ? 'Each object has only one replica. A single disk failure can lose data.'
         : `Each object has only ${replicas} of ${layout.replicas} replicas.`,
-    nextStep: missing === 0 ? 'Raise the replication factor.' : `Add ${missing} ${missing === 1 ? 'node' : 'nodes'}.`,
+    nextStep: missing === 0 ? withEnoughNodes : `Add ${missing} ${missing === 1 ? 'node' : 'nodes'}.`,
   };
 }
 

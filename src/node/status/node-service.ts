@@ -5,7 +5,14 @@
  * The views are serialized as the JSON API responses, so their field names are public. Most are derived from the
  * schemas in api-types.ts, which documents the fields.
  */
-import type { ExplanationJson, NodeJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
+import type {
+  ExplanationJson,
+  NodeJson,
+  PreviewJson,
+  RingJson,
+  TopologyChangeJson,
+} from '../../common/domain/api-types.ts';
+import type { WeightSetting } from '../../common/domain/topology.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
@@ -53,6 +60,18 @@ export interface ChangeRequest {
 
 /** The predicted effect of a membership change. */
 export type ChangePreview = Omit<PreviewJson, 'command' | 'isElsewhere'>;
+
+/** A change to the replication factor or the weights. Omitted values stay as they are. */
+export interface TopologyRequest {
+  readonly replicationFactor?: number | undefined;
+  /** By member name. */
+  readonly weights?: Readonly<Record<string, WeightSetting>> | undefined;
+  readonly dryRun?: boolean;
+  /** Required to lower the replication factor. */
+  readonly acceptFewerReplicas?: boolean;
+}
+
+export type TopologyChange = TopologyChangeJson;
 
 /** Capacity as reported by one member. */
 export interface MemberCapacity {
@@ -139,6 +158,12 @@ export interface NodeService extends ReplicaChecker {
   /** Gathers the recent requests and the replication backlog of all members. Needs no quorum. */
   fetchActivity(): Promise<ClusterActivity>;
   previewChange(change: ChangeRequest): Promise<ChangePreview>;
+  /**
+   * Resolves once the voters have decided the change. The rebalance follows, until `ring().isSettled`.
+   *
+   * @throws DhtError if the change is rejected, or with DHT_ERR_OUTCOME_UNKNOWN if the voters do not decide in time.
+   */
+  changeTopology(request: TopologyRequest): Promise<TopologyChange>;
   /**
    * Starts the permanent removal of a member, by default this node, if `previewChange` does not reject it. Resolves when
    * the voters have decided. A live member hands off its data first.

@@ -8,7 +8,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { isMajority } from '../../cluster/layout/next-layout.ts';
+import { isMajority, isSettled } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, getEffectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { computeRingShares } from '../../cluster/ring/shares.ts';
@@ -18,6 +18,7 @@ import { assessHealth, type HealthInput, type HealthVerdict } from './health-ver
 import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
+import { computeUsableCapacity, listWeightWarnings } from './usable-capacity.ts';
 
 export interface RingReportInput extends HealthInput {
   readonly keyBits: number;
@@ -62,6 +63,8 @@ export function buildRingReport({
     replicationFactor: getEffectiveReplicas(layout),
     members: buildMemberViews({ layout, liveness, down: downMembers, overload, reports }),
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
+    isSettled: isSettled(layout),
+    usableCapacity: computeUsableCapacity(layout, reports),
     arcs: ranges,
     moves,
     repair,
@@ -73,6 +76,7 @@ export function buildRingReport({
       ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
       ...listReplicationWarnings(layout),
       ...listFailureDomainWarnings(layout),
+      ...listWeightWarnings(layout, reports),
       ...listRecoveryWarnings(layout, fork),
       ...listOverloadWarnings(layout, overload),
       ...(storageProblem === null
@@ -97,6 +101,8 @@ function buildEmptyReport(
     replicationFactor: 0,
     members: [],
     voters: [],
+    isSettled: false,
+    usableCapacity: null,
     arcs: { total: 0, healthy: 0, degraded: 0, unavailable: 0 },
     moves,
     repair,

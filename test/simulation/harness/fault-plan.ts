@@ -96,6 +96,8 @@ const AREAS: readonly FileArea[] = ['log', 'staging', 'bodies', 'any'];
 const BURST_PROBABILITY = 1 / 6;
 const BURST_MS = 1500;
 const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wipe', 'wipe-during-rebalance', 'crash'];
+const TOPOLOGY_CHANGES = 8;
+const RIVAL_KINDS: readonly FaultKind[] = ['crash', 'crash-all', 'leave', 'join', 'partition', 'long-outage'];
 
 export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
   const { durationMs } = options;
@@ -136,6 +138,25 @@ export function drawDisaster(random: Random, probability: number): Disaster | nu
   };
 }
 
+/**
+ * Adds changes of the replication factor and the weights to a plan, in a cluster that is large enough for them. Half of
+ * the changes are followed at once by a fault that can abort their rebalance or compete with it.
+ */
+export function addTopologyChanges(plan: FaultPlan, random: Random): FaultPlan {
+  const changes = Array.from({ length: TOPOLOGY_CHANGES }, (): PlannedFault[] => {
+    const atMs = Math.floor(random.float() * plan.durationMs);
+    const change = { atMs, fault: drawFault(pick(random, ['set-replicas', 'set-replicas', 'set-weight']), random) };
+    if (chance(random, 0.5)) return [change];
+    return [change, { atMs: atMs + random.intBelow(300), fault: drawFault(pick(random, RIVAL_KINDS), random) }];
+  });
+  return {
+    ...plan,
+    initialNodes: 6,
+    membersMin: 3,
+    faults: [...plan.faults, ...changes.flat()].sort((a, b) => a.atMs - b.atMs),
+  };
+}
+
 function drawBurst(random: Random, durationMs: number): PlannedFault[] {
   const startMs = random.float() * (durationMs - BURST_MS);
   return Array.from({ length: 3 + random.intBelow(5) }, () => ({
@@ -171,6 +192,10 @@ const drawClockError = (random: Random): number =>
 function drawFault(kind: FaultKind, random: Random): Fault {
   const victim = random.intBelow(1000);
   switch (kind) {
+    case 'set-replicas':
+      return { kind, victim, replicas: pick(random, [3, 3, 4, 5, 5]) };
+    case 'set-weight':
+      return { kind, victim, weight: pick(random, [0.25, 1, 4]) };
     case 'crash':
     case 'kill':
     case 'wipe':

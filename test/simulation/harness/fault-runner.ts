@@ -5,6 +5,7 @@
  * `finish` heals the network and disks, then resumes or restarts every node.
  */
 import { assertNever } from '../../../src/common/domain/assert.ts';
+import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { DiskLossInjector } from './disk-losses.ts';
 import type { Fault, FaultKind, FaultByKind } from './fault.ts';
 import { formatFault } from './fault.ts';
@@ -20,6 +21,7 @@ import type { Simulation } from './simulation.ts';
 const OPERATION_WAIT_MS = 15_000;
 /** Downtime of the extra crash that is injected if no planned crash happened, in virtual milliseconds. */
 const FALLBACK_DOWNTIME_MS = 1000;
+const COMMAND_WAIT_MS = 20_000;
 
 export interface FaultRunnerDeps {
   readonly sim: Simulation;
@@ -117,6 +119,9 @@ export class FaultRunner {
         return true;
       case 'leave':
         return await this.#leave(fault, fault.victim);
+      case 'set-replicas':
+      case 'set-weight':
+        return await this.#changeTopology(this.#pickRunningNode(fault.victim), fault);
       case 'partition':
       case 'partial-partition':
       case 'one-way-partition':
@@ -229,6 +234,22 @@ export class FaultRunner {
     this.#logFault(fault, node);
     const outcome = await Promise.race([node.instance()?.service.leave(), this.#deps.sim.clock.sleep(5000)]);
     return outcome?.kind === 'leaving';
+  }
+
+  async #changeTopology(node: SimNode | null, fault: FaultByKind<'set-replicas' | 'set-weight'>): Promise<boolean> {
+    const service = node?.instance()?.service;
+    if (node === null || service === undefined) return false;
+    this.#logFault(fault, node);
+    const values =
+      fault.kind === 'set-replicas'
+        ? { replicationFactor: fault.replicas }
+        : { weights: { [node.name]: fault.weight } };
+    const change = service.changeTopology({ ...values, acceptFewerReplicas: true }).catch((error: unknown) => {
+      if (!(error instanceof DhtError)) throw error;
+      this.#deps.sim.note('fault', error.message);
+    });
+    // The call never returns if the node crashes.
+    return (await Promise.race([change, this.#deps.sim.clock.sleep(COMMAND_WAIT_MS)]))?.outcome === 'applied';
   }
 
   async #injectSlowDisk(fault: Fault, node: SimNode | null, syncMs: number, durationMs: number): Promise<boolean> {

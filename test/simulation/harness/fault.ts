@@ -46,6 +46,9 @@ export type Fault =
   | { readonly kind: 'old-snapshot'; readonly victim: number; readonly ageMs: number; readonly downMs: number }
   | { readonly kind: 'join' }
   | { readonly kind: 'leave'; readonly victim: number }
+  /** Operator commands, sent through the victim. Only `addTopologyChanges` draws them. */
+  | { readonly kind: 'set-replicas'; readonly victim: number; readonly replicas: number }
+  | { readonly kind: 'set-weight'; readonly victim: number; readonly weight: number }
   /** Splits the nodes into two sides. `sides` has one bit per node. */
   | { readonly kind: 'partition'; readonly sides: number; readonly durationMs: number }
   /**

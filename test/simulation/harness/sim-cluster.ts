@@ -2,6 +2,7 @@
  * A simulated cluster on one event queue. Every 100 virtual milliseconds, it checks the invariants of each node's
  * layout (cluster configuration) and per-key Paxos state, and stops nodes that have left the cluster.
  */
+import { isPlacedAsWanted } from '../../../src/cluster/layout/layout-ranges.ts';
 import { hash } from 'node:crypto';
 import { BinaryWriter } from '../../../src/common/encoding/binary-writer.ts';
 import { writeLayout } from '../../../src/common/encoding/layout-encoding.ts';
@@ -37,6 +38,7 @@ export interface SimClusterOptions {
 export class SimCluster {
   readonly layouts: LayoutChecker;
   readonly #registerChecker: RegisterChecker;
+  readonly #replicationFactors = new Set<number>();
   readonly #deps: SimClusterDeps;
   readonly #options: SimClusterOptions;
   readonly #nodes: SimNode[] = [];
@@ -121,6 +123,7 @@ export class SimCluster {
       if (layout?.epoch !== firstLayout.epoch)
         return `${formatAddress(instance)} is in epoch ${layout?.epoch ?? 0}, another in ${firstLayout.epoch}`;
       if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
+      if (!isPlacedAsWanted(layout)) return `the layout of epoch ${layout.epoch} awaits a rebalance`;
       if (!layout.members.some((member) => member.nodeId === nodeId))
         return `${formatAddress(instance)} is not a member`;
     }
@@ -164,7 +167,9 @@ export class SimCluster {
     if (isChanged && layout !== null && !node.isRolledBack()) {
       this.#lastSamples.set(node, { instance, layout, changes: changeCount });
       const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => computeFingerprint(layout));
-      if (isNew) for (const violation of checkReplicaSets(layout)) this.#deps.sim.fail(violation);
+      if (isNew)
+        for (const violation of checkReplicaSets(layout, this.#replicationFactors)) this.#deps.sim.fail(violation);
+      this.#replicationFactors.add(layout.replicas);
       this.#registerChecker.observe(node.name, nodeId as NodeId, layout, instance.store);
     }
     const connections = this.#deps.network.connectionCount(node.name);

@@ -11,6 +11,7 @@ import { getCaseRules } from './run-case.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
 import { createDhtInstance } from './dht-program.ts';
+import { addTopologyChanges } from './fault-plan.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
 import { FullNodeRun } from './full-node-run.ts';
@@ -60,6 +61,12 @@ export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
     dropped,
     plan: createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES }).plan,
   };
+}
+
+/** Builds a seed's test case with online changes of the replication factor and the weights. */
+export function seedToTopologyCase(seed: number): RunCase {
+  const runCase = seedToCase(seed, []);
+  return { ...runCase, plan: addTopologyChanges(runCase.plan, new SimRandom(`seed ${seed}`).fork('topology')) };
 }
 
 export function createCaseRun(runCase: RunCase, linesMax: number): FullNodeRun {

@@ -6,7 +6,14 @@
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../../../src/common/domain/partition.ts';
 
-export function checkReplicaSets({ epoch, phase, replicas, members, ranges }: Layout): readonly string[] {
+/** @param earlierFactors - After an update (L13), the ranges keep an earlier replication factor until a rebalance. */
+export function checkReplicaSets(layout: Layout, earlierFactors: ReadonlySet<number> = new Set()): readonly string[] {
+  const violations = findViolations(layout);
+  const isEarlier = (replicas: number): boolean => findViolations({ ...layout, replicas }).length === 0;
+  return violations.length === 0 || [...earlierFactors].some(isEarlier) ? [] : violations;
+}
+
+function findViolations({ epoch, phase, replicas, members, ranges }: Layout): readonly string[] {
   const ids = new Set(members.map(({ nodeId }) => nodeId));
   const systemEnd = ranges.find(({ end }) => end >= SYSTEM_POSITION)?.end;
   // With uneven zones or machines, the system position may have as few as three replicas.

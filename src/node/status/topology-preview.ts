@@ -1,0 +1,83 @@
+/** Validates and previews a change to the replication factor or the weights. Source: protocol L13. */
+import { isPlacedAsWanted } from '../../cluster/layout/layout-ranges.ts';
+import { applyUpdate, EMPTY_UPDATE, type LayoutUpdate } from '../../cluster/layout/layout-update.ts';
+import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import { getVolumeWeight } from '../../common/domain/topology.ts';
+import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
+import { EMPTY_PREVIEW, previewRebalance, type ChangePreviewInput } from './change-preview.ts';
+import type { TopologyRequest } from './node-service.ts';
+import { computeUsableCapacity, sumShares } from './usable-capacity.ts';
+
+export type TopologyPreview = Omit<TopologyChangeJson, 'outcome' | 'epoch'>;
+
+/** @throws DhtError if a member does not exist, or if the size of its volume is needed and unknown. */
+export function planUpdate(request: TopologyRequest, { layout, capacity }: ChangePreviewInput): LayoutUpdate {
+  const weights = Object.entries(request.weights ?? {}).map(([name, weight]) => {
+    const nodeId = layout.members.find((member) => member.name === name)?.nodeId;
+    if (nodeId === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Unknown member "${name}".`);
+    if (weight !== 'auto') return { nodeId, weight };
+    const totalBytes = capacity.get(nodeId)?.totalBytes ?? 0;
+    if (totalBytes > 0) return { nodeId, weight: getVolumeWeight(totalBytes) };
+    throw new DhtError('DHT_ERR_CONFLICT', `${name} did not report the size of its volume. Restart it if it is down.`);
+  });
+  return { ...EMPTY_UPDATE, replicas: request.replicationFactor ?? null, weights };
+}
+
+export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): TopologyPreview {
+  const { layout } = input;
+  const reject = (refusal: string): TopologyPreview => ({
+    ...EMPTY_PREVIEW,
+    ...describeResult(layout, input),
+    refusal,
+  });
+  const updated = applyUpdate(layout, update);
+  if (updated === null) return { ...EMPTY_PREVIEW, ...describeResult(layout, input), refusal: null };
+  const rejection = validateUpdate(updated, input);
+  if (rejection !== null) return reject(rejection);
+  const risks = describeReplicationFactor(layout.replicas, updated.replicas);
+  if (isPlacedAsWanted(updated)) return { ...EMPTY_PREVIEW, ...describeResult(updated, input), risks, refusal: null };
+  const { preview, transitionalLayout } = previewRebalance({ kind: 'update' }, { ...input, layout: updated });
+  if (transitionalLayout === null) return reject(preview.refusal);
+  // A Paxos message carries a layout and its successor.
+  if (encodeLayouts(transitionalLayout, transitionalLayout).length > MAX_FRAME_BODY_BYTES)
+    return reject('The cluster has too many token ranges for this change.');
+  return { ...preview, ...describeResult(transitionalLayout, input), risks: [...preview.risks, ...risks] };
+}
+
+function validateUpdate(updated: Layout, { layout, isUp }: ChangePreviewInput): string | null {
+  if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
+  const { length } = layout.members;
+  if (updated.replicas > Math.max(length, layout.replicas))
+    return `A replication factor of ${updated.replicas} needs as many nodes, but the cluster has ${length}. Add nodes first.`;
+  // The rebalance could assign ranges to a down node while it takes them from live ones.
+  const down = layout.members.filter(({ nodeId }) => !isUp(nodeId)).map(({ name }) => name);
+  return down.length > 0 && updated.replicas <= layout.replicas
+    ? `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down. Restart or remove the down nodes first.`
+    : null;
+}
+
+function describeReplicationFactor(before: number, after: number): readonly string[] {
+  if (before === after) return [];
+  const getTolerance = (replicas: number): number => Math.floor((replicas - 1) / 2);
+  return [
+    `The number of nodes that can be down goes from ${getTolerance(before)} to ${getTolerance(after)}.`,
+    ...(after < before ? ['The surplus replicas are deleted.'] : []),
+    ...(after === 1 ? ['A single disk failure will lose data.'] : []),
+  ];
+}
+
+function describeResult(
+  result: Layout,
+  { capacity }: ChangePreviewInput,
+): Pick<TopologyPreview, 'replicationFactor' | 'members' | 'usableCapacity'> {
+  const shares = sumShares(result, 'new');
+  const volumes = new Map([...capacity].map(([id, volume]) => [id, { ...volume, storedBytes: volume.bodyBytes }]));
+  return {
+    replicationFactor: result.replicas,
+    members: result.members.map(({ nodeId, name, weight }) => ({ name, weight, heldShare: shares.get(nodeId) ?? 0 })),
+    usableCapacity: computeUsableCapacity(result, volumes),
+  };
+}

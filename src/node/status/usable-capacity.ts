@@ -1,0 +1,67 @@
+/** Estimates how much object data fits in the cluster, assuming that keys are uniformly distributed over the ring. */
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { getRangeShare } from '../../cluster/ring/shares.ts';
+import type { RingJson } from '../../common/domain/api-types.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { getFullThresholdBytes } from '../../common/domain/space-level.ts';
+
+const MAX_SIZE_TO_WEIGHT_SPREAD = 1.5;
+
+type UsableCapacity = NonNullable<RingJson['usableCapacity']>;
+
+export interface VolumeUsage {
+  readonly totalBytes: number;
+  readonly freeBytes: number;
+  /** Total size of the object replicas on the volume. */
+  readonly storedBytes: number;
+}
+
+/**
+ * Returns the bytes of objects, counted once, that fit until the first node rejects uploads. During a rebalance, the
+ * result describes the placement after it.
+ *
+ * @param volumes - Members without an entry are left out, so the result may then be too high.
+ * @returns Null if no volume has a known size.
+ */
+export function computeUsableCapacity(
+  layout: Layout,
+  volumes: ReadonlyMap<NodeId, VolumeUsage>,
+): UsableCapacity | null {
+  const [currentShares, finalShares] = [sumShares(layout, 'old'), sumShares(layout, 'new')];
+  let limit: { readonly bytes: number; readonly name: string } | null = null;
+  let storedBytes = 0;
+  let storedShare = 0;
+  for (const { nodeId, name } of layout.members) {
+    const volume = volumes.get(nodeId);
+    if (volume === undefined || volume.totalBytes === 0) continue;
+    storedBytes += volume.storedBytes;
+    storedShare += currentShares.get(nodeId) ?? 0;
+    const roomBytes = Math.max(0, volume.storedBytes + volume.freeBytes - getFullThresholdBytes(volume.totalBytes));
+    const share = finalShares.get(nodeId) ?? 0;
+    if (share > 0 && roomBytes / share < (limit?.bytes ?? Infinity)) limit = { bytes: roomBytes / share, name };
+  }
+  if (limit === null) return null;
+  const totalBytes = Math.floor(limit.bytes);
+  const usedBytes = storedShare === 0 ? 0 : Math.round(storedBytes / storedShare);
+  return { totalBytes, freeBytes: Math.max(0, totalBytes - usedBytes), limitedBy: limit.name };
+}
+
+/** Suggests weights if the volumes differ so much from them that some nodes fill long before the others. */
+export function listWeightWarnings(layout: Layout, volumes: ReadonlyMap<NodeId, VolumeUsage>): string[] {
+  // If every node stores everything, weights have no effect.
+  if (layout.members.length <= layout.replicas) return [];
+  const ratios = layout.members
+    .map(({ nodeId, weight }) => (volumes.get(nodeId)?.totalBytes ?? 0) / weight)
+    .filter((ratio) => ratio > 0);
+  if (Math.max(...ratios) < MAX_SIZE_TO_WEIGHT_SPREAD * Math.min(...ratios)) return [];
+  return ['The node weights do not match the volume sizes. Run "dht topology weights --auto --dry-run".'];
+}
+
+/** Returns the fraction of the ring that each member replicates before (`old`) or after (`new`) the rebalance. */
+export function sumShares(layout: Layout, set: 'old' | 'new'): ReadonlyMap<NodeId, number> {
+  const shares = new Map<NodeId, number>();
+  for (const sets of getAllReplicaSets(layout))
+    for (const nodeId of sets[set]) shares.set(nodeId, (shares.get(nodeId) ?? 0) + getRangeShare(sets, layout.keyBits));
+  return shares;
+}
