@@ -39,7 +39,7 @@ cluster:
   existingSecret: ""
   # -- Replicas per object, capped at the number of nodes. For an existing cluster, run `dht topology replicas` first.
   replicationFactor: 3
-  # -- Weight with which a node joins: a number, or `auto` for the size of its volume in GiB. Empty means 1.
+  # -- Weight with which a node joins: a number, or `auto` for the usable GiB of its volume. Empty means 1.
   weight: ""
   # -- Tokens (virtual nodes) per node on the hash ring.
   tokens: 16

@@ -191,7 +191,7 @@ export const topologyBody = z
     weights: z
       .record(z.string(), z.union([z.number().min(MIN_WEIGHT).max(MAX_WEIGHT), z.literal('auto')]))
       .optional()
-      .describe('By member (host:port). "auto" is the size of the volume in GiB.'),
+      .describe('By member (host:port). "auto" is the usable GiB of the volume.'),
     dryRun: z.boolean().default(false),
     acceptFewerReplicas: z.boolean().default(false).describe('Required to lower the replication factor.'),
   })

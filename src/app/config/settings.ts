@@ -150,7 +150,7 @@ export const settingsSchema = z.object({
   }),
   weight: setting(WEIGHT, 1, {
     help:
-      'Capacity of this node relative to the others; auto is the size of its volume in GiB. Applies only when the ' +
+      'Capacity of this node relative to the others; auto is the usable GiB of its volume. Applies only when the ' +
       'node joins; change it later with "dht topology weights".',
   }),
   outAfter: setting(seconds(0, MONTH_SECONDS), 600, {

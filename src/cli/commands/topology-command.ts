@@ -51,7 +51,7 @@ export function registerTopologyCommands(program: Command, context: CommandConte
     .action((replicationFactor: number, options: ChangeOptions) => change(context, { replicationFactor }, options));
   addCommand('weights', 'set the relative capacities of nodes')
     .argument('[weights...]', 'HOST:PORT=WEIGHT')
-    .option('--auto', 'weight all other nodes by the size of their volumes in GiB')
+    .option('--auto', 'weight all other nodes by the usable GiB of their volumes')
     .action(async (assignments: string[], options: ChangeOptions) =>
       change(context, { weights: await resolveWeights(context, assignments, options) }, options),
     );

@@ -44,6 +44,14 @@ export function getFullThresholdBytes(total: number): number {
   return Math.min(freeFraction * total, freeMax.bytes);
 }
 
+/** Free space (one log segment) that bodies may not use, so that deletes and Paxos promises can still be logged. */
+export const RESERVE_BYTES = 64 * 1024 * 1024;
+
+/** Returns the bytes of a volume that uploads cannot use. */
+export function getUnusableBytes(total: number): number {
+  return Math.max(getFullThresholdBytes(total), RESERVE_BYTES);
+}
+
 /** Returns the level for the given usage. A `total` of 0 means unlimited. */
 export function computeSpaceLevel(
   resource: VolumeResource,

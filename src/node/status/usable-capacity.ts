@@ -4,7 +4,8 @@ import { getRangeShare } from '../../cluster/ring/shares.ts';
 import type { RingJson } from '../../common/domain/api-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { getFullThresholdBytes } from '../../common/domain/space-level.ts';
+import { getUnusableBytes } from '../../common/domain/space-level.ts';
+import { getVolumeWeight } from '../../common/domain/topology.ts';
 
 const MAX_SIZE_TO_WEIGHT_SPREAD = 1.5;
 
@@ -37,7 +38,7 @@ export function computeUsableCapacity(
     if (volume === undefined || volume.totalBytes === 0) continue;
     storedBytes += volume.storedBytes;
     storedShare += currentShares.get(nodeId) ?? 0;
-    const roomBytes = Math.max(0, volume.storedBytes + volume.freeBytes - getFullThresholdBytes(volume.totalBytes));
+    const roomBytes = Math.max(0, volume.storedBytes + volume.freeBytes - getUnusableBytes(volume.totalBytes));
     const share = finalShares.get(nodeId) ?? 0;
     if (share > 0 && roomBytes / share < (limit?.bytes ?? Infinity)) limit = { bytes: roomBytes / share, name };
   }
@@ -51,9 +52,10 @@ export function computeUsableCapacity(
 export function listWeightWarnings(layout: Layout, volumes: ReadonlyMap<NodeId, VolumeUsage>): string[] {
   // If every node stores everything, weights have no effect.
   if (layout.members.length <= layout.replicas) return [];
-  const ratios = layout.members
-    .map(({ nodeId, weight }) => (volumes.get(nodeId)?.totalBytes ?? 0) / weight)
-    .filter((ratio) => ratio > 0);
+  const ratios = layout.members.flatMap(({ nodeId, weight }) => {
+    const totalBytes = volumes.get(nodeId)?.totalBytes ?? 0;
+    return totalBytes === 0 ? [] : [getVolumeWeight(totalBytes) / weight];
+  });
   if (Math.max(...ratios) < MAX_SIZE_TO_WEIGHT_SPREAD * Math.min(...ratios)) return [];
   return ['The node weights do not match the volume sizes. Run "dht topology weights --auto --dry-run".'];
 }

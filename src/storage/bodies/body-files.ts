@@ -13,6 +13,7 @@
  *
  * Source: protocol#body-files, R6, R7.
  */
+import { RESERVE_BYTES } from '../../common/domain/space-level.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -60,8 +61,6 @@ export interface BodyFilesOptions {
 
 /** Maximum concurrent writers, each using two file descriptors. Additional writers get `busy`. */
 const MAX_WRITERS = 512;
-/** Free space (one log segment) that bodies may not use, so that deletes and Paxos promises can still be logged. */
-const RESERVE_BYTES = 64 * 1024 * 1024;
 /** Inodes reserved for log segments, checkpoints and files created at startup. */
 const RESERVE_INODES = 16;
 

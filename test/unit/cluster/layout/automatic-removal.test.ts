@@ -54,6 +54,11 @@ const getBlockReason = (layout: Layout, input: RemovalInput, options = OPTIONS):
 };
 
 describe('automatic removal of a down member', () => {
+  test('is due for two members at once only if the replication factor tolerates two failures', () => {
+    const input = buildOutageInput([1, 2]);
+    expect([3, 5].map((replicas) => countDueRemovals(createLayout(7, replicas), input))).toEqual([0, 2]);
+  });
+
   test('is due after outAfterMs of downtime, if this node has itself observed at least minObservedDownMs of it', () => {
     expect(findMembersDueForRemoval(createLayout(4), buildOutageInput([1]), OPTIONS)).toEqual(new Set([memberId(1)]));
     expect(

@@ -1,15 +1,17 @@
 import { expect, test } from '@jest/globals';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { getVolumeWeight } from '../../../../src/common/domain/topology.ts';
 import { computeUsableCapacity, listWeightWarnings } from '../../../../src/node/status/usable-capacity.ts';
 import { bootstrap, buildNodes } from '../../cluster/ring/weights-fixture.ts';
 
+const MIB = 2 ** 20;
 const SIZES = [2000, 2000, 2000, 150, 150];
 
-function buildVolumes(sizes: readonly number[], storedBytes = 0) {
+function buildVolumes(sizes: readonly number[], storedMib = 0) {
   return new Map(
-    buildNodes(0, sizes).map(({ nodeId, weight: totalBytes }) => [
+    buildNodes(0, sizes).map(({ nodeId, weight: mib }) => [
       nodeId,
-      { totalBytes, freeBytes: totalBytes - storedBytes, storedBytes },
+      { totalBytes: mib * MIB, freeBytes: (mib - storedMib) * MIB, storedBytes: storedMib * MIB },
     ]),
   );
 }
@@ -18,16 +20,24 @@ const getTotal = (layout: Layout): number => computeUsableCapacity(layout, build
 
 test('with a replica on every node, the smallest volume up to its watermark is the limit', () => {
   expect(computeUsableCapacity(bootstrap(buildNodes(0, [1, 1, 1])), buildVolumes([5000, 1000, 5000], 100))).toEqual({
-    totalBytes: 920,
-    freeBytes: 820,
+    totalBytes: 920 * MIB,
+    freeBytes: 820 * MIB,
     limitedBy: 'node-1.cluster-0:7400',
   });
 });
 
 test('weights make unequal volumes usable, and their absence is a warning', () => {
-  const [equal, weighted] = [bootstrap(buildNodes(0, [1, 1, 1, 1, 1])), bootstrap(buildNodes(0, SIZES))];
-  expect(getTotal(equal)).toBeLessThan(250);
-  expect(getTotal(weighted)).toBeGreaterThan(1700);
+  const [equal, weighted] = [
+    bootstrap(buildNodes(0, [1, 1, 1, 1, 1])),
+    bootstrap(
+      buildNodes(
+        0,
+        SIZES.map((mib) => getVolumeWeight(mib * MIB)),
+      ),
+    ),
+  ];
+  expect(getTotal(equal)).toBeLessThan(150 * MIB);
+  expect(getTotal(weighted)).toBeGreaterThan(1600 * MIB);
   expect([equal, weighted].map((layout) => listWeightWarnings(layout, buildVolumes(SIZES)).length)).toEqual([1, 0]);
 });
 
