@@ -8,7 +8,8 @@ import { createCaseRun, seedToTopologyCase } from '../harness/swarm-run.ts';
 import { runOnNodes } from './run-scenario.ts';
 
 /** The release suites set TOPOLOGY_SEEDS. */
-const SEEDS = Array.from({ length: Number(process.env['TOPOLOGY_SEEDS'] ?? 1) }, (_, i) => i + 1);
+const SEED_COUNT = process.env['TOPOLOGY_SEEDS'];
+const SEEDS = SEED_COUNT === undefined ? [2] : Array.from({ length: Number(SEED_COUNT) }, (_, i) => i + 1);
 const KEYS = Array.from({ length: 10 }, (_, i) => `file ${i}`);
 
 type Steps = (scenario: Scenario, service: NodeService, node: SimNode) => Promise<void>;
