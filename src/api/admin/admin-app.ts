@@ -130,9 +130,16 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   return app;
 }
 
+/** Lets `dht status` show what a node that has not started is waiting for, such as the members of a restore. */
+function rejectIfWaiting({ waitReason }: AdminDeps): null {
+  const reason = waitReason();
+  if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', `The node is starting: ${reason}.`);
+  return null;
+}
+
 function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const { requestIds, access, platform } = deps;
-  const jsonHandler = jsonMiddleware(requestIds, deps.node);
+  const jsonHandler = jsonMiddleware(requestIds, () => deps.node() ?? rejectIfWaiting(deps));
   const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
   const requireViewer = requireRole('see', deps);
   const streams = new EventStreams(deps.clock);
