@@ -52,6 +52,9 @@ const SLOW_TESTS = [
   'test/unit/model/objects/listing-costs.test.ts',
 ];
 
+/** Part of `npm run test:release`, not of CI. */
+const KUBE_RESTORE_TEST = 'test/deploy/kube/snapshot-restore.kube.ts';
+
 const SUITES = {
   fast: { files: ['test/**/*.test.ts'], excluded: SLOW_TESTS },
   slow: { files: SLOW_TESTS },
@@ -59,7 +62,8 @@ const SUITES = {
   clients: { files: ['test/**/*.clients.ts'], isSerial: true, testTimeout: 600_000 },
   browser: { files: ['test/**/*.browser.ts'], isSerial: true, testTimeout: 120_000 },
   k6: { files: ['test/**/*.k6.ts'], testTimeout: 180_000 },
-  kube: { files: ['test/**/*.kube.ts'], isSerial: true, testTimeout: 600_000 },
+  kube: { files: ['test/**/*.kube.ts'], excluded: [KUBE_RESTORE_TEST], isSerial: true, testTimeout: 600_000 },
+  'kube-restore': { files: [KUBE_RESTORE_TEST], isSerial: true, testTimeout: 600_000 },
 };
 
 const SWC_OPTIONS = {

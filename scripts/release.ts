@@ -95,6 +95,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
     checkPrerequisites: () => (['aws', 'mc', 'minio'] as const).forEach(requireProgram),
     commands: [['test/e2e/drill/main.ts']],
   },
+  'kube-restore': {
+    description: 'restores volume snapshots with the chart; needs Helm, kubectl, a cluster and DHT_TEST_IMAGE',
+    checkPrerequisites: () => {
+      requireCommand('helm', 'version');
+      requireCommand('kubectl', 'version', '--client');
+    },
+    commands: [[...JEST, '--selectProjects', 'kube-restore']],
+  },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',
     commands: [['test/e2e/demo/real.ts']],

@@ -26,16 +26,14 @@ import { Violation } from './key-checker.ts';
 import { RestoreWorkload } from './restore-workload.ts';
 import { createCluster } from './s3-cluster-run.ts';
 
-/** `reconciliation` and `flag` omit that part of the procedure, for tests that expect a violation. */
-export type Omission = 'none' | 'reconciliation' | 'flag';
-
 const TIMEOUT_MS = 60_000;
 /** A part in another partition than its upload stays if no snapshot has that upload. */
 const SPREAD_PART = /#[0-9a-f]\0/;
 
-export async function runRestoreSimulation(seed: number, omission: Omission = 'none'): Promise<SeedReport> {
+/** @param reconciles - False omits the reconciliation of objects, for a test that expects a violation. */
+export async function runRestoreSimulation(seed: number, reconciles = true): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
-  const run = new RestoreRun(sim, omission);
+  const run = new RestoreRun(sim, reconciles);
   const { violations } = await sim.run(() =>
     run.main().catch((error: unknown) => {
       if (!(error instanceof Violation)) throw error;
@@ -48,7 +46,7 @@ export async function runRestoreSimulation(seed: number, omission: Omission = 'n
 class RestoreRun {
   readonly counts = { versions: 0, droppedVersions: 0, crashes: 0, joins: 0, missingSnapshots: 0 };
   readonly #sim: Simulation;
-  readonly #omission: Omission;
+  readonly #reconciles: boolean;
   readonly #random: SimRandom;
   readonly #network: SimNetwork;
   readonly #cluster: SimCluster;
@@ -58,9 +56,9 @@ class RestoreRun {
   /** Null while the node awaits the reconciliation. */
   readonly #models = new Map<DhtNode, ObjectModel | null>();
 
-  constructor(sim: Simulation, omission: Omission) {
+  constructor(sim: Simulation, reconciles: boolean) {
     this.#sim = sim;
-    this.#omission = omission;
+    this.#reconciles = reconciles;
     this.#random = sim.random.fork('faults');
     this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
     this.#cluster = createCluster(sim, this.#network);
@@ -127,7 +125,7 @@ class RestoreRun {
     this.counts.missingSnapshots = missing.length;
     for (const [node, snapshot] of snapshots) {
       const volume = missing.includes(node) ? { directories: [], files: [] } : snapshot;
-      node.restoreBackup(volume, this.#omission === 'flag' ? undefined : restore);
+      node.restoreBackup(volume, restore);
     }
     for (const node of nodes) {
       node.start();
@@ -135,7 +133,10 @@ class RestoreRun {
     }
     for (const crashes = pick(random, [0, 2, 6]); this.counts.crashes < crashes; this.counts.crashes++) {
       const node = pick(random, nodes);
-      await this.#sim.waitUntil(() => this.#listModels().length < 0, between(random, 0, 700), 10);
+      await this.#sim.clock.sleep(between(random, 0, 700));
+      // Starts the reconciliation on nodes that have merged, so that the crash can interrupt it.
+      this.#listModels();
+      await this.#sim.clock.sleep(between(random, 0, 100));
       node.crash();
       node.start();
     }
@@ -183,7 +184,7 @@ class RestoreRun {
     const log = new SimLog((_, text) => (this.counts.droppedVersions += Number(text.startsWith('Dropped'))), {});
     if (restore !== null) {
       const isResponsible = (): boolean => localReplica.getRank(SYSTEM_POSITION) === 0;
-      if (this.#omission !== 'reconciliation')
+      if (this.#reconciles)
         await reconcileSnapshots({ registers, restore, isResponsible, onProgress: () => undefined, clock, log });
       await node.finishRestore();
     }

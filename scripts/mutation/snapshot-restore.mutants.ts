@@ -1,0 +1,32 @@
+/** Mutants for the restore from snapshots. Each entry is [the injected bug, the original code, its replacement]. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const MODEL_TESTS = ['test/unit/model/restore/reconciliation.test.ts'];
+const CLUSTER_TESTS = ['test/simulation/cluster/snapshot-restore.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/model/restore/version-plan.ts', MODEL_TESTS, [
+    ['salvaged heads are not archived', '[...rows, ...salvaged]', '[...rows]'],
+    ['a stale head resurrects a version', '!stored.has(version) && !newer.isRecent', 'false'],
+    ['destroyed versions stay', 'newer.prev === null || version.seq > newer.prev', 'version.seq >= newer.seq'],
+    ['a replaced value is not restored', '? [replaced, ...kept]', '? kept'],
+  ]),
+  ...createMutants('src/model/restore/key-reconciler.ts', MODEL_TESTS, [
+    ['old damage is deleted', "(!isRecent && origin !== 'salvage') ||", ''],
+    ['missing parts go unnoticed', 'return missing.size === 0;', 'return true;'],
+    ['references are not recounted', "row.state !== 'attached' || row.refs !== next.refs", "row.state === 'open'"],
+    ['a paused run deletes new rows', 'if (!(await this.#key.isHeadUnchanged(snapshot)))', 'if (false)'],
+  ]),
+  ...createMutants('src/kv/repair/snapshot-merge.ts', CLUSTER_TESTS, [
+    ['replaced heads are lost', 'await this.#salvage(fetched);', ''],
+  ]),
+  ...createMutants('src/storage/node-state.ts', CLUSTER_TESTS, [
+    ['log positions survive a restore', 'this.#peers.clear();', ';'],
+  ]),
+  ...createMutants('src/node/lifecycle/snapshot-restore.ts', CLUSTER_TESTS, [
+    ['the flag excuses a later rollback', "stage === 'merged' || !this.#isAnyMemberRunning()", 'true'],
+  ]),
+  ...createMutants('src/node/lifecycle/dht-node.ts', CLUSTER_TESTS, [
+    ['a rolled-back node discards its data at once', 'loss === null || loss.isRolledBack', 'loss === null'],
+  ]),
+];
