@@ -9,6 +9,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
+import { inheritRecoveries } from './lineage.ts';
 
 /** The attributes that follow a node's settings on every start. */
 export type MemberLocation = Pick<LayoutMember, 'advertise' | 'zone' | 'machine'>;
@@ -59,7 +60,9 @@ export function applyUpdate(layout: Layout, requested: LayoutUpdate): Layout | n
     ...update.locations.find(({ nodeId }) => nodeId === member.nodeId),
     ...update.weights.find(({ nodeId }) => nodeId === member.nodeId),
   }));
-  const next = { ...layout, epoch: layout.epoch + 1, replicas: update.replicas ?? layout.replicas, members };
+  const recoveries = inheritRecoveries(layout, members);
+  const replicas = update.replicas ?? layout.replicas;
+  const next = { ...layout, epoch: layout.epoch + 1, replicas, members, recoveries };
   const hasNewDomain = members.some(
     ({ zone, machine }, i) => zone !== layout.members[i]?.zone || machine !== layout.members[i].machine,
   );

@@ -14,7 +14,7 @@
  * Rejected alternative: a new clusterId per recovery. A node that was offline during the recovery would then mistake
  * its own cluster for a foreign cluster.
  */
-import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember, RecoveryRecord } from '../../common/domain/layout.ts';
 
 /**
  * A layout counts as its own ancestor. `recovered`: a descendant through a forced recovery instead of consensus.
@@ -38,6 +38,21 @@ export function compareLineage(incoming: Layout, current: Layout): LayoutLineage
 /** Whether this layout was created directly by a forced recovery. */
 export function isRecoveryLayout(layout: Layout): boolean {
   return layout.recoveries.at(-1)?.epoch === layout.epoch;
+}
+
+/**
+ * Returns the recovery history for a successor of `layout` with these members. If none of them has kept its address,
+ * the cluster may be a copy whose original still runs at the addresses of the lost members, so those are dropped and no
+ * longer polled (fork-detector.ts). Source: protocol#address-changes.
+ */
+export function inheritRecoveries(
+  layout: Pick<Layout, 'members' | 'recoveries'>,
+  members: readonly LayoutMember[],
+): readonly RecoveryRecord[] {
+  const previous = new Map(layout.members.map(({ nodeId, advertise }) => [nodeId, advertise]));
+  if (members.some(({ nodeId, advertise }) => advertise !== '' && advertise === previous.get(nodeId)))
+    return layout.recoveries;
+  return layout.recoveries.map((record) => ({ ...record, lost: [] }));
 }
 
 function isSameRecovery(a: RecoveryRecord | undefined, b: RecoveryRecord | undefined): boolean {

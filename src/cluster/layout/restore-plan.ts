@@ -15,6 +15,7 @@ import { findReplicaSets } from '../ring/placement.ts';
 import { compareByNodeId } from './initial-layout.ts';
 import { computeInitialRanges } from './layout-ranges.ts';
 import { compareLineage } from './lineage.ts';
+import { inheritRecoveries } from './lineage.ts';
 import { chooseInitialVoters } from './voter-selection.ts';
 
 /** What a node reports about its snapshot. */
@@ -83,6 +84,7 @@ export function buildRestoreLayout(plan: RestorePlan, id: string, epoch: number)
   const { members, skipped, firstSnapshotMs: atMs } = plan;
   const { restoresSystemRecords: _, ...newest } = plan.newest;
   const lost = skipped.map(({ advertise }) => advertise);
+  const record = { epoch, fromEpoch: newest.epoch, atMs, by: formatRestoreAuthor(id), lost };
   return {
     ...newest,
     epoch,
@@ -90,7 +92,7 @@ export function buildRestoreLayout(plan: RestorePlan, id: string, epoch: number)
     members,
     voters: chooseInitialVoters(members, newest.replicas),
     ranges: computeInitialRanges(members, newest),
-    recoveries: [...newest.recoveries, { epoch, fromEpoch: newest.epoch, atMs, by: formatRestoreAuthor(id), lost }],
+    recoveries: inheritRecoveries({ ...newest, recoveries: [...newest.recoveries, record] }, members),
   };
 }
 

@@ -59,7 +59,7 @@ export interface RecoveryRecord {
   readonly atMs: number;
   /** Name of the coordinating node, or the ID of a restore from snapshots (restore.ts). */
   readonly by: string;
-  /** Advertised addresses of the removed members. */
+  /** Advertised addresses of the removed members. Cleared when the whole cluster changes its addresses. */
   readonly lost: readonly string[];
   /** Fraction of the ring that had no surviving replica. Absent if none, or if release 0.2 ran the recovery. */
   readonly lostShare?: number;

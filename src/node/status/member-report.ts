@@ -76,9 +76,10 @@ export function listRecoveryWarnings(layout: Layout, fork: ClusterFork | null): 
     const { lostShare } = recovery;
     const loss =
       lostShare === undefined ? '' : ` No replica survived for ${(lostShare * 100).toFixed(2)}% of the key space.`;
+    const removed = recovery.lost.filter((address) => address !== '').join(', ') || 'the lost members';
     warnings.push(
       `This cluster was recovered with possible data loss at ${new Date(recovery.atMs).toISOString()} by ` +
-        `${recovery.by}, which removed ${recovery.lost.join(', ')} (epoch ${recovery.fromEpoch} to ${recovery.epoch}).${loss}`,
+        `${recovery.by}, which removed ${removed} (epoch ${recovery.fromEpoch} to ${recovery.epoch}).${loss}`,
     );
   }
   if (fork !== null) {
