@@ -46,20 +46,25 @@ export class AddressBook {
   readonly #contacts = new Map<NodeId, Contact>();
   /** The member addresses at startup, for as long as this node may be a copy. */
   #avoided: ReadonlySet<string> = new Set();
+  /** Whether the node had moved at startup. Decides for as long as the layout does not list it. */
+  readonly #hadMoved: boolean;
   #isCopy = false;
   #index: { readonly layout: Layout | null; readonly addresses: ReadonlyMap<NodeId, string> } | null = null;
 
   constructor(deps: AddressBookDeps, seeds: readonly string[]) {
     this.#deps = deps;
     this.#seeds = new Set(seeds);
-    this.previousAddress = (this.hasMoved && this.#layoutAddresses.get(deps.self.nodeId)) || null;
+    const listed = this.#layoutAddresses.get(deps.self.nodeId);
+    this.#hadMoved = listed === undefined ? this.#hasOnlyUnlistedSeeds() : listed !== deps.self.advertise;
+    this.previousAddress = (this.#hadMoved && listed) || null;
     if (this.previousAddress !== null) this.#avoided = new Set(this.#layoutAddresses.values());
   }
 
-  /** Whether the layout lists this node under another address. */
+  /** Whether the layout lists this node under another address, or the node was removed and may have moved. */
   get hasMoved(): boolean {
     const { nodeId, advertise } = this.#deps.self;
-    return (this.#layoutAddresses.get(nodeId) ?? advertise) !== advertise;
+    const listed = this.#layoutAddresses.get(nodeId);
+    return listed === undefined ? this.#hadMoved : listed !== advertise;
   }
 
   /** Whether another process with this node's ID has answered at `previousAddress`. */
@@ -159,6 +164,12 @@ export class AddressBook {
   /** Records that the node at `dialed` rejected this node's HELLO. */
   recordRejection(dialed: string | null, { code }: HelloRejection): void {
     if (code === 'DHT_ERR_PEER_DUPLICATE' && dialed !== null && dialed === this.previousAddress) this.#isCopy = true;
+  }
+
+  /** A removed node has no previous address to compare with, so seeds outside its layout are the sign of a move. */
+  #hasOnlyUnlistedSeeds(): boolean {
+    const addresses = [...this.#layoutAddresses.values()];
+    return addresses.length > 0 && this.seeds.length > 0 && !addresses.some((address) => this.#seeds.has(address));
   }
 
   get #layoutAddresses(): ReadonlyMap<NodeId, string> {

@@ -3,6 +3,7 @@ import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import type { NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { buildPut } from '../../support/builders.ts';
 import { restoreSnapshot } from '../../support/disk-snapshot.ts';
 import { SEGMENT_SUFFIX } from '../harness/sim-disk.ts';
@@ -10,6 +11,14 @@ import { LOG_CORRUPTION_OFFSET } from '../harness/sim-node.ts';
 import { MachineCluster, type Machine } from './machine-cluster.ts';
 
 const KEYS = Array.from({ length: 8 }, (_, i) => `key ${i}`);
+/** Shortens the waits for a stopped member to count as down, and between polls of lost members. */
+const SHORT_WAITS: Partial<NodeOptions> = {
+  tuning: {
+    ...NODE_TUNING,
+    store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20 },
+    membership: { ...NODE_TUNING.membership, restartGraceMs: 1_000, minObservedDownMs: 500, splitBrainPollMs: 300 },
+  },
+};
 
 /** Node `id` is named `node-<id>:7400`, wherever it runs. */
 class TestCluster extends MachineCluster {
@@ -54,6 +63,12 @@ class TestCluster extends MachineCluster {
     const nodes = await this.runAll(ids, 'old');
     await this.settle(nodes);
     return nodes;
+  }
+
+  /** Makes `survivor` the only member. */
+  async recover(survivor: DhtNode): Promise<void> {
+    while ((await survivor.recover(true)).kind !== 'recovered') await this.sim.clock.sleep(1_000);
+    await this.settle([survivor]);
   }
 
   corruptLog(id: string): void {
@@ -249,6 +264,7 @@ describe('a copy of a running cluster', () => {
       originals.map(() => ['serving', epoch]),
     );
     await cluster.expectBodies(originals, 'before');
+    expect(cluster.logLines.join()).not.toContain('Cluster fork detected');
   }
 
   scenario('runs as a separate cluster, even if the seeds include the original', async (cluster) => {
@@ -299,6 +315,52 @@ describe('a copy of a running cluster', () => {
     expect(cluster.logLines.join()).toContain('rejoining as a new member');
     await expectUndisturbed(cluster, originals, epoch);
   });
+
+  scenario('does not poll the original for the members that its own recovery removed', async (cluster) => {
+    cluster.options = SHORT_WAITS;
+    const originals = await copyCluster(cluster);
+    const { epoch } = at(originals, 0).view();
+    await cluster.recover(await cluster.run("a'", 'new-a'));
+    await cluster.stop([at(originals, 2)]);
+    await cluster.run('d', 'new-d', ['new-a']);
+    await expectUndisturbed(cluster, originals.slice(0, 2), epoch);
+  });
+
+  scenario('does not poll the addresses that the original reused after a recovery', async (cluster) => {
+    cluster.options = SHORT_WAITS;
+    const [a, ...lost] = await cluster.bootstrap(ABC);
+    await cluster.stop(lost);
+    await cluster.recover(assertDefined(a, 'a'));
+    await cluster.copyDisks(['a']);
+    const originals = [assertDefined(a, 'a'), await cluster.run('x', 'old-b', ['old-a'])];
+    await cluster.settle(originals);
+    const { epoch } = at(originals, 0).view();
+    await cluster.settle([await cluster.run("a'", 'new-a'), await cluster.run('d', 'new-d', ['new-a'])]);
+    await expectUndisturbed(cluster, originals, epoch);
+  });
+
+  for (const knowsOfRemoval of [false, true])
+    scenario(`takes back a removed node that ${knowsOfRemoval ? 'knows' : 'is unaware'} of it`, async (cluster) => {
+      cluster.options = { ...SHORT_WAITS, outAfterMs: 1_000 };
+      const nodes = await cluster.bootstrap([...ABC, 'd']);
+      const originals = nodes.slice(0, 3);
+      await cluster.stop(nodes.slice(3));
+      await cluster.settle(originals);
+      cluster.options = {};
+      const { epoch } = at(originals, 0).view();
+      if (knowsOfRemoval) {
+        const removed = await cluster.run('d', 'old-d');
+        await cluster.sim.waitUntil(() => removed.store.layout()?.epoch === epoch, 10_000, 0.1);
+        cluster.network.partition(['old-d:7400'], ['old-a:7400', 'old-b:7400', 'old-c:7400']);
+        await cluster.stop([removed]);
+      }
+      await cluster.copyDisks([...ABC, 'd']);
+      const copies = await cluster.runAll(["a'", "d'"], 'new', ['new-a']);
+      await cluster.sim.clock.sleep(2_000);
+      expect(at(originals, 0).view().epoch).toBe(epoch);
+      await cluster.expectReconnected([...copies, ...(await cluster.runAll(["b'", "c'"], 'new', ['new-a']))]);
+      await expectUndisturbed(cluster, originals, epoch);
+    });
 
   scenario('does not join the original through outdated seeds', async (cluster) => {
     const originals = await copyCluster(cluster);
