@@ -402,6 +402,21 @@ test('a deep verification finds a changed byte, also beyond the first page of a 
   expect(await verifyDeep(old)).toEqual(['corrupt a', 'corrupt b']);
 });
 
+test('a verification reports a copy that the target serves but does not list, as MinIO does', async () => {
+  for (const key of ['a', 'a/b', 'a/c/d', 'e/f', 'e/g/']) await put(old, `/data/${key}`);
+  await replicate(old);
+  intercept = async (request) => {
+    const response = await http.send(request);
+    if (!request.url.includes('list-type')) return response;
+    // Only a prefix that is longer than the hiding object's own reveals the keys below it.
+    const isHidden = !request.url.includes('prefix=a%2Fc');
+    const entries = /<Contents><Key>a(?:\/|%2F).*?<\/Contents>/g;
+    const text = String(response.body).replace(entries, '').replace('<IsTruncated>true', '<IsTruncated>false');
+    return isHidden ? { ...response, body: Buffer.from(text) } : response;
+  };
+  expect(await verifyDeep(old)).toEqual(['unlisted a/b', 'unlisted a/c/d']);
+});
+
 function restartKeyring({ store: { documents } }: S3Gateway, secret: string): Keyring {
   return new Keyring({ documents, random, wrappingKeys: () => [deriveWrappingKey(Buffer.from(secret))] });
 }

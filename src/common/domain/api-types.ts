@@ -77,7 +77,7 @@ export type TargetListJson = InferJson<typeof targetListSchema>;
 
 const replicationDifferenceSchema = z.object({
   key: string,
-  kind: z.enum(['missing', 'outdated', 'corrupt', 'not-replicable', 'not-deleted', 'foreign']),
+  kind: z.enum(['missing', 'outdated', 'corrupt', 'unlisted', 'not-replicable', 'not-deleted', 'foreign']),
 });
 export type ReplicationDifferenceJson = InferJson<typeof replicationDifferenceSchema>;
 

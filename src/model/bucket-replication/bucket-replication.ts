@@ -163,7 +163,7 @@ export class BucketReplication {
       throw new DhtError('DHT_ERR_NOT_FOUND', `The replication of ${name} is held. See "dht replication resume".`);
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
-    return await comparePage(this.#comparison, bucket, cursor, isDeep).catch(rethrowReadError);
+    return await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(rethrowReadError);
   }
 
   /**

@@ -29,6 +29,7 @@ export interface ComparisonPage {
 interface Comparison extends ComparisonDeps {
   readonly client: TargetClient;
   readonly bucket: ReplicatedBucket;
+  readonly isListed: ((key: string) => Promise<boolean>) | null;
 }
 
 type Finding = ReplicationDifferenceJson | null;
@@ -42,22 +43,23 @@ const CURSOR = /^(source|target)(?:@([\da-f]+)\+(\d{1,15}))?:(.*)$/s;
 
 /**
  * @param cursor - Null for the first page.
- * @param isDeep - Also compares the bytes of each object.
+ * @param depth - "listing" also checks that a restore would find each copy, and "bytes" compares its bytes too.
  * @throws TargetError, or DhtError if the cursor is invalid or the source cannot be read.
  */
 export async function comparePage(
   deps: ComparisonDeps,
   bucket: ReplicatedBucket,
   cursor: string | null,
-  isDeep = false,
+  depth: 'metadata' | 'listing' | 'bytes' = 'metadata',
 ): Promise<ComparisonPage> {
   const [, side, seq = '', offset = '0', position = ''] = CURSOR.exec(cursor ?? 'source:') ?? [];
   if (side === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Expected the cursor of a previous page.');
   const client = await deps.targets.connect(bucket.replication.destination);
   if (side === 'target') return await compareTargetPage(deps, client, bucket, position || null);
   const { objects, next } = await listSourcePage(deps, bucket, position);
-  const comparison = { ...deps, client, bucket };
-  if (!isDeep) {
+  const isListed = depth === 'metadata' ? null : createListingCheck(client, position);
+  const comparison = { ...deps, client, bucket, isListed };
+  if (depth !== 'bytes') {
     const differences = await collect(objects, (object) => compareObject(comparison, object, null));
     return { objects: objects.length, differences, cursor: next };
   }
@@ -115,6 +117,7 @@ async function compareObject(comparison: Comparison, object: ListedKey, range: B
   const copy = await comparison.client.headObject(key);
   if (copy === null) return { key, kind: 'missing' };
   if (!isCurrentCopy(copy, comparison.bucket, version)) return { key, kind: 'outdated' };
+  if ((await comparison.isListed?.(key)) === false) return { key, kind: 'unlisted' };
   if (range === null) return null;
   return await compareBytes(comparison, object, copy.get('etag') ?? '', range).catch((error: unknown): Finding => {
     if (error instanceof ModelError && error.code === 'KmsKeyDisabled') return { key, kind: 'not-replicable' };
@@ -122,6 +125,29 @@ async function compareObject(comparison: Comparison, object: ListedKey, range: B
       return { key, kind: 'outdated' };
     throw error;
   });
+}
+
+/**
+ * MinIO serves the key "a/b", but omits it from listings if there is also an object "a". A restore would miss it.
+ *
+ * @param afterKey - Precedes the keys to check. One listing from there usually covers them all.
+ */
+function createListingCheck(client: TargetClient, afterKey: string): (key: string) => Promise<boolean> {
+  let page: ReturnType<TargetClient['listObjects']> | undefined;
+  const byPrefix = new Map<string, ReturnType<TargetClient['listObjects']>>();
+  return async (key) => {
+    if (!key.includes('/')) return true;
+    page ??= client.listObjects(null, 2 * PAGE_SIZE, afterKey === '' ? {} : { 'start-after': afterKey });
+    if ((await page).objects.some((object) => object.key === key)) return true;
+    for (const { index } of key.matchAll(/\//g)) {
+      const prefix = key.slice(0, index + 1);
+      const listing = byPrefix.get(prefix) ?? client.listObjects(null, 1, { prefix });
+      byPrefix.set(prefix, listing);
+      const { objects, next } = await listing;
+      if (objects.length === 0 && next === null) return false;
+    }
+    return true;
+  };
 }
 
 async function compareBytes(

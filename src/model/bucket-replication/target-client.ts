@@ -147,11 +147,13 @@ export class TargetClient {
   async listObjects(
     token: string | null,
     limit: number,
+    filter: { readonly prefix?: string; readonly 'start-after'?: string } = {},
   ): Promise<{ objects: { key: string; size: number }[]; next: string | null }> {
     const query = {
       'list-type': '2',
       'encoding-type': 'url',
       'max-keys': String(limit),
+      ...filter,
       ...(token !== null && { 'continuation-token': token }),
     };
     const root = await this.#sendForXml('ListBucketResult', 'GET', '', { query });
