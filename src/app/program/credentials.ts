@@ -116,6 +116,8 @@ export async function watchTokensFile(
     description: 'gateway tokens',
     paths: [gatewayTokensFile],
     bytesMax: MAX_TOKENS_FILE_BYTES,
+    // A half-written file would permanently revoke the tokens that it lacks.
+    mustSettle: true,
     apply: ([bytes]) => {
       const text = bytes?.toString('utf8') ?? '';
       tokens.current = kubernetesTokens && text.trim() === ANONYMOUS_ACCESS ? null : parseBearerTokens(text);

@@ -5,6 +5,7 @@
  * Related files (a certificate and its key) are applied together, so the old pair stays in use until both have been
  * updated. Each distinct error is logged once.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -20,6 +21,8 @@ export interface WatchedFiles {
   readonly description: string;
   readonly paths: readonly string[];
   readonly bytesMax: number;
+  /** Applies a change only once two consecutive polls agree, for files of which a fragment is valid too. */
+  readonly mustSettle?: boolean;
   /** Applies the contents. If it throws, the previous contents stay in use. */
   readonly apply: (contents: readonly Buffer[]) => void;
 }
@@ -36,12 +39,15 @@ export async function watchFiles(deps: FileReloaderDeps, watched: WatchedFiles):
   const initialContents = await readContents(deps, watched);
   watched.apply(initialContents);
   let appliedContents = initialContents;
+  let polledContents = initialContents;
   let lastLoggedError: string | null = null;
   const reload = async (): Promise<void> => {
     const { description } = watched;
     try {
       const contents = await readContents(deps, watched);
-      if (contents.every((bytes, i) => appliedContents[i]?.equals(bytes) === true)) return;
+      const isSettled = watched.mustSettle !== true || isDeepStrictEqual(contents, polledContents);
+      polledContents = contents;
+      if (!isSettled || isDeepStrictEqual(contents, appliedContents)) return;
       watched.apply(contents);
       appliedContents = contents;
       lastLoggedError = null;
