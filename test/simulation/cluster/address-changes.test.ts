@@ -287,6 +287,17 @@ describe('a copy of a running cluster', () => {
     await expectUndisturbed(cluster, originals.slice(1), epoch);
   });
 
+  scenario('stays separate after --restore-without, once a new node has replaced the missing one', async (cluster) => {
+    const originals = await copyCluster(cluster);
+    const { epoch } = at(originals, 0).view();
+    cluster.options = { restore: { id: 'drill', without: ['node-c:7400'] } };
+    const copies = await cluster.runAll(["a'", "b'"], 'new', ['new-a']);
+    for (const copy of copies) await copy.finishRestore();
+    await cluster.expectReconnected([...copies, await cluster.run('c, empty', 'new-c', ['new-a'])]);
+    await cluster.sim.clock.sleep(10_000);
+    await expectUndisturbed(cluster, originals, epoch);
+  });
+
   scenario('replaces an outdated member without contacting the original', async (cluster) => {
     await cluster.bootstrap(ABC);
     await cluster.copyDisks(['c']);
