@@ -123,7 +123,16 @@ class SnapshotRestore {
     const self = { ...this.#getStatus(), layout: this.#layout };
     const snapshots = [...this.#statuses].filter(([, { id, layout }]) => id === self.id || layout === null);
     const plan = planRestore(self, new Map([...snapshots, [store.nodeId, self]]));
-    if (plan.kind === 'blocked') this.#report(`cannot proceed: ${plan.detail}`);
+    // Removing such a member would discard its snapshot, or split a live cluster.
+    const holder = self.layout.members.find(
+      ({ nodeId, name }) => self.without.includes(name) && this.#statuses.get(nodeId)?.layout,
+    );
+    if (holder !== undefined)
+      this.#report(
+        `cannot proceed: ${holder.name} is in --restore-without, but is running and has data. Remove it from the ` +
+          'list, or stop it',
+      );
+    else if (plan.kind === 'blocked') this.#report(`cannot proceed: ${plan.detail}`);
     else if (plan.kind === 'waiting')
       this.#report(
         `waiting for ${this.#describeMembers(plan.members)}. Start every member with --restore ${self.id}, or ` +

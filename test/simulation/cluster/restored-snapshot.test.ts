@@ -76,3 +76,25 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
   });
   expect(result.violations).toEqual([]);
 });
+
+test.each([
+  ['is running', false],
+  ['has a snapshot', true],
+])('--restore-without cannot remove a member that %s', async (_, isRestoring) => {
+  const cluster = new MachineCluster();
+  const [a, b] = [7400, 7401].map((port) => cluster.createMachine('localhost', port)) as [Machine, Machine];
+  const options = { restore: { id: 'backup', without: ['localhost:7401'] } };
+  const { violations } = await cluster.sim.run(async () => {
+    const nodes = [await cluster.start(a, []), await cluster.start(b, SEEDS)];
+    await cluster.waitUntil('both have joined', () =>
+      nodes.every((node) => node.ring().members.length === 2 && node.ring().phase === 'stable'),
+    );
+    await Promise.all(nodes.map((node) => node.stop()));
+    void cluster.start(b, SEEDS, undefined, isRestoring ? options : {});
+    await cluster.sim.clock.sleep(2_000);
+    const started = cluster.start(a, SEEDS, undefined, options).then(() => 'started');
+    expect(await Promise.race([started, cluster.sim.clock.sleep(5_000).then(() => 'blocked')])).toBe('blocked');
+    expect(cluster.logLines.join()).toContain('localhost:7401 is in --restore-without, but is running and has data');
+  });
+  expect(violations).toEqual([]);
+});
