@@ -190,7 +190,8 @@ export class RemoteBodyReader implements BodyReader {
         if (reply?.hasBody !== false) isMissingEverywhere = false;
         this.#failedReplicas.add(target.nodeId);
       }
-      if (isMissingEverywhere) this.#failureReason = 'the object was replaced or deleted during the read';
+      if (isMissingEverywhere)
+        this.#failureReason = 'the object was replaced or deleted during the read, or is corrupt on every replica';
       else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
         this.#failureReason = 'no replica that holds the object data responded';
       else if (sleeper.isStopped) this.#failureReason = 'the node is shutting down';

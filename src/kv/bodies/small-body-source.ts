@@ -17,6 +17,8 @@ export interface BodySourceDeps {
   readonly clock: Pick<Clock, 'after'>;
   /** Delay before a hedged request goes to the next replica. */
   readonly hedgeDelayMs: number;
+  /** Called for each replica that replies that it lacks the body. */
+  readonly onMissing?: () => void;
 }
 
 /** Returns whether the bytes match the record's size and SHA-256. */
@@ -26,7 +28,7 @@ export function matchesBody(body: RecordBody, bytes: Buffer): boolean {
 
 /** Fetches a body of up to CHUNK_BYTES. Resolves to null if the body is larger or no replica returns it. */
 export function fetchBody(
-  { caller, clock, hedgeDelayMs }: BodySourceDeps,
+  { caller, clock, hedgeDelayMs, onMissing }: BodySourceDeps,
   layout: Layout,
   name: string,
   body: RecordBody,
@@ -42,7 +44,11 @@ export function fetchBody(
       { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: body.size },
       callTimeoutMs,
     );
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply' || !outcome.reply.hasBody) return null;
+    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply') return null;
+    if (!outcome.reply.hasBody) {
+      onMissing?.();
+      return null;
+    }
     const bytes = outcome.reply.body ?? Buffer.alloc(0);
     return matchesBody(body, bytes) ? bytes : null;
   });

@@ -8,11 +8,12 @@
  * full Paxos round. Without a quorum, the read backs off and restarts.
  *
  * A body that did not arrive with the record is fetched from a replica that reported the record. If no replica has the
- * body, the read restarts. Source: protocol#reads, R8.
+ * body, the read restarts, and fails once the same body has repeatedly been missing on every replica.
+ * Source: protocol#reads, R8.
  */
 import { assertNever } from '../../common/domain/assert.ts';
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import type { NodeId } from '../../common/domain/ids.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { GetOutcome } from '../../common/domain/object-operation.ts';
@@ -59,7 +60,12 @@ interface Round {
   hedgeTimer: Timer | null;
   /** Set when the hedge delay expires, so the read proceeds with the replies that it has. */
   isHedgeDelayExpired: boolean;
+  /** Replicas that replied that they lack the body. */
+  bodyMissCount: number;
 }
+
+/** One such round may have raced with an overwrite. More allow for a transient disk error. */
+const MAX_ROUNDS_WITHOUT_BODY = 3;
 
 export class QuorumRead {
   readonly #context: OperationContext;
@@ -71,6 +77,8 @@ export class QuorumRead {
   readonly #onComplete: (outcome: GetOutcome) => void;
   #round: Round | null = null;
   #attempt = 0;
+  /** The last body that was missing on every replica, and in how many rounds. */
+  #missingBody: { readonly bodyId: BodyId; readonly rounds: number } | null = null;
 
   /**
    * @param writeBack - Queues a write-back for this key.
@@ -125,6 +133,7 @@ export class QuorumRead {
       unreachableReplicas: null,
       hedgeTimer: null,
       isHedgeDelayExpired: false,
+      bodyMissCount: 0,
     };
     this.#round = round;
     this.#attempt++;
@@ -359,7 +368,7 @@ export class QuorumRead {
     const others = round.sets.all.filter((id) => !holders.includes(id));
     const timeoutMs = Math.max(1, Math.min(options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
     void fetchBody(
-      getBodySourceDeps(this.#context),
+      { ...getBodySourceDeps(this.#context), onMissing: () => round.bodyMissCount++ },
       round.view.layout,
       this.#name,
       record.body,
@@ -367,7 +376,7 @@ export class QuorumRead {
       timeoutMs,
     ).then((fetchedBytes) => {
       if (fetchedBytes !== null) this.#completeInline(record, fetchedBytes);
-      else this.#retry(round);
+      else this.#retryUnlessBodyLost(round, record);
     });
   }
 
@@ -377,11 +386,21 @@ export class QuorumRead {
       1,
       Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
     );
-    void locateBody(this.#context, this.#name, record, holders, timeoutMs).then((rankedHolders) => {
+    const onMissing = (): number => round.bodyMissCount++;
+    void locateBody(this.#context, this.#name, record, holders, timeoutMs, onMissing).then((rankedHolders) => {
       if (rankedHolders !== null)
         this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, rankedHolders));
-      else this.#retry(round);
+      else this.#retryUnlessBodyLost(round, record);
     });
+  }
+
+  #retryUnlessBodyLost(round: Round, { body: { bodyId } }: LiveRecord): void {
+    if (round.bodyMissCount < round.sets.all.length) return this.#retry(round);
+    const rounds = this.#missingBody?.bodyId === bodyId ? this.#missingBody.rounds + 1 : 1;
+    this.#missingBody = { bodyId, rounds };
+    if (rounds < MAX_ROUNDS_WITHOUT_BODY) return this.#retry(round);
+    const detail = 'the object data is missing or corrupt on every replica';
+    this.#onComplete({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail });
   }
 
   #completeStreamed(record: LiveRecord, open: BodyOpener): void {

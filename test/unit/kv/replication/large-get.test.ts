@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
 import { type ReplicaCluster, flushMicrotasks } from '../../../support/replica-cluster.ts';
 import {
   getBodyId,
@@ -160,6 +161,25 @@ describe('overwriting an object', () => {
 
 describe('a corrupt body', () => {
   const corruptBytes = Buffer.from(BYTES).fill(0, 100, 101);
+
+  async function getAfterLoss(size: number, isOneReplicaSilent: boolean): Promise<GetOutcome> {
+    const cluster = await createClusterWithObject(generateBytes(size));
+    await flushMicrotasks();
+    const bodyId = getBodyId(cluster.node(0));
+    for (const { store } of cluster.nodes) store.corruptBody(bodyId, null);
+    cluster.injectFault = (_from, to) => (isOneReplicaSilent && to === cluster.node(2).id ? 'lose-request' : undefined);
+    return await cluster.clock.runUntilSettled(
+      cluster.node(3).coordinator.get({ name: 'n', consistency: 'linearizable', wantBody: true }),
+    );
+  }
+
+  test.each([10, 330])('of %i bytes fails the read before its deadline if every replica has lost it', async (size) => {
+    expect(await getAfterLoss(size, false)).toMatchObject({ detail: expect.stringContaining('on every replica') });
+  });
+
+  test.each([10, 330])('of %i bytes is retried until the deadline if a silent replica may have it', async (size) => {
+    expect(await getAfterLoss(size, true)).toMatchObject({ detail: expect.stringContaining('deadline') });
+  });
 
   test('changes the SHA-256 that the inspect RPC reports', async () => {
     const cluster = await createClusterWithObject(BYTES);
