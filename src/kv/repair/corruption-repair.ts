@@ -15,6 +15,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
+import { getNextRetryDelayMs } from './retry-delay.ts';
 
 export interface CorruptionRepairDeps {
   readonly clock: Clock;
@@ -69,7 +70,7 @@ export class CorruptionRepair {
         void this.#attempt(key).then((isIntact) => {
           if (this.#isStopped) return;
           if (isIntact) this.#complete(key);
-          else this.#schedule(key, Math.min(delayMs * 2, this.#options.delayMaxMs));
+          else this.#schedule(key, getNextRetryDelayMs(delayMs, this.#pending.size, this.#options.delayMaxMs));
         });
       }),
     );

@@ -29,6 +29,7 @@ import { objectKey } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
+import { getNextRetryDelayMs } from './retry-delay.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export type RepairCause = 'body' | 'write' | 'read';
@@ -198,7 +199,7 @@ export class KeyRepair {
     }
     const { clock, random } = this.#deps;
     entry.dueAt = plusMs(clock.monotonicNow(), entry.delayMs * (0.5 + random.float() / 2));
-    entry.delayMs = Math.min(2 * entry.delayMs, this.#options.delayMaxMs);
+    entry.delayMs = getNextRetryDelayMs(entry.delayMs, this.#queue.size, this.#options.delayMaxMs);
     this.#delayedKeys.add(key);
   }
 

@@ -82,8 +82,8 @@ test('is degraded while a node is full, and until it has the writes that it miss
     c.fillVolume(0.98);
     await scenario.sleep(SETTLE_MS);
     await putMany(scenario, a, 'missed');
-    // Long enough for the repair backoff to exceed the timeout of `expectRecovery`.
-    await scenario.sleep(230_000);
+    // Long enough for the repair backoff to exceed SETTLE_MS.
+    await scenario.sleep(70_000);
     expect(await getVerdict(scenario, [a, b, c])).toEqual(['degraded', 'node-full', 'catching-up']);
     b.fillVolume(0.93);
     await scenario.sleep(SETTLE_MS);
@@ -94,6 +94,8 @@ test('is degraded while a node is full, and until it has the writes that it miss
       'catching-up',
     ]);
     for (const node of [b, c]) node.disk.setCapacity(2 ** 30);
+    await scenario.sleep(SETTLE_MS);
+    expect(scenario.getInstance(c).service.ring().repair.keysPending).toBe(0);
     await expectRecovery(scenario, [a, b, c]);
   });
 });

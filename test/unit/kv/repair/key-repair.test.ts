@@ -18,7 +18,7 @@ const BYTES = generateBytes(330);
 /**
  * Creates a KeyRepair on the third node. Its sync requests bypass the simulated network and call SyncSource directly.
  */
-function createKeyRepair(cluster: ReplicaCluster): KeyRepair {
+function createKeyRepair(cluster: ReplicaCluster, delayMaxMs = 8_000): KeyRepair {
   const node = cluster.node(2);
   const sources = new Map(cluster.nodes.map((source) => [source.id, createSyncSource(source, 10)]));
   const call = async (target: { readonly nodeId: never }, request: { readonly kind: string }): Promise<unknown> => {
@@ -50,7 +50,7 @@ function createKeyRepair(cluster: ReplicaCluster): KeyRepair {
       pendingMax: 2,
       workersMax: 2,
       delayMinMs: 1_000,
-      delayMaxMs: 8_000,
+      delayMaxMs,
       scanEntries: 10,
     },
   );
@@ -90,6 +90,17 @@ describe('key repair', () => {
     setPartitioned(false);
     await advanceUntil(cluster, () => repair.pendingCount === 0);
     expect(cluster.node(2).store.getSummary(KEY)?.kind).toBe('object');
+  });
+
+  test('empties a short queue soon after a long outage', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const repair = createKeyRepair(cluster, 600_000);
+    setPartitioned(true);
+    repair.addMissingBody('n');
+    await advanceUntil(cluster, () => cluster.clock.nowMs > 450_000, 2_000);
+    setPartitioned(false);
+    await advanceUntil(cluster, () => repair.pendingCount === 0 || cluster.clock.nowMs > 490_000);
+    expect(repair.pendingCount).toBe(0);
   });
 
   test('waits while the disk is nearly full', async () => {

@@ -1,0 +1,36 @@
+import { expect, test } from '@jest/globals';
+import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import type { Log } from '../../../../src/common/ports/log.ts';
+import { CorruptionRepair } from '../../../../src/kv/repair/corruption-repair.ts';
+import { getNextRetryDelayMs } from '../../../../src/kv/repair/retry-delay.ts';
+import { flushMicrotasks, ManualClock } from '../../../support/replica-cluster.ts';
+
+test('forgets an unrepairable object soon after it is deleted', async () => {
+  const clock = new ManualClock();
+  const deletedAtMs = 520_000;
+  const ignore = (): void => undefined;
+  const log: Log = { debug: ignore, info: ignore, warn: ignore, error: ignore, child: () => log };
+  const repair = new CorruptionRepair(
+    {
+      clock,
+      log,
+      findName: () => Promise.resolve('n'),
+      isIntact: () => Promise.resolve(clock.nowMs >= deletedAtMs),
+      writeBack: () => Promise.resolve(false),
+      onRepaired: ignore,
+      onAllIntact: ignore,
+    },
+    { pendingMax: 10, delayMinMs: 1_000, delayMaxMs: 600_000 },
+  );
+  repair.add(objectKey('n', 48));
+  while (repair.pendingCount > 0) {
+    clock.step();
+    await flushMicrotasks();
+  }
+  expect(clock.nowMs - deletedAtMs).toBeLessThanOrEqual(32_000);
+});
+
+test('a long queue of failing repairs backs off further', () => {
+  const delays = [1, 1_000, 100_000].map((queuedKeys) => getNextRetryDelayMs(512_000, queuedKeys, 600_000));
+  expect(delays).toEqual([32_000, 100_000, 600_000]);
+});
