@@ -759,7 +759,7 @@ const PATHS: Readonly<Record<ApiPort, Paths>> = {
     '/readyz': { get: healthCheck('Readiness probe', 'The node is not serving.') },
     '/startupz': { get: healthCheck('Startup probe', 'The node is still starting.') },
     '/healthz/cluster': {
-      get: healthCheck('Check that every token range has a live quorum', 'Quorum is lost, or a migration is running.'),
+      get: healthCheck('Check that the cluster is available', 'No quorum, too many full nodes, or a migration.'),
     },
     '/metrics': {
       get: {

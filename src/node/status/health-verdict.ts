@@ -206,20 +206,27 @@ function checkSilentMembers({ layout, reports, isUp }: Cluster): HealthCause | n
   };
 }
 
-function checkLinks({ layout, reports }: Cluster): HealthCause | null {
+function checkLinks({ layout, reports, isUp }: Cluster): HealthCause | null {
   const listLostPeers = (nodeId: NodeId): readonly NodeId[] =>
     reports.get(nodeId)?.unreachable.filter((peer) => reports.get(peer)?.isServing === true) ?? [];
   const sources = layout.members.filter(({ nodeId }) => listLostPeers(nodeId).length > 0);
-  const [source] = sources.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const [source] = sources.toSorted(
+    (a, b) => listLostPeers(b.nodeId).length - listLostPeers(a.nodeId).length || (a.name < b.name ? -1 : 1),
+  );
   if (source === undefined) return null;
+  const lostPeers = listLostPeers(source.nodeId);
+  const isReached = (nodeId: NodeId): boolean => isUp(nodeId) && !lostPeers.includes(nodeId);
+  const isCutOff = getAllReplicaSets(layout).some((sets) => !hasQuorum(sets, isReached));
   const involved = new Set(sources.flatMap(({ nodeId }) => [nodeId, ...listLostPeers(nodeId)]));
   const nodes = listNames(layout, (nodeId) => involved.has(nodeId));
-  const peers = listNames(layout, (nodeId) => listLostPeers(source.nodeId).includes(nodeId));
+  const peers = listNames(layout, (nodeId) => lostPeers.includes(nodeId));
   return {
     code: 'partial-partition',
     health: 'degraded',
     nodes,
-    summary: `Some running nodes cannot reach each other: ${source.name} cannot reach ${formatNames(peers)}.`,
+    summary:
+      `Some running nodes cannot reach each other: ${source.name} cannot reach ${formatNames(peers)}.` +
+      (isCutOff ? ` Requests sent to ${source.name} may fail with 503.` : ''),
     nextStep: `If this persists, check the network, firewalls and DNS between ${formatNames(nodes)}.`,
   };
 }

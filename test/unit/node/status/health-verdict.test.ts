@@ -67,6 +67,12 @@ test.each<[string, Reports, Partial<HealthInput>, string]>([
   expect(isSafe).toBe(health === 'healthy');
 });
 
+test('names the node whose broken links cost it a quorum', () => {
+  const [a, b] = [toHashedNodeId('a:1'), toHashedNodeId('b:1')];
+  expect(assess([{ unreachable: [C] }, {}, { unreachable: [a] }]).safety).not.toContain('503');
+  expect(assess([{ unreachable: [C] }, {}, { unreachable: [a, b] }]).safety).toContain('sent to c:1 may fail');
+});
+
 test('does not suggest a recovery if the members only seem down because the secrets differ', () => {
   const listSteps = (hasSecretMismatch: boolean): string =>
     assess([{}, null, null], { liveness: () => 'down', hasSecretMismatch })
