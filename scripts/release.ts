@@ -60,6 +60,15 @@ const SUITES: Readonly<Record<string, Suite>> = {
     description: 'the deterministic simulations of full nodes and of the object model, with thousands of seeds',
     commands: [
       ['test/simulation/harness/swarm-main.ts', '--seeds', '1000', '--jobs', '2'],
+      ...['registers', 'layouts', 'membership'].map((part) => [
+        'test/simulation/harness/swarm-main.ts',
+        '--part',
+        part,
+        '--seeds',
+        '1000',
+        '--jobs',
+        '2',
+      ]),
       ['test/simulation/harness/swarm-main.ts', '--part', 's3', '--seeds', '10000', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 's3-ring', '--seeds', '200', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 'restore', '--seeds', '300', '--jobs', '2'],

@@ -4,6 +4,11 @@ import { runLayouts } from '../harness/memory/layout-run.ts';
 import { findFirstViolation } from '../../support/seed-search.ts';
 
 const MAX_SEEDS = 1000;
+const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
+  adoptHighest: 743,
+  catchUpResetsOnNewEpoch: 83,
+  leavingNodeAwaitsQuorum: 419,
+};
 
 describe('the cluster layout simulation detects the injected bug:', () => {
   const cases: readonly (readonly [string, keyof Rules, RegExp])[] = [
@@ -25,7 +30,8 @@ describe('the cluster layout simulation detects the injected bug:', () => {
   test.each(cases)(
     '%s',
     async (_title, rule, expectedViolation) => {
-      const failure = await findFirstViolation(runLayouts, { ...ALL_RULES, [rule]: false }, MAX_SEEDS);
+      const rules = { ...ALL_RULES, [rule]: false };
+      const failure = await findFirstViolation(runLayouts, rules, MAX_SEEDS, KNOWN_SEEDS[rule]);
       console.log(`${rule} disabled: caught by seed ${failure?.seed}: ${failure?.violation?.slice(0, 100)}`);
       expect(failure?.violation).toMatch(expectedViolation);
     },

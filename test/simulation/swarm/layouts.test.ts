@@ -4,7 +4,7 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runLayouts } from '../harness/memory/layout-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 
-const SEEDS = 250;
+const SEEDS = 80;
 
 test("nodes agree on each epoch's layout, no data is lost or resurrected, and the cluster converges", async () => {
   const { failures, totals } = await runSeeds(runLayouts, SEEDS);

@@ -6,8 +6,8 @@ import { expect, test } from '@jest/globals';
 import { runBootstrapStress } from '../harness/membership/bootstrap-stress.ts';
 import { runMembershipStress } from '../harness/membership/membership-stress.ts';
 
-const SEEDS = 300;
-const BOOTSTRAP_SEEDS = 1000;
+const SEEDS = 120;
+const BOOTSTRAP_SEEDS = 400;
 
 test(`${SEEDS} randomized runs converge to one ring with correct ring neighbors and no pending join or leave`, () => {
   const totals: Record<string, number> = {};
@@ -17,7 +17,7 @@ test(`${SEEDS} randomized runs converge to one ring with correct ring neighbors 
     for (const [name, count] of Object.entries(counts)) totals[name] = (totals[name] ?? 0) + count;
   }
   for (const name of ['crashes', 'wipes', 'losses', 'joins', 'leaves', 'partitions', 'epochs'])
-    expect(totals[name]).toBeGreaterThan(50);
+    expect(totals[name]).toBeGreaterThan(SEEDS / 6);
 }, 60_000);
 
 test('three initial nodes bootstrap at most one cluster despite partitions, crashes and up to two wiped disks', () => {

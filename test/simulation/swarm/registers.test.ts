@@ -3,7 +3,7 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runRegisters } from '../harness/memory/register-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 
-const SEEDS = 250;
+const SEEDS = 80;
 
 test("each key's history is linearizable, and every key is readable after the faults stop", async () => {
   const { failures, totals } = await runSeeds(runRegisters, SEEDS);

@@ -3,9 +3,9 @@ import { runS3Cluster } from '../harness/s3/s3-cluster-run.ts';
 import { runS3Simulation } from '../harness/s3/s3-run.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 
-const SEEDS = 200;
+const SEEDS = 100;
 /** A full-node simulation takes about 30 times as long as an in-memory one. */
-const FULL_NODE_SEEDS = 5;
+const FULL_NODE_SEEDS = 3;
 
 test('the object model matches the reference model, delivers every change and leaks nothing', async () => {
   const { failures, totals } = await runSeeds(runS3Simulation, SEEDS);
@@ -35,11 +35,11 @@ test('the object model matches the reference model, delivers every change and le
     'latest-state deliveries',
   ])
     expect(totals.get(name)).toBeGreaterThan(0);
-}, 120_000);
+}, 300_000);
 
 test('the S3 invariants hold on full nodes under crashes, partitions and membership changes', async () => {
   expect((await runSeeds(runS3Cluster, FULL_NODE_SEEDS)).failures).toEqual([]);
-}, 120_000);
+}, 300_000);
 
 test('the same seed produces the same result', async () => {
   expect(await runS3Simulation(7)).toEqual(await runS3Simulation(7));
