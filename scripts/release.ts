@@ -104,13 +104,15 @@ const SUITES: Readonly<Record<string, Suite>> = {
     checkPrerequisites: () => (['aws', 'mc', 'minio'] as const).forEach(requireProgram),
     commands: [['test/e2e/drill/main.ts']],
   },
-  'kube-restore': {
-    description: 'restores volume snapshots with the chart; needs Helm, kubectl, a cluster and DHT_TEST_IMAGE',
+  kube: {
+    description:
+      'the long form of the chart tests, and a snapshot restore; needs Helm, kubectl, a cluster and DHT_TEST_IMAGE',
     checkPrerequisites: () => {
       requireCommand('helm', 'version');
       requireCommand('kubectl', 'version', '--client');
     },
-    commands: [[...JEST, '--selectProjects', 'kube-restore']],
+    commands: ['kube', 'kube-restore'].map((project) => [...JEST, '--selectProjects', project]),
+    environment: { KUBE_LONG_RUN: '1' },
   },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',

@@ -41,6 +41,8 @@ const REAP_TIMEOUT_MS = 300_000;
  */
 const MAX_STREAMED_RATIO = 1.5;
 const OBJECT_COUNT = 120;
+/** Set by `npm run test:release -- kube`. CI runs a short form. */
+const IS_LONG_RUN = process.env['KUBE_LONG_RUN'] === '1';
 
 const missingPrerequisite = findMissingPrerequisite();
 if (missingPrerequisite !== null) throw new Error(missingPrerequisite);
@@ -162,10 +164,11 @@ describe('Helm chart on Kubernetes', () => {
     expect(await runHelm('test', RELEASE, '--namespace', client.namespace)).toContain('Succeeded');
   });
 
-  test.each<[string, (replicas: number) => Promise<void>]>([
+  const scaleMethods: [string, (replicas: number) => Promise<void>][] = [
     ['helm upgrade', (replicas) => install(client, RELEASE, `replicaCount=${replicas}`)],
-    ['kubectl scale', (replicas) => client.scale(RELEASE, replicas)],
-  ])('scales to 5, 3, 1 and 3 nodes with %s without data loss', async (method, scale) => {
+  ];
+  if (IS_LONG_RUN) scaleMethods.push(['kubectl scale', (replicas) => client.scale(RELEASE, replicas)]);
+  test.each(scaleMethods)('scales to 5, 3, 1 and 3 nodes with %s without data loss', async (method, scale) => {
     for (const replicas of [5, 3, 1, 3]) {
       const before = new Set(
         (await client.core.listNamespacedPersistentVolumeClaim({ namespace: client.namespace })).items.map(
@@ -330,18 +333,19 @@ describe('Helm chart on Kubernetes', () => {
     expect([await Body?.transformToString(), ServerSideEncryption]).toEqual(['plaintext', 'AES256']);
   });
 
-  test('removes a node that was killed before it could leave', async () => {
-    const helmValues = ['membership.reapAfterSeconds=60'];
-    await install(client, RELEASE, ...helmValues, 'replicaCount=4');
-    await client.waitUntilReady(RELEASE, 4, READY_TIMEOUT_MS);
-    await waitUntilStable(4);
-    // Force deletion kills the pod during the drain delay, before the node can leave the cluster.
-    await client.scale(RELEASE, 3);
-    await client.deletePod(`${RELEASE}-3`, 0);
-    await waitUntilStable(3, REAP_TIMEOUT_MS);
-    expect(await findLostKeys(url)).toEqual([]);
-    await install(client, RELEASE);
-  });
+  if (IS_LONG_RUN)
+    test('removes a node that was killed before it could leave', async () => {
+      const helmValues = ['membership.reapAfterSeconds=60'];
+      await install(client, RELEASE, ...helmValues, 'replicaCount=4');
+      await client.waitUntilReady(RELEASE, 4, READY_TIMEOUT_MS);
+      await waitUntilStable(4);
+      // Force deletion kills the pod during the drain delay, before the node can leave the cluster.
+      await client.scale(RELEASE, 3);
+      await client.deletePod(`${RELEASE}-3`, 0);
+      await waitUntilStable(3, REAP_TIMEOUT_MS);
+      expect(await findLostKeys(url)).toEqual([]);
+      await install(client, RELEASE);
+    });
 
   test('stays isolated from a second release that uses zones and network policies', async () => {
     await install(
