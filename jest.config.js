@@ -35,7 +35,6 @@ const SLOW_TESTS = [
   'test/simulation/must-fail/explorer-rules.test.ts',
   'test/simulation/must-fail/layout-rules.test.ts',
   'test/simulation/must-fail/register-rules.test.ts',
-  'test/simulation/must-fail/shrinking.test.ts',
   'test/simulation/must-fail/full-node-body-rules.test.ts',
   'test/simulation/must-fail/full-node-tombstone-gc-rules.test.ts',
   'test/simulation/swarm/explorer.test.ts',
@@ -52,18 +51,18 @@ const SLOW_TESTS = [
   'test/unit/model/objects/listing-costs.test.ts',
 ];
 
-/** Part of `npm run test:release`, not of CI. */
-const KUBE_RESTORE_TEST = 'test/deploy/kube/snapshot-restore.kube.ts';
+/** Run by `npm run test:release`, not by CI. */
+const RELEASE_TESTS = ['test/deploy/kube/snapshot-restore.kube.ts', 'test/simulation/must-fail/shrinking.test.ts'];
 
 const SUITES = {
-  fast: { files: ['test/**/*.test.ts'], excluded: SLOW_TESTS },
+  fast: { files: ['test/**/*.test.ts'], excluded: [...SLOW_TESTS, ...RELEASE_TESTS] },
   slow: { files: SLOW_TESTS },
   chaos: { files: ['test/**/*.chaos.ts'], isSerial: true },
   clients: { files: ['test/**/*.clients.ts'], isSerial: true, testTimeout: 600_000 },
   browser: { files: ['test/**/*.browser.ts'], isSerial: true, testTimeout: 120_000 },
   k6: { files: ['test/**/*.k6.ts'], testTimeout: 180_000 },
-  kube: { files: ['test/**/*.kube.ts'], excluded: [KUBE_RESTORE_TEST], isSerial: true, testTimeout: 600_000 },
-  'kube-restore': { files: [KUBE_RESTORE_TEST], isSerial: true, testTimeout: 600_000 },
+  kube: { files: ['test/**/*.kube.ts'], excluded: RELEASE_TESTS, isSerial: true, testTimeout: 600_000 },
+  release: { files: RELEASE_TESTS, isSerial: true, testTimeout: 600_000 },
 };
 
 const SWC_OPTIONS = {

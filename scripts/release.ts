@@ -72,6 +72,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/simulation/harness/swarm-main.ts', '--part', 's3', '--seeds', '10000', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 's3-ring', '--seeds', '200', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 'restore', '--seeds', '300', '--jobs', '2'],
+      [...JEST, 'must-fail/shrinking'],
     ],
   },
   topology: {
@@ -111,7 +112,10 @@ const SUITES: Readonly<Record<string, Suite>> = {
       requireCommand('helm', 'version');
       requireCommand('kubectl', 'version', '--client');
     },
-    commands: ['kube', 'kube-restore'].map((project) => [...JEST, '--selectProjects', project]),
+    commands: [
+      [...JEST, '--selectProjects', 'kube'],
+      [...JEST, 'snapshot-restore.kube'],
+    ],
     environment: { KUBE_LONG_RUN: '1' },
   },
   demo: {

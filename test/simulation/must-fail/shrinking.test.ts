@@ -26,4 +26,4 @@ test('a run in which replicas accept records without bodies shrinks to a small c
     return;
   }
   throw new Error(`None of ${SEED_COUNT} seeds failed`);
-}, 240_000);
+});
