@@ -425,7 +425,7 @@ const REPLICATION_PATHS: Paths = {
   },
   '/v1/buckets/{name}/replication/resume': {
     post: {
-      summary: 'Put the replication and lifecycle rules that an import has held into effect',
+      summary: 'Put the rules that an import or a snapshot restore has held into effect',
       parameters: [pathParameter('The name of the bucket.')],
       responses: { 204: response('The rules are in effect.'), 404: RESTORE_ERRORS[404] },
     },

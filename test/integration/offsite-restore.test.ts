@@ -1,7 +1,7 @@
 /** Exports, imports and restores between three in-memory gateways, each with its own keyring. */
 import { randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { createInitialUsers, parseInitialUsers } from '../../src/app/program/initial-users.ts';
 import type {
   ConfigFileJson,
@@ -11,6 +11,7 @@ import type {
   RestoreStepJson,
 } from '../../src/common/domain/api-types.ts';
 import type { HttpRequest, HttpResponse } from '../../src/common/ports/http-client.ts';
+import { ReplicationMetrics } from '../../src/model/bucket-replication/replication-metrics.ts';
 import { MAX_RANGE_BYTES } from '../../src/model/bucket-replication/target-client.ts';
 import type { PortableSettings } from '../../src/model/config-backup/exported-config.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
@@ -19,6 +20,7 @@ import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { deriveKey, wrap } from '../../src/model/identity/key-wrapping.ts';
 import { Keyring } from '../../src/model/identity/keyring.ts';
+import { reconcileSnapshots } from '../../src/model/restore/reconciliation.ts';
 import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
@@ -415,6 +417,33 @@ test('a verification reports a copy that the target serves but does not list, as
     return isHidden ? { ...response, body: Buffer.from(text) } : response;
   };
   expect(await verifyDeep(old)).toEqual(['unlisted a/b', 'unlisted a/c/d']);
+});
+
+test('a restore from snapshots holds replication, reports the hold, and loses no change', async () => {
+  for (const key of ['deleted', 'overwritten']) await put(old, `/data/${key}`, 'backup');
+  await replicate(old);
+  const deps = { registers: old.registers, restore: { epoch: 2, atMs: 0 }, clock: new NodeClock(), log: silentLog };
+  const reconcile = (): Promise<void> =>
+    reconcileSnapshots({ ...deps, isResponsible: () => true, onProgress: () => undefined });
+  await reconcile();
+  const recordProblem = jest.spyOn(ReplicationMetrics.prototype, 'recordProblem');
+  await old.replication.resync.runIfDue('data');
+  expect(recordProblem).toHaveBeenCalledWith('failed', 'data', expect.stringContaining('is held'));
+  recordProblem.mockRestore();
+  await old.send('DELETE', '/data/deleted');
+  await put(old, '/data/overwritten', 'changed');
+  await put(old, '/data?replication', REPLICATION);
+  await old.replication.resync.runIfDue('data');
+  expect(await old.store.jobs.runDueWork()).toBe(2);
+  for (const key of ['deleted', 'overwritten']) expect((await target.send('GET', `/copy/${key}`)).text).toBe('backup');
+  await expect(verifyDeep(old)).rejects.toThrow('is held');
+
+  await post(old, 'buckets/data/replication/resume');
+  // A node that restarts with the same restore ID must not hold it again.
+  await reconcile();
+  await replicate(old);
+  expect(await verifyDeep(old)).toEqual([]);
+  expect((await target.send('GET', '/copy/deleted')).status).toBe(404);
 });
 
 function restartKeyring({ store: { documents } }: S3Gateway, secret: string): Keyring {

@@ -69,7 +69,7 @@ function registerBucketSubcommands(replication: Command, context: CommandContext
     .action((bucket: string, flags: RestoreFlags) => new BucketRestore(context, bucket, flags).run());
   replication
     .command('resume <bucket>')
-    .description('after a restore, put the imported replication and lifecycle rules into effect')
+    .description('after a restore, put the held replication and lifecycle rules into effect')
     .action((bucket: string) => resumeBucket(context, bucket));
 }
 

@@ -21,7 +21,7 @@ import type { Uploads } from '../uploads/uploads.ts';
 import { comparePage, type ComparisonDeps, type ComparisonPage } from './comparison.ts';
 import { isAmbiguousKey } from './object-copy.ts';
 import { ReplicationMetrics } from './replication-metrics.ts';
-import { isReplicated, Replicator } from './replicator.ts';
+import { createHeldError, isReplicated, Replicator } from './replicator.ts';
 import { Restore } from './restore.ts';
 import { Resync } from './resync.ts';
 import { TargetClient, TargetError, type TargetConnection } from './target-client.ts';
@@ -159,8 +159,7 @@ export class BucketReplication {
    */
   async verify(name: string, cursor: string | null, isDeep = false): Promise<ComparisonPage> {
     const bucket = await this.#getBucket(name);
-    if (!isReplicated(bucket) && bucket.heldRules)
-      throw new DhtError('DHT_ERR_NOT_FOUND', `The replication of ${name} is held. See "dht replication resume".`);
+    if (isReplicated(bucket) ? bucket.isReplicationHeld : bucket.heldRules) throw createHeldError(bucket);
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
     return await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(rethrowReadError);
@@ -184,7 +183,7 @@ export class BucketReplication {
   }
 
   /**
-   * Puts the rules that an import has held into effect. Idempotent.
+   * Puts the rules that an import or a restore from snapshots has held into effect. Idempotent.
    *
    * @throws DhtError DHT_ERR_NOT_FOUND, or ModelError as `configure` does.
    */
@@ -193,8 +192,12 @@ export class BucketReplication {
     const { replication } = getResumedRules(bucket);
     if (replication === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no replication rules.`);
     if (!isReplicated(bucket)) await this.configure(bucket, replication);
+    // The snapshots may have caught a comparison halfway, and the target has changed since.
+    else if (bucket.isReplicationHeld) await this.resync.register(name);
     await this.#deps.store.buckets.update(bucket, (current) =>
-      current.heldRules ? { lifecycle: getResumedRules(current).lifecycle, heldRules: null } : null,
+      current.heldRules || current.isReplicationHeld
+        ? { lifecycle: getResumedRules(current).lifecycle, heldRules: null, isReplicationHeld: false }
+        : null,
     );
   }
 

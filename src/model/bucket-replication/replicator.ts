@@ -1,4 +1,5 @@
 /** Brings one key at the target to its current state. Source: protocol#outbox. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Action } from '../access/actions.ts';
@@ -65,6 +66,7 @@ export class Replicator {
   async replicate(bucket: ReplicatedBucket, key: string): Promise<void> {
     const rule = findReplicationRule(bucket.replication, key);
     if (rule === null) return;
+    if (bucket.isReplicationHeld) throw createHeldError(bucket);
     const name = `${bucket.name}/${key}`;
     const previous = this.#running.get(name);
     if (previous !== undefined) await this.#deps.sleeper.withTimeout(previous, BUSY_WAIT_MS);
@@ -181,6 +183,13 @@ export class Replicator {
 
 export function isReplicated(bucket: Bucket | null): bucket is ReplicatedBucket {
   return (bucket?.replication ?? null) !== null;
+}
+
+export function createHeldError({ name }: Bucket): DhtError {
+  return new DhtError(
+    'DHT_ERR_NOT_FOUND',
+    `The replication of ${name} is held. Unless this is a rehearsal, run "dht replication resume ${name}".`,
+  );
 }
 
 export function authorizeRead(bucket: Bucket, key: string | null): Authorization {

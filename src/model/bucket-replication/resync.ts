@@ -10,7 +10,7 @@ import { REPLICATION_LEASE_PREFIX, RESYNC_PREFIX } from '../documents/reserved-n
 import { comparePage, type ComparisonDeps } from './comparison.ts';
 import { BusyError, Lease, toCondition, type LeaseDeps } from './lease.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
-import { isReplicated, type ReplicatedBucket } from './replicator.ts';
+import { createHeldError, isReplicated, type ReplicatedBucket } from './replicator.ts';
 
 export interface ResyncDeps extends ComparisonDeps, LeaseDeps {
   readonly buckets: Pick<Buckets, 'findUncached'>;
@@ -91,6 +91,9 @@ export class Resync {
           if (ageMs > ORPHAN_AGE_MS) await documents.remove(RESYNC_PREFIX + name, toCondition(document.version));
           return;
         }
+        // Every poll counts as a failure, so that a forgotten hold raises an alert even if the bucket is idle.
+        if (bucket.isReplicationHeld && bucket.replication.rules.some((rule) => rule.isEnabled))
+          throw createHeldError(bucket);
         const configId = hash('sha256', JSON.stringify([bucket.id, bucket.replication]), 'hex');
         const isNew = progress.configId !== configId;
         if (!isNew && progress.cursor === null && ageMs < DAY_MS) return;

@@ -86,6 +86,8 @@ export interface BucketSettings {
   readonly subscriptions: readonly Subscription[];
   /** Absent or null if the bucket is not replicated. */
   readonly replication?: ReplicationConfig | null;
+  /** Set by a restore from snapshots. Changes wait in the outbox until an administrator resumes replication. */
+  readonly isReplicationHeld?: boolean;
   /** Imported rules that take effect only once the bucket has been restored. */
   readonly heldRules?: { readonly lifecycle: readonly LifecycleRule[]; readonly replication: ReplicationConfig } | null;
 }

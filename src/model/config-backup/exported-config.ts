@@ -19,7 +19,7 @@ import {
 } from '../documents/reserved-names.ts';
 
 /** The state of this very bucket, as opposed to its settings. */
-type LocalState = 'state' | 'subscriptions' | 'heldRules';
+type LocalState = 'state' | 'subscriptions' | 'heldRules' | 'isReplicationHeld';
 export type PortableSettings = Omit<BucketSettings, LocalState>;
 
 /** System records without secrets, which are copied as they are. */
