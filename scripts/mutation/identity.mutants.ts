@@ -16,8 +16,8 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/identity/keyring.ts',
     ['test/unit/model/identity/keyring.test.ts'],
     [
-      ['rotation: a revoked cluster secret returns', 'i === 0 || !isRevoked(stored, key)', 'true'],
-      ['rotation: the active cluster secret gets no copy', 'i === 0 ||', ''],
+      ['rotation: a revoked cluster secret returns', '!isRevoked(stored, key)', 'true'],
+      ['rotation: a revoked first secret rewraps the keyring', 'isActiveKeyRevoked(stored, configured)', 'false'],
       [
         'rotation: an outdated node removes the new cluster secret',
         'added.length === 0)',

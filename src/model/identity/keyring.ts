@@ -200,6 +200,12 @@ export class Keyring {
           'of --cluster-secret-file. If the cluster had no secret, restore the previous root key. See ' +
           'docs/operations/credentials.md.',
       );
+    // If this node kept working, the operator might go on to discard the only secret that unwraps the keyring.
+    if (!isReadOnly && isActiveKeyRevoked(document.value as StoredKeyring, keys))
+      throw new DhtError(
+        'DHT_ERR_SECRET_NEEDED',
+        'The first secret in --cluster-secret-file has been revoked. Remove that line, and keep the second.',
+      );
     const rewrap = (current: Document): StoredKeyring | null => {
       const plan = planRotation(current.value as StoredKeyring, keys);
       return plan && { ...this.#wrapMasterKey(masterKey, plan.keys), revoked: plan.revoked };
@@ -237,8 +243,8 @@ function planRotation(
   stored: StoredKeyring,
   configured: readonly Buffer[],
 ): { readonly keys: readonly Buffer[]; readonly revoked: readonly string[] } | null {
-  // The active secret always gets a copy, because it may be the only one that the operator keeps.
-  const keys = configured.filter((key, i) => i === 0 || !isRevoked(stored, key));
+  if (isActiveKeyRevoked(stored, configured)) return null;
+  const keys = configured.filter((key) => !isRevoked(stored, key));
   const findKey = (wrapped: string | undefined): Buffer | undefined =>
     keys.find((key) => wrapped !== undefined && unwrap(key, wrapped, MASTER_KEY_CONTEXT) !== null);
   const [older, newer] = [findKey(stored.key), findKey(stored.secondKey)];
@@ -246,9 +252,11 @@ function planRotation(
   const added = keys.filter((key) => !kept.some((other) => other.equals(key)));
   if (older !== undefined && added.length === 0) return null;
   const replaced = older === undefined && stored.keyId !== undefined ? [stored.keyId] : [];
-  const revoked = [...(stored.revoked ?? []), ...replaced];
-  const addedIds = added.map(computeFingerprint);
-  return { keys: [...kept, ...added], revoked: revoked.filter((id) => !addedIds.includes(id)) };
+  return { keys: [...kept, ...added], revoked: [...(stored.revoked ?? []), ...replaced] };
+}
+
+function isActiveKeyRevoked(stored: StoredKeyring, [active]: readonly Buffer[]): boolean {
+  return active !== undefined && isRevoked(stored, active);
 }
 
 function isRevoked({ revoked = [] }: StoredKeyring, key: Buffer): boolean {

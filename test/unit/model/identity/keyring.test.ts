@@ -80,13 +80,41 @@ test('a node that missed the last step does not bring back the old secret', asyn
 test.each([
   ['replaces an abandoned secret', [[1, 2], [1], [1, 3], [3]], [1, 2]],
   ['follows one that lacked its last step', [[1, 2], [2, 3], [3]], [1, 2]],
-  ['returns to a revoked secret', [[1, 2], [2], [2, 1], [1, 2], [1]], [2]],
 ])('a rotation that %s leaves only the last one', async (_case, files, removed) => {
   const store = new MemoryObjects();
   const open = (file: readonly number[]): Keyring => createKeyring(store, ...file.map((n) => Buffer.alloc(32, n)));
   const ciphertext = await open([1]).encrypt('hello', 'key a');
   for (const file of files) expect(await open(file).decrypt(ciphertext, 'key a')).toBe('hello');
   await expect(open(removed).rewrap()).rejects.toMatchObject({ code: 'DHT_ERR_SECRET_NEEDED' });
+});
+
+test('a revoked secret does not return as the first line', async () => {
+  const store = new MemoryObjects();
+  await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  for (const keys of [[OLD_KEY, NEW_KEY], [NEW_KEY]]) await createKeyring(store, ...keys).rewrap();
+  const before = new Map(store.entries);
+  await expect(createKeyring(store, OLD_KEY, NEW_KEY).rewrap()).rejects.toThrow('has been revoked');
+  expect(store.entries).toEqual(before);
+});
+
+test('a secret that is revoked while a node rewraps the keyring does not return', async () => {
+  const store = new MemoryObjects();
+  const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  const before = new Map(store.entries);
+  for (const keys of [[OLD_KEY, NEW_KEY], [NEW_KEY]]) await createKeyring(store, ...keys).rewrap();
+  const after = new Map(store.entries);
+  const load = (entries: typeof before): void => entries.forEach((entry, name) => store.entries.set(name, entry));
+  load(before);
+  store.beforeOperation = (operation) => {
+    if (operation === 'update') {
+      store.beforeOperation = () => Promise.resolve();
+      load(after);
+    }
+    return Promise.resolve();
+  };
+  await createKeyring(store, OLD_KEY, Buffer.alloc(32, 3)).rewrap();
+  await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toThrow('previous cluster secret');
+  expect(await createKeyring(store, NEW_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
 });
 
 test('a keyring that was created with a repeated line can be rotated', async () => {
