@@ -446,6 +446,35 @@ test('a restore from snapshots holds replication, reports the hold, and loses no
   expect((await target.send('GET', '/copy/deleted')).status).toBe(404);
 });
 
+test.each([
+  ['repeats its keys', '<Contents><Key>a</Key></Contents>'],
+  ['has only empty pages', ''],
+])('a listing with alternating tokens that %s fails', async (_case, contents) => {
+  const client = await old.replication.targets.connect({ target: 'offsite', bucket: 'copy' });
+  intercept = ({ url }) => {
+    const token = `<NextContinuationToken>${url.includes('token=x') ? 'y' : 'x'}</NextContinuationToken>`;
+    const body = Buffer.from(`<ListBucketResult><IsTruncated>true</IsTruncated>${contents}${token}</ListBucketResult>`);
+    return Promise.resolve({ status: 200, headers: new Map(), body });
+  };
+  // The cursor says that 9,995 empty pages have preceded it.
+  const list = async (cursor: string | null = '9995:0:x'): Promise<void> => {
+    for (let page = 0; page < 10; page++) cursor = (await client.listObjects(cursor, 1)).next;
+  };
+  await expect(list()).rejects.toThrow('does not advance');
+});
+
+test('a listing continues after any key', async () => {
+  const keys = ['1:2:', 'a\uffee', 'a\u{1f600}', 'b'];
+  for (const key of keys) await put(target, `/copy/${encodeURIComponent(key)}`);
+  const client = await old.replication.targets.connect({ target: 'offsite', bucket: 'copy' });
+  let cursor: string | null = null;
+  for (const key of keys) {
+    const page = await client.listObjects(cursor, 1);
+    expect(page.objects).toEqual([{ key, size: 0 }]);
+    cursor = page.next;
+  }
+});
+
 function restartKeyring({ store: { documents } }: S3Gateway, secret: string): Keyring {
   return new Keyring({ documents, random, wrappingKeys: () => [deriveWrappingKey(Buffer.from(secret))] });
 }

@@ -1,5 +1,7 @@
 /** The S3 requests that replication sends to a target, in path style. Nothing is retried here. */
 import { hash } from 'node:crypto';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { compareNames } from '../../common/domain/name-order.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { NoResponseError, type HttpClient, type HttpResponse } from '../../common/ports/http-client.ts';
@@ -42,6 +44,16 @@ interface Message {
   readonly body?: Buffer;
 }
 
+/** A listing's position. It travels in the cursor, because each page may be requested through another node. */
+interface ListingPosition {
+  /** Consecutive truncated pages without objects. */
+  readonly emptyPages: number;
+  readonly lastKey: string;
+  readonly token: string;
+}
+
+/** A target may return empty pages while it skips delete markers. */
+const MAX_EMPTY_PAGES = 10_000;
 /** The longest range that `getRange` can read. The HTTP client must buffer responses of this size. */
 export const MAX_RANGE_BYTES = 4 * 2 ** 20;
 const IDLE_TIMEOUT_MS = 20_000;
@@ -143,18 +155,19 @@ export class TargetClient {
     await this.#send('DELETE', key, { query: { uploadId } });
   }
 
-  /** Returns one page of objects. `token` is null for the first page, and `next` is null on the last. */
+  /** Returns one page of objects. `cursor` is null for the first page, and `next` is null on the last. */
   async listObjects(
-    token: string | null,
+    cursor: string | null,
     limit: number,
     filter: { readonly prefix?: string; readonly 'start-after'?: string } = {},
   ): Promise<{ objects: { key: string; size: number }[]; next: string | null }> {
+    const position = cursor === null ? null : parseCursor(cursor);
     const query = {
       'list-type': '2',
       'encoding-type': 'url',
       'max-keys': String(limit),
       ...filter,
-      ...(token !== null && { 'continuation-token': token }),
+      ...(position !== null && { 'continuation-token': position.token }),
     };
     const root = await this.#sendForXml('ListBucketResult', 'GET', '', { query });
     const isEncoded = getChildText(root, 'EncodingType') === 'url';
@@ -163,9 +176,8 @@ export class TargetClient {
       .filter(({ name }) => name === 'Contents')
       .map((entry) => ({ key: decode(getChildText(entry, 'Key')), size: Number(getChildText(entry, 'Size')) || 0 }));
     if (getChildText(root, 'IsTruncated') !== 'true') return { objects, next: null };
-    const next = getChildText(root, 'NextContinuationToken');
-    if (next === '' || next === token) throw new TargetError('the listing has no usable continuation token');
-    return { objects, next };
+    const token = getChildText(root, 'NextContinuationToken');
+    return { objects, next: advanceCursor(position, objects.at(-1)?.key, token) };
   }
 
   /** Buckets with Object Lock require Content-MD5. */
@@ -223,4 +235,22 @@ function toTargetError({ status, body }: HttpResponse): TargetError {
   const code = getChildText(root, 'Code');
   const message = `status ${status} ${code}: ${getChildText(root, 'Message')}`;
   return new TargetError(message.slice(0, MAX_ERROR_LENGTH), status, code);
+}
+
+/** Returns `EMPTY_PAGES:KEY_LENGTH:KEYTOKEN`. @throws TargetError if the listing could go on forever. */
+function advanceCursor(previous: ListingPosition | null, lastKey: string | undefined, token: string): string {
+  if (token === '' || token === previous?.token) throw new TargetError('the listing has no usable continuation token');
+  const previousKey = previous?.lastKey ?? '';
+  const emptyPages = lastKey === undefined ? (previous?.emptyPages ?? 0) + 1 : 0;
+  if (lastKey === undefined ? emptyPages > MAX_EMPTY_PAGES : compareNames(lastKey, previousKey) <= 0)
+    throw new TargetError('the listing does not advance');
+  const key = lastKey ?? previousKey;
+  return `${emptyPages}:${key.length}:${key}${token}`;
+}
+
+function parseCursor(cursor: string): ListingPosition {
+  const [, emptyPages, keyLength, rest] = /^(\d+):(\d+):(.+)$/s.exec(cursor) ?? [];
+  if (rest === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Expected the cursor of a previous page.');
+  const length = Number(keyLength);
+  return { emptyPages: Number(emptyPages), lastKey: rest.slice(0, length), token: rest.slice(length) };
 }
