@@ -1,4 +1,5 @@
 /** One-way replication of buckets to other S3 services. Source: protocol#outbox. */
+import pMap from 'p-map';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
@@ -47,6 +48,8 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
 }
 
 type Destination = ReplicationConfig['destination'];
+
+const READ_CONCURRENCY = 16;
 
 /** Every method throws DhtError if the system records have no quorum. */
 export class BucketReplication {
@@ -114,18 +117,24 @@ export class BucketReplication {
     void this.resync.runIfDue(bucket.name);
   }
 
-  /** Removes the configuration and discards undelivered changes. The target keeps what it has. */
+  /** Removes the configuration, even a held one, and discards undelivered changes. The target keeps what it has. */
   unconfigure(bucket: Bucket): Promise<void> {
-    return this.#deps.store.buckets.update(bucket, (current) => toSettings(current, null));
+    return this.#deps.store.buckets.update(bucket, (current) => ({
+      ...toSettings(current, null),
+      ...(current.heldRules && { heldRules: { ...current.heldRules, replication: null } }),
+    }));
   }
 
-  /** Returns the names of the replicated buckets, by target. */
+  /** Returns the names of the buckets whose rules, held or not, refer to each target. */
   async listBucketsByTarget(): Promise<ReadonlyMap<string, readonly string[]>> {
+    const { buckets } = this.#deps.store;
+    const readTarget = async (name: string): Promise<readonly [string, string | undefined]> => {
+      const bucket = await buckets.findUncached(name);
+      return [name, bucket === null ? undefined : getResumedRules(bucket).replication?.destination.target];
+    };
     const names = new Map<string, string[]>();
-    for (const name of await this.resync.listBucketNames()) {
-      const target = (await this.#deps.store.buckets.findUncached(name))?.replication?.destination.target;
+    for (const [name, target] of await pMap(await buckets.listNames(), readTarget, { concurrency: READ_CONCURRENCY }))
       if (target !== undefined) names.set(target, [...(names.get(target) ?? []), name]);
-    }
     return names;
   }
 
@@ -159,7 +168,7 @@ export class BucketReplication {
    */
   async verify(name: string, cursor: string | null, isDeep = false): Promise<ComparisonPage> {
     const bucket = await this.#getBucket(name);
-    if (isReplicated(bucket) ? bucket.isReplicationHeld : bucket.heldRules) throw createHeldError(bucket);
+    if (isReplicated(bucket) ? bucket.isReplicationHeld : bucket.heldRules?.replication) throw createHeldError(bucket);
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
     return await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(rethrowReadError);
@@ -190,8 +199,9 @@ export class BucketReplication {
   async resume(name: string): Promise<void> {
     const bucket = await this.#getBucket(name);
     const { replication } = getResumedRules(bucket);
-    if (replication === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no replication rules.`);
-    if (!isReplicated(bucket)) await this.configure(bucket, replication);
+    if (replication === null && !bucket.heldRules)
+      throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no replication rules.`);
+    if (replication !== null && !isReplicated(bucket)) await this.configure(bucket, replication);
     // The snapshots may have caught a comparison halfway, and the target has changed since.
     else if (bucket.isReplicationHeld) await this.resync.register(name);
     await this.#deps.store.buckets.update(bucket, (current) =>

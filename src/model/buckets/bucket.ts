@@ -89,7 +89,10 @@ export interface BucketSettings {
   /** Set by a restore from snapshots. Changes wait in the outbox until an administrator resumes replication. */
   readonly isReplicationHeld?: boolean;
   /** Imported rules that take effect only once the bucket has been restored. */
-  readonly heldRules?: { readonly lifecycle: readonly LifecycleRule[]; readonly replication: ReplicationConfig } | null;
+  readonly heldRules?: {
+    readonly lifecycle: readonly LifecycleRule[];
+    readonly replication: ReplicationConfig | null;
+  } | null;
 }
 
 interface BucketIdentity {
