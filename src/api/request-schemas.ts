@@ -9,6 +9,7 @@ import { parseAddress } from '../common/domain/node-address.ts';
 import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../common/domain/topology.ts';
 import { USER_PERMISSIONS } from '../model/access/actions.ts';
 import { ROLES } from '../model/access/principal.ts';
+import { TARGET_FIELDS } from '../model/config-backup/exported-config.ts';
 import { isBucketName } from '../model/buckets/bucket.ts';
 import { parseQueryText } from './v1/objects/object-name.ts';
 
@@ -83,23 +84,11 @@ export const putQuotaBody = z
 
 export const putOwnerBody = z.object({ user: z.string().describe('The name of the new owner.') });
 
-/** A user name and password in the URL would be stored and listed in plaintext. */
-const endpoint = z
-  .string()
-  .max(300)
-  .refine(
-    (text) => /^https?:\/\/[^/?#@\\\s]+\/?$/.test(text) && URL.canParse(text),
-    'Expected https://HOST[:PORT] or http://HOST[:PORT], without a path or credentials',
-  );
-
 export const putTargetBody = z.strictObject({
-  endpoint,
-  region: z
-    .string()
-    .regex(/^[\w-]{1,64}$/, 'Expected a region such as us-east-1')
-    .default('us-east-1'),
-  accessKey: z.string().regex(/^[!-+.0-~-]{1,256}$/, 'Expected printable ASCII without spaces, commas or slashes'),
-  secretKey: z.string().min(1).max(1024),
+  endpoint: TARGET_FIELDS.endpoint,
+  region: TARGET_FIELDS.region.default('us-east-1'),
+  accessKey: TARGET_FIELDS.accessKey,
+  secretKey: TARGET_FIELDS.secret,
   replace: z.boolean().default(false).describe('Replace the target if it exists.'),
 });
 

@@ -201,6 +201,14 @@ describe('configuration export and import', () => {
     await expect(call(fresh, 'config/import', { file: { ...file, version: 2 } })).rejects.toThrow('file.version');
     await expect(importFile(forge({ buckets: [{ name: 'abc', settings: { a: 1 } }] }))).rejects.toThrow('buckets[0]');
     await expect(importFile(forge({ markers: [{ name: KEYRING_NAME, value: {} }] }))).rejects.toThrow('markers[0]');
+    await expect(importFile(forge({ users: [{ ...users[0], name: 'a/b' }] }))).rejects.toThrow('users[0].name');
+    const accessKeys = [{ id: 'a/b', user: 'bob', secret: 'a-long-secret', createdMs: 0, expiresMs: null }];
+    await expect(importFile(forge({ accessKeys }))).rejects.toThrow('accessKeys[0].id');
+    const valid = { name: 'a', endpoint: 'http://a', region: 'a', accessKey: 'a', secret: 'a' };
+    for (const field of Object.keys(valid).filter((name) => name !== 'secret'))
+      await expect(importFile(forge({ targets: [{ ...valid, [field]: 'http://a:b@c/d' }] }))).rejects.toThrow(
+        `targets[0].${field}`,
+      );
     expect(fresh.registers.entries).toEqual(before);
   });
 

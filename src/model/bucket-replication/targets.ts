@@ -28,7 +28,7 @@ interface StoredTarget extends Target {
 /** A target with its secret key in plaintext. */
 export type PortableTarget = StoredTarget;
 
-const TARGET_NAME = /^[a-z0-9][a-z0-9-]{0,62}$/;
+export const TARGET_NAME = /^[a-z0-9][a-z0-9-]{0,62}$/;
 
 /** Changes take effect on every node within five seconds. Every method throws DhtError without a quorum. */
 export class Targets {

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { PERMISSIONS } from '../access/acl.ts';
 import { USER_PERMISSIONS } from '../access/actions.ts';
 import { ROLES } from '../access/principal.ts';
+import { TARGET_NAME } from '../bucket-replication/targets.ts';
 import {
   getResumedRules,
   isBucketName,
@@ -17,6 +18,7 @@ import {
   REVOKED_TOKEN_PREFIX,
   USER_ID_PREFIX,
 } from '../documents/reserved-names.ts';
+import { KEY_ID, USER_NAME } from '../identity/identities.ts';
 
 /** The state of this very bucket, as opposed to its settings. */
 type LocalState = 'state' | 'subscriptions' | 'heldRules' | 'isReplicationHeld';
@@ -39,6 +41,21 @@ const hexKey = string.regex(/^[\da-f]{64}$/);
 /** Keeps unlisted properties, so that an optional one is not lost. */
 const object = z.looseObject;
 
+/** Shared with the API, so that a file cannot register a target that the API would reject. */
+export const TARGET_FIELDS = {
+  name: string.regex(TARGET_NAME),
+  // A user name and password in the URL would be stored and listed in plaintext.
+  endpoint: string
+    .max(300)
+    .refine(
+      (text) => /^https?:\/\/[^/?#@\\\s]+\/?$/.test(text) && URL.canParse(text),
+      'Expected https://HOST[:PORT] or http://HOST[:PORT], without a path or credentials',
+    ),
+  region: string.regex(/^[\w-]{1,64}$/, 'Expected a region such as us-east-1'),
+  accessKey: string.regex(/^[!-+.0-~-]{1,256}$/, 'Expected printable ASCII without spaces, commas or slashes'),
+  secret: string.min(1).max(1024),
+};
+
 const lifecycleRule = object({
   id: string,
   isEnabled: boolean,
@@ -59,7 +76,7 @@ const lifecycleRule = object({
 
 const replication = object({
   role: string,
-  destination: object({ target: name, bucket: string.refine(isBucketName) }),
+  destination: object({ target: TARGET_FIELDS.name, bucket: string.refine(isBucketName) }),
   rules: z.array(
     object({
       id: string.nullable(),
@@ -130,7 +147,7 @@ export const exportedConfigSchema = z.strictObject({
   ),
   users: z.array(
     z.strictObject({
-      name,
+      name: string.regex(USER_NAME),
       id: name.exactOptional(),
       grants: z.array(z.strictObject({ resource: string, rights: z.array(z.enum(USER_PERMISSIONS)) })),
       mayCreateBuckets: boolean,
@@ -139,8 +156,8 @@ export const exportedConfigSchema = z.strictObject({
   ),
   accessKeys: z.array(
     z.strictObject({
-      id: name,
-      user: name,
+      id: string.regex(KEY_ID),
+      user: string.regex(USER_NAME),
       userId: name.exactOptional(),
       secret: string.min(1),
       createdMs: number,
@@ -149,6 +166,7 @@ export const exportedConfigSchema = z.strictObject({
   ),
   kmsKeys: z.array(
     z.strictObject({
+      // The upgrade registers any key ID that release 0.2 accepted.
       name: string,
       isEnabled: boolean,
       createdMs: number,
@@ -156,7 +174,9 @@ export const exportedConfigSchema = z.strictObject({
       versions: z.array(hexKey).min(1),
     }),
   ),
-  targets: z.array(z.strictObject({ name, endpoint: z.url(), region: name, accessKey: name, secret: string })),
+  targets: z.array(
+    z.strictObject({ ...TARGET_FIELDS, endpoint: TARGET_FIELDS.endpoint.transform((text) => new URL(text).origin) }),
+  ),
   buckets: z.array(z.strictObject({ name: string.refine(isBucketName), settings: z.strictObject(SETTINGS) })),
   /** Null if the cluster did not require authentication. */
   revokedRootKeys: z.array(z.strictObject({ salt: name, revoked: strings })).nullable(),

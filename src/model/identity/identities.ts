@@ -76,9 +76,9 @@ export interface IdentitiesDeps {
   readonly isTokenName?: (name: string) => boolean;
 }
 
-const USER_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$/;
+export const USER_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$/;
 /** Excludes "/", which separates the fields of a SigV4 credential scope. */
-const KEY_ID = /^[A-Za-z0-9_.-]{3,128}$/;
+export const KEY_ID = /^[A-Za-z0-9_.-]{3,128}$/;
 const MIN_SECRET_LENGTH = 8;
 const MAX_SECRET_LENGTH = 128;
 const MAX_KEYS_PER_USER = 100;
