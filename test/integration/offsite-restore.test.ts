@@ -15,7 +15,7 @@ import { ReplicationMetrics } from '../../src/model/bucket-replication/replicati
 import { MAX_RANGE_BYTES } from '../../src/model/bucket-replication/target-client.ts';
 import type { PortableSettings } from '../../src/model/config-backup/exported-config.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
-import { KEYRING_NAME } from '../../src/model/documents/reserved-names.ts';
+import { KEYRING_NAME, REVOKED_TOKEN_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { deriveKey, wrap } from '../../src/model/identity/key-wrapping.ts';
@@ -491,6 +491,11 @@ test('a target cannot be removed until the held rules that refer to it are delet
   await fresh.replication.removeTarget('offsite');
   await fresh.replication.resume('data');
   expect(await fresh.store.buckets.get('data')).toMatchObject({ lifecycle: [EXPIRE_ALL], replication: null });
+});
+
+test('a dry run lists the tokens that an import would revoke', async () => {
+  await old.store.documents.write(`${REVOKED_TOKEN_PREFIX}0123`, {}, { kind: 'absent' });
+  expect(await importFile(await exportFile(), true)).toContain('created token-revocation 0123');
 });
 
 function restartKeyring({ store: { documents } }: S3Gateway, secret: string): Keyring {

@@ -117,7 +117,17 @@ export type ConfigFileJson = InferJson<typeof configFileSchema>;
 export const configImportSchema = z.object({
   entries: z.array(
     z.object({
-      kind: z.enum(['keyring', 'marker', 'user', 'access-key', 'kms-key', 'target', 'bucket', 'authentication']),
+      kind: z.enum([
+        'keyring',
+        'marker',
+        'token-revocation',
+        'user',
+        'access-key',
+        'kms-key',
+        'target',
+        'bucket',
+        'authentication',
+      ]),
       name: string,
       outcome: z.enum(['created', 'unchanged', 'revoked', 'conflict']),
       detail: string.nullable(),

@@ -7,7 +7,7 @@ import type { Targets } from '../bucket-replication/targets.ts';
 import type { BucketSettings } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Documents } from '../documents/documents.ts';
-import { toKeyRevocation, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
+import { REVOKED_TOKEN_PREFIX, toKeyRevocation, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { KmsKeys } from '../encryption/kms-keys.ts';
 import type { AuthRequirement } from '../identity/auth-requirement.ts';
 import type { Identities } from '../identity/identities.ts';
@@ -57,7 +57,11 @@ export function planImport(
   return [
     [toRunner('keyring', 'master key', planMasterKey(deps, masterKey))],
     formerKeys.map((key) => toRunner('keyring', 'former master key', planMasterKey(deps, key))),
-    config.markers.map((marker) => toRunner('marker', marker.name.replaceAll('\0', ''), planMarker(deps, marker))),
+    config.markers.map((marker) =>
+      marker.name.startsWith(REVOKED_TOKEN_PREFIX)
+        ? toRunner('token-revocation', marker.name.slice(REVOKED_TOKEN_PREFIX.length), planMarker(deps, marker))
+        : toRunner('marker', marker.name.replaceAll('\0', ''), planMarker(deps, marker)),
+    ),
     config.users.map((user) => toRunner('user', user.name, planUser(deps, user))),
     config.accessKeys.map((key) => toRunner('access-key', key.id, planAccessKey(deps, key, dryRun))),
     config.kmsKeys.map((key) => toRunner('kms-key', key.name, planKmsKey(deps, key))),
