@@ -54,6 +54,7 @@ const random = new NodeRandom();
 let old: S3Gateway;
 let fresh: S3Gateway;
 let target: S3Gateway;
+let auditLines: string[];
 let intercept: (request: HttpRequest) => Promise<HttpResponse>;
 
 function post(gateway: S3Gateway, path: string, body: object = {}, { id, secret } = ROOT_KEY): Promise<Response> {
@@ -118,9 +119,10 @@ async function readBytes(gateway: S3Gateway, path: string): Promise<Buffer> {
 beforeEach(async () => {
   intercept = (request) => http.send(request);
   const client = { send: (request: HttpRequest) => intercept(request) };
+  auditLines = [];
   [old, fresh, target] = await Promise.all([
-    S3Gateway.start(client, OLD_SECRET),
-    S3Gateway.start(client, NEW_SECRET),
+    S3Gateway.start(client, OLD_SECRET, (line) => auditLines.push(line)),
+    S3Gateway.start(client, NEW_SECRET, (line) => auditLines.push(line)),
     S3Gateway.start(),
   ]);
   await fresh.keyring.derive('encrypt');
@@ -496,6 +498,34 @@ test('a target cannot be removed until the held rules that refer to it are delet
 test('a dry run lists the tokens that an import would revoke', async () => {
   await old.store.documents.write(`${REVOKED_TOKEN_PREFIX}0123`, {}, { kind: 'absent' });
   expect(await importFile(await exportFile(), true)).toContain('created token-revocation 0123');
+});
+
+test('a restore reads the copy that "from" names', async () => {
+  await replicateAndImport();
+  await put(target, '/other');
+  await put(target, '/other/a', 'other');
+  await put(target, '/copy/b');
+  const from = 'offsite/other';
+  expect(await call(fresh, 'buckets/data/replication/missing', { from })).toMatchObject({ missing: [{ key: 'a' }] });
+  await call(fresh, 'buckets/data/replication/restore', { from, key: 'a' });
+  expect((await fresh.send('GET', '/data/a')).text).toBe('other');
+  await expect(call(fresh, 'buckets/data/replication/missing', { from: 'none/other' })).rejects.toThrow('registered');
+});
+
+test('export, import, restore and resume are audited, without secrets', async () => {
+  await put(old, '/data/a');
+  auditLines = [];
+  await replicateAndImport();
+  await restoreStep('a');
+  await post(fresh, 'buckets/data/replication/resume');
+  const common = { accessKeyId: ROOT_KEY.id, decision: 'allow', outcome: 'success' };
+  expect(auditLines.map((line) => JSON.parse(line) as unknown)).toMatchObject([
+    { ...common, operation: 'ExportConfig' },
+    { ...common, operation: 'ImportConfig' },
+    { ...common, operation: 'RestoreReplicatedObject', bucket: 'data', key: 'a' },
+    { ...common, operation: 'ResumeBucketReplication', bucket: 'data' },
+  ]);
+  expect(auditLines.join()).not.toContain(OLD_SECRET);
 });
 
 function restartKeyring({ store: { documents } }: S3Gateway, secret: string): Keyring {

@@ -14,6 +14,7 @@ import type { Keyring } from '../../src/model/identity/keyring.ts';
 import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { createGatewayApp } from '../../src/api/gateway-app.ts';
+import { AuditLog } from '../../src/api/http/audit-log.ts';
 import { Authenticator } from '../../src/api/http/authenticator.ts';
 import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
@@ -96,10 +97,12 @@ export class S3Gateway {
   /**
    * @param http - The client through which replication reaches its targets.
    * @param secret - The cluster secret. By default, the keyring is that of `createTestEncryption`.
+   * @param onAudit - Receives each line of the audit log. By default, auditing is off.
    */
   static async start(
     http: Pick<HttpClient, 'send'> = new NodeHttpClient({ bytesMax: MAX_RANGE_BYTES }),
     secret?: string,
+    onAudit?: (line: string) => void,
   ): Promise<S3Gateway> {
     const [registers, clock, random, log] = [new MemoryObjects(), new NodeClock(), new NodeRandom(), silentLog];
     const documents = new Documents(registers);
@@ -130,6 +133,9 @@ export class S3Gateway {
       wallNow: () => clock.wallNow(),
       hostBucket,
       isAdminExposed: false,
+      ...(onAudit && {
+        audit: new AuditLog({ write: onAudit, wallNow: () => clock.wallNow() }, { includesReads: false }),
+      }),
     });
     const requestIds = new RequestIds(random);
     const findUser = (name: string): ReturnType<Identities['findUser']> => identities.findUser(name);
