@@ -17,6 +17,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['references are not recounted', "row.state !== 'attached' || row.refs !== next.refs", "row.state === 'open'"],
     ['a paused run deletes new rows', 'if (!(await this.#key.isHeadUnchanged(snapshot)))', 'if (false)'],
   ]),
+  ...createMutants(
+    'src/model/restore/reconciliation.ts',
+    ['test/simulation/swarm/restore.test.ts'],
+    [['objects are not reconciled', 'keys: await reconcileKeys(deps)', 'keys: 0']],
+  ),
   ...createMutants('src/kv/repair/snapshot-merge.ts', CLUSTER_TESTS, [
     ['replaced heads are lost', 'await this.#salvage(fetched);', ''],
   ]),

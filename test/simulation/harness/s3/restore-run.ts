@@ -30,10 +30,9 @@ const TIMEOUT_MS = 60_000;
 /** A part in another partition than its upload stays if no snapshot has that upload. */
 const SPREAD_PART = /#[0-9a-f]\0/;
 
-/** @param reconciles - False omits the reconciliation of objects, for a test that expects a violation. */
-export async function runRestoreSimulation(seed: number, reconciles = true): Promise<SeedReport> {
+export async function runRestoreSimulation(seed: number): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
-  const run = new RestoreRun(sim, reconciles);
+  const run = new RestoreRun(sim);
   const { violations } = await sim.run(() =>
     run.main().catch((error: unknown) => {
       if (!(error instanceof Violation)) throw error;
@@ -46,7 +45,6 @@ export async function runRestoreSimulation(seed: number, reconciles = true): Pro
 class RestoreRun {
   readonly counts = { versions: 0, droppedVersions: 0, crashes: 0, joins: 0, missingSnapshots: 0 };
   readonly #sim: Simulation;
-  readonly #reconciles: boolean;
   readonly #random: SimRandom;
   readonly #network: SimNetwork;
   readonly #cluster: SimCluster;
@@ -56,9 +54,8 @@ class RestoreRun {
   /** Null while the node awaits the reconciliation. */
   readonly #models = new Map<DhtNode, ObjectModel | null>();
 
-  constructor(sim: Simulation, reconciles: boolean) {
+  constructor(sim: Simulation) {
     this.#sim = sim;
-    this.#reconciles = reconciles;
     this.#random = sim.random.fork('faults');
     this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
     this.#cluster = createCluster(sim, this.#network);
@@ -184,8 +181,7 @@ class RestoreRun {
     const log = new SimLog((_, text) => (this.counts.droppedVersions += Number(text.startsWith('Dropped'))), {});
     if (restore !== null) {
       const isResponsible = (): boolean => localReplica.getRank(SYSTEM_POSITION) === 0;
-      if (this.#reconciles)
-        await reconcileSnapshots({ registers, restore, isResponsible, onProgress: () => undefined, clock, log });
+      await reconcileSnapshots({ registers, restore, isResponsible, onProgress: () => undefined, clock, log });
       await node.finishRestore();
     }
     const { ciphers } = createTestEncryption(registers, ports);

@@ -1,0 +1,10 @@
+/** `npm run test:release -- swarm` runs hundreds of seeds. */
+import { expect, test } from '@jest/globals';
+import { runRestoreSimulation } from '../harness/s3/restore-run.ts';
+
+/** Its snapshots are inconsistent. If the mutant "objects are not reconciled" survives, choose another such seed. */
+const SEED = 4;
+
+test('a restore from snapshots keeps what was acknowledged before the first one (I31)', async () => {
+  expect((await runRestoreSimulation(SEED)).violation).toBeNull();
+}, 120_000);
