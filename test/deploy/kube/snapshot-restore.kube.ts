@@ -22,7 +22,7 @@ const TIMEOUT_MS = 300_000;
 /** The pod shares its process namespace. The image has no `pkill`. */
 const ARCHIVE_WHILE_PAUSED = `
   pid=$(grep -la 'dht[.]js' /proc/[0-9]*/cmdline | cut -d/ -f3)
-  kill -STOP $pid && tar -C ${VOLUME} --exclude=ballast -cf - dht-*
+  kill -STOP $pid && cd ${VOLUME} && tar --exclude=ballast -cf - dht-*
   status=$?; kill -CONT $pid; exit $status`;
 
 const missingPrerequisite = findMissingPrerequisite();
@@ -112,8 +112,8 @@ async function restoreVolume(pod: string, image: string): Promise<void> {
 test('restores copies of the volumes that were taken seconds apart under load', async () => {
   await client.createNamespace();
   await install(client, RELEASE, REPLICA_COUNT);
-  const before = await waitUntilStable();
   const source = await connect();
+  const before = await waitUntilStable();
   const versions = await fillBucket(source.storage);
   const load = new BackgroundLoad(source.url, `${Bucket}/load`);
   await sleep(2_000);

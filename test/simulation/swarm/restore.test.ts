@@ -1,4 +1,4 @@
-/** `npm run test:release -- swarm` runs hundreds of seeds. */
+/** `npm run test:release -- swarm` runs many more seeds. */
 import { expect, test } from '@jest/globals';
 import { runRestoreSimulation } from '../harness/s3/restore-run.ts';
 
