@@ -99,6 +99,9 @@ test.each(['before', 'after'])('a node that is later rolled back to %s the resto
     victim.start();
     await waitUntil(scenario.sim, () => (getId(victim) ?? id) !== id && scenario.cluster.isQuiescent());
     expect(await read(victim, 'later')).toBe('later');
+    // A second merge could grow the log past the recorded position, so the position check alone is not enough.
+    const reason = when === 'before' ? 'have completed restore backup' : 'acknowledged state was lost';
+    expect(scenario.sim.transcript.lines().join('\n')).toContain(reason);
   }),
 );
 
