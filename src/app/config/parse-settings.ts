@@ -150,8 +150,8 @@ function checkListeners(settings: NodeSettings): void {
   if ((settings.clusterSecret ?? settings.clusterSecretFile ?? settings.kubernetesSecret) !== null) return;
   if (!settings.insecureTransport && !(isLoopback(settings.host) && isLoopback(listen))) {
     fail(
-      `${describeExposingFlag(settings)} is not a loopback address, so --cluster-secret-file is required. Use the same secret on all ` +
-        `nodes. If this node has run on loopback, keep the secret that it generated, ` +
+      `${describeExposingFlag(settings)} is not a loopback address, so --cluster-secret-file is required. ` +
+        `Use the same secret on all nodes. If this node has run on loopback, keep the secret that it generated, ` +
         `${settings.dataDir}/cluster-secret. For a new cluster, generate one with: openssl rand -hex 32`,
     );
   }

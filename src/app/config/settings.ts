@@ -141,7 +141,9 @@ export const settingsSchema = z.object({
       'bootstrap.',
   }),
   zone: setting(matching('NAME', /^[\w.-]{1,63}$/, 'up to 63 letters, digits, dots, hyphens or underscores'), '', {
-    help: 'Failure domain of this node. Replicas and voters are spread evenly over zones. A change applies at the next start.',
+    help:
+      'Failure domain of this node. Replicas and voters are spread evenly over zones. ' +
+      'A change applies at the next start.',
   }),
   machine: setting(matching('NAME', /^[\w.-]{1,253}$/, 'up to 253 letters, digits, dots, hyphens or underscores'), '', {
     help:

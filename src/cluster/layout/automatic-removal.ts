@@ -5,8 +5,8 @@
  * - The member has been continuously down for outAfterMs. Waiting for a restart is cheaper than re-replicating.
  * - The number of members that are up is at least the replication factor.
  * - The replicas can still be spread over as many machines as before.
- * - At most max(1, machines / 4) machines have an unavailable member. More suggests a partition or an outage, not a lost
- *   disk or host. With fewer machines than replicas, members are counted instead. Five replicas raise the
+ * - At most max(1, machines / 4) machines have an unavailable member. More suggests a partition or an outage, not a
+ *   lost disk or host. With fewer machines than replicas, members are counted instead. Five replicas raise the
  *   minimum to 2.
  * - The member's zone is not entirely down, which also suggests an outage.
  *
@@ -143,8 +143,10 @@ export function describeRemovalGuard(guard: RemovalGuard): string {
         : `only ${guard.up} of ${guard.members} members are up and ${guard.needed} are needed to replace it`;
     case 'no-spare-machine':
       return `machine ${guard.machine} is entirely down and no spare machine can replace it`;
-    case 'too-many-down':
-      return `${guard.down} of ${guard.total} ${guard.unit} are ${guard.unit === 'members' ? 'down' : 'affected'}: too many for automatic removal`;
+    case 'too-many-down': {
+      const state = guard.unit === 'members' ? 'down' : 'affected';
+      return `${guard.down} of ${guard.total} ${guard.unit} are ${state}: too many for automatic removal`;
+    }
     case 'whole-zone':
       return `${describeZone(guard.zone)} is entirely down, which is treated as an outage`;
     default:

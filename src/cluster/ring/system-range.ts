@@ -19,8 +19,8 @@ export function getSystemRange(keyBits: number): TokenRange {
 }
 
 /**
- * Returns the replicas of SYSTEM_POSITION: a longer preference list, unless the additional replicas would make a zone or
- * machine a single point of failure.
+ * Returns the replicas of SYSTEM_POSITION: a longer preference list, unless the additional replicas would make a zone
+ * or machine a single point of failure.
  */
 export function buildSystemReplicas(members: readonly TokenOwner[], replicationFactor: number): NodeId[] {
   const count =

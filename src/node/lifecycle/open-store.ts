@@ -88,7 +88,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   return requireOpened(await open(context), directory);
 }
 
-/** Rejoins empty only if the cluster has a quorum without this node. It has none if many volumes were rolled back. */
+/** Rejoins empty only if the cluster has a quorum without this node, which it lacks after a mass rollback. */
 async function replaceRolledBackStore(context: OpenStoreContext, store: LocalStore): Promise<LocalStore> {
   const { deps, directory, disk } = context;
   const addresses = store.layout()?.members.map(({ advertise }) => advertise) ?? [];

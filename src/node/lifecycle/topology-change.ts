@@ -58,6 +58,8 @@ async function requestUpdate(deps: TopologyChangeDeps, epoch: Epoch, update: Lay
   for (let waitedMs = 0; waitedMs < UPDATE_TIMEOUT_MS; waitedMs += RESEND_INTERVAL_MS) {
     if (isStopped() || getLayout().epoch !== epoch) return;
     driver.dispatch({ kind: 'update', epoch, update });
-    await new Promise<void>((resolve) => clock.after(RESEND_INTERVAL_MS, resolve));
+    await new Promise<void>((resolve) => {
+      clock.after(RESEND_INTERVAL_MS, resolve);
+    });
   }
 }

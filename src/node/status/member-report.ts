@@ -65,7 +65,9 @@ export function assessRemoval(
   const stopWarning = keepsQuorum ? '' : ' Do not simply stop the node: its token ranges would lose their quorum.';
   return {
     isRemovable: true,
-    removal: `Yes, with "dht leave${replicaWarning === '' ? '' : ' --force'}", which hands off its data first.${replicaWarning}${stopWarning}`,
+    removal:
+      `Yes, with "dht leave${replicaWarning === '' ? '' : ' --force'}", ` +
+      `which hands off its data first.${replicaWarning}${stopWarning}`,
   };
 }
 

@@ -165,8 +165,8 @@ export interface NodeService extends ReplicaChecker {
    */
   changeTopology(request: TopologyRequest): Promise<TopologyChange>;
   /**
-   * Starts the permanent removal of a member, by default this node, if `previewChange` does not reject it. Resolves when
-   * the voters have decided. A live member hands off its data first.
+   * Starts the permanent removal of a member, by default this node, if `previewChange` does not reject it. Resolves
+   * when the voters have decided. A live member hands off its data first.
    */
   remove(name?: string): Promise<LeaveOutcome>;
   /**

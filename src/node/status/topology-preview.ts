@@ -51,7 +51,10 @@ function validateUpdate(updated: Layout, { layout, isUp }: ChangePreviewInput): 
   if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
   const { length } = layout.members;
   if (updated.replicas > Math.max(length, layout.replicas))
-    return `A replication factor of ${updated.replicas} needs as many nodes, but the cluster has ${length}. Add nodes first.`;
+    return (
+      `A replication factor of ${updated.replicas} needs as many nodes, ` +
+      `but the cluster has ${length}. Add nodes first.`
+    );
   // The rebalance could assign ranges to a down node while it takes them from live ones.
   const down = layout.members.filter(({ nodeId }) => !isUp(nodeId)).map(({ name }) => name);
   return down.length > 0 && updated.replicas <= layout.replicas

@@ -39,7 +39,7 @@ export class Load {
   /**
    * Checks the first two rows of the table in docs/operations/snapshot-restore.md, and returns a summary.
    *
-   * @throws AssertionError if a key has a state that it never had, or one from before its last change before the backup.
+   * @throws AssertionError if a key has a state that it never had, or one that was replaced before the backup.
    */
   check(entries: readonly Entry[], isVersioned: boolean): string {
     for (const [key, history] of this.#histories) {
