@@ -19,7 +19,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { compareLineage } from '../../cluster/layout/lineage.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, getAllReplicaSets } from '../../cluster/ring/placement.ts';
 
 export interface CorruptLogStartupDeps {
   /** Makes calls under a temporary node ID that belongs to no cluster. */
@@ -69,8 +69,9 @@ export async function decideCorruptLogStartup(
       : layout === null
         ? NO_MEMBER_REACHABLE
         : describeQuorumLoss(layout, node.nodeId, liveNodeIds);
-    // A moved node may be a copy, and the addresses in the layout may then lead to the original cluster.
-    const hasMoved = layout?.members.some((m) => m.nodeId === node.nodeId && m.advertise !== node.advertise) === true;
+    // A moved node may be a copy, and the addresses in the layout may then lead to the original cluster. A removed node
+    // cannot tell, so it counts as moved.
+    const hasMoved = layout !== null && findMember(layout, node.nodeId)?.advertise !== node.advertise;
     const others = hasMoved
       ? [...addresses, ...(await fetchPeers(deps, options, addresses))]
       : (layout?.members ?? []).filter(({ nodeId }) => nodeId !== node.nodeId).map(({ advertise }) => advertise);

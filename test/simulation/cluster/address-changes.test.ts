@@ -327,6 +327,23 @@ describe('a copy of a running cluster', () => {
     await expectUndisturbed(cluster, originals, epoch);
   });
 
+  scenario('takes back a corrupt node that was removed, without contacting the original', async (cluster) => {
+    cluster.options = { ...SHORT_WAITS, outAfterMs: 1_000 };
+    const nodes = await cluster.bootstrap([...ABC, 'd']);
+    const originals = nodes.slice(0, 3);
+    await cluster.stop(nodes.slice(3));
+    await cluster.settle(originals);
+    cluster.options = {};
+    const { epoch } = at(originals, 0).view();
+    await cluster.copyDisks([...ABC, 'd']);
+    cluster.corruptLog("d'");
+    const copies = await cluster.runAll(["a'", "d'"], 'new', ['new-a']);
+    await cluster.sim.clock.sleep(5_000);
+    expect(at(originals, 0).view().epoch).toBe(epoch);
+    await cluster.expectReconnected([...copies, ...(await cluster.runAll(["b'", "c'"], 'new', ['new-a']))]);
+    await expectUndisturbed(cluster, originals, epoch);
+  });
+
   scenario('does not poll the original for the members that its own recovery removed', async (cluster) => {
     cluster.options = SHORT_WAITS;
     const originals = await copyCluster(cluster);
