@@ -149,10 +149,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     };
     const outcome = await openStoreDirectory({ ...deps, newState }, options);
     if (outcome.kind === 'corrupt') {
-      const memberAddresses = states.flatMap(
-        ({ node }) => node.layout?.members.map(({ advertise }) => advertise) ?? [],
-      );
-      return { ...outcome, addresses: [...new Set([...memberAddresses, ...outcome.rejoinSeeds])] };
+      // In a copy of a cluster, earlier addresses lead to the original.
+      const [latest] = states.flatMap(({ node }) => node.layout ?? []).sort((a, b) => b.epoch - a.epoch);
+      return { ...outcome, addresses: latest?.members.map(({ advertise }) => advertise) ?? outcome.rejoinSeeds };
     }
     if (outcome.kind !== 'opened') return outcome;
     const { recovered, lock } = outcome.opened;

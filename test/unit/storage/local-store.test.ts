@@ -4,6 +4,7 @@ import type { ClusterId } from '../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import { readIdentity, writeIdentity } from '../../../src/storage/volume/identity-file.ts';
+import { renewIdentity } from '../../../src/storage/volume/identity-renewal.ts';
 import { MAX_LOG_BATCH_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import {
@@ -485,6 +486,18 @@ describe('opening a store', () => {
     const diskHandle = disk.boot();
     await diskHandle.remove(`${DIRECTORY}/log/000002.seg`);
     expect(await openStore(diskHandle)).toMatchObject({ kind: 'corrupt', detail: 'segment 2 is missing' });
+  });
+
+  test('reports only the latest member addresses of a corrupt log, not those of an earlier rejoin', async () => {
+    await (await openStoreOrThrow(disk.boot())).close();
+    await renewIdentity({ disk: disk.boot(), random: createTestRandom('renewal') }, DIRECTORY, ['original:7001']);
+    const store = await openStoreOrThrow(disk.boot(), { segmentBytes: 200 });
+    await store.adoptLayout(makeSingleNodeLayout(1), []);
+    for (const n of [1, 2, 3, 4]) await put(store, buildKeyAt(n), n);
+    await store.close();
+    const diskHandle = disk.boot();
+    await diskHandle.remove(`${DIRECTORY}/log-${store.nodeId}/000003.seg`);
+    expect(await openStore(diskHandle)).toMatchObject({ kind: 'corrupt', addresses: ['a.example:7001'] });
   });
 
   test('rejects a directory in a newer format', async () => {
