@@ -7,7 +7,8 @@
  * set (`new`) that consists of survivors. The source set is the previous replica set, unless that has no majority left:
  *
  * - If some replicas survive, a record may exist on only one of them, so all must be read. The k survivors are padded
- *   with k - 1 lost members, so that a majority can respond only if every survivor does.
+ *   with k - 1 lost members, so that a majority can respond only if every survivor does. A range that was gaining
+ *   replicas can have too few lost members for that. They never vote, so they are then listed more than once.
  * - If none survives, the source set is all surviving members. They keep any data for the range from earlier layouts,
  *   which they would normally discard, because nothing else is left.
  *
@@ -101,7 +102,10 @@ export function buildRecoveryLayout(
       return {
         old: padWithLostMembers(
           remaining,
-          sets.all.filter((nodeId) => lostIds.has(nodeId)),
+          repeatToLength(
+            sets.all.filter((nodeId) => lostIds.has(nodeId)),
+            remaining.length - 2,
+          ),
         ),
         skipsDiscard: false,
       };
@@ -130,6 +134,10 @@ export function buildRecoveryLayout(
 /** Pads `remaining` with lost members so that a majority of the result requires all of `remaining`. */
 function padWithLostMembers(remaining: readonly NodeId[], lostMembers: readonly NodeId[]): readonly NodeId[] {
   return [...remaining, ...lostMembers.slice(0, remaining.length - 1)];
+}
+
+function repeatToLength(nodeIds: readonly NodeId[], minLength: number): readonly NodeId[] {
+  return Array.from({ length: Math.ceil(Math.max(1, minLength) / nodeIds.length) }, () => nodeIds).flat();
 }
 
 /** A restore that an earlier recovery ordered may not have finished, so it is ordered again. */

@@ -3,6 +3,7 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { fc } from '../../../support/property-testing.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout, RecoveryRecord } from '../../../../src/common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../../../src/common/domain/partition.ts';
@@ -96,6 +97,22 @@ describe('a recovery layout', () => {
       }),
       { numRuns: 300 },
     );
+  });
+
+  test.each([
+    [2, 5],
+    [3, 7],
+    [1, 9],
+  ])('reads every surviving replica while the replication factor rises from %d to %d', (from, to) => {
+    const updated = { ...createLayout(9, from), replicas: to };
+    const moving = assertDefined(planNextLayout(updated, steadyState(updated), OPTIONS), 'a rebalance');
+    const { end, old, all } = assertDefined(getAllReplicaSets(moving).at(-1), 'a range');
+    const lostIds = new Set(old.slice(0, Math.ceil(from / 2)));
+    const sources = findReplicaSets(buildRecoveryLayout(moving, lostIds, RECOVERY), end).old;
+    const survivors = all.filter((nodeId) => !lostIds.has(nodeId));
+    expect(isMajority(sources, (nodeId) => survivors.includes(nodeId))).toBe(true);
+    for (const skipped of survivors)
+      expect(isMajority(sources, (nodeId) => survivors.includes(nodeId) && nodeId !== skipped)).toBe(false);
   });
 
   test('is never aborted and leads to a stable layout of the survivors (property)', () => {
