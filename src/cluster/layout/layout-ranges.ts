@@ -147,6 +147,24 @@ export function computeRecoveryRanges(
   );
 }
 
+/**
+ * Computes the ranges of a restore layout. If a range was moving to entirely different nodes, its present replicas stay
+ * in the set until a rebalance removes them. The merge would otherwise take them for previous replicas, and ignore
+ * their records below the tombstone watermark.
+ */
+export function computeRestoreRanges(newest: Layout, members: readonly LayoutMember[]): LayoutRange[] {
+  const wanted = computeWantedPlacement(members, newest);
+  const memberIds = new Set(members.map(({ nodeId }) => nodeId));
+  return mergeAdjacentRanges(
+    sortUnique([...wanted.boundaries, ...listRangeEnds(newest)]).map((end) => {
+      const present = findReplicaSets(newest, end).old.filter((nodeId) => memberIds.has(nodeId));
+      const next = wanted.getReplicas(end);
+      const replicaSet = next.some((nodeId) => present.includes(nodeId)) ? next : [...next, ...present];
+      return { end, old: replicaSet, new: replicaSet, replicaStartEpochs: new Map() };
+    }),
+  );
+}
+
 /** Computes the ranges of the initial layout. */
 export function computeInitialRanges(
   members: readonly LayoutMember[],

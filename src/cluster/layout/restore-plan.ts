@@ -13,7 +13,7 @@ import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { formatRestoreAuthor } from '../../common/domain/restore.ts';
 import { findReplicaSets } from '../ring/placement.ts';
 import { compareByNodeId } from './initial-layout.ts';
-import { computeInitialRanges } from './layout-ranges.ts';
+import { computeRestoreRanges } from './layout-ranges.ts';
 import { compareLineage } from './lineage.ts';
 import { inheritRecoveries } from './lineage.ts';
 import { chooseInitialVoters } from './voter-selection.ts';
@@ -91,7 +91,7 @@ export function buildRestoreLayout(plan: RestorePlan, id: string, epoch: number)
     phase: 'stable',
     members,
     voters: chooseInitialVoters(members, newest.replicas),
-    ranges: computeInitialRanges(members, newest),
+    ranges: computeRestoreRanges(newest, members),
     recoveries: inheritRecoveries({ ...newest, recoveries: [...newest.recoveries, record] }, members),
   };
 }

@@ -1,5 +1,8 @@
 import { expect, test } from '@jest/globals';
+import { applyUpdate, EMPTY_UPDATE } from '../../../../src/cluster/layout/layout-update.ts';
 import { buildRestoreLayout } from '../../../../src/cluster/layout/restore-plan.ts';
+import { getAllReplicaSets, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { buildInitialLayout, buildJoiningNode } from '../ring/ring-fixture.ts';
 
@@ -16,4 +19,16 @@ test('a restore keeps the addresses of lost members only if it runs at the previ
   };
   expect(listLost('')).toEqual(['earlier:1', skipped[0]?.advertise]);
   expect(listLost('new-')).toEqual([]);
+});
+
+test('a restore before the end of a rebalance keeps a replica of each range that has its records', () => {
+  const nodes = ['a:1', 'b:1', 'c:1'].map((name) => buildJoiningNode(name));
+  const weights = nodes.map(({ nodeId }, i) => ({ nodeId, weight: 1 + 2 * i }));
+  const layout = buildInitialLayout(nodes, { replicas: 1 });
+  const newest = assertDefined(applyUpdate(layout, { ...EMPTY_UPDATE, weights }), 'an update');
+  const { members } = newest;
+  const plan = { kind: 'ready', newest, members, skipped: [], firstSnapshotMs: 9, hasDifferentLayouts: false } as const;
+  const restored = buildRestoreLayout(plan, 'id', 100);
+  for (const { end, old } of getAllReplicaSets(restored)) expect(old).toContain(findReplicaSets(newest, end).old[0]);
+  expect(restored.ranges.every(({ replicaStartEpochs }) => replicaStartEpochs.size === 0)).toBe(true);
 });
