@@ -125,7 +125,12 @@ describeIfHelm('rendering', () => {
         metadata.annotations?.['grafana_folder'],
       ]),
     ).toEqual(
-      ['node', 'overview', 'ring'].map((name) => ['ConfigMap', `one-dht-dashboard-${name}`, 'monitoring', 'Storage']),
+      ['node', 'overview', 'ring', 's3'].map((name) => [
+        'ConfigMap',
+        `one-dht-dashboard-${name}`,
+        'monitoring',
+        'Storage',
+      ]),
     );
     const files = Object.assign({}, ...installed.map((manifest) => manifest['data'])) as Readonly<
       Record<string, string>
