@@ -193,7 +193,7 @@ function NodeTable({
 function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }): JSX.Element {
   const rows: readonly (readonly [string, string])[] = [
     ['Token ranges in catch-up', String(moves.arcs)],
-    ['Data remaining', formatBytes(moves.bytesLeft)],
+    ['Data remaining', moves.arcs > 0 && moves.bytesLeft === 0 ? '–' : formatBytes(moves.bytesLeft)],
     ['Time remaining', moves.estimatedSeconds === null ? '–' : formatDuration(moves.estimatedSeconds)],
     ['Under-replicated objects', String(repair.underReplicatedObjects)],
     ['Queued hints', String(repair.hintsQueued)],

@@ -15,7 +15,7 @@ import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-
 import { runFsck } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
-import { formatBytes, formatTable, printNotice, printResult } from './output.ts';
+import { formatBytes, formatRemainingWork, formatTable, printNotice, printResult } from './output.ts';
 
 // Only the displayed fields are required, so that the CLI also works with nodes of other versions.
 const nodeStateSchema = nodeSchema.pick({ host: true, port: true, state: true, epoch: true });
@@ -227,8 +227,8 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
   ];
   if (moves.arcs > 0) {
     const eta = moves.estimatedSeconds === null ? '' : `, about ${Math.ceil(moves.estimatedSeconds)} s`;
-    const remaining = `${moves.keysLeft} keys and ${formatBytes(moves.bytesLeft)} remaining`;
-    lines.push(`Rebalancing: ${moves.arcs} token ranges, ${remaining}${eta}.`);
+    const remaining = formatRemainingWork({ 'token ranges': moves.arcs, keys: moves.keysLeft }, moves.bytesLeft);
+    lines.push(`Rebalancing: ${remaining ?? ''} remaining${eta}.`);
   }
   for (const { name, trouble } of members) if (typeof trouble === 'string') lines.push(`${name}: ${trouble}.`);
   if (ring.removal !== undefined) lines.push(`Can this node be removed? ${ring.removal}`);

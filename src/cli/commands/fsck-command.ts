@@ -21,6 +21,7 @@ import {
   CLEAR_LINE,
   escapeControlCharacters,
   formatBytes,
+  formatRemainingWork,
   formatShare,
   printNotice,
   printResult,
@@ -146,8 +147,8 @@ async function waitForRebalance(context: CommandContext, progress: ProgressLine,
     if (ring?.phase === 'stable') return;
     if (elapsedMs(startedAt, clock.monotonicNow()) >= seconds * 1000)
       throw new CommandFailure(EXIT.UNAVAILABLE, `the rebalance did not finish within ${seconds} s`);
-    const left = ring === null ? '' : `: ${ring.moves.keysLeft} keys and ${formatBytes(ring.moves.bytesLeft)} left`;
-    progress.show(`Waiting for the rebalance${left}.`);
+    const work = ring === null ? null : formatRemainingWork({ keys: ring.moves.keysLeft }, ring.moves.bytesLeft);
+    progress.show(`Waiting for the rebalance${work === null ? '' : `: ${work} left`}.`);
     await sleep(clock, POLL_INTERVAL_MS);
   }
 }

@@ -15,7 +15,7 @@ import { CommandFailure, createUsageError, EXIT, getErrorMessage, ReportedFailur
 import { ProgressLine } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
-import { formatBytes, formatTable, printResult } from './output.ts';
+import { formatRemainingWork, formatTable, printResult } from './output.ts';
 
 interface ChangeOptions {
   readonly dryRun?: boolean;
@@ -114,7 +114,8 @@ async function followRebalance(context: CommandContext, epoch: number, seconds: 
 function formatProgress({ members }: z.infer<typeof transfersSchema>): string {
   const ranges = members.reduce((sum, { capacity }) => sum + (capacity?.arcsLeft ?? 0), 0);
   const bytes = members.reduce((sum, { capacity }) => sum + (capacity?.bytesLeft ?? 0), 0);
-  return `Rebalancing: ${ranges} token range replicas and ${formatBytes(bytes)} remaining.`;
+  const work = formatRemainingWork({ 'token range replicas': ranges }, bytes);
+  return work === null ? 'Rebalancing: waiting for the next layout.' : `Rebalancing: ${work} remaining.`;
 }
 
 function formatResult(result: TopologyChangeJson): string[] {

@@ -40,3 +40,18 @@ test.each(['replicas 0', 'replicas 10', 'weights', 'weights a:1', 'weights a:1=0
     expect([await run(...args.split(' ')), adapters.requests.length]).toEqual([EXIT.USAGE, 0]);
   },
 );
+
+test.each([
+  [7, 2048, 'Rebalancing: 7 token range replicas and 2.0 KiB remaining.'],
+  [7, 0, 'Rebalancing: 7 token range replicas remaining.'],
+  [0, 0, 'Rebalancing: waiting for the next layout.'],
+])('shows only the known parts of the progress with %i ranges and %i bytes', async (arcsLeft, bytesLeft, line) => {
+  adapters.responses = [
+    jsonResponse(200, { ...RESULT, outcome: 'applied' }),
+    jsonResponse(200, { epoch: 6, isSettled: false }),
+    jsonResponse(200, { members: [{ capacity: { arcsLeft, bytesLeft } }] }),
+    jsonResponse(200, { epoch: 7, isSettled: true }),
+  ];
+  await run('replicas', '5');
+  expect(adapters.stderr).toContain(line);
+});
