@@ -181,7 +181,12 @@ export class StatusReporter {
   async fetchPreviewInput(): Promise<ChangePreviewInput> {
     const view = this.requireClusterView();
     const capacity = await fetchCapacity(this.#components.caller, view);
-    return { layout: view.layout, isUp: (nodeId) => isLive(this.liveness(nodeId)), capacity };
+    return {
+      layout: view.layout,
+      isUp: (nodeId) => isLive(this.liveness(nodeId)),
+      isRestarting: (nodeId) => this.liveness(nodeId) === 'restarting',
+      capacity,
+    };
   }
 
   requireClusterView(): ClusterView {

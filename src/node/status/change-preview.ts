@@ -44,6 +44,8 @@ type RebalancePreview =
 export interface ChangePreviewInput {
   readonly layout: Layout;
   readonly isUp: (nodeId: NodeId) => boolean;
+  /** Whether a member was stopped gracefully. `isUp` includes such a member, because it is expected to return. */
+  readonly isRestarting?: (nodeId: NodeId) => boolean;
   /** Capacity of the members that replied. */
   readonly capacity: ReadonlyMap<NodeId, MemberCapacity>;
 }

@@ -52,8 +52,9 @@ export function buildRingReport({
   const verdict = assessHealth({ layout, reports, liveness, maintenanceReason, hasSecretMismatch });
   if (layout === null) return buildEmptyReport(keyBits, moves, repair, verdict);
   const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
-  const ranges = countRangesByHealth(layout, isUp);
-  const { isRemovable, removal } = assessRemoval(layout, self, isUp, repair.underReplicatedObjects);
+  const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';
+  const ranges = countRangesByHealth(layout, isUp, isRunning);
+  const { isRemovable, removal } = assessRemoval(layout, self, isRunning, repair.underReplicatedObjects);
   return {
     clusterId: layout.clusterId,
     epoch: layout.epoch,
@@ -160,19 +161,27 @@ export function isLive(liveness: Liveness): boolean {
 }
 
 /**
- * A token range is healthy if all replicas are up, degraded if each replica set has a quorum, and otherwise
- * unavailable.
+ * A token range is healthy if all replicas are running, degraded if each replica set has a quorum, and otherwise
+ * unavailable. A restarting replica counts toward the quorum, so that it cannot prevent a scale-down.
  */
-export function classifyRangeHealth(sets: ReplicaSets, isUp: (nodeId: NodeId) => boolean): TokenRangeHealth {
-  if (sets.all.every(isUp)) return 'healthy';
+export function classifyRangeHealth(
+  sets: ReplicaSets,
+  isUp: (nodeId: NodeId) => boolean,
+  isRunning: (nodeId: NodeId) => boolean,
+): TokenRangeHealth {
+  if (sets.all.every(isRunning)) return 'healthy';
   return isMajority(sets.old, isUp) && isMajority(sets.new, isUp) ? 'degraded' : 'unavailable';
 }
 
-function countRangesByHealth(layout: Layout, isUp: (nodeId: NodeId) => boolean): RingView['arcs'] {
+function countRangesByHealth(
+  layout: Layout,
+  isUp: (nodeId: NodeId) => boolean,
+  isRunning: (nodeId: NodeId) => boolean,
+): RingView['arcs'] {
   const count = { total: 0, healthy: 0, degraded: 0, unavailable: 0 };
   for (const sets of getAllReplicaSets(layout)) {
     count.total += 1;
-    count[classifyRangeHealth(sets, isUp)] += 1;
+    count[classifyRangeHealth(sets, isUp, isRunning)] += 1;
   }
   return count;
 }

@@ -47,7 +47,7 @@ export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): 
   return { ...preview, ...describeResult(transitionalLayout, input), risks: [...preview.risks, ...risks] };
 }
 
-function validateUpdate(updated: Layout, { layout, isUp }: ChangePreviewInput): string | null {
+function validateUpdate(updated: Layout, { layout, isUp, isRestarting }: ChangePreviewInput): string | null {
   if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
   const { length } = layout.members;
   if (updated.replicas > Math.max(length, layout.replicas))
@@ -56,7 +56,9 @@ function validateUpdate(updated: Layout, { layout, isUp }: ChangePreviewInput): 
       `but the cluster has ${length}. Add nodes first.`
     );
   // The rebalance could assign ranges to a down node while it takes them from live ones.
-  const down = layout.members.filter(({ nodeId }) => !isUp(nodeId)).map(({ name }) => name);
+  const down = layout.members
+    .filter(({ nodeId }) => !isUp(nodeId) || isRestarting?.(nodeId) === true)
+    .map(({ name }) => name);
   return down.length > 0 && updated.replicas <= layout.replicas
     ? `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down. Restart or remove the down nodes first.`
     : null;
@@ -66,7 +68,9 @@ function describeReplicationFactor(before: number, after: number): readonly stri
   if (before === after) return [];
   const getTolerance = (replicas: number): number => Math.floor((replicas - 1) / 2);
   return [
-    `The number of nodes that can be down goes from ${getTolerance(before)} to ${getTolerance(after)}.`,
+    getTolerance(before) === getTolerance(after)
+      ? `The number of nodes that can be down stays at ${getTolerance(after)}.`
+      : `The number of nodes that can be down goes from ${getTolerance(before)} to ${getTolerance(after)}.`,
     ...(after < before ? ['The surplus replicas are deleted.'] : []),
     ...(after === 1 ? ['A single disk failure will lose data.'] : []),
   ];

@@ -91,3 +91,13 @@ test('does not suggest another recovery while the survivor of one is starting', 
   });
   expect(causes[0]?.nextStep).toBe('Wait for the nodes to finish starting.');
 });
+
+test.each(['stable', 'moving'] as const)('is degraded in a %s layout until a raised factor takes effect', (phase) => {
+  const ranges = LAYOUT.ranges.map((range) => {
+    const old = range.old.slice(0, 2);
+    return { ...range, old, new: phase === 'moving' ? range.new : old };
+  });
+  const { safety, causes } = assess([], { layout: { ...LAYOUT, phase, ranges } });
+  expect(safety).toBe('Degraded: Each object has only 2 of 3 replicas.');
+  expect(causes[0]?.nextStep).toBe('Wait for the rebalance.');
+});

@@ -1,12 +1,12 @@
 /** Tests the cluster health summary behind `dht status`, the console and `dht_ring_safe`. */
 import { expect, test } from '@jest/globals';
-import type { RingView } from '../../../../src/node/status/node-service.ts';
+import type { Liveness, RingView } from '../../../../src/node/status/node-service.ts';
 import { indexReports } from '../../../../src/node/status/report-collector.ts';
 import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
 import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
 import { buildMemberReport } from './member-report-fixture.ts';
 
-function buildReport(memberCount: number, replicas: number, downCount = 0): RingView {
+function buildReport(memberCount: number, replicas: number, downCount = 0, downState: Liveness = 'down'): RingView {
   const downIds = Array.from({ length: downCount }, (_, i) => toHashedNodeId(`n${i + 1}:1`));
   const layout = buildInitialLayout(
     Array.from({ length: memberCount }, (_, i) => buildJoiningNode(`n${i}:1`)),
@@ -20,7 +20,7 @@ function buildReport(memberCount: number, replicas: number, downCount = 0): Ring
     hasSecretMismatch: false,
     keyBits: 16,
     self: toHashedNodeId('n0:1'),
-    liveness: (nodeId) => (downIds.includes(nodeId) ? 'down' : 'alive'),
+    liveness: (nodeId) => (downIds.includes(nodeId) ? downState : 'alive'),
     down: new Map(),
     fork: null,
     overload: { full: new Set(), slow: new Set() },
@@ -65,3 +65,9 @@ test.each([
     );
   },
 );
+
+test('counts the token ranges of a stopped node as degraded, and advises against another removal', () => {
+  const { arcs: ranges, isRemovable, removal } = buildReport(3, 3, 1, 'restarting');
+  expect(ranges).toMatchObject({ healthy: 0, degraded: ranges.total });
+  expect([isRemovable, removal]).toEqual([false, expect.stringContaining('n1:1 is not up')]);
+});
