@@ -179,13 +179,22 @@ export function getBindInterfaces(settings: NodeSettings): {
   readonly httpListen: string;
   readonly adminListen: string;
 } {
-  const defaultInterface =
-    settings.host === 'localhost' ? LOOPBACK : isLoopback(settings.host) ? settings.host : ALL_INTERFACES;
   return {
-    listen: settings.listen ?? (isLoopback(getAdvertisedAddress(settings).host) ? defaultInterface : ALL_INTERFACES),
-    httpListen: settings.httpListen ?? defaultInterface,
+    listen: settings.listen ?? getDefaultPeerInterface(settings),
+    httpListen: settings.httpListen ?? getDefaultInterface(settings.host),
     adminListen: settings.adminListen ?? LOOPBACK,
   };
+}
+
+function getDefaultInterface(host: string): string {
+  return host === 'localhost' ? LOOPBACK : isLoopback(host) ? host : ALL_INTERFACES;
+}
+
+function getDefaultPeerInterface(settings: NodeSettings): string {
+  const { host, port } = getAdvertisedAddress(settings);
+  if (!isLoopback(host) || !isLoopback(settings.host)) return ALL_INTERFACES;
+  // Another port belongs to a local proxy, which forwards to --host.
+  return getDefaultInterface(port === settings.port ? host : settings.host);
 }
 
 /** Returns the address that peers connect to. The node replaces port 0 with the port that it binds. */

@@ -167,6 +167,16 @@ describe('parseSettings', () => {
     expect(getBindInterfaces(settings)).toEqual({ listen: '::', httpListen: '127.0.0.1', adminListen: '127.0.0.1' });
   });
 
+  test.each([
+    ['127.0.0.2:7400', '127.0.0.2'],
+    ['[::1]:7400', '::1'],
+    ['localhost:7400', '127.0.0.1'],
+    // Another port belongs to a proxy.
+    ['127.0.0.2:7500', '127.0.0.1'],
+  ])('binds the peer port of a localhost node that advertises %s to %s', (address, listen) => {
+    expect(getBindInterfaces(parseValid(['--advertise', address]))).toMatchObject({ listen, httpListen: '127.0.0.1' });
+  });
+
   test('advertises host:port unless --advertise is set', () => {
     expect(getAdvertisedAddress(parseValid(['--port', '1']))).toEqual({ host: 'localhost', port: 1 });
     expect(getAdvertisedAddress(parseValid(['--advertise', 'x:2', '--insecure-transport']))).toEqual({
