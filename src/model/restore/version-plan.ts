@@ -26,14 +26,19 @@ export interface MergedKey<V extends VersionFacts> {
 export function selectVersions<V extends VersionFacts>({ current, nullSeq, rows, salvaged }: MergedKey<V>): V[] {
   if (current === null) return [];
   const stored = new Set(rows);
+  const isReplacedNull = ({ id, seq }: V): boolean => id === NULL_VERSION_ID && seq !== nullSeq;
+  const skipsRow = ({ seq, prev }: V): boolean =>
+    rows.some((row) => row.seq < seq && row.seq > (prev ?? '') && !isReplacedNull(row));
   const chain = [current];
   let newer = current;
   for (const version of [...rows, ...salvaged].sort(compareNewestFirst)) {
     // `prev` skips the versions that were destroyed or never chosen.
     if (newer.prev === null || version.seq > newer.prev) continue;
-    if (version.id === NULL_VERSION_ID && version.seq !== nullSeq) continue;
+    if (isReplacedNull(version)) continue;
     // If it became noncurrent before the first snapshot, it had a row. Without one, it was deleted.
     if (!stored.has(version) && !newer.isRecent) continue;
+    // A proposal that was never chosen can skip a version that was. Only a successor's `prev` proves otherwise.
+    if (!stored.has(version) && version.seq !== newer.prev && skipsRow(version)) continue;
     chain.push(version);
     newer = version;
   }
