@@ -194,6 +194,9 @@ export type GetOutcome =
   | { readonly kind: 'absent' }
   | { readonly kind: 'unavailable'; readonly code: ErrorCode; readonly detail: string };
 
+/** The `detail` of a read that failed although every replica replied. A retry would fail too. */
+export const BODY_LOST_DETAIL = 'the object data is missing or corrupt on every replica';
+
 /** The object operations that a node offers to the gateway. */
 export interface ObjectService {
   put(request: PutRequest): Promise<PutOutcome>;

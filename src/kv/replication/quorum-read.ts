@@ -16,7 +16,7 @@ import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } 
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { GetOutcome } from '../../common/domain/object-operation.ts';
+import { BODY_LOST_DETAIL, type GetOutcome } from '../../common/domain/object-operation.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
@@ -399,8 +399,7 @@ export class QuorumRead {
     const rounds = this.#missingBody?.bodyId === bodyId ? this.#missingBody.rounds + 1 : 1;
     this.#missingBody = { bodyId, rounds };
     if (rounds < MAX_ROUNDS_WITHOUT_BODY) return this.#retry(round);
-    const detail = 'the object data is missing or corrupt on every replica';
-    this.#onComplete({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail });
+    this.#onComplete({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: BODY_LOST_DETAIL });
   }
 
   #completeStreamed(record: LiveRecord, open: BodyOpener): void {

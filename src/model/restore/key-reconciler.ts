@@ -9,6 +9,7 @@ import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { BODY_LOST_DETAIL } from '../../common/domain/object-operation.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -257,5 +258,5 @@ export class KeyReconciler {
 }
 
 export function isCorruption(error: unknown): error is DhtError {
-  return error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED';
+  return error instanceof DhtError && (error.code === 'DHT_ERR_DATA_DAMAGED' || error.message === BODY_LOST_DETAIL);
 }

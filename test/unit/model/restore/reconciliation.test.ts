@@ -2,6 +2,7 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
+import { BODY_LOST_DETAIL } from '../../../../src/common/domain/object-operation.ts';
 import { formatSalvageName } from '../../../../src/common/domain/restore.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
 import { parseRowName, type Table } from '../../../../src/model/records/row-names.ts';
@@ -159,6 +160,20 @@ describe('in a versioned bucket', () => {
     const id = await putMultipart('damaged');
     rollBack(early, 'part');
     await fixture.advance(HOUR_MS);
+    await reconcile();
+    expect(await findCurrentId()).toBe(id);
+  });
+
+  test('finishes, and keeps the version, if its manifest is corrupt on every replica', async () => {
+    const id = await putMultipart('damaged');
+    const { registers } = fixture;
+    const get = registers.get.bind(registers);
+    let failureCount = 0;
+    registers.get = (request) => {
+      if (parseRowName(request.name)?.table !== 'manifest') return get(request);
+      if (++failureCount > 3) throw new Error('The reconciliation keeps retrying.');
+      return Promise.resolve({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: BODY_LOST_DETAIL });
+    };
     await reconcile();
     expect(await findCurrentId()).toBe(id);
   });
