@@ -6,7 +6,7 @@
  * seed, or if this node or a peer has completed a handshake with it. Two rules keep a copy away from its original:
  *
  * - A member is accepted at a new address only if one side of the connection trusts the other side's address.
- * - A node that has moved dials trusted addresses only. If its previous address still answers with its node ID, the
+ * - A node that has moved dials trusted addresses only. If its previous address still replies with its node ID, the
  *   node is a copy, and avoids all previous addresses even if they are seeds.
  *
  * Only a handshake changes where a node ID is dialed, so stale gossip has no effect. Nothing is persisted; each moved
@@ -67,7 +67,7 @@ export class AddressBook {
     return listed === undefined ? this.#hadMoved : listed !== advertise;
   }
 
-  /** Whether another process with this node's ID has answered at `previousAddress`. */
+  /** Whether another process with this node's ID has responded at `previousAddress`. */
   get isCopy(): boolean {
     return this.#isCopy;
   }
@@ -82,7 +82,7 @@ export class AddressBook {
     for (const address of addresses) this.#referrals.add(address);
   }
 
-  /** Call after trying `previousAddress`. Unless the original answered, the previous addresses may be dialed again. */
+  /** Call after trying `previousAddress`. Unless the original replied, the previous addresses may be dialed again. */
   finishCopyCheck(): void {
     if (!this.#isCopy) this.#avoided = new Set();
   }

@@ -327,7 +327,7 @@ describe('a copy of a running cluster', () => {
     await expectUndisturbed(cluster, originals, epoch);
   });
 
-  scenario('takes back a corrupt node that was removed, without contacting the original', async (cluster) => {
+  scenario('readmits a corrupt node that was removed, without contacting the original', async (cluster) => {
     cluster.options = { ...SHORT_WAITS, outAfterMs: 1_000 };
     const nodes = await cluster.bootstrap([...ABC, 'd']);
     const originals = nodes.slice(0, 3);
@@ -368,7 +368,7 @@ describe('a copy of a running cluster', () => {
   });
 
   for (const knowsOfRemoval of [false, true])
-    scenario(`takes back a removed node that ${knowsOfRemoval ? 'knows' : 'is unaware'} of it`, async (cluster) => {
+    scenario(`readmits a removed node that ${knowsOfRemoval ? 'knows' : 'is unaware'} of it`, async (cluster) => {
       cluster.options = { ...SHORT_WAITS, outAfterMs: 1_000 };
       const nodes = await cluster.bootstrap([...ABC, 'd']);
       const originals = nodes.slice(0, 3);
