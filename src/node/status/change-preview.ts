@@ -85,7 +85,10 @@ export function planChange({ kind, name }: ChangeRequest, { members }: Layout): 
   return { kind, member };
 }
 
-export function previewChange(change: PlannedChange, input: ChangePreviewInput): ChangePreview {
+export function previewChange(change: PlannedChange, cluster: ChangePreviewInput): ChangePreview {
+  // A stopped member can neither send nor receive data, and may never return.
+  const isRunning = (nodeId: NodeId): boolean => cluster.isUp(nodeId) && cluster.isRestarting?.(nodeId) !== true;
+  const input = { ...cluster, isUp: isRunning };
   const { name } = change.kind === 'add' ? change.joiningNode : change.member;
   const rejection =
     change.kind === 'add' ? validateAdd(change.joiningNode, input) : validateRemove(change.member, input);

@@ -27,6 +27,7 @@ function buildLayout(memberCount: number): Layout {
 
 interface ClusterState {
   readonly down?: readonly string[];
+  readonly restarting?: readonly string[];
   readonly volume?: Partial<MemberCapacity>;
 }
 
@@ -35,9 +36,10 @@ function preview(
   layout: Layout,
   kind: 'add' | 'remove',
   name: string,
-  { down = [], volume = {} }: ClusterState = {},
+  { down = [], restarting = [], volume = {} }: ClusterState = {},
 ): ChangePreview {
   const isUp = (nodeId: NodeId): boolean => !down.map((downName) => toHashedNodeId(downName)).includes(nodeId);
+  const isRestarting = (nodeId: NodeId): boolean => restarting.some((other) => toHashedNodeId(other) === nodeId);
   const capacity = new Map(
     [...computeRingShares(layout)]
       .filter(([nodeId]) => isUp(nodeId))
@@ -54,7 +56,7 @@ function preview(
         },
       ]),
   );
-  return previewChange(planChange({ kind, name }, layout), { layout, isUp, capacity });
+  return previewChange(planChange({ kind, name }, layout), { layout, isUp, isRestarting, capacity });
 }
 
 describe('adding a node', () => {
@@ -111,8 +113,8 @@ describe('removing a node', () => {
     );
   });
 
-  test('reports the reduced replica count if the node is down', () => {
-    const { refusal, risks } = preview(buildLayout(5), 'remove', 'n1:1', { down: ['n1:1'] });
+  test.each(['down', 'restarting'])('reports the reduced replica count if the node is %s', (state) => {
+    const { refusal, risks } = preview(buildLayout(5), 'remove', 'n1:1', { [state]: ['n1:1'] });
     expect([refusal, risks[0]]).toEqual([
       null,
       'During the rebalance, each object has at least 2 replicas, below the replication factor.',
@@ -128,6 +130,8 @@ describe('removing a node', () => {
     ],
     ['the other nodes would fill up', 4, { volume: { freeBytes: 100 * GIB } }, 'would run out of space'],
     ['another node is down', 5, { down: ['n2:1'] }, 'n2:1 is down. Restart or remove the down nodes first.'],
+    ['another node is restarting', 5, { restarting: ['n2:1'] }, 'n2:1 is down.'],
+    ['a majority is restarting', 4, { restarting: ['n1:1', 'n2:1', 'n3:1'] }, 'Too many replicas'],
     ['a majority is down', 4, { down: ['n1:1', 'n2:1', 'n3:1'] }, 'Too many replicas'],
   ])('is rejected if %s', (_title, memberCount, state, reason) => {
     const result = preview(buildLayout(memberCount), 'remove', 'n1:1', state);
