@@ -48,7 +48,7 @@ export interface RecoveryAssessment {
   /** False if the voters and every range still have a majority. */
   readonly isNeeded: boolean;
   readonly hasVoterQuorum: boolean;
-  /** Fraction of the ring with no surviving replica. Its objects are lost. */
+  /** Fraction of the ring with no surviving replica. Its objects are lost, unless a rebalance has copied them. */
   readonly lostShare: number;
   /** Fraction of the ring with surviving replicas but no majority. Its latest writes may be lost. */
   readonly atRiskShare: number;
@@ -61,7 +61,7 @@ export function assessRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): Re
   const shares = { lost: 0, atRisk: 0 };
   for (const sets of getAllReplicaSets(layout)) {
     if (isMajority(sets.old, isSurvivor)) continue;
-    shares[sets.all.some(isSurvivor) ? 'atRisk' : 'lost'] += getRingFraction(sets, layout);
+    shares[sets.old.some(isSurvivor) ? 'atRisk' : 'lost'] += getRingFraction(sets, layout);
   }
   const hasVoterQuorum = isMajority(layout.voters, isSurvivor);
   return {
@@ -211,7 +211,10 @@ export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId
   const formatPercent = (share: number): string => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
   const sentences = [`Members to remove permanently: ${[...lostIds].map(getName).sort().join(', ')}.`];
   if (lostShare > 0)
-    sentences.push(`No replica survives for ${formatPercent(lostShare)} of the key space; those objects are lost.`);
+    sentences.push(
+      `No replica survives for ${formatPercent(lostShare)} of the key space; those objects are lost` +
+        (layout.phase === 'moving' ? ', unless the unfinished rebalance has already copied them.' : '.'),
+    );
   if (atRiskShare > 0)
     sentences.push(
       `Only a minority of replicas survives for ${formatPercent(atRiskShare)} of the key space; recent ` +

@@ -200,6 +200,17 @@ describe('recovery assessment', () => {
     );
   });
 
+  test('counts a range as lost if only the replicas that were still receiving it survive', () => {
+    const updated = { ...createLayout(3, 1), replicas: 3 };
+    const moving = assertDefined(planNextLayout(updated, steadyState(updated), OPTIONS), 'a rebalance');
+    const { lostShare, atRiskShare } = assessRecovery(moving, toNodeIds(1));
+    expect(lostShare).toBeCloseTo(assessRecovery(updated, toNodeIds(1)).lostShare);
+    expect(atRiskShare).toBe(0);
+    expect(describeRecoveryCost(moving, toNodeIds(1))).toContain(
+      'those objects are lost, unless the unfinished rebalance has already copied them.',
+    );
+  });
+
   test('describes the expected data loss', () => {
     expect(describeRecoveryCost(createLayout(3, 3), toNodeIds(1, 2))).toMatch(
       /^Members to remove permanently: n1:1, n2:1\. Only a minority of replicas survives for 100\.0 % /,
