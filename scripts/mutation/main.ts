@@ -31,14 +31,14 @@ async function loadMutants(): Promise<Mutant[]> {
   return mutants;
 }
 
-function runTests(tests: readonly string[], mutant: Mutant | null): TestResult {
+function runTests(testFile: string, mutant: Mutant | null): TestResult {
   const nodeArgs = [
     '--experimental-vm-modules',
     '--disable-warning=ExperimentalWarning',
     'node_modules/jest/bin/jest.js',
   ];
   const jestArgs = ['--runInBand', '--forceExit', '--json', '--runTestsByPath'];
-  const { stdout, stderr, error } = spawnSync(process.execPath, [...nodeArgs, ...jestArgs, ...tests], {
+  const { stdout, stderr, error } = spawnSync(process.execPath, [...nodeArgs, ...jestArgs, testFile], {
     cwd: ROOT,
     env: { ...process.env, DHT_MUTANT: JSON.stringify(mutant) },
     encoding: 'utf8',
@@ -66,7 +66,7 @@ function matchesSource(mutant: Mutant): boolean {
 
 function isKilled(mutant: Mutant): boolean {
   for (const test of mutant.tests) {
-    const result = runTests([test], mutant);
+    const result = runTests(test, mutant);
     if (result.kind === 'passed') continue;
     console.log(`${result.kind === 'failed' ? 'killed' : 'ERROR '}    ${mutant.name}  <-  ${result.detail}`);
     return result.kind === 'failed';
@@ -85,8 +85,10 @@ async function main(): Promise<boolean> {
     return mutants.length === selected.length;
   }
   // A test that already fails would appear to kill every mutant.
-  const baseline = runTests([...new Set(mutants.flatMap(({ tests }) => tests))], null);
-  if (baseline.kind !== 'passed') throw new Error(`The tests fail without a mutant: ${baseline.detail}`);
+  for (const test of new Set(mutants.flatMap(({ tests }) => tests))) {
+    const baseline = runTests(test, null);
+    if (baseline.kind !== 'passed') throw new Error(`${test} fails without a mutant: ${baseline.detail}`);
+  }
   const killedCount = mutants.filter(isKilled).length;
   console.log(`${killedCount} of ${selected.length} mutants killed`);
   return killedCount === selected.length;
