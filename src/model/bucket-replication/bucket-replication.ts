@@ -199,11 +199,11 @@ export class BucketReplication {
   async resume(name: string): Promise<void> {
     const bucket = await this.#getBucket(name);
     const { replication } = getResumedRules(bucket);
-    if (replication === null && !bucket.heldRules)
+    if (replication === null && !bucket.heldRules && !bucket.isReplicationHeld)
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no replication rules.`);
     if (replication !== null && !isReplicated(bucket)) await this.configure(bucket, replication);
     // The snapshots may have caught a comparison halfway, and the target has changed since.
-    else if (bucket.isReplicationHeld) await this.resync.register(name);
+    else if (replication !== null && bucket.isReplicationHeld) await this.resync.register(name);
     await this.#deps.store.buckets.update(bucket, (current) =>
       current.heldRules || current.isReplicationHeld
         ? { lifecycle: getResumedRules(current).lifecycle, heldRules: null, isReplicationHeld: false }

@@ -86,7 +86,7 @@ export interface BucketSettings {
   readonly subscriptions: readonly Subscription[];
   /** Absent or null if the bucket is not replicated. */
   readonly replication?: ReplicationConfig | null;
-  /** Set by a restore from snapshots. Changes wait in the outbox until an administrator resumes replication. */
+  /** Set by a restore from snapshots. Until it is resumed, changes wait in the outbox and no lifecycle rule applies. */
   readonly isReplicationHeld?: boolean;
   /** Imported rules that take effect only once the bucket has been restored. */
   readonly heldRules?: {

@@ -23,7 +23,7 @@ export interface BucketSummary extends ListedBucket {
   readonly id: Seq;
   readonly firstId: Seq;
   readonly isDeleted: boolean;
-  /** The enabled rules. */
+  /** The enabled rules. None while replication is held. */
   readonly rules: readonly LifecycleRule[];
 }
 
@@ -63,7 +63,8 @@ export class BucketDirectory {
     const record = (await this.#documents.read(BUCKET_PREFIX + name))?.value as BucketRecord | undefined;
     if (record === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record of a listed bucket is missing.');
     const isDeleted = record.state === 'deleted';
-    const rules = isDeleted ? [] : record.lifecycle.filter(({ isEnabled }) => isEnabled);
+    // The target may have a newer version of a held bucket's key, which a replicated expiration would delete.
+    const rules = isDeleted || record.isReplicationHeld ? [] : record.lifecycle.filter(({ isEnabled }) => isEnabled);
     const summary = { name, etag, id: record.id, firstId: record.firstId, isDeleted, rules };
     this.#summaries.set(name, summary);
     return summary;

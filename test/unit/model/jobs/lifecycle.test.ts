@@ -36,6 +36,16 @@ async function scanAfter(fixture: StoreFixture, days: number): Promise<(string |
 /** The first operation of a transaction, which follows the nomination of its candidate. */
 const isObjectRead = (_operation: string, name: string): boolean => name === `${BUCKET}/a`;
 
+test('no rule applies while replication is held', async () => {
+  const fixture = await setUp({ ...EXPIRE, ...ABORT }, 'off');
+  await fixture.put('data');
+  await fixture.startUpload('data');
+  await fixture.configure({ isReplicationHeld: true });
+  expect([await scanAfter(fixture, 5), countRows(fixture, 'upload-entry')]).toEqual([['data'], 1]);
+  await fixture.configure({ isReplicationHeld: false });
+  expect([await scanAfter(fixture, 1), countRows(fixture, 'upload-entry')]).toEqual([[], 0]);
+});
+
 describe('Expiration', () => {
   test.each([
     ['off', []],
