@@ -36,8 +36,15 @@ export interface StoredKeyring {
   readonly secondKey?: string;
   /** The fingerprint of the older secret, during a rotation. The node that revokes that secret no longer has it. */
   readonly keyId?: string;
+  /** Both secrets were added at once. Until one is revoked, the first line that a node last had counts as newer. */
+  readonly isOrderAssumed?: boolean;
   /** The fingerprints of the secrets that rotations have replaced. */
   readonly revoked?: readonly string[];
+}
+
+interface WrapPlan extends Pick<StoredKeyring, 'isOrderAssumed' | 'revoked'> {
+  /** The keys to wrap the master key with, the older one first. */
+  readonly keys: readonly Buffer[];
 }
 
 /** A result of `encrypt`, with the context that decrypts it. */
@@ -135,7 +142,7 @@ export class Keyring {
     const fits =
       this.#masterKey?.equals(key) ?? (sample === null || unwrap(key, sample.ciphertext, sample.context) !== null);
     if (fits && this.isConfigured)
-      await documents.write(KEYRING_NAME, this.#wrapMasterKey(key, wrappingKeys()), { kind: 'absent' });
+      await documents.write(KEYRING_NAME, this.#buildKeyring(key, planFirstWrap(wrappingKeys())), { kind: 'absent' });
     if (await this.hasMasterKey(key)) return;
     const secret = await this.encrypt(key.toString('hex'), FORMER_KEY_CONTEXT);
     await documents.write(toFormerKeyName(key), { secret }, { kind: 'absent' });
@@ -184,7 +191,7 @@ export class Keyring {
     const { documents, random } = this.#deps;
     for (const prefix of [KEY_PREFIX, KMS_KEY_PREFIX])
       if ((await documents.listNames(prefix, { limit: 1 })).length > 0) return;
-    const keyring = this.#wrapMasterKey(Buffer.from(random.hex(MASTER_KEY_BYTES), 'hex'), keys);
+    const keyring = this.#buildKeyring(Buffer.from(random.hex(MASTER_KEY_BYTES), 'hex'), planFirstWrap(keys));
     // Revoking a root key or disabling the default KMS key can be the first use of the keyring.
     await documents.write(KEYRING_NAME, keyring, { kind: 'absent' }, { freesSpace: true });
   }
@@ -208,12 +215,16 @@ export class Keyring {
       );
     const rewrap = (current: Document): StoredKeyring | null => {
       const plan = planRotation(current.value as StoredKeyring, keys);
-      return plan && { ...this.#wrapMasterKey(masterKey, plan.keys), revoked: plan.revoked };
+      return plan && this.#buildKeyring(masterKey, plan);
     };
     if (!isReadOnly && planRotation(document.value as StoredKeyring, keys) !== null)
       await documents.update(KEYRING_NAME, rewrap);
     this.#isSecondSecretRevoked = keys.slice(1).some((key) => isRevoked(document.value as StoredKeyring, key));
     return masterKey;
+  }
+
+  #buildKeyring(masterKey: Buffer, { keys, ...state }: WrapPlan): StoredKeyring {
+    return { ...this.#wrapMasterKey(masterKey, keys), ...state };
   }
 
   #wrapMasterKey(masterKey: Buffer, keys: readonly Buffer[]): StoredKeyring {
@@ -238,11 +249,13 @@ function unwrapWithAny(document: Pick<Document, 'value'>, keys: readonly Buffer[
   return results.find((masterKey) => masterKey !== null) ?? null;
 }
 
-/** Returns the keys to wrap the master key with, the older one first, or null if the keyring needs no change. */
-function planRotation(
-  stored: StoredKeyring,
-  configured: readonly Buffer[],
-): { readonly keys: readonly Buffer[]; readonly revoked: readonly string[] } | null {
+/** Two lines do not show which secret is newer, but the first one is by the time a rotation revokes the other. */
+function planFirstWrap(keys: readonly Buffer[]): WrapPlan {
+  return { keys: keys.toReversed(), ...(keys.length > 1 && { isOrderAssumed: true }) };
+}
+
+/** Returns null if the keyring needs no change. */
+function planRotation(stored: StoredKeyring, configured: readonly Buffer[]): WrapPlan | null {
   if (isActiveKeyRevoked(stored, configured)) return null;
   const keys = configured.filter((key) => !isRevoked(stored, key));
   const findKey = (wrapped: string | undefined): Buffer | undefined =>
@@ -250,9 +263,12 @@ function planRotation(
   const [older, newer] = [findKey(stored.key), findKey(stored.secondKey)];
   const kept = [...new Set([older, newer])].filter((key) => key !== undefined);
   const added = keys.filter((key) => !kept.some((other) => other.equals(key)));
+  const isSwapped = stored.isOrderAssumed === true && kept.length === 2 && older === keys[0];
+  if (isSwapped) return { ...planFirstWrap(keys), revoked: stored.revoked ?? [] };
   if (older !== undefined && added.length === 0) return null;
   const replaced = older === undefined && stored.keyId !== undefined ? [stored.keyId] : [];
-  return { keys: [...kept, ...added], revoked: [...(stored.revoked ?? []), ...replaced] };
+  const plan = kept.length === 0 ? planFirstWrap(added) : { keys: [...kept, ...added] };
+  return { ...plan, revoked: [...(stored.revoked ?? []), ...replaced] };
 }
 
 function isActiveKeyRevoked(stored: StoredKeyring, [active]: readonly Buffer[]): boolean {

@@ -117,6 +117,32 @@ test('a secret that is revoked while a node rewraps the keyring does not return'
   expect(await createKeyring(store, NEW_KEY).decrypt(ciphertext, 'key a')).toBe('hello');
 });
 
+test.each([
+  [
+    'in step 1',
+    [
+      [1, 2],
+      [2, 1],
+    ],
+  ],
+  ['in step 2', [[2, 1]]],
+  [
+    'while some nodes have yet to swap',
+    [
+      [2, 1],
+      [1, 2],
+      [2, 1],
+    ],
+  ],
+])('a keyring that was created %s revokes only the old secret', async (_case, files) => {
+  const store = new MemoryObjects();
+  const open = (file: readonly number[]): Keyring => createKeyring(store, ...file.map((n) => Buffer.alloc(32, n)));
+  for (const file of files) await open(file).encrypt('hello', 'key a');
+  for (const file of [[1], [2], [2, 1]]) await open(file).rewrap();
+  await expect(open([1, 2]).rewrap()).rejects.toThrow('has been revoked');
+  await expect(open([1]).rewrap()).rejects.toThrow('previous cluster secret');
+});
+
 test('a keyring that was created with a repeated line can be rotated', async () => {
   const store = new MemoryObjects();
   const ciphertext = await createKeyring(store, OLD_KEY, OLD_KEY).encrypt('hello', 'key a');
