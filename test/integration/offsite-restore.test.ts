@@ -21,6 +21,7 @@ import type { Credential } from '../../src/model/identity/identities.ts';
 import { deriveKey, wrap } from '../../src/model/identity/key-wrapping.ts';
 import { Keyring } from '../../src/model/identity/keyring.ts';
 import { reconcileSnapshots } from '../../src/model/restore/reconciliation.ts';
+import { holdReplication } from '../../src/model/restore/replication-hold.ts';
 import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
@@ -454,6 +455,15 @@ test('a restore from snapshots holds replication, reports the hold, and loses no
   await replicate(old);
   expect(await verifyDeep(old)).toEqual([]);
   expect((await target.send('GET', '/copy/deleted')).status).toBe(404);
+});
+
+test('a hold outlasts the replication configuration, and can be ended without one', async () => {
+  await put(old, '/data?replication', REPLICATION);
+  await holdReplication(new Documents(old.registers), silentLog);
+  await old.send('DELETE', '/data?replication');
+  expect(await old.store.buckets.findUncached('data')).toMatchObject({ replication: null, isReplicationHeld: true });
+  await old.replication.resume('data');
+  expect(await old.store.buckets.findUncached('data')).toMatchObject({ isReplicationHeld: false });
 });
 
 test.each([

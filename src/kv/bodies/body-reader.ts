@@ -12,7 +12,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
+import { CHUNK_LOST_DETAIL, type BodyReader, type ByteRange } from '../../common/domain/object-operation.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
@@ -190,8 +190,7 @@ export class RemoteBodyReader implements BodyReader {
         if (reply?.hasBody !== false) isMissingEverywhere = false;
         this.#failedReplicas.add(target.nodeId);
       }
-      if (isMissingEverywhere)
-        this.#failureReason = 'the object was replaced or deleted during the read, or is corrupt on every replica';
+      if (isMissingEverywhere) this.#failureReason = CHUNK_LOST_DETAIL;
       else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
         this.#failureReason = 'no replica that holds the object data responded';
       else if (sleeper.isStopped) this.#failureReason = 'the node is shutting down';

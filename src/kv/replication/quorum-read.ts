@@ -16,7 +16,7 @@ import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } 
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { BODY_LOST_DETAIL, type GetOutcome } from '../../common/domain/object-operation.ts';
+import { BODY_LOST_DETAIL, RECORD_LOST_DETAIL, type GetOutcome } from '../../common/domain/object-operation.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
@@ -79,6 +79,8 @@ export class QuorumRead {
   #attempt = 0;
   /** The last body that was missing on every replica, and in how many rounds. */
   #missingBody: { readonly bodyId: BodyId; readonly rounds: number } | null = null;
+  /** The replicas whose latest reply was that their record is unreadable. */
+  #corruptReplicas: Set<NodeId> | null = null;
 
   /**
    * @param writeBack - Queues a write-back for this key.
@@ -108,7 +110,7 @@ export class QuorumRead {
       this.#onComplete(
         view === null
           ? { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' }
-          : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas replied before the deadline' },
+          : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: this.#explainTimeout(view) },
       );
       return;
     }
@@ -144,6 +146,12 @@ export class QuorumRead {
       else this.#requestBallot(round, id);
     });
     if (round.unqueriedReplicas.length > 0) this.#startHedgeTimer(round);
+  }
+
+  #explainTimeout({ layout }: ClusterView): string {
+    const { all } = findReplicaSets(layout, getNamePosition(this.#name, layout.keyBits));
+    const isLost = all.every((id) => this.#corruptReplicas?.has(id) === true);
+    return isLost ? RECORD_LOST_DETAIL : 'too few replicas replied before the deadline';
   }
 
   /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
@@ -207,9 +215,13 @@ export class QuorumRead {
       Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
     );
     void this.#context.caller.call<'read'>(target, request, timeoutMs).then((outcome) => {
+      const reply = outcome.kind === 'reply' ? outcome.reply : null;
+      // A round ends once a majority has failed, so late replies count too.
+      if (reply?.kind === 'fault' && reply.code === 'DHT_ERR_DATA_DAMAGED')
+        (this.#corruptReplicas ??= new Set()).add(id);
+      else if (reply?.kind === 'read-reply') this.#corruptReplicas?.delete(id);
       if (round !== this.#round) return;
       round.readsInFlight--;
-      const reply = outcome.kind === 'reply' ? outcome.reply : null;
       if (reply?.kind === 'stale-epoch') {
         this.#onStaleEpoch(round, id, reply, () => {
           this.#requestRecord(round, id, wantBody);

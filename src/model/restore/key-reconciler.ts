@@ -9,7 +9,7 @@ import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { BODY_LOST_DETAIL } from '../../common/domain/object-operation.ts';
+import { BODY_LOST_DETAIL, CHUNK_LOST_DETAIL, RECORD_LOST_DETAIL } from '../../common/domain/object-operation.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -130,8 +130,9 @@ export class KeyReconciler {
     const rows = new UploadRegisters(this.#deps.registers, { name: this.#key.name, id: uploadId });
     if ((await rows.readRow()) === null) return false;
     const manifest = await this.#deps.uploadData.readManifest(rows.upload, manifestId).catch((error: unknown) => {
-      if (isCorruption(error)) return { parts: [] };
-      throw error;
+      if (!isCorruption(error)) throw error;
+      this.#deps.log.error('Cannot verify an object with a corrupt manifest; run dht fsck', { key: this.#key.name });
+      return { parts: [] };
     });
     if (manifest === null) return false;
     const parts = manifest.parts.filter(({ register }) => register === undefined);
@@ -257,6 +258,9 @@ export class KeyReconciler {
   }
 }
 
+/** Whether data is unreadable on every replica, so that a retry cannot succeed. */
 export function isCorruption(error: unknown): error is DhtError {
-  return error instanceof DhtError && (error.code === 'DHT_ERR_DATA_DAMAGED' || error.message === BODY_LOST_DETAIL);
+  if (!(error instanceof DhtError)) return false;
+  const details = [BODY_LOST_DETAIL, CHUNK_LOST_DETAIL, RECORD_LOST_DETAIL];
+  return error.code === 'DHT_ERR_DATA_DAMAGED' || details.some((detail) => error.message.endsWith(detail));
 }

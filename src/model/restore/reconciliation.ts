@@ -8,9 +8,11 @@ import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import type { ListRequest } from '../../common/domain/object-operation.ts';
 import { findPartitionKey } from '../../common/domain/partition.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import { mayFollowFirstSnapshot, SALVAGE_PREFIX } from '../../common/domain/restore.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -18,7 +20,7 @@ import { Documents } from '../documents/documents.ts';
 import { SNAPSHOT_RESTORE_PREFIX } from '../documents/reserved-names.ts';
 import { decodeRow, encodeRow } from '../records/record-codec.ts';
 import { getTablePrefix } from '../records/row-names.ts';
-import { scanRecords, type NamedRecord } from '../records/scan.ts';
+import { readPage } from '../records/scan.ts';
 import { UploadData } from '../uploads/upload-data.ts';
 import type { StoredUpload } from '../uploads/upload-records.ts';
 import { isCorruption, KeyReconciler } from './key-reconciler.ts';
@@ -49,7 +51,7 @@ export async function reconcileSnapshots(deps: ReconciliationDeps): Promise<void
       if (done.kind === 'unavailable') onProgress(`waiting for a quorum: ${done.detail}`);
       else if (!deps.isResponsible()) onProgress('another node is reconciling objects');
       else {
-        await holdReplication(new Documents(registers));
+        await holdReplication(new Documents(registers), log);
         log.info('Reconciled the objects that were written between the snapshots', { keys: await reconcileKeys(deps) });
         await registers.update({ name, opId: null, isIdempotent: true, freesSpace: true, change: () => encodeRow({}) });
       }
@@ -73,7 +75,7 @@ async function reconcileKeys(deps: ReconciliationDeps): Promise<number> {
     deps.onProgress(`reconciling objects: ${++count} keys done`);
   };
   // Parts in other partitions can be missing even though all snapshots of the key's own partition agree.
-  const isUnverified = ({ record }: NamedRecord): boolean => {
+  const isUnverified = (record: LiveRecord): boolean => {
     const { isSpread, state } = decodeRow<StoredUpload>(record);
     return isSpread && (state === 'open' || mayFollowFirstSnapshot(getBallotWallMs(record.version), deps.restore));
   };
@@ -83,17 +85,27 @@ async function reconcileKeys(deps: ReconciliationDeps): Promise<number> {
   return count;
 }
 
-/** Yields each partition key that has a selected row under the prefix, once. */
+/** Yields each partition key that has a selected row under the prefix, once. Unreadable rows count as selected. */
 async function* listKeys(
   { registers }: ReconciliationDeps,
   prefix: string,
-  isSelected: (row: NamedRecord) => boolean = () => true,
+  isSelected: (record: LiveRecord) => boolean = () => true,
 ): AsyncGenerator<string> {
   let previous: string | null = null;
-  for await (const row of scanRecords(registers, { prefix, limit: MAX_LIST_PAGE_SIZE })) {
-    const key = findPartitionKey(row.name);
-    if (key === null || key === previous || !isSelected(row)) continue;
-    previous = key;
-    yield key;
-  }
+  let cursor: string | null = null;
+  do {
+    const request: ListRequest = { prefix, delimiter: null, limit: MAX_LIST_PAGE_SIZE, cursor };
+    const page = await readPage(registers, { ...request, records: 'all' }).catch((error: unknown) => {
+      if (!isCorruption(error)) throw error;
+      // One corrupt record fails its whole page, but the names are still available.
+      return readPage(registers, request);
+    });
+    for (const { name, record } of page.objects) {
+      const key = findPartitionKey(name);
+      if (key === null || key === previous || (record?.value !== undefined && !isSelected(record))) continue;
+      previous = key;
+      yield key;
+    }
+    cursor = page.cursor;
+  } while (cursor !== null);
 }

@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { GetOutcome, PutOutcome, WriteCondition } from '../../../../src/common/domain/object-operation.ts';
+import { RECORD_LOST_DETAIL } from '../../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
@@ -421,6 +422,18 @@ describe('reads', () => {
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
     cluster.node(1).store.corruptBody(summary.bodyId, null);
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
+  });
+  test.each([false, true])('report a lost record only if every replica says so (one is down: %s)', async (isDown) => {
+    await put(cluster, cluster.node(0), 'x');
+    await flushMicrotasks();
+    for (const { store } of cluster.nodes) store.load = () => Promise.reject(new Error('Checksum mismatch.'));
+    if (isDown) cluster.injectFault = isolate(cluster.node(2).id);
+    const request = { prefix: '', delimiter: null, limit: 10, cursor: null } as const;
+    const { coordinator } = cluster.node(3);
+    const page = await cluster.clock.runUntilSettled(coordinator.list({ ...request, records: 'all' }));
+    for (const outcome of [page, await get(cluster, cluster.node(3))])
+      expect('detail' in outcome && outcome.detail.endsWith(RECORD_LOST_DETAIL)).toBe(!isDown);
+    expect(await cluster.clock.runUntilSettled(coordinator.list(request))).toMatchObject({ objects: [{ name: 'n' }] });
   });
   test('hedge the body fetch if a replica hangs after returning the record', async () => {
     await put(cluster, cluster.node(0), 'x');

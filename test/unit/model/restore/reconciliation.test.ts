@@ -2,8 +2,14 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
-import { BODY_LOST_DETAIL } from '../../../../src/common/domain/object-operation.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import {
+  BODY_LOST_DETAIL,
+  CHUNK_LOST_DETAIL,
+  RECORD_LOST_DETAIL,
+} from '../../../../src/common/domain/object-operation.ts';
 import { formatSalvageName } from '../../../../src/common/domain/restore.ts';
+import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
 import { parseRowName, type Table } from '../../../../src/model/records/row-names.ts';
 import { toSeq } from '../../../../src/model/records/seq.ts';
@@ -227,6 +233,81 @@ describe('in an unversioned bucket', () => {
     await fixture.delete();
     await collectAll(fixture);
     expect(fixture.registers.listLiveKeys().filter((name) => name.includes(`${BUCKET}/a`))).toEqual([]);
+  });
+});
+
+describe('with unreadable registers', () => {
+  const code = 'DHT_ERR_NO_QUORUM';
+  const isSettings = (name: string): boolean => name === BUCKET_PREFIX + BUCKET;
+  const isUploadRow = (name: string): boolean => parseRowName(name)?.table === 'upload';
+  let errors: unknown[];
+  let retryCount: number;
+
+  beforeEach(async () => {
+    fixture = await StoreFixture.create({ versioning: 'enabled' });
+    await putMultipart('parts', 17);
+    errors = [];
+    retryCount = 0;
+  });
+
+  /** Fails the reads of the matching registers, until the reconciliation has retried twice. */
+  function failReads(matches: (name: string) => boolean, detail: string): void {
+    const { registers } = fixture;
+    const [get, list] = [registers.get.bind(registers), registers.list.bind(registers)];
+    const fails = ({ name }: { name: string }): boolean => retryCount < 2 && matches(name);
+    registers.get = async (request) => (fails(request) ? { kind: 'unavailable', code, detail } : await get(request));
+    registers.list = async (request) => {
+      const page = await list(request);
+      const isFailed = request.records === 'all' && page.kind === 'page' && page.objects.some(fails);
+      return isFailed ? { kind: 'failed', code, detail: `cannot read "a": ${detail}` } : page;
+    };
+  }
+
+  function run(): Promise<void> {
+    const { registers, clock } = fixture;
+    const log = { ...silentLog, error: (_message: string, fields?: unknown) => void errors.push(fields) };
+    const onProgress = (detail: string): void => void (retryCount += Number(detail.startsWith('retrying')));
+    const restore = { epoch: 2, atMs: clock.wallNow() };
+    return fixture.run(reconcileSnapshots({ registers, restore, clock, log, isResponsible: () => true, onProgress }));
+  }
+
+  test.each([
+    ['the body of bucket settings', isSettings, BODY_LOST_DETAIL, { bucket: BUCKET }],
+    ['the record of bucket settings', isSettings, RECORD_LOST_DETAIL, { bucket: BUCKET }],
+    ['an upload row', isUploadRow, RECORD_LOST_DETAIL, { key: AUTHZ.name }],
+  ])('logs and skips %s that is corrupt on every replica', async (_name, matches, detail, fields) => {
+    const before = takeSnapshot();
+    failReads(matches, detail);
+    await run();
+    expect({ retryCount, errors }).toMatchObject({ retryCount: 0, errors: [fields] });
+    for (const [name, entry] of before) expect(fixture.registers.entries.get(name)).toEqual(entry);
+  });
+
+  test.each([
+    ['bucket settings', isSettings],
+    ['an upload row', isUploadRow],
+  ])('retries %s without a quorum', async (_name, matches) => {
+    failReads(matches, 'too few replicas replied before the deadline');
+    await run();
+    expect({ retryCount, errors }).toEqual({ retryCount: 2, errors: [] });
+  });
+
+  test.each([
+    [CHUNK_LOST_DETAIL, 0],
+    ['no replica that holds the object data responded', 2],
+  ])('keeps a version whose manifest fails partway because %s', async (detail, expectedRetries) => {
+    const id = await findCurrentId();
+    const { registers } = fixture;
+    const get = registers.get.bind(registers);
+    registers.get = async (request) => {
+      const found = await get(request);
+      if (found.kind !== 'found' || parseRowName(request.name)?.table !== 'manifest' || retryCount === 2) return found;
+      const reader = found.open({ offset: 0, length: 1 });
+      reader.next = () => Promise.reject(new DhtError(code, detail));
+      return { ...found, body: null, open: () => reader };
+    };
+    await run();
+    expect([retryCount, await findCurrentId()]).toEqual([expectedRetries, id]);
   });
 });
 
