@@ -91,8 +91,7 @@ async function replicate(gateway: S3Gateway): Promise<void> {
   expect(await gateway.store.jobs.runDueWork()).toBe(0);
 }
 
-async function verifyDeep(gateway: S3Gateway): Promise<string[]> {
-  const differences: string[] = [];
+async function verifyDeep(gateway: S3Gateway, differences: string[] = []): Promise<string[]> {
   let cursor: string | null = null;
   do {
     const page: ReplicationPageJson = await call(gateway, 'buckets/data/replication/verify', { cursor, deep: true });
@@ -447,7 +446,9 @@ test('a restore from snapshots holds replication, reports the hold, and loses no
   await old.replication.resync.runIfDue('data');
   expect(await old.store.jobs.runDueWork()).toBe(2);
   for (const key of ['deleted', 'overwritten']) expect((await target.send('GET', `/copy/${key}`)).text).toBe('backup');
-  await expect(verifyDeep(old)).rejects.toThrow('is held');
+  const differences: string[] = [];
+  await expect(verifyDeep(old, differences)).rejects.toThrow('is held');
+  expect(differences.sort()).toEqual(['not-deleted deleted', 'outdated overwritten']);
 
   await post(old, 'buckets/data/replication/resume');
   // A node that restarts with the same restore ID must not hold it again.

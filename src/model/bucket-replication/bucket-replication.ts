@@ -50,6 +50,8 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
 type Destination = ReplicationConfig['destination'];
 
 const READ_CONCURRENCY = 16;
+/** Follows the last page of a held bucket's comparison, which must not end in success. */
+const HELD_CURSOR = 'held';
 
 /** Every method throws DhtError if the system records have no quorum. */
 export class BucketReplication {
@@ -162,16 +164,22 @@ export class BucketReplication {
   }
 
   /**
-   * Compares one page of a bucket with its destination, and changes neither.
+   * Compares one page of a bucket with its destination, and changes neither. After a snapshot restore it lists the
+   * differences before it reports the hold, so that newer copies can be saved before anything can replace them.
    *
-   * @throws DhtError DHT_ERR_NOT_FOUND without an enabled rule, or DHT_ERR_CONFLICT if the target fails.
+   * @throws DhtError DHT_ERR_NOT_FOUND without an enabled rule, or DHT_ERR_CONFLICT if the target fails or the
+   *   replication is held.
    */
   async verify(name: string, cursor: string | null, isDeep = false): Promise<ComparisonPage> {
     const bucket = await this.#getBucket(name);
-    if (isReplicated(bucket) ? bucket.isReplicationHeld : bucket.heldRules?.replication) throw createHeldError(bucket);
+    if (cursor === HELD_CURSOR || (!isReplicated(bucket) && bucket.heldRules?.replication))
+      throw createHeldError(bucket);
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
-    return await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(rethrowReadError);
+    const page = await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(
+      rethrowReadError,
+    );
+    return page.cursor === null && bucket.isReplicationHeld ? { ...page, cursor: HELD_CURSOR } : page;
   }
 
   /**
