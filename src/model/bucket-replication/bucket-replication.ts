@@ -167,8 +167,7 @@ export class BucketReplication {
    * Compares one page of a bucket with its destination, and changes neither. After a snapshot restore it lists the
    * differences before it reports the hold, so that newer copies can be saved before anything can replace them.
    *
-   * @throws DhtError DHT_ERR_NOT_FOUND without an enabled rule, or DHT_ERR_CONFLICT if the target fails or the
-   *   replication is held.
+   * @throws DhtError DHT_ERR_NOT_FOUND if no rule is enabled or it is held, or DHT_ERR_CONFLICT if the target fails.
    */
   async verify(name: string, cursor: string | null, isDeep = false): Promise<ComparisonPage> {
     const bucket = await this.#getBucket(name);
