@@ -97,6 +97,13 @@ test('a revoked secret does not return as the first line', async () => {
   expect(store.entries).toEqual(before);
 });
 
+test('a revoked secret does not return as the second line', async () => {
+  const store = new MemoryObjects();
+  await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
+  for (const keys of [[OLD_KEY, NEW_KEY], [NEW_KEY], [NEW_KEY, OLD_KEY]]) await createKeyring(store, ...keys).rewrap();
+  await expect(createKeyring(store, OLD_KEY).rewrap()).rejects.toThrow('previous cluster secret');
+});
+
 test('a secret that is revoked while a node rewraps the keyring does not return', async () => {
   const store = new MemoryObjects();
   const ciphertext = await createKeyring(store, OLD_KEY).encrypt('hello', 'key a');
