@@ -6,6 +6,7 @@ import { hash } from 'node:crypto';
 import type { Ballot } from '../../../src/common/domain/ballot.ts';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { BodyId, ClusterId, NodeId, OpId } from '../../../src/common/domain/ids.ts';
+import { computeInitialRanges } from '../../../src/cluster/layout/layout-ranges.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
 import { compareNames } from '../../../src/common/domain/name-order.ts';
 import type {
@@ -94,14 +95,10 @@ export class FakeCluster {
 
   #buildLayout(name: string): Layout {
     const members = [...this.#members.values()].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
-    const owners = members.slice(0, 3).map(({ nodeId }) => nodeId);
-    const systemReplicas = members.length < 5 ? owners : members.slice(0, 5).map(({ nodeId }) => nodeId);
-    const ranges = [
-      { end: 0 as Position, old: systemReplicas, new: systemReplicas, replicaStartEpochs: new Map() },
-      { end: (2 ** KEY_BITS - 1) as Position, old: owners, new: owners, replicaStartEpochs: new Map() },
-    ];
+    const voters = members.slice(0, 3).map(({ nodeId }) => nodeId);
+    const ranges = computeInitialRanges(members, { keyBits: KEY_BITS, replicas: 3 });
     const isDivergent = this.#bug === 'two layouts' && this.#epoch > 3 && name.endsWith('2');
-    return buildLayout(members, owners, ranges, {
+    return buildLayout(members, voters, ranges, {
       clusterId: deriveId('cluster') as ClusterId,
       epoch: this.#epoch,
       keyBits: KEY_BITS,
