@@ -50,6 +50,8 @@ class RestoreRun {
   readonly #cluster: SimCluster;
   readonly #workload: RestoreWorkload;
   readonly #seeds: readonly string[];
+  /** The members that each snapshot's layout lists. Empty if the node had not joined yet. */
+  readonly #snapshotMembers = new Map<SimNode, readonly string[]>();
   readonly #skew: WallSkew = { skewMs: 0 };
   /** Null while the node awaits the reconciliation. */
   readonly #models = new Map<DhtNode, ObjectModel | null>();
@@ -89,8 +91,14 @@ class RestoreRun {
     if (chance(this.#random, 0.3)) this.#addNode(this.#seeds.length + ++this.counts.joins);
     this.#workload.isBeforeSnapshots = false;
     for (const remaining = [...this.#cluster.nodes()]; remaining.length > 0;) {
-      for (const node of remaining.splice(this.#random.intBelow(remaining.length), 1))
+      for (const node of remaining.splice(this.#random.intBelow(remaining.length), 1)) {
         snapshots.set(node, node.disk.takeSnapshot());
+        const members = node.instance()?.layout()?.members ?? [];
+        this.#snapshotMembers.set(
+          node,
+          members.map(({ name }) => name),
+        );
+      }
       await this.#sim.clock.sleep(between(this.#random, 0, maxGapMs));
     }
     this.#workload.isRunning = false;
@@ -117,7 +125,7 @@ class RestoreRun {
     const random = this.#random;
     const nodes = this.#cluster.nodes();
     // A rebalance and a missing snapshot together can lose a quorum.
-    const missing = this.counts.joins === 0 && chance(random, 0.3) ? [pick(random, nodes)] : [];
+    const missing = this.counts.joins === 0 && chance(random, 0.3) ? [pick(random, nodes)] : this.#listEmptyMembers();
     const restore = { id: 'backup', without: missing.map(({ name }) => name) };
     this.counts.missingSnapshots = missing.length;
     for (const [node, snapshot] of snapshots) {
@@ -138,6 +146,14 @@ class RestoreRun {
       node.start();
     }
     await this.#waitUntilServing();
+  }
+
+  /** A node that joined after its own snapshot and before another one has to be named in `--restore-without`. */
+  #listEmptyMembers(): SimNode[] {
+    const listed = [...this.#snapshotMembers.values()].flat();
+    return this.#cluster
+      .nodes()
+      .filter((node) => this.#snapshotMembers.get(node)?.length === 0 && listed.includes(node.name));
   }
 
   async #collectGarbage(): Promise<void> {
