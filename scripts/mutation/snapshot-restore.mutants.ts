@@ -25,6 +25,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/repair/snapshot-merge.ts', CLUSTER_TESTS, [
     ['replaced heads are lost', 'await this.#salvage(fetched);', ''],
   ]),
+  ...createMutants('src/cluster/layout/restore-plan.ts', CLUSTER_TESTS, [
+    ['a member that had not joined is awaited', ' && snapshots.get(member.nodeId)?.layout !== null', ''],
+  ]),
   ...createMutants('src/storage/node-state.ts', CLUSTER_TESTS, [
     ['log positions survive a restore', 'this.#peers.clear();', ';'],
   ]),

@@ -54,6 +54,7 @@ export function planRestore(
   const [newest = self.layout] = layouts;
   const known = listMembers(layouts);
   const skipped = known.filter(({ name }) => self.without.includes(name));
+  // A reply with the member's ID and no layout proves that its snapshot predates its join. An empty disk has a new ID.
   const wanted = known.filter((member) => !skipped.includes(member) && snapshots.get(member.nodeId)?.layout !== null);
   const present = wanted.flatMap((member) => {
     const snapshot = snapshots.get(member.nodeId);

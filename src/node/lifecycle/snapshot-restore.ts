@@ -60,6 +60,8 @@ class SnapshotRestore {
   readonly #addresses: Set<string>;
   #progress: RestoreProgress;
   #statuses: Statuses = new Map();
+  /** The addresses at which the last poll found a node without a layout. */
+  #emptyAddresses: ReadonlySet<string> = new Set();
   #lastLogged = '';
 
   constructor(context: SnapshotRestoreContext, progress: RestoreProgress) {
@@ -134,16 +136,24 @@ class SnapshotRestore {
       );
     else if (plan.kind === 'blocked') this.#report(`cannot proceed: ${plan.detail}`);
     else if (plan.kind === 'waiting')
-      this.#report(
-        `waiting for ${this.#describeMembers(plan.members)}. Start every member with --restore ${self.id}, or ` +
-          'name those that have no snapshot in --restore-without',
-      );
+      this.#report(`waiting for ${this.#describeMembers(plan.members)}. ${this.#describeNextStep(plan.members)}`);
     else if (plan.members[0]?.nodeId !== store.nodeId) this.#report(`waiting for ${plan.members[0]?.name ?? ''}`);
     else {
       this.#warnAboutLoss(plan);
       return buildRestoreLayout(plan, self.id, drawRecoveryEpoch(plan.newest, deps.random.fork('restore epoch')));
     }
     return null;
+  }
+
+  /** An empty directory has a new node ID. Only the operator knows whether a volume was left out by mistake. */
+  #describeNextStep(missing: Layout['members']): string {
+    const { id, without } = this.#getStatus();
+    const empty = missing.filter(({ advertise }) => this.#emptyAddresses.has(advertise)).map(({ name }) => name);
+    const names = empty.length === 0 ? 'NAME' : [...without, ...empty].join(',');
+    return (
+      `Start every member from its snapshot with --restore ${id}. If a snapshot is lost or predates the node's ` +
+      `first start, restart all nodes with --restore-without ${names}`
+    );
   }
 
   #warnAboutLoss({ newest, skipped, hasDifferentLayouts }: RestorePlan): void {
@@ -219,6 +229,7 @@ class SnapshotRestore {
   async #poll(addresses: Iterable<string>): Promise<void> {
     const { store, names, options } = this.#context;
     const statuses = new Map<NodeId, RestoreStatus>();
+    const emptyAddresses = new Set<string>();
     const query = async (advertise: string): Promise<void> => {
       const outcome = await this.#peers.caller.call<'restore-status'>(
         { nodeId: null, advertise },
@@ -229,9 +240,11 @@ class SnapshotRestore {
       const { from, reply } = outcome;
       if (from === store.nodeId || statuses.get(from)?.id === this.#progress.id) return;
       statuses.set(from, reply);
+      if (reply.layout === null) emptyAddresses.add(advertise);
     };
     await Promise.all([...addresses].filter((address) => address !== '' && address !== names.advertise).map(query));
     this.#statuses = statuses;
+    this.#emptyAddresses = emptyAddresses;
     for (const { id, peers } of statuses.values()) if (id === this.#progress.id) this.#addAddresses(peers);
   }
 
@@ -253,9 +266,10 @@ class SnapshotRestore {
   }
 
   #describeMembers(members: Layout['members']): string {
-    const descriptions = members.map(({ nodeId, name }) => {
+    const descriptions = members.map(({ nodeId, name, advertise }) => {
       const id = this.#statuses.get(nodeId)?.id;
       if (id === this.#progress.id) return name;
+      if (this.#emptyAddresses.has(advertise)) return `${name} (running with an empty data directory)`;
       if (id === undefined) return `${name} (no reply)`;
       return `${name} (${id === '' ? 'running without this --restore' : `started with --restore ${id}`})`;
     });

@@ -135,5 +135,25 @@ test('continues without a missing snapshot only on request, and the empty node j
       await scenario.sim.clock.sleep(4_000);
     }
     expect(missing.instance()?.layout()).toBeNull();
+    expect(scenario.sim.transcript.lines().join('\n')).toMatch(
+      /node:1 \(running with an empty data directory\).*restart all nodes with --restore-without node:1/,
+    );
     await finishRestore(scenario, others);
+  }));
+
+test('skips a member whose snapshot has its ID and predates its join', () =>
+  runOnNodes(3, async (scenario, nodes) => {
+    const late = scenario.cluster.add({ host: 'node', port: 4, seeds: ['node:1'], bootstrapExpect: 0 });
+    nodes[0]?.pause();
+    await waitUntil(scenario.sim, () => late.instance() !== null);
+    const empty = late.disk.takeSnapshot();
+    nodes[0]?.resume();
+    await waitUntil(scenario.sim, () => late.instance()?.status().state === 'serving');
+    await waitUntil(scenario.sim, () => scenario.cluster.isQuiescent());
+    late.expectExits(true);
+    const snapshots = (await backUp(scenario, nodes)).set(late, empty);
+    for (const [node, snapshot] of snapshots) node.restoreBackup(snapshot, RESTORE);
+    for (const node of snapshots.keys()) node.start();
+    await finishRestore(scenario, nodes);
+    expect(late.instance()?.status().state).toBe('serving');
   }));

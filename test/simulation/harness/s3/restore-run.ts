@@ -148,7 +148,7 @@ class RestoreRun {
     await this.#waitUntilServing();
   }
 
-  /** A node that joined after its own snapshot and before another one has to be named in `--restore-without`. */
+  /** A snapshot from before a node's first start lacks its ID, so the operator must name it in `--restore-without`. */
   #listEmptyMembers(): SimNode[] {
     const listed = [...this.#snapshotMembers.values()].flat();
     return this.#cluster
