@@ -18,7 +18,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a deleted key returns', '[toKeyRevocation(key.id), toUserRevocation(userId)]', '[toUserRevocation(userId)]'],
     ['a deleted user returns', '(await documents.read(toUserRevocation(user.id ?? user.name))) !== null', 'false'],
     ['a namesake gets the keys', 'getCanonicalId(owner) === userId', 'true'],
-    ['rules are not held', 'if (replication === null) return settings;', 'return settings;'],
+    ['rules are not held', 'config === null', 'true'],
+  ]),
+  ...createMutants('src/model/bucket-replication/bucket-replication.ts', TESTS, [
+    ['an imported bucket is not held', 'isReplicationHeld: true', 'isReplicationHeld: false'],
+    ['a resume skips the destination check', 'await this.#checkConfig(bucket, bucket.replication);', ';'],
   ]),
   ...createMutants('src/model/identity/keyring.ts', TESTS, [
     ['any master key replaces a lost one', 'fits && this.isConfigured', 'true'],

@@ -91,7 +91,8 @@ async function replicate(gateway: S3Gateway): Promise<void> {
   expect(await gateway.store.jobs.runDueWork()).toBe(0);
 }
 
-async function verifyDeep(gateway: S3Gateway, differences: string[] = []): Promise<string[]> {
+async function verifyDeep(gateway: S3Gateway): Promise<string[]> {
+  const differences: string[] = [];
   let cursor: string | null = null;
   do {
     const page: ReplicationPageJson = await call(gateway, 'buckets/data/replication/verify', { cursor, deep: true });
@@ -348,11 +349,38 @@ describe('restore', () => {
     await old.store.buckets.update('data', () => ({ lifecycle: [EXPIRE_ALL] }));
     await replicateAndImport();
     await put(fresh, '/data/a', 'early write');
-    await replicate(fresh);
+    // A deployment tool may apply the configuration again at any time.
+    await put(fresh, '/data?replication', REPLICATION);
+    await fresh.replication.resync.runIfDue('data');
+    await fresh.store.jobs.runScan();
+    expect(await fresh.store.jobs.runDueWork()).toBe(1);
     expect((await target.send('GET', '/copy/a')).text).toBe('backup');
-    expect((await fresh.store.buckets.get('data')).lifecycle).toEqual([]);
+    expect((await fresh.send('GET', '/data/a')).text).toBe('early write');
     await post(fresh, 'buckets/data/replication/resume');
-    expect((await fresh.store.buckets.get('data')).lifecycle).toEqual([EXPIRE_ALL]);
+    await replicate(fresh);
+    expect((await target.send('GET', '/copy/a')).text).toBe('early write');
+    await fresh.store.jobs.runScan();
+    expect((await fresh.send('GET', '/data/a')).status).toBe(404);
+  });
+
+  test('an imported hold counts as a failure, and stays if the destination is unusable', async () => {
+    await replicateAndImport();
+    const recordProblem = jest.spyOn(ReplicationMetrics.prototype, 'recordProblem');
+    await fresh.replication.resync.runIfDue('data');
+    expect(recordProblem).toHaveBeenCalledWith('failed', 'data', expect.stringContaining('is held'));
+    recordProblem.mockRestore();
+    await target.send('DELETE', '/copy');
+    await expect(fresh.replication.resume('data')).rejects.toThrow('cannot be used');
+    expect(await fresh.store.buckets.findUncached('data')).toMatchObject({ isReplicationHeld: true });
+  });
+
+  test('a key that is deleted during the hold is not restored again', async () => {
+    await put(old, '/data/a');
+    await replicateAndImport();
+    await restoreAll();
+    await fresh.send('DELETE', '/data/a');
+    await fresh.store.jobs.runDueWork();
+    expect(await restoreStep('a')).toMatchObject({ outcome: 'kept' });
   });
 
   test.each([1, 2 ** 23 + 1])(
@@ -446,9 +474,8 @@ test('a restore from snapshots holds replication, reports the hold, and loses no
   await old.replication.resync.runIfDue('data');
   expect(await old.store.jobs.runDueWork()).toBe(2);
   for (const key of ['deleted', 'overwritten']) expect((await target.send('GET', `/copy/${key}`)).text).toBe('backup');
-  const differences: string[] = [];
-  await expect(verifyDeep(old, differences)).rejects.toThrow('is held');
-  expect(differences.sort()).toEqual(['not-deleted deleted', 'outdated overwritten']);
+  expect((await verifyDeep(old)).sort()).toEqual(['not-deleted deleted', 'outdated overwritten']);
+  expect(await call(old, 'buckets/data/replication/verify')).toMatchObject({ isHeld: true });
 
   await post(old, 'buckets/data/replication/resume');
   // A node that restarts with the same restore ID must not hold it again.

@@ -155,7 +155,7 @@ export class S3Gateway {
     const authRequirement = new AuthRequirement({ documents, localReplica, clock, random, log, rootKey: ROOT_KEY });
     const configBackup = new ConfigBackup({
       ...{ documents, keyring, identities, authRequirement, kmsKeys, clock, random, deriveWrappingKey },
-      targets: replication.targets,
+      replication,
       buckets: store.buckets,
     });
     const service = { store, replication, region: 'us-east-1', findUser, getDisplayName, findAccessKey: key };

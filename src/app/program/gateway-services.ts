@@ -134,7 +134,7 @@ export function createGatewayServices(
     identities,
     authRequirement,
     kmsKeys,
-    targets: replication.targets,
+    replication,
     buckets: store.buckets,
     clock,
     random,

@@ -105,8 +105,10 @@ async function verifyBucket(context: CommandContext, bucket: string, deep: boole
   const { clock, terminal } = context.deps;
   const listed: ReplicationDifferenceJson[] = [];
   let [objects, differences, reportedAt] = [0, 0, clock.monotonicNow()];
+  let isHeld = false;
   const summarize = (): string => `compared ${formatObjectCount(objects)}; differences: ${differences}`;
   for await (const page of fetchComparison(new NodeClient(context), bucket, deep)) {
+    isHeld = page.isHeld;
     objects += page.objects;
     differences += page.differences.length;
     listed.push(...page.differences.slice(0, MAX_JSON_DIFFERENCES - listed.length));
@@ -116,9 +118,11 @@ async function verifyBucket(context: CommandContext, bucket: string, deep: boole
     reportedAt = clock.monotonicNow();
     printNotice(terminal, `${summarize()} so far`);
   }
-  if (differences === 0) return printResult(context, { bucket, objects, differences }, [summarize()]);
+  if (differences === 0 && !isHeld) return printResult(context, { bucket, objects, differences }, [summarize()]);
   const failures = listed.map(({ key, kind }) => ({ name: key, message: kind, code: null }));
-  throw new CommandFailure(EXIT.ERROR, summarize(), null, false, failures);
+  if (!isHeld) throw new CommandFailure(EXIT.ERROR, summarize(), null, false, failures);
+  const hold = `replication is held; unless this is a rehearsal, run "dht replication resume ${bucket}"`;
+  throw new CommandFailure(EXIT.ABSENT, `${summarize()}; ${hold}`, null, false, failures);
 }
 
 async function* fetchComparison(

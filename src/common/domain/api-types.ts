@@ -84,6 +84,7 @@ export type ReplicationDifferenceJson = InferJson<typeof replicationDifferenceSc
 export const replicationPageSchema = z.object({
   objects: int.describe('The number of source objects that this page compared.'),
   differences: z.array(replicationDifferenceSchema),
+  isHeld: z.boolean().describe('Whether replication is held, so that no change reaches the copy.'),
   cursor: nextCursor,
 });
 export type ReplicationPageJson = InferJson<typeof replicationPageSchema>;

@@ -1,5 +1,6 @@
 /** One-way replication of buckets to other S3 services. Source: protocol#outbox. */
 import pMap from 'p-map';
+import type { ReplicationPageJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
@@ -7,7 +8,7 @@ import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { getResumedRules, type Bucket, type BucketSettings } from '../buckets/bucket.ts';
+import type { Bucket, BucketSettings } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../buckets/replication-rules.ts';
 import { SETTINGS_CACHE } from '../documents/document-cache.ts';
@@ -19,10 +20,10 @@ import type { Objects } from '../objects/objects.ts';
 import { getTablePrefix } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import type { Uploads } from '../uploads/uploads.ts';
-import { comparePage, type ComparisonDeps, type ComparisonPage } from './comparison.ts';
+import { comparePage, type ComparisonDeps } from './comparison.ts';
 import { isAmbiguousKey } from './object-copy.ts';
 import { ReplicationMetrics } from './replication-metrics.ts';
-import { createHeldError, isReplicated, Replicator } from './replicator.ts';
+import { isReplicated, Replicator, type ReplicatedBucket } from './replicator.ts';
 import { Restore } from './restore.ts';
 import { Resync } from './resync.ts';
 import { TargetClient, TargetError, type TargetConnection } from './target-client.ts';
@@ -50,8 +51,6 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
 type Destination = ReplicationConfig['destination'];
 
 const READ_CONCURRENCY = 16;
-/** Follows the last page of a held bucket's comparison, which must not end in success. */
-const HELD_CURSOR = 'held';
 
 /** Every method throws DhtError if the system records have no quorum. */
 export class BucketReplication {
@@ -102,37 +101,37 @@ export class BucketReplication {
    * @throws ModelError InvalidRequest if the destination is unknown or unusable, or NoSuchBucket.
    */
   async configure(bucket: Bucket, config: ReplicationConfig): Promise<void> {
-    const { target } = config.destination;
-    if (!(await this.targets.exists(target)))
-      throw new ModelError('InvalidRequest', `Target ${target} is not registered. See "dht target add".`);
-    // Disabling all rules must work while the target is down.
-    if (hasEnabledRule(config))
-      await this.targets
-        .connect(config.destination)
-        .then((client) => this.#checkDestination(client, bucket, config))
-        .catch((error: unknown) => {
-          if (!(error instanceof TargetError)) throw error;
-          throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
-        });
+    await this.#checkConfig(bucket, config);
     await this.resync.register(bucket.name);
     await this.#deps.store.buckets.update(bucket, (current) => toSettings(current, config));
     void this.resync.runIfDue(bucket.name);
   }
 
-  /** Removes the configuration, even a held one, and discards undelivered changes. The target keeps what it has. */
-  unconfigure(bucket: Bucket): Promise<void> {
-    return this.#deps.store.buckets.update(bucket, (current) => ({
-      ...toSettings(current, null),
-      ...(current.heldRules && { heldRules: { ...current.heldRules, replication: null } }),
-    }));
+  /**
+   * Creates a bucket whose replication is held, without contacting the target.
+   *
+   * @throws ModelError as `Buckets.create` does.
+   */
+  async createHeldBucket(
+    name: string,
+    settings: Partial<BucketSettings> & Pick<ReplicatedBucket, 'owner' | 'replication'>,
+  ): Promise<void> {
+    await this.resync.register(name);
+    const held = { ...settings, ...toSettings({ subscriptions: [] }, settings.replication), isReplicationHeld: true };
+    await this.#deps.store.buckets.create(name, held, false);
   }
 
-  /** Returns the names of the buckets whose rules, held or not, refer to each target. */
+  /** Removes the configuration and discards undelivered changes. The target keeps what it has, and a hold stays. */
+  unconfigure(bucket: Bucket): Promise<void> {
+    return this.#deps.store.buckets.update(bucket, (current) => toSettings(current, null));
+  }
+
+  /** Returns the names of the buckets whose rules refer to each target. */
   async listBucketsByTarget(): Promise<ReadonlyMap<string, readonly string[]>> {
     const { buckets } = this.#deps.store;
     const readTarget = async (name: string): Promise<readonly [string, string | undefined]> => {
       const bucket = await buckets.findUncached(name);
-      return [name, bucket === null ? undefined : getResumedRules(bucket).replication?.destination.target];
+      return [name, bucket?.replication?.destination.target];
     };
     const names = new Map<string, string[]>();
     for (const [name, target] of await pMap(await buckets.listNames(), readTarget, { concurrency: READ_CONCURRENCY }))
@@ -164,21 +163,19 @@ export class BucketReplication {
   }
 
   /**
-   * Compares one page of a bucket with its destination, and changes neither. After a snapshot restore it lists the
-   * differences before it reports the hold, so that newer copies can be saved before anything can replace them.
+   * Compares one page of a bucket with its destination, and changes neither. It works during a hold, so that newer
+   * copies can be saved before anything can replace them.
    *
-   * @throws DhtError DHT_ERR_NOT_FOUND if no rule is enabled or it is held, or DHT_ERR_CONFLICT if the target fails.
+   * @throws DhtError DHT_ERR_NOT_FOUND if no rule is enabled, or DHT_ERR_CONFLICT if the target fails.
    */
-  async verify(name: string, cursor: string | null, isDeep = false): Promise<ComparisonPage> {
+  async verify(name: string, cursor: string | null, isDeep = false): Promise<ReplicationPageJson> {
     const bucket = await this.#getBucket(name);
-    if (cursor === HELD_CURSOR || (!isReplicated(bucket) && bucket.heldRules?.replication))
-      throw createHeldError(bucket);
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
     const page = await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(
       rethrowReadError,
     );
-    return page.cursor === null && bucket.isReplicationHeld ? { ...page, cursor: HELD_CURSOR } : page;
+    return { ...page, isHeld: bucket.isReplicationHeld === true };
   }
 
   /**
@@ -189,7 +186,7 @@ export class BucketReplication {
    */
   async restore<T>(name: string, from: Destination | null, step: (restore: Restore) => Promise<T>): Promise<T> {
     const bucket = await this.#getBucket(name);
-    const destination = from ?? getResumedRules(bucket).replication?.destination;
+    const destination = from ?? bucket.replication?.destination;
     if (destination === undefined)
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} is not replicated. Name the copy with --from.`);
     return await this.targets
@@ -199,23 +196,36 @@ export class BucketReplication {
   }
 
   /**
-   * Puts the rules that an import or a restore from snapshots has held into effect. Idempotent.
+   * Ends the hold that an import or a snapshot restore has set. Idempotent.
    *
    * @throws DhtError DHT_ERR_NOT_FOUND, or ModelError as `configure` does.
    */
   async resume(name: string): Promise<void> {
     const bucket = await this.#getBucket(name);
-    const { replication } = getResumedRules(bucket);
-    if (replication === null && !bucket.heldRules && !bucket.isReplicationHeld)
+    if (!bucket.isReplicationHeld) {
+      if (isReplicated(bucket)) return;
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no replication rules.`);
-    if (replication !== null && !isReplicated(bucket)) await this.configure(bucket, replication);
-    // The snapshots may have caught a comparison halfway, and the target has changed since.
-    else if (replication !== null && bucket.isReplicationHeld) await this.resync.register(name);
-    await this.#deps.store.buckets.update(bucket, (current) =>
-      current.heldRules || current.isReplicationHeld
-        ? { lifecycle: getResumedRules(current).lifecycle, heldRules: null, isReplicationHeld: false }
-        : null,
-    );
+    }
+    // The rules were checked by another cluster, and the target has changed since their last comparison.
+    if (isReplicated(bucket)) await this.#checkConfig(bucket, bucket.replication);
+    await this.resync.register(name);
+    await this.#deps.store.buckets.update(bucket, () => ({ isReplicationHeld: false }));
+    void this.resync.runIfDue(name);
+  }
+
+  async #checkConfig(bucket: Bucket, config: ReplicationConfig): Promise<void> {
+    const { target } = config.destination;
+    if (!(await this.targets.exists(target)))
+      throw new ModelError('InvalidRequest', `Target ${target} is not registered. See "dht target add".`);
+    // Disabling all rules must work while the target is down.
+    if (!hasEnabledRule(config)) return;
+    await this.targets
+      .connect(config.destination)
+      .then((client) => this.#checkDestination(client, bucket, config))
+      .catch((error: unknown) => {
+        if (!(error instanceof TargetError)) throw error;
+        throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
+      });
   }
 
   async #getBucket(name: string): Promise<Bucket> {
@@ -273,7 +283,7 @@ function hasEnabledRule({ rules }: ReplicationConfig): boolean {
   return rules.some(({ isEnabled }) => isEnabled);
 }
 
-function toSettings(bucket: Bucket, config: ReplicationConfig | null): Partial<BucketSettings> {
+function toSettings(bucket: Pick<Bucket, 'subscriptions'>, config: ReplicationConfig | null): Partial<BucketSettings> {
   const others = bucket.subscriptions.filter(({ id }) => id !== REPLICATION_SUBSCRIPTION);
   const own = { id: REPLICATION_SUBSCRIPTION, kind: 'latest-state' } as const;
   const isActive = config !== null && hasEnabledRule(config);

@@ -86,13 +86,8 @@ export interface BucketSettings {
   readonly subscriptions: readonly Subscription[];
   /** Absent or null if the bucket is not replicated. */
   readonly replication?: ReplicationConfig | null;
-  /** Set by a restore from snapshots. Until it is resumed, changes wait in the outbox and no lifecycle rule applies. */
+  /** Set by a snapshot restore or an import. Until the resume, changes wait and no lifecycle rule applies. */
   readonly isReplicationHeld?: boolean;
-  /** Imported rules that take effect only once the bucket has been restored. */
-  readonly heldRules?: {
-    readonly lifecycle: readonly LifecycleRule[];
-    readonly replication: ReplicationConfig | null;
-  } | null;
 }
 
 interface BucketIdentity {
@@ -132,15 +127,6 @@ export function newBucket(owner: string): BucketSettings {
     encryption: null,
     quota: null,
     subscriptions: [],
-  };
-}
-
-/** Returns the rules that apply once the held ones are released. Rules that were set since the import prevail. */
-export function getResumedRules(settings: BucketSettings): Required<Pick<BucketSettings, 'lifecycle' | 'replication'>> {
-  const { lifecycle, replication, heldRules } = settings;
-  return {
-    lifecycle: lifecycle.length > 0 ? lifecycle : (heldRules?.lifecycle ?? []),
-    replication: replication ?? heldRules?.replication ?? null,
   };
 }
 

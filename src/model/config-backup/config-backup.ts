@@ -81,7 +81,7 @@ export class ConfigBackup {
   }
 
   async #readConfig(): Promise<Record<keyof ExportedConfig, unknown>> {
-    const { identities, keyring, kmsKeys, targets, buckets, authRequirement } = this.#deps;
+    const { identities, keyring, kmsKeys, replication, buckets, authRequirement } = this.#deps;
     const users = (await identities.listUsers()).items;
     const userIds = new Set(users.map(getCanonicalId));
     // This leaves out the root key, and the keys that an interrupted deletion of their user has left behind.
@@ -101,7 +101,7 @@ export class ConfigBackup {
       users: users.map(({ kind: _kind, ...user }) => user),
       accessKeys,
       kmsKeys: await kmsKeys.exportAll(),
-      targets: await targets.exportAll(),
+      targets: await replication.targets.exportAll(),
       buckets: (await pMap(await buckets.listNames(), readBucket, { concurrency: CONCURRENCY })).flat(),
       revokedRootKeys: await authRequirement.exportRevocations(),
     };

@@ -4,13 +4,7 @@ import { PERMISSIONS } from '../access/acl.ts';
 import { USER_PERMISSIONS } from '../access/actions.ts';
 import { ROLES } from '../access/principal.ts';
 import { TARGET_NAME } from '../bucket-replication/targets.ts';
-import {
-  getResumedRules,
-  isBucketName,
-  OBJECT_OWNERSHIPS,
-  type Bucket,
-  type BucketSettings,
-} from '../buckets/bucket.ts';
+import { isBucketName, OBJECT_OWNERSHIPS, type Bucket, type BucketSettings } from '../buckets/bucket.ts';
 import {
   PROVISIONED_PREFIX,
   REVOKED_PREFIX,
@@ -21,7 +15,7 @@ import {
 import { KEY_ID, USER_NAME } from '../identity/identities.ts';
 
 /** The state of this very bucket, as opposed to its settings. */
-type LocalState = 'state' | 'subscriptions' | 'heldRules' | 'isReplicationHeld';
+type LocalState = 'state' | 'subscriptions' | 'isReplicationHeld';
 export type PortableSettings = Omit<BucketSettings, LocalState>;
 
 /** System records without secrets, which are copied as they are. */
@@ -184,9 +178,7 @@ export const exportedConfigSchema = z.strictObject({
 
 export type ExportedConfig = z.infer<typeof exportedConfigSchema>;
 
-/** Returns the settings as they will be once any held rules are in effect. */
 export function toPortableSettings(bucket: Bucket): PortableSettings {
-  const settings = { ...bucket, ...getResumedRules(bucket) };
-  const entries = Object.entries(settings).filter(([setting]) => Object.hasOwn(SETTINGS, setting));
+  const entries = Object.entries(bucket).filter(([setting]) => Object.hasOwn(SETTINGS, setting));
   return Object.fromEntries(entries) as PortableSettings;
 }

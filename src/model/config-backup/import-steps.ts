@@ -3,8 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ConfigImportJson } from '../../common/domain/api-types.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import { getCanonicalId } from '../access/principal.ts';
-import type { Targets } from '../bucket-replication/targets.ts';
-import type { BucketSettings } from '../buckets/bucket.ts';
+import type { BucketReplication } from '../bucket-replication/bucket-replication.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Documents } from '../documents/documents.ts';
 import { REVOKED_TOKEN_PREFIX, toKeyRevocation, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
@@ -12,7 +11,7 @@ import type { KmsKeys } from '../encryption/kms-keys.ts';
 import type { AuthRequirement } from '../identity/auth-requirement.ts';
 import type { Identities } from '../identity/identities.ts';
 import type { Keyring } from '../identity/keyring.ts';
-import { toPortableSettings, type ExportedConfig, type PortableSettings } from './exported-config.ts';
+import { toPortableSettings, type ExportedConfig } from './exported-config.ts';
 
 export interface ImportDeps {
   readonly documents: Documents;
@@ -20,7 +19,7 @@ export interface ImportDeps {
   readonly identities: Identities;
   readonly authRequirement: AuthRequirement;
   readonly kmsKeys: KmsKeys;
-  readonly targets: Targets;
+  readonly replication: Pick<BucketReplication, 'targets' | 'createHeldBucket'>;
   readonly buckets: Buckets;
 }
 
@@ -135,15 +134,20 @@ function planKmsKey({ kmsKeys }: ImportDeps, key: Item<'kmsKeys'>): Step {
   };
 }
 
-function planTarget({ targets }: ImportDeps, target: Item<'targets'>): Step {
+function planTarget({ replication: { targets } }: ImportDeps, target: Item<'targets'>): Step {
   return {
     check: async () => compareIfPresent(await targets.exportTarget(target.name), target),
     create: () => targets.importTarget(target, false),
   };
 }
 
-function planBucket({ buckets }: ImportDeps, { name, settings }: Item<'buckets'>): Step {
-  const isReplicated = (settings.replication ?? null) !== null;
+function planBucket({ buckets, replication }: ImportDeps, { name, settings }: Item<'buckets'>): Step {
+  const config = settings.replication ?? null;
+  // An early write would replace its off-site copy, and a lifecycle rule would delete objects as they are restored.
+  const create = (): Promise<void> =>
+    config === null
+      ? buckets.create(name, settings, false)
+      : replication.createHeldBucket(name, { ...settings, replication: config });
   return {
     check: async () => {
       const existing = await buckets.findUncached(name);
@@ -151,14 +155,14 @@ function planBucket({ buckets }: ImportDeps, { name, settings }: Item<'buckets'>
       return (await buckets.hasUnadoptedObjects(name)) ? conflict(`objects already exist under ${name}/`) : null;
     },
     create: () =>
-      buckets.create(name, holdRules(settings), false).then(
+      create().then(
         () => true,
         (error: unknown) => {
           if (error instanceof ModelError && error.code.startsWith('BucketAlready')) return false;
           throw error;
         },
       ),
-    ...(isReplicated && { note: 'replication and lifecycle rules are held until "dht replication resume"' }),
+    ...(config !== null && { note: 'replication and lifecycle rules are held until "dht replication resume"' }),
   };
 }
 
@@ -172,13 +176,6 @@ function planAuth({ authRequirement }: ImportDeps, lists: readonly Item<'revoked
     },
     ...(authRequirement.isConfiguredKeyListed(lists) && { note }),
   };
-}
-
-/** An early write would replace its off-site copy, and a lifecycle rule would delete objects as they are restored. */
-function holdRules(settings: PortableSettings): Partial<BucketSettings> & PortableSettings {
-  const { lifecycle, replication = null } = settings;
-  if (replication === null) return settings;
-  return { ...settings, lifecycle: [], replication: null, heldRules: { lifecycle, replication } };
 }
 
 function compareIfPresent(existing: object | null, wanted: object): Verdict | null {
