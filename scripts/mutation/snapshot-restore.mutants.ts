@@ -34,6 +34,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/node/lifecycle/snapshot-restore.ts', CLUSTER_TESTS, [
     ['the flag excuses a later rollback', "stage === 'merged' || !this.#isAnyMemberRunning()", 'true'],
   ]),
+  ...createMutants('src/cluster/layout/restore-plan.ts', CLUSTER_TESTS, [
+    ['a removed node builds the layout', 'findMember(newest, nodeId) !== undefined', 'true'],
+  ]),
   ...createMutants('src/node/lifecycle/dht-node.ts', CLUSTER_TESTS, [
     ['a rolled-back node discards its data at once', 'loss === null || loss.isRolledBack', 'loss === null'],
   ]),

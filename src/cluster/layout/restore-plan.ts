@@ -11,7 +11,7 @@ import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_RECOVERIES } from '../../common/domain/limits.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { formatRestoreAuthor } from '../../common/domain/restore.ts';
-import { findReplicaSets } from '../ring/placement.ts';
+import { findMember, findReplicaSets } from '../ring/placement.ts';
 import { compareByNodeId } from './initial-layout.ts';
 import { computeRestoreRanges } from './layout-ranges.ts';
 import { compareLineage } from './lineage.ts';
@@ -32,7 +32,7 @@ export interface Snapshot {
 export interface RestorePlan {
   readonly kind: 'ready';
   readonly newest: Layout;
-  /** Sorted by node ID, with their current addresses. The first one builds the layout. */
+  /** Sorted by node ID, with their current addresses. */
   readonly members: readonly LayoutMember[];
   readonly skipped: readonly LayoutMember[];
   /** No snapshot is older than this, in Unix milliseconds. 0 if no node has records. */
@@ -78,6 +78,14 @@ export function planRestore(
     firstSnapshotMs: writeTimes.length === 0 ? 0 : Math.min(...writeTimes),
     hasDifferentLayouts: layouts.some(({ epoch }) => epoch !== newest.epoch),
   };
+}
+
+/**
+ * Returns the member that builds the layout. It must be in the newest one: a node that was removed while down finds
+ * itself in its own plan only, and would make its stale volume a replica again.
+ */
+export function findProposer({ members, newest }: RestorePlan): LayoutMember | undefined {
+  return members.find(({ nodeId }) => findMember(newest, nodeId) !== undefined);
 }
 
 /** @param epoch - Must exceed every epoch that the cluster may have reached after the snapshots. */

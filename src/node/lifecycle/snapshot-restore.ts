@@ -18,7 +18,7 @@ import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { findRestore, RESTORE_STAGES, type RestoreProgress, type RestoreStage } from '../../common/domain/restore.ts';
 import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
-import { buildRestoreLayout, planRestore, type RestorePlan } from '../../cluster/layout/restore-plan.ts';
+import { buildRestoreLayout, findProposer, planRestore, type RestorePlan } from '../../cluster/layout/restore-plan.ts';
 import { assessRecovery, drawRecoveryEpoch } from '../../cluster/layout/recovery.ts';
 import { findMember } from '../../cluster/ring/placement.ts';
 import { SnapshotMerge } from '../../kv/repair/snapshot-merge.ts';
@@ -137,7 +137,7 @@ class SnapshotRestore {
     else if (plan.kind === 'blocked') this.#report(`cannot proceed: ${plan.detail}`);
     else if (plan.kind === 'waiting')
       this.#report(`waiting for ${this.#describeMembers(plan.members)}. ${this.#describeNextStep(plan.members)}`);
-    else if (plan.members[0]?.nodeId !== store.nodeId) this.#report(`waiting for ${plan.members[0]?.name ?? ''}`);
+    else if (findProposer(plan)?.nodeId !== store.nodeId) this.#report(`waiting for ${findProposer(plan)?.name ?? ''}`);
     else {
       this.#warnAboutLoss(plan);
       return buildRestoreLayout(plan, self.id, drawRecoveryEpoch(plan.newest, deps.random.fork('restore epoch')));

@@ -3,11 +3,13 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { SALVAGE_PREFIX } from '../../../src/common/domain/restore.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { scanRecords } from '../../../src/model/records/scan.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { buildPut } from '../../support/builders.ts';
-import type { Scenario } from '../../support/scenario.ts';
+import { Scenario } from '../../support/scenario.ts';
 import type { DiskSnapshot } from '../harness/sim-disk.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes } from './run-scenario.ts';
@@ -83,6 +85,40 @@ test('waits for every member, salvages replaced heads, and takes effect only onc
     await finishRestore(scenario, nodes);
     expect([nodes.map(getId), getNode(first).summary().epoch]).toEqual([ids, epoch]);
   }));
+
+test('the volume of a node that was removed while down does not bring deleted objects back', () => {
+  const tombstoneGc = { ...NODE_TUNING.tombstoneGc, ageMs: 500, minSinceAcceptMs: 100, staggerMs: 500 };
+  const steps = async (scenario: Scenario, nodes: readonly SimNode[]): Promise<void> => {
+    const byId = nodes.toSorted((a, b) => ((getId(a) ?? '') < (getId(b) ?? '') ? -1 : 1));
+    const [removed, ...others] = byId as [SimNode, SimNode, ...SimNode[]];
+    const deleted = OLD_KEYS.map((name) => `deleted ${name}`);
+    for (const name of OLD_KEYS) await put(removed, name);
+    for (const name of deleted) await scenario.put(removed, name, name);
+    removed.crash();
+    const { service } = scenario.getInstance(others[0]);
+    await waitUntil(scenario.sim, () => service.ring().members.some(({ liveness }) => liveness === 'down'));
+    await service.remove(removed.name);
+    await waitUntil(scenario.sim, () => others.every((node) => node.instance()?.layout()?.members.length === 3));
+    for (const name of deleted) await scenario.remove(others[0], name);
+    await waitUntil(scenario.sim, () => others.every((node) => node.instance()?.store.totals().tombstones === 0));
+    await scenario.sleep(1_000);
+
+    for (const node of nodes) node.restoreBackup(node.disk.takeSnapshot(), RESTORE);
+    removed.expectExits(true);
+    // The removed node has the lowest ID, and is the first to see all the others.
+    for (const node of [...others, removed]) {
+      node.start();
+      await scenario.sleep(20);
+    }
+    await finishRestore(scenario, others);
+    expect(await Promise.all(deleted.map((name) => read(others[0], name)))).toEqual(deleted.map(() => 'absent'));
+  };
+  return runOnNodes(
+    4,
+    steps,
+    new Scenario(ALL_RULES, { tombstoneGc: { ...tombstoneGc, passDurationMs: 300, stepMs: 5 } }),
+  );
+});
 
 test.each(['before', 'after'])('a node that is later rolled back to %s the restore rejoins empty (R16)', (when) =>
   runOnNodes(3, async (scenario, nodes) => {
