@@ -33,6 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/node/lifecycle/snapshot-restore.ts', CLUSTER_TESTS, [
     ['the flag excuses a later rollback', "stage === 'merged' || !this.#isAnyMemberRunning()", 'true'],
+    ['a fast clock dates the snapshots', 'Math.min(lastWriteMs, store.recoveredBatchMs)', 'lastWriteMs'],
   ]),
   ...createMutants('src/cluster/layout/restore-plan.ts', CLUSTER_TESTS, [
     ['a removed node builds the layout', 'findMember(newest, nodeId) !== undefined', 'true'],

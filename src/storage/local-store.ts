@@ -138,6 +138,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   /** Peers whose last known log position has changed since the previous batch. */
   readonly #dirtyPeers = new Set<NodeId>();
   readonly recoveredPosition: number;
+  /** The wall clock of the previous process at about its last log write, in Unix milliseconds, or Infinity. */
+  readonly recoveredBatchMs: number;
 
   /** Opens and recovers the store. An unusable directory is reported in the outcome; only disk errors reject. */
   static async open(deps: LocalStoreDeps, options: LocalStoreOptions): Promise<OpenOutcome> {
@@ -191,6 +193,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#indexBudget = new IndexBudget(state, options.indexBytesMax, deps.log);
     this.#recordCache = new LogCache(options.recordCacheBytes);
     this.recoveredPosition = end.position;
+    this.recoveredBatchMs = state.node.lastBatchMs;
     this.#promiseCeiling = new PromiseCeiling(state.node, identity.nodeId);
     this.#log = new WriteAheadLog(
       {

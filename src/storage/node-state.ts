@@ -4,7 +4,7 @@
  *
  * Source: protocol#layouts, protocol#bootstrap, R16.
  */
-import { isZeroBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
+import { compareBallots, getBallotWallMs, isZeroBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import type { ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
 import type { Layout } from '../common/domain/layout.ts';
 import { countRestores } from '../common/domain/restore.ts';
@@ -33,6 +33,8 @@ export class NodeState {
   promiseCeiling: Ballot = ZERO_BALLOT;
   /** The promise ceiling at startup. Promises up to this ballot may have been lost in a crash. Not persisted. */
   recoveredPromiseCeiling: Ballot = ZERO_BALLOT;
+  /** This node's wall clock at about its last log write, in Unix milliseconds. Infinity if unknown. Not persisted. */
+  lastBatchMs = Infinity;
   /** Ordered from least to most recently updated. */
   readonly #peers = new Map<NodeId, PeerPosition>();
 
@@ -42,6 +44,12 @@ export class NodeState {
     this.layout = layout;
     this.slot = EMPTY_SLOT;
     this.caughtUpRanges = new Set();
+  }
+
+  setPromiseCeiling(ballot: Ballot): void {
+    // The ceiling follows the clock, except that a clean shutdown lowers it.
+    if (compareBallots(ballot, this.promiseCeiling) > 0) this.lastBatchMs = getBallotWallMs(ballot);
+    this.promiseCeiling = ballot;
   }
 
   /** Records the end tokens of the ranges that this node has finished streaming. Ignored unless `epoch` is current. */

@@ -163,7 +163,7 @@ export class StoreState {
         this.node.abandonLayout(record.clusterId);
         return;
       case 'ceiling':
-        this.node.promiseCeiling = record.ballot;
+        this.node.setPromiseCeiling(record.ballot);
         return;
       case 'body-file':
         this.#unreferencedBodyFiles.delete(record.bodyId);

@@ -295,6 +295,10 @@ class SnapshotRestore {
   }
 }
 
+/**
+ * Ballots alone would not do: one write by a node with a fast clock would date every snapshot too late, and the restore
+ * would reconcile nothing. Each node's own clock therefore caps the result, and the restore uses the lowest of all.
+ */
 async function findLastWriteMs({ store, deps }: SnapshotRestoreContext): Promise<number> {
   const sleeper = new Sleeper(deps.clock);
   const wholeRing = { from: 0 as Position, to: 0 as Position };
@@ -302,7 +306,7 @@ async function findLastWriteMs({ store, deps }: SnapshotRestoreContext): Promise
   for (let after: ObjectKey | null = null; ; await sleeper.wait(0)) {
     const { entries, isLast } = store.scan(wholeRing, after, SCAN_BATCH_SIZE);
     for (const { accepted } of entries) lastWriteMs = Math.max(lastWriteMs, getBallotWallMs(accepted));
-    if (isLast) return lastWriteMs;
+    if (isLast) return Math.min(lastWriteMs, store.recoveredBatchMs);
     after = entries.at(-1)?.key ?? null;
   }
 }

@@ -86,6 +86,39 @@ test('waits for every member, salvages replaced heads, and takes effect only onc
     expect([nodes.map(getId), getNode(first).summary().epoch]).toEqual([ids, epoch]);
   }));
 
+test.each([
+  ['ahead', 3_600_000, 'crash'],
+  ['behind', -3_600_000, 'crash'],
+  ['ahead', 3_600_000, 'stop'],
+] as const)('salvages replaced heads if one clock is %s by %d ms, after a %s', (_, skewMs, exit) =>
+  runOnNodes(3, async (scenario, nodes) => {
+    const [first, skewed] = nodes as [SimNode, SimNode];
+    for (const name of OLD_KEYS) await put(first, name);
+    skewed.skew.skewMs = skewMs;
+    await put(skewed, 'skewed');
+    await scenario.sleep(2_000);
+    // The slow clock writes both values, because a ballot never falls below the previous one.
+    const writer = skewMs < 0 ? skewed : first;
+    await put(writer, 'overwritten', 'earlier');
+    await scenario.sleep(100);
+    const snapshots = new Map<SimNode, DiskSnapshot>();
+    for (const node of nodes) {
+      if (exit === 'stop') await node.stop();
+      snapshots.set(node, node.disk.takeSnapshot());
+      if (exit === 'stop') node.start();
+      await scenario.waitUntilQuiescent();
+      if (node === first) await put(writer, 'overwritten', 'later');
+    }
+    for (const [node, snapshot] of snapshots) node.restoreBackup(snapshot, RESTORE);
+    for (const node of nodes) node.start();
+    await finishRestore(scenario, nodes);
+    const salvage = scanRecords(getNode(first).objects, { prefix: `${SALVAGE_PREFIX}overwritten\0`, limit: 10 });
+    expect(await Promise.all((await Array.fromAsync(salvage)).map(({ name }) => read(first, name)))).toEqual([
+      'earlier',
+    ]);
+  }),
+);
+
 test('the volume of a node that was removed while down does not bring deleted objects back', () => {
   const tombstoneGc = { ...NODE_TUNING.tombstoneGc, ageMs: 500, minSinceAcceptMs: 100, staggerMs: 500 };
   const steps = async (scenario: Scenario, nodes: readonly SimNode[]): Promise<void> => {
