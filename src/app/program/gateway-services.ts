@@ -29,8 +29,10 @@ import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cl
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 
 export interface GatewayServicesDeps {
-  /** Returns null until the node has started and may serve clients. */
+  /** Returns null until the node has started. */
   readonly node: () => DhtNode | null;
+  /** Whether a migration or restore is in progress, during which clients and jobs must not access the registers. */
+  readonly isInMaintenance: () => boolean;
   /** Returns null if there is no secret or it has not been loaded yet. */
   readonly clusterSecret: () => ClusterSecret | null;
   /** Returns the tokens from --gateway-tokens-file. */
@@ -60,14 +62,15 @@ export interface GatewayServices extends S3Service {
 
 export function createGatewayServices(
   settings: NodeSettings,
-  { node, clusterSecret, tokens, clock, random, log, meter, audit }: GatewayServicesDeps,
+  { node: startedNode, isInMaintenance, clusterSecret, tokens, clock, random, log, meter, audit }: GatewayServicesDeps,
 ): GatewayServices {
+  const node = (): DhtNode | null => (isInMaintenance() ? null : startedNode());
   const registers = createLazyRegisters(node);
   const { rootAccessKey, rootSecretKey } = settings;
   const rootKey =
     rootAccessKey === null || rootSecretKey === null ? null : { id: rootAccessKey, secret: rootSecretKey };
   const documents = new Documents(registers);
-  const localReplica = createLazyReplica(node);
+  const localReplica = createLazyReplica(node, startedNode);
   const authRequirement = new AuthRequirement({
     documents,
     localReplica,
@@ -186,8 +189,11 @@ function createLazyRegisters(node: () => DhtNode | null): Registers {
   };
 }
 
-/** Returns a proxy for the node's own registers. Until the node has started, there are none. */
-function createLazyReplica(node: () => DhtNode | null): LocalReplica {
+/**
+ * Returns a proxy for the node's own registers. Until the node has started, there are none. The state files are also
+ * available during maintenance, because the admin port then depends on the saved revocations.
+ */
+function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNode | null): LocalReplica {
   const emptyPage = { entries: [], next: null };
   return {
     getOwnership: () => node()?.localReplica.getOwnership() ?? null,
@@ -195,7 +201,7 @@ function createLazyReplica(node: () => DhtNode | null): LocalReplica {
     scanWork: (after, limit) => node()?.localReplica.scanWork(after, limit) ?? emptyPage,
     scanNames: (prefix, after, limit) => node()?.localReplica.scanNames(prefix, after, limit) ?? emptyPage,
     load: async (name) => (await node()?.localReplica.load(name)) ?? null,
-    readState: async (file) => (await node()?.localReplica.readState(file)) ?? null,
-    writeState: async (file, text) => await node()?.localReplica.writeState(file, text),
+    readState: async (file) => (await startedNode()?.localReplica.readState(file)) ?? null,
+    writeState: async (file, text) => await startedNode()?.localReplica.writeState(file, text),
   };
 }

@@ -94,7 +94,8 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   const services = createGatewayServices(settings, {
     audit: audit?.log ?? null,
     tokens: () => tokens.current ?? [],
-    node: () => (state.maintenanceReason === null ? state.node : null),
+    node: () => state.node,
+    isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => secret,
     clock,
     random,

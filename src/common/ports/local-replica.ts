@@ -51,7 +51,11 @@ export interface LocalReplica {
    * @throws DhtError DHT_ERR_DATA_DAMAGED if the record is corrupt.
    */
   load(name: string): Promise<LiveRecord | null>;
-  /** Returns the text that was last saved, or null if the file is missing or damaged. Never rejects. */
+  /**
+   * Returns the text that was last saved, or null if there is none.
+   *
+   * @throws DhtError DHT_ERR_DATA_DAMAGED if the file is corrupt, or DHT_ERR_DISK_FAILED if a retry may succeed.
+   */
   readState(file: StateFile): Promise<string | null>;
   /**
    * Saves one line of text durably, in place. Once the file exists, up to 8 KiB can be saved even on a full disk.

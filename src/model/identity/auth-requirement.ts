@@ -8,6 +8,7 @@
  * @see docs/operations/credentials.md
  */
 import { scryptSync } from 'node:crypto';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -73,6 +74,7 @@ export class AuthRequirement {
   #readAt: MonotonicMs | null = null;
   #pendingRefresh: Promise<void> | null = null;
   #savedText: string | null = null;
+  #hasRestoreFailed = false;
   #lastSave: Promise<void> = Promise.resolve();
 
   constructor(deps: AuthRequirementDeps) {
@@ -89,11 +91,16 @@ export class AuthRequirement {
     return this.#isRootKeyRevoked;
   }
 
-  /** @throws DhtError if `freshness` is "current" and no quorum is available. */
+  /**
+   * If the saved revocations are unreadable, every key counts as revoked until the record has been read.
+   *
+   * @throws DhtError if `freshness` is "current" and no quorum is available.
+   */
   async isRevoked(key: Credential, freshness: Freshness): Promise<boolean> {
     const ageMs = this.#readAt === null ? Infinity : elapsedMs(this.#readAt, this.#deps.clock.monotonicNow());
     if (ageMs >= SETTINGS_CACHE.maxAgeMs) await (freshness === 'current' ? this.refresh() : this.#tryRefresh());
-    return this.#isListed(key);
+    const isUnknown = this.#hasRestoreFailed && this.#revocations === null && this.#readAt === null;
+    return isUnknown || this.#isListed(key);
   }
 
   /**
@@ -139,7 +146,7 @@ export class AuthRequirement {
 
   /** Loads what this node knew before its restart. Never rejects. */
   async restore(): Promise<void> {
-    const text = this.#revocations === null ? await this.#deps.localReplica.readState('auth-state') : null;
+    const text = this.#revocations === null ? await this.#readSaved() : null;
     if (text === null || this.#revocations !== null) return;
     this.#savedText = text;
     this.#apply(JSON.parse(text) as Revocations);
@@ -182,6 +189,22 @@ export class AuthRequirement {
     if (rootKey === null || salt === undefined || !this.isConfiguredKeyListed(imported)) return record;
     const fingerprint = this.#getFingerprint(rootKey, salt);
     return fingerprint === current ? record : { ...record, revoked: [...revoked, fingerprint] };
+  }
+
+  async #readSaved(): Promise<string | null> {
+    const { localReplica, log } = this.#deps;
+    try {
+      const text = await localReplica.readState('auth-state');
+      this.#hasRestoreFailed = false;
+      return text;
+    } catch (error) {
+      if (!this.#hasRestoreFailed)
+        log.warn('Cannot read the saved revocations; the root key needs a quorum', { detail: String(error) });
+      this.#hasRestoreFailed = true;
+      // Only a cluster that requires authentication has this file.
+      if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED') this.#isRequired ??= true;
+      return null;
+    }
   }
 
   async #tryRefresh(): Promise<void> {

@@ -6,6 +6,7 @@
  * @see docs/operations/credentials.md
  */
 import { hash } from 'node:crypto';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
@@ -46,6 +47,7 @@ export class TokenRevocations<Token extends NamedToken> {
   /** The tokens that this node revokes when they leave its file. */
   readonly #loaded = new Set<string>();
   #savedText: string | null = null;
+  #restoreFailure: 'corrupt' | 'transient' | null = null;
   #hasRead = false;
   #pendingRead: Promise<readonly string[]> | null = null;
 
@@ -55,6 +57,7 @@ export class TokenRevocations<Token extends NamedToken> {
 
   /**
    * Returns the tokens in the file that are not revoked. Only the first call after a start needs a quorum.
+   * If the saved revocations are unreadable, no token is valid until then.
    *
    * @throws DhtError if `freshness` is "current" and no quorum has been available since the start.
    */
@@ -65,6 +68,7 @@ export class TokenRevocations<Token extends NamedToken> {
       if (freshness === 'current') await this.#read();
       else await new Sleeper(clock).withTimeout(this.#read(), QUORUM_WAIT_MS).catch(() => null);
     }
+    if (this.#restoreFailure !== null && !this.#hasRead) return [];
     return tokens().filter((token) => !this.#isRevoked(token));
   }
 
@@ -78,8 +82,10 @@ export class TokenRevocations<Token extends NamedToken> {
     await this.#restore();
     const stored = await this.#read().catch(() => null);
     this.#revokeRemoved();
+    // Saving would erase what the file holds. Only the cluster's revocations may replace a corrupt one.
+    const maySave = this.#restoreFailure === null || (this.#restoreFailure === 'corrupt' && this.#hasRead);
     try {
-      await this.#save();
+      if (maySave) await this.#save();
     } finally {
       if (stored !== null) await this.#publish(new Set(stored));
     }
@@ -130,12 +136,27 @@ export class TokenRevocations<Token extends NamedToken> {
   }
 
   async #restore(): Promise<void> {
-    const text = this.#savedText === null ? await this.#deps.localReplica.readState('token-state') : null;
+    const text = this.#savedText === null ? await this.#readSaved() : null;
     if (text === null || this.#savedText !== null) return;
     this.#savedText = text;
     const { loaded, revoked } = JSON.parse(text) as SavedState;
     for (const fingerprint of loaded) this.#loaded.add(fingerprint);
     for (const fingerprint of revoked) this.#revoked.add(fingerprint);
+  }
+
+  async #readSaved(): Promise<string | null> {
+    const { localReplica, log } = this.#deps;
+    try {
+      const text = await localReplica.readState('token-state');
+      this.#restoreFailure = null;
+      return text;
+    } catch (error) {
+      if (this.#restoreFailure === null)
+        log.warn('Cannot read the saved revocations; tokens need a quorum', { detail: String(error) });
+      const isCorrupt = error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED';
+      this.#restoreFailure = isCorrupt ? 'corrupt' : 'transient';
+      return null;
+    }
   }
 
   async #save(): Promise<void> {

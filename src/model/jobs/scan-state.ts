@@ -42,10 +42,10 @@ interface StoredCounts {
 
 /** Returns null if no cursor has been saved, or if it is damaged. */
 export async function loadScanState(localReplica: LocalReplica): Promise<ScanState | null> {
-  const text = await localReplica.readState('scan-cursor');
+  const text = await localReplica.readState('scan-cursor').catch(() => null);
   if (text === null) return null;
   const cursor = JSON.parse(text) as ScanCursor;
-  const countsText = cursor.position === null ? null : await localReplica.readState('scan-counts');
+  const countsText = cursor.position === null ? null : await localReplica.readState('scan-counts').catch(() => null);
   const stored = countsText === null ? null : (JSON.parse(countsText) as StoredCounts);
   // Totals that belong to another position would count some objects twice, or not at all.
   const counts = stored?.cursor === text ? { ownership: stored.ownership, totals: new Map(stored.totals) } : null;

@@ -4,6 +4,7 @@ import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { computeObjectKey } from '../../common/domain/hasher.ts';
 import { getKeyPosition, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
@@ -11,6 +12,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import type { LocalPage, LocalReplica, Ownership, Span, StateFile } from '../../common/ports/local-replica.ts';
 import { openIfExists } from '../../storage/bodies/disk-errors.ts';
 import type { NamedPage, RegisterStore } from '../../storage/register-store.ts';
+import { isUnreadable } from '../../storage/unreadable.ts';
 
 export interface NodeReplicaDeps {
   readonly store: Pick<RegisterStore, 'scanWork' | 'scanNames' | 'getSummary' | 'load'>;
@@ -74,19 +76,15 @@ export class NodeReplica implements LocalReplica {
 
   async readState(name: StateFile): Promise<string | null> {
     if (this.#exists.get(name) === false) return null;
-    try {
-      const file = await openIfExists(this.#deps.disk, this.#getPath(name), 'read');
-      if (!this.#exists.has(name)) this.#exists.set(name, file !== null);
-      if (file === null) return null;
-      const bytes = await file
-        .size()
-        .then((size) => file.read(0, size))
-        .finally(() => file.close());
-      const [text = '', checksum] = bytes.toString('utf8').split('\n', 2);
-      return checksum === String(crc32(text)) ? text : null;
-    } catch {
-      return null;
-    }
+    const bytes = await this.#readFile(name).catch((cause: unknown) => {
+      const code = isUnreadable(cause) ? 'DHT_ERR_DATA_DAMAGED' : 'DHT_ERR_DISK_FAILED';
+      throw new DhtError(code, `Cannot read ${this.#getPath(name)}: ${String(cause)}`, { cause });
+    });
+    // The file is empty if its first write failed.
+    if (bytes === null || bytes.length === 0) return null;
+    const [text = '', checksum] = bytes.toString('utf8').split('\n', 2);
+    if (checksum === String(crc32(text))) return text;
+    throw new DhtError('DHT_ERR_DATA_DAMAGED', `Checksum mismatch in ${this.#getPath(name)}`);
   }
 
   async writeState(name: StateFile, text: string): Promise<void> {
@@ -98,6 +96,16 @@ export class NodeReplica implements LocalReplica {
     const padding = Buffer.alloc(Math.max(0, MIN_FILE_BYTES - bytes.length), ' ');
     await file.writeDurably(0, [Buffer.concat([bytes, padding])]).finally(() => file.close());
     if (existing === null) await disk.syncDirectory(directory);
+  }
+
+  async #readFile(name: StateFile): Promise<Buffer | null> {
+    const file = await openIfExists(this.#deps.disk, this.#getPath(name), 'read');
+    if (!this.#exists.has(name)) this.#exists.set(name, file !== null);
+    if (file === null) return null;
+    return await file
+      .size()
+      .then((size) => file.read(0, size))
+      .finally(() => file.close());
   }
 
   #scan(read: () => NamedPage): LocalPage {

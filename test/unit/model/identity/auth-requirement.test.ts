@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { AUTH_REQUIRED_NAME } from '../../../../src/model/documents/reserved-names.ts';
 import { AuthRequirement } from '../../../../src/model/identity/auth-requirement.ts';
@@ -115,6 +116,17 @@ test('a revocation and the requirement survive a restart without a quorum', asyn
   const { requirement } = createNode(null, localReplica);
   await requirement.restore();
   expect(requirement.isRequired).toBe(true);
+});
+
+test('if the saved revocations are unreadable, the configured key is invalid until a quorum confirms it', async () => {
+  const { localReplica } = await startNode(OLD);
+  localReplica.readState = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', 'checksum mismatch'));
+  loseQuorum();
+  const { requirement, log } = createNode(OLD, localReplica);
+  for (let i = 0; i < 2; i++) expect(await requirement.isRevoked(OLD, 'last-known')).toBe(true);
+  expect([requirement.isRequired, log.lines.length]).toEqual([true, 1]);
+  registers.beforeOperation = () => Promise.resolve();
+  expect(await requirement.isRevoked(OLD, 'last-known')).toBe(false);
 });
 
 test.each(['loses', 'rolls back'])('a revocation survives a recovery that %s the record', async (effect) => {

@@ -1,4 +1,5 @@
-import { beforeEach, expect, test } from '@jest/globals';
+import { beforeEach, expect, jest, test } from '@jest/globals';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { TokenRevocations } from '../../../../src/model/identity/token-revocations.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
@@ -84,5 +85,29 @@ test('a revocation survives a recovery that loses it', async () => {
   await node.edit('b');
   registers.entries.clear();
   await startNode('b', node.localReplica);
+  expect(await createNode('ab').listValid()).toBe('b');
+});
+
+test('if the saved revocations are corrupt, no token is valid until a quorum has replaced them', async () => {
+  const { localReplica, edit } = await startNode('ab');
+  await edit('b');
+  localReplica.files.set('token-state', 'corrupt');
+  const read = jest.spyOn(localReplica, 'readState');
+  read.mockRejectedValue(new DhtError('DHT_ERR_DATA_DAMAGED', 'checksum mismatch'));
+  loseQuorum();
+  const restarted = await startNode('ab', localReplica);
+  expect([await restarted.listValid('last-known'), localReplica.files.get('token-state')]).toEqual(['', 'corrupt']);
+  expect(restarted.log.lines).toHaveLength(1);
+  registers.beforeOperation = () => Promise.resolve();
+  await restarted.revocations.synchronize();
+  read.mockRestore();
+  loseQuorum();
+  expect(await createNode('ab', localReplica).listValid('last-known')).toBe('b');
+});
+
+test('a transient read error does not make a node forget the tokens that it had', async () => {
+  const { localReplica } = await startNode('a');
+  jest.spyOn(localReplica, 'readState').mockRejectedValueOnce(new DhtError('DHT_ERR_DISK_FAILED', 'EMFILE'));
+  await (await startNode('b', localReplica)).revocations.synchronize();
   expect(await createNode('ab').listValid()).toBe('b');
 });

@@ -78,6 +78,16 @@ describe('a state file', () => {
       null,
     ]);
     volume.flipBit('/data/scan-cursor', 0, 0);
-    expect(await restarted.readState('scan-cursor')).toBeNull();
+    await expect(restarted.readState('scan-cursor')).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DAMAGED' });
+  });
+
+  test.each([
+    ['EMFILE', 'DHT_ERR_DISK_FAILED'],
+    ['EIO', 'DHT_ERR_DATA_DAMAGED'],
+  ])('that fails with %s is not reported as missing', async (errno, code) => {
+    const disk = new SimDisk({ clock: createTestClock(), random: createTestRandom('disk') }, options).boot();
+    jest.spyOn(disk, 'open').mockRejectedValue(Object.assign(new Error(errno), { code: errno }));
+    const replica = new NodeReplica({ disk, directory: '/data' } as NodeReplicaDeps);
+    await expect(replica.readState('auth-state')).rejects.toMatchObject({ code });
   });
 });
