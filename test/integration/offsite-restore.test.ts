@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { createHoldCheck } from '../../src/api/admin/held-replication.ts';
 import { createInitialUsers, parseInitialUsers } from '../../src/app/program/initial-users.ts';
 import type {
   ConfigFileJson,
@@ -15,7 +16,7 @@ import { ReplicationMetrics } from '../../src/model/bucket-replication/replicati
 import { MAX_RANGE_BYTES } from '../../src/model/bucket-replication/target-client.ts';
 import type { PortableSettings } from '../../src/model/config-backup/exported-config.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
-import { KEYRING_NAME, REVOKED_TOKEN_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { KEYRING_NAME, RESYNC_PREFIX, REVOKED_TOKEN_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { deriveKey, wrap } from '../../src/model/identity/key-wrapping.ts';
@@ -483,6 +484,21 @@ test('a restore from snapshots holds replication, reports the hold, and loses no
   await replicate(old);
   expect(await verifyDeep(old)).toEqual([]);
   expect((await target.send('GET', '/copy/deleted')).status).toBe(404);
+});
+
+test('the status warns about a hold until the resume, also without a quorum or a configuration', async () => {
+  await replicateAndImport();
+  const checkHolds = createHoldCheck(fresh.store, new NodeClock());
+  const warning = [expect.stringMatching(/1 bucket is held \(data\).*dht replication resume/)];
+  expect(await checkHolds()).toEqual(warning);
+  jest.spyOn(fresh.store.documents, 'listNames').mockRejectedValueOnce(new Error('no quorum'));
+  expect(await checkHolds()).toEqual(warning);
+  await fresh.send('DELETE', '/data?replication');
+  await fresh.store.documents.update(`${RESYNC_PREFIX}data`, ({ value }) => ({ ...(value as object), savedMs: 0 }));
+  await fresh.replication.resync.runIfDue('data');
+  expect(await checkHolds()).toEqual(warning);
+  await fresh.replication.resume('data');
+  expect(await checkHolds()).toEqual([]);
 });
 
 test('a hold outlasts the replication configuration, and can be ended without one', async () => {

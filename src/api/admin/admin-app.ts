@@ -58,6 +58,7 @@ import { addActivityRoutes } from './activity-routes.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
 import { createHealthChecks, type HealthDeps } from './health.ts';
+import { createHoldCheck } from './held-replication.ts';
 import { removeMember, previewChange, type DeploymentPlatform } from './membership-changes.ts';
 
 export interface MetricsSource {
@@ -143,7 +144,11 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
   const requireViewer = requireRole('see', deps);
   const streams = new EventStreams(deps.clock);
-  const getRing = jsonHandler({}, getClusterStatus);
+  const checkHolds = createHoldCheck(deps.store, deps.clock);
+  const getRing = jsonHandler({}, async (node): Promise<RingView> => {
+    const [holds, ring] = await Promise.all([checkHolds(), getClusterStatus(node)]);
+    return { ...ring, warnings: [...holds, ...ring.warnings] };
+  });
   const getCapacity = jsonHandler({}, (node) => node.capacity());
   const getPreview = jsonHandler({}, (node, request) => previewChange(platform, node, request));
   const getPlacement = jsonHandler({}, (node, { req }) => explainPlacement(node, req));

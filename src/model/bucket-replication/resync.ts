@@ -87,13 +87,12 @@ export class Resync {
         const progress = document.value as Progress;
         const ageMs = Math.abs(clock.wallNow() - progress.savedMs);
         const bucket = await buckets.findUncached(name);
+        // Every poll counts as a failure, so that a forgotten hold raises an alert even if the bucket is idle.
+        if (bucket?.isReplicationHeld) throw createHeldError(bucket);
         if (!isReplicated(bucket)) {
           if (ageMs > ORPHAN_AGE_MS) await documents.remove(RESYNC_PREFIX + name, toCondition(document.version));
           return;
         }
-        // Every poll counts as a failure, so that a forgotten hold raises an alert even if the bucket is idle.
-        if (bucket.isReplicationHeld && bucket.replication.rules.some((rule) => rule.isEnabled))
-          throw createHeldError(bucket);
         const configId = hash('sha256', JSON.stringify([bucket.id, bucket.replication]), 'hex');
         const isNew = progress.configId !== configId;
         if (!isNew && progress.cursor === null && ageMs < DAY_MS) return;

@@ -1,0 +1,43 @@
+/** The status warning about buckets whose replication is held, and which therefore have no current off-site copy. */
+import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { RESYNC_PREFIX } from '../../model/documents/reserved-names.ts';
+import type { ObjectModel } from '../../model/object-model.ts';
+
+/** The status must also be available without a quorum. */
+const MAX_WAIT_MS = 1_000;
+const MAX_LISTED_NAMES = 10;
+
+/** Returns a function that lists the warnings. It returns the previous ones if the buckets cannot be read in time. */
+export function createHoldCheck(store: ObjectModel, clock: Clock): () => Promise<readonly string[]> {
+  const sleeper = new Sleeper(clock);
+  let warnings: readonly string[] = [];
+  let pending: Promise<unknown> | null = null;
+  const refresh = async (): Promise<void> => {
+    warnings = await listHeldBuckets(store).then(formatWarnings, () => warnings);
+    pending = null;
+  };
+  return async () => {
+    await (pending ??= sleeper.withTimeout(refresh(), MAX_WAIT_MS));
+    return warnings;
+  };
+}
+
+async function listHeldBuckets({ documents, buckets }: ObjectModel): Promise<string[]> {
+  const names: string[] = [];
+  // Every replicated or held bucket has a resync record, so the others need not be read.
+  await buckets.scan(await documents.listNames(RESYNC_PREFIX), ({ name, isReplicationHeld }) => {
+    if (isReplicationHeld) names.push(name);
+  });
+  return names;
+}
+
+function formatWarnings(names: readonly string[]): string[] {
+  if (names.length === 0) return [];
+  const listed = names.slice(0, MAX_LISTED_NAMES).join(', ') + (names.length > MAX_LISTED_NAMES ? ', ...' : '');
+  return [
+    `Replication of ${names.length} ${names.length === 1 ? 'bucket' : 'buckets'} is held (${listed}): changes are ` +
+      'not backed up, and lifecycle rules do not apply. Unless this is a rehearsal, finish the restore with ' +
+      '"dht replication restore BUCKET" and "dht replication verify BUCKET", then run "dht replication resume BUCKET".',
+  ];
+}
