@@ -14,7 +14,7 @@ import type {
 import type { HttpRequest, HttpResponse } from '../../src/common/ports/http-client.ts';
 import { ReplicationMetrics } from '../../src/model/bucket-replication/replication-metrics.ts';
 import { MAX_RANGE_BYTES } from '../../src/model/bucket-replication/target-client.ts';
-import type { PortableSettings } from '../../src/model/config-backup/exported-config.ts';
+import { exportedConfigSchema, type PortableSettings } from '../../src/model/config-backup/exported-config.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { KEYRING_NAME, RESYNC_PREFIX, REVOKED_TOKEN_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
@@ -216,10 +216,17 @@ describe('configuration export and import', () => {
     expect(fresh.registers.entries).toEqual(before);
   });
 
-  test('imports more entries than fit a page', async () => {
+  test('imports more entries than fit a page, and parses the file once', async () => {
     for (let i = 0; i < 260; i++)
       await old.identities.saveUser({ name: `u${i}`, grants: [], mayCreateBuckets: false, roles: [] }, 'create');
-    const lines = await importFile(await exportFile());
+    const file = await exportFile();
+    const parse = jest.spyOn(exportedConfigSchema, 'safeParse');
+    await call(fresh, 'config/import', { file, secrets: [OLD_SECRET], dryRun: true });
+    await expect(call(fresh, 'config/import', { file, offset: 500 })).rejects.toThrow('Wrong secret');
+    await expect(importFile({ ...file, payload: file.payload.slice(8) })).rejects.toThrow('corrupt');
+    const lines = await importFile(file);
+    expect(parse).toHaveBeenCalledTimes(1);
+    parse.mockRestore();
     expect(lines.filter((line) => line.startsWith('created user'))).toHaveLength(260);
     expect(lines).toHaveLength(263);
   });

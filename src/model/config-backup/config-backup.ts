@@ -2,13 +2,14 @@
  * Exports and imports everything but objects: bucket settings, users, keys and replication targets. The file holds the
  * wrapped master key and a payload that is encrypted with it. Source: docs/operations/offsite-restore.md.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import pMap from 'p-map';
 import { z } from 'zod';
 import { CONFIG_FORMAT, type ConfigFileJson, type ConfigImportJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { getCanonicalId } from '../access/principal.ts';
 import { toKeyRevocation, toUserRevocation } from '../documents/reserved-names.ts';
@@ -37,10 +38,14 @@ const MAX_PLAINTEXT_BYTES = 64 * 2 ** 20;
 const MAX_PAYLOAD_LENGTH = MAX_CONFIG_FILE_BYTES - 32 * 1024;
 const PAGE_SIZE = 500;
 const CONCURRENCY = 8;
+/** How long an abandoned import's plaintext stays in memory. */
+const NEXT_PAGE_TIMEOUT_MS = 30_000;
 
 /** Every method throws DhtError without a quorum or without a cluster secret. */
 export class ConfigBackup {
   readonly #deps: ConfigBackupDeps;
+  /** The latest import that has more pages, so that its file is decrypted and validated only once. */
+  #unfinished: { readonly file: ConfigFileJson; readonly config: ExportedConfig; readonly expiry: Timer } | null = null;
 
   constructor(deps: ConfigBackupDeps) {
     this.#deps = deps;
@@ -64,12 +69,16 @@ export class ConfigBackup {
    * @throws DhtError DHT_ERR_REQUEST_INVALID for a wrong secret or an invalid file.
    */
   async import({ file, secrets, dryRun, offset }: ImportRequest): Promise<ConfigImportJson> {
-    const { keyring, deriveWrappingKey } = this.#deps;
+    const { keyring, clock, deriveWrappingKey } = this.#deps;
     const keys = secrets.map((secret) => deriveWrappingKey(Buffer.from(secret)));
     const masterKey = keyring.unwrapExported(file.keyring, keys);
     if (masterKey === null)
       throw invalidFile('Wrong secret. Pass the cluster secret of the exporting cluster with --secret-file.');
-    const phases = planImport(this.#deps, parseConfig(decryptPayload(file, masterKey)), masterKey, dryRun);
+    const config =
+      this.#unfinished !== null && isDeepStrictEqual(this.#unfinished.file, file)
+        ? this.#unfinished.config
+        : parseConfig(decryptPayload(file, masterKey));
+    const phases = planImport(this.#deps, config, masterKey, dryRun);
     const entries: ConfigImportJson['entries'][number][] = [];
     let total = 0;
     for (const steps of phases) {
@@ -77,7 +86,15 @@ export class ConfigBackup {
       entries.push(...(await pMap(page, (step) => step(), { concurrency: CONCURRENCY })));
       total += steps.length;
     }
-    return { entries, total, offset: offset + PAGE_SIZE < total ? offset + PAGE_SIZE : null };
+    this.#forgetImport();
+    if (offset + PAGE_SIZE >= total) return { entries, total, offset: null };
+    this.#unfinished = { file, config, expiry: clock.after(NEXT_PAGE_TIMEOUT_MS, () => this.#forgetImport()) };
+    return { entries, total, offset: offset + PAGE_SIZE };
+  }
+
+  #forgetImport(): void {
+    this.#unfinished?.expiry.cancel();
+    this.#unfinished = null;
   }
 
   async #readConfig(): Promise<Record<keyof ExportedConfig, unknown>> {
