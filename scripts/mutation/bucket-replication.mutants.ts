@@ -9,8 +9,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['deletes are always replicated', 'replicatesDeletes && (await', '(await'],
     ['a foreign object is deleted', '|| !isOwnCopy(copy, bucket)', ''],
     ['an ambiguous key is deleted', 'isAmbiguousKey(key) ? null :', ''],
-    ['the copy of a lost object is deleted', 'if (isAheadOfSource(copy, bucket, revision))', 'if (false)'],
-    ['the copy of a lost write is overwritten', 'copy !== null && isAheadOfSource(copy, bucket, revision)', 'false'],
+    ['the copy of a lost object is deleted', 'if (this.#isAhead(copy, bucket, revision))', 'if (false)'],
+    ['the copy of a lost write is overwritten', 'copy !== null && this.#isAhead(copy, bucket, revision)', 'false'],
   ]),
   ...createMutants(`${DIRECTORY}/transfer.ts`, TESTS, [
     ['encryption is not probed', 'if (SSE_HEADER in headers) await this.#probeEncryption(transfer);', ''],

@@ -382,6 +382,31 @@ describe('restore', () => {
     expect(await fresh.store.buckets.findUncached('data')).toMatchObject({ isReplicationHeld: true });
   });
 
+  test('a resume keeps a copy that the old cluster wrote after the key was restored', async () => {
+    await put(old, '/data/a', 'restored');
+    await replicateAndImport();
+    await restoreAll();
+    old.registers.nowMs += 1000;
+    await put(old, '/data/a', 'newer');
+    await replicate(old);
+    await fresh.replication.resume('data');
+    await replicate(fresh);
+    expect((await target.send('GET', '/copy/a')).text).toBe('newer');
+    expect(await verifyDeep(fresh)).toEqual(['outdated a']);
+  });
+
+  test('an old cluster that comes back keeps the copies that its replacement wrote', async () => {
+    await put(old, '/data/a', 'stale');
+    await replicateAndImport();
+    fresh.registers.nowMs += 1000;
+    await put(fresh, '/data/a', 'newer');
+    await fresh.replication.resume('data');
+    await replicate(fresh);
+    await old.replication.resync.register('data');
+    await replicate(old);
+    expect((await target.send('GET', '/copy/a')).text).toBe('newer');
+  });
+
   test('a key that is deleted during the hold is not restored again', async () => {
     await put(old, '/data/a');
     await replicateAndImport();

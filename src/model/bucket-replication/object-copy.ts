@@ -1,7 +1,8 @@
 /** What the copy of an object looks like at the target, and how to recognize it. Pure. */
 import { isUtf8 } from 'node:buffer';
 import { hash } from 'node:crypto';
-import { parseBallot } from '../../common/domain/ballot.ts';
+import { getBallotWallMs, parseBallot } from '../../common/domain/ballot.ts';
+import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import { hasDotSegment } from '../../common/domain/url-path.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { isSignableHeader } from '../../common/s3-client/signing.ts';
@@ -64,18 +65,26 @@ export function isOwnCopy(copy: TargetHeaders, bucket: Bucket): boolean {
 }
 
 /**
- * Whether this bucket wrote the copy, and the source cannot show a commit that is at least as recent. A recovery or a
- * snapshot restore keeps the bucket ID, so the copy may then be all that is left of the object.
+ * Whether the copy is of a write that the source has lost, or that another cluster made after the key's last change
+ * here. A recovery or a snapshot restore keeps the bucket ID, and an import does not. The copy may be all that is left.
  *
  * @param revision - That of the key's head, or "". The current version's own sequence number would not do, because
  *   deleting a version promotes an older one.
+ * @param nowMs - Unix milliseconds.
  */
-export function isAheadOfSource(copy: TargetHeaders, bucket: Bucket, revision: string): boolean {
-  if (!isOwnCopy(copy, bucket)) return false;
+export function isAheadOfSource(copy: TargetHeaders, bucket: Bucket, revision: string, nowMs: number): boolean {
+  const isOwn = isOwnCopy(copy, bucket);
   const ballot = parseBallot(revision);
-  const seq = copy.get(SOURCE_HEADER)?.split('-').at(-2) ?? '';
+  const [, seq] = /^[\da-f]+-([\da-f]+)-[\da-f]+$/.exec(copy.get(SOURCE_HEADER) ?? '') ?? [];
+  if (ballot === null || seq === undefined) return isOwn;
+  const written = { ...ballot, ...parseSeq(seq) };
   // A restore can continue in a lower epoch than the lost writes had. Its own writes are still later by the clock.
-  return ballot === null || (seq > toSeq(ballot) && parseSeq(seq).hlc >= ballot.hlc);
+  if (isOwn && seq > toSeq(ballot)) return written.hlc >= ballot.hlc;
+  // Only the clock orders the writes of two clusters. Within one, a new epoch can set a key's clock back by the skew.
+  const marginMs = isOwn ? MAX_HLC_SKEW_MS : 0;
+  const writtenMs = getBallotWallMs(written);
+  // A time in the future comes from a wrong clock, and must not block the key until then.
+  return writtenMs > getBallotWallMs(ballot) + marginMs && writtenMs <= nowMs + MAX_HLC_SKEW_MS;
 }
 
 /**

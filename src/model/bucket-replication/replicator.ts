@@ -133,7 +133,7 @@ export class Replicator {
     const copy = isAmbiguousKey(key) ? null : await client.headObject(key);
     if (copy === null || !isOwnCopy(copy, bucket)) return false;
     const revision = await this.#deps.reader.findDeleteRevision(authorizeRead(bucket, key));
-    if (isAheadOfSource(copy, bucket, revision)) return await this.#keepCopy(bucket, key, null);
+    if (this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, null);
     await client.deleteObject(key);
     this.#deps.metrics.recordSuccess('deleted');
     return true;
@@ -147,7 +147,7 @@ export class Replicator {
     if (obstacle !== null) return this.#skip(bucket, obstacle);
     const copy = await client.headObject(key);
     if (copy !== null && isCurrentCopy(copy, bucket, version)) return false;
-    if (copy !== null && isAheadOfSource(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
+    if (copy !== null && this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
     try {
       const source = await this.open(bucket, key, version);
       if (source === null) return true;
@@ -167,6 +167,10 @@ export class Replicator {
     }
     metrics.recordSuccess('copied');
     return true;
+  }
+
+  #isAhead(copy: ReadonlyMap<string, string>, bucket: Bucket, revision: string): boolean {
+    return isAheadOfSource(copy, bucket, revision, this.#deps.sleeper.clock.wallNow());
   }
 
   /** Returns true if the key has changed since `version` was read, which explains a newer copy without any loss. */

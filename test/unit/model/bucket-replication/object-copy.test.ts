@@ -1,0 +1,24 @@
+import { expect, test } from '@jest/globals';
+import { formatBallot, HLC_STEPS_PER_MS, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { isAheadOfSource } from '../../../../src/model/bucket-replication/object-copy.ts';
+import { newBucket, toBucket } from '../../../../src/model/buckets/bucket.ts';
+import { toSeq } from '../../../../src/model/records/seq.ts';
+
+const [OWN, OTHER] = ['0a', '0b'];
+const BUCKET = toBucket({ ...newBucket('root'), name: 'data', id: OWN, firstId: OWN, createdMs: 0 }, '0');
+const toHlc = (seconds: number): number => seconds * 1000 * HLC_STEPS_PER_MS;
+const REVISION = formatBallot({ ...ZERO_BALLOT, epoch: 5, hlc: toHlc(1000) });
+const NOW_MS = 2_000_000;
+
+test.each([
+  ['a lost write', OWN, 5, 1001, true],
+  ['a lost write that a later one has superseded', OWN, 6, 999, false],
+  ['a write of the original cluster after a snapshot restore', OWN, 4, 1100, true],
+  ['an earlier write by a node whose clock is slightly ahead', OWN, 4, 1030, false],
+  ['an earlier write by a node whose clock is wrong', OWN, 4, 9000, false],
+  ['a later write of another cluster', OTHER, 1, 1001, true],
+  ['an earlier write of another cluster', OTHER, 9, 999, false],
+])('whether the copy of %s is ahead of the source', (_case, bucketId, epoch, seconds, isAhead) => {
+  const copy = new Map([['x-amz-meta-dht-source', `${bucketId}-${toSeq({ epoch, hlc: toHlc(seconds) })}-00`]]);
+  expect(isAheadOfSource(copy, BUCKET, REVISION, NOW_MS)).toBe(isAhead);
+});
