@@ -154,6 +154,18 @@ export const ERRORS = {
     title: 'Too few replicas responded to reach a quorum',
     remedy: 'Retry. If the error persists, check GET /v1/ring for down nodes.',
   },
+  DHT_ERR_DATA_LOST: {
+    status: 503,
+    retryable: false,
+    title: 'The data is missing or corrupt on every replica',
+    remedy: 'Run dht fsck, then restore the damaged objects from a backup or delete them.',
+  },
+  DHT_ERR_BODY_GONE: {
+    status: 503,
+    retryable: true,
+    title: 'No replica still has the data of a read in progress',
+    remedy: 'Read the object again; it was probably replaced or deleted. If the error persists, run dht fsck.',
+  },
   DHT_ERR_EARLIER_TRY_UNKNOWN: {
     status: 409,
     retryable: false,

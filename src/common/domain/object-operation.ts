@@ -194,13 +194,6 @@ export type GetOutcome =
   | { readonly kind: 'absent' }
   | { readonly kind: 'unavailable'; readonly code: ErrorCode; readonly detail: string };
 
-/** The `detail` of a read that failed although every replica replied. A retry would fail too. */
-export const BODY_LOST_DETAIL = 'the object data is missing or corrupt on every replica';
-/** Like BODY_LOST_DETAIL, for the record. The detail of a failed listing ends with it. */
-export const RECORD_LOST_DETAIL = 'the record is corrupt on every replica';
-/** The message of a body stream whose next chunk no replica has. */
-export const CHUNK_LOST_DETAIL = 'the object was replaced or deleted during the read, or is corrupt on every replica';
-
 /** The object operations that a node offers to the gateway. */
 export interface ObjectService {
   put(request: PutRequest): Promise<PutOutcome>;

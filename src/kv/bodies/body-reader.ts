@@ -12,7 +12,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import { CHUNK_LOST_DETAIL, type BodyReader, type ByteRange } from '../../common/domain/object-operation.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
@@ -86,7 +86,7 @@ export class RemoteBodyReader implements BodyReader {
   #reservedBytes = 0;
   /** Replicas whose last fetch failed. They are tried last. */
   readonly #failedReplicas = new Set<NodeId | null>();
-  #failureReason: string | null = null;
+  #failure: DhtError | null = null;
   #isCanceled = false;
 
   constructor(deps: RemoteBodyReaderDeps, options: RemoteBodyReaderOptions, task: RemoteBodyReaderTask) {
@@ -100,7 +100,7 @@ export class RemoteBodyReader implements BodyReader {
   /**
    * Returns the next chunk, or null at the end of the range.
    *
-   * @throws DHT_ERR_NO_QUORUM if no replica can supply it.
+   * @throws DhtError DHT_ERR_BODY_GONE if every replica lacks it, or DHT_ERR_NO_QUORUM if no other can supply it.
    */
   async next(): Promise<Buffer | null> {
     if (this.#isCanceled) return null;
@@ -113,7 +113,7 @@ export class RemoteBodyReader implements BodyReader {
     if (this.#isCanceled) return this.#discard(bytes);
     if (bytes === null) {
       this.cancel();
-      throw new DhtError('DHT_ERR_NO_QUORUM', this.#failureReason ?? 'no replica could serve the object data');
+      throw this.#failure ?? new DhtError('DHT_ERR_NO_QUORUM', 'no replica could serve the object data');
     }
     this.#fillWindow({ isReaderWaiting: false });
     return bytes;
@@ -190,11 +190,15 @@ export class RemoteBodyReader implements BodyReader {
         if (reply?.hasBody !== false) isMissingEverywhere = false;
         this.#failedReplicas.add(target.nodeId);
       }
-      if (isMissingEverywhere) this.#failureReason = CHUNK_LOST_DETAIL;
+      if (isMissingEverywhere)
+        this.#failure = new DhtError(
+          'DHT_ERR_BODY_GONE',
+          'the object was replaced or deleted during the read, or is corrupt on every replica',
+        );
       else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
-        this.#failureReason = 'no replica that holds the object data responded';
-      else if (sleeper.isStopped) this.#failureReason = 'the node is shutting down';
-      if (this.#failureReason !== null) return null;
+        this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'no replica that holds the object data responded');
+      else if (sleeper.isStopped) this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'the node is shutting down');
+      if (this.#failure !== null) return null;
       await sleeper.wait(RETRY_DELAY_MS);
       if (this.#isCanceled) return null;
     }

@@ -65,7 +65,7 @@ export class Lister {
 
   /**
    * Returns one page. Never rejects. Failure codes: DHT_ERR_REQUEST_INVALID, DHT_ERR_OVERLOADED, DHT_ERR_NOT_READY,
-   * DHT_ERR_NO_QUORUM.
+   * DHT_ERR_NO_QUORUM, DHT_ERR_DATA_LOST.
    */
   async list(request: ListRequest, deadline: MonotonicMs): Promise<ListOutcome> {
     const { prefix, delimiter, cursor } = request;
@@ -270,7 +270,7 @@ class PageLister {
     const records = await this.#queue.recordLoads.run(this.#request.prefix, this.#objects.length, () =>
       loadListedRecords(this.#context, this.#readName, this.#objects, this.#deadline),
     );
-    if (typeof records === 'string') return toFailure('DHT_ERR_NO_QUORUM', records);
+    if (records instanceof Error) return toFailure(records.code, records.message);
     // An object may have been deleted or hidden after the scan.
     const objects = this.#objects.flatMap(({ name }) => {
       const record = records.get(name) ?? null;

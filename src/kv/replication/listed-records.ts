@@ -3,6 +3,7 @@
  * replica that listed it, preferably this node. Falls back to a linearizable read if the record has been replaced since
  * or the replica does not reply.
  */
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { GetOutcome } from '../../common/domain/object-operation.ts';
@@ -26,13 +27,13 @@ export type ReadRecordByName = (name: string, deadline: MonotonicMs) => Promise<
 
 const READ_CONCURRENCY = 32;
 
-/** Resolves to a record or null for every entry, or to an error message if any record cannot be read. */
+/** Resolves to a record or null for every entry, or to an error if any record cannot be read. */
 export async function loadListedRecords(
   context: OperationContext,
   read: ReadRecordByName,
   entries: readonly RecordRef[],
   deadline: MonotonicMs,
-): Promise<Records | string> {
+): Promise<Records | DhtError> {
   const recordsByName: Records = new Map();
   const view = context.views.current();
   if (entries.length === 0 || view === null) return recordsByName;
@@ -45,16 +46,17 @@ export async function loadListedRecords(
   }
   await Promise.all(fetches);
   const remaining = entries.filter(({ name }) => !recordsByName.has(name));
-  let readError = '';
+  let readError: DhtError | null = null;
   const readRemaining = async (): Promise<void> => {
-    for (let next = remaining.pop(); next !== undefined && readError === ''; next = remaining.pop()) {
+    for (let next = remaining.pop(); next !== undefined && readError === null; next = remaining.pop()) {
       const outcome = await read(next.name, deadline);
-      if (outcome.kind === 'unavailable') readError = `cannot read "${next.name}": ${outcome.detail}`;
+      if (outcome.kind === 'unavailable')
+        readError = new DhtError(outcome.code, `cannot read "${next.name}": ${outcome.detail}`);
       else recordsByName.set(next.name, outcome.kind === 'found' ? outcome.record : null);
     }
   };
   await Promise.all(Array.from({ length: Math.min(READ_CONCURRENCY, remaining.length) }, readRemaining));
-  return readError === '' ? recordsByName : readError;
+  return readError ?? recordsByName;
 }
 
 /** Fetches a batch, which takes several requests if its records exceed a frame. Stops at a failed or empty reply. */

@@ -16,7 +16,7 @@ import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } 
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { BODY_LOST_DETAIL, RECORD_LOST_DETAIL, type GetOutcome } from '../../common/domain/object-operation.ts';
+import type { GetOutcome } from '../../common/domain/object-operation.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
@@ -110,7 +110,7 @@ export class QuorumRead {
       this.#onComplete(
         view === null
           ? { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' }
-          : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: this.#explainTimeout(view) },
+          : this.#explainTimeout(view),
       );
       return;
     }
@@ -148,10 +148,12 @@ export class QuorumRead {
     if (round.unqueriedReplicas.length > 0) this.#startHedgeTimer(round);
   }
 
-  #explainTimeout({ layout }: ClusterView): string {
+  #explainTimeout({ layout }: ClusterView): GetOutcome {
     const { all } = findReplicaSets(layout, getNamePosition(this.#name, layout.keyBits));
     const isLost = all.every((id) => this.#corruptReplicas?.has(id) === true);
-    return isLost ? RECORD_LOST_DETAIL : 'too few replicas replied before the deadline';
+    return isLost
+      ? { kind: 'unavailable', code: 'DHT_ERR_DATA_LOST', detail: 'the record is corrupt on every replica' }
+      : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas replied before the deadline' };
   }
 
   /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
@@ -411,7 +413,8 @@ export class QuorumRead {
     const rounds = this.#missingBody?.bodyId === bodyId ? this.#missingBody.rounds + 1 : 1;
     this.#missingBody = { bodyId, rounds };
     if (rounds < MAX_ROUNDS_WITHOUT_BODY) return this.#retry(round);
-    this.#onComplete({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: BODY_LOST_DETAIL });
+    const detail = 'the object data is missing or corrupt on every replica';
+    this.#onComplete({ kind: 'unavailable', code: 'DHT_ERR_DATA_LOST', detail });
   }
 
   #completeStreamed(record: LiveRecord, open: BodyOpener): void {

@@ -13,7 +13,7 @@
 import { createHash } from 'node:crypto';
 import { assertNever } from '../../common/domain/assert.ts';
 import { maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -55,6 +55,7 @@ import {
   type RegisterStore,
   type WriteOrigin,
 } from '../../storage/register-store.ts';
+import { isUnreadable, readWithRetry } from '../../storage/unreadable.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { BodyDownloads } from '../bodies/download.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -104,6 +105,12 @@ interface LocalRegister {
   readonly state: AcceptorState;
 }
 
+/** "unreadable" means corrupt. After "read-failed", such as EMFILE, the data may be intact. */
+type ReadFailure = 'unreadable' | 'read-failed';
+
+/** The delay before a read that failed with EIO is repeated. */
+const READ_RETRY_DELAY_MS = 50;
+
 export class Replica {
   readonly #deps: ReplicaDeps;
   readonly #options: ReplicaOptions;
@@ -147,7 +154,7 @@ export class Replica {
         ? store.whenDurable(key)
         : store.stage(key, stagedBody.bodyId, stagedBody.bytes, origin);
     const accepted = await this.#loadAccepted(key, request.name, summary, logWrite);
-    if (accepted === 'unreadable') return buildUnreadableFault();
+    if (typeof accepted === 'string') return buildReadFault(accepted);
     return {
       kind: 'prepare-reply',
       epoch: request.epoch,
@@ -237,9 +244,9 @@ export class Replica {
         ? store.readBody(key, summary.bodyId, 0, summary.size).catch(() => null)
         : null;
     const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
-    if (accepted === 'unreadable') {
+    if (typeof accepted === 'string') {
       operations.end('read', startedAt, false);
-      return buildUnreadableFault();
+      return buildReadFault(accepted);
     }
     const isInline = accepted?.record.kind === 'object' && accepted.record.body.where === 'inline';
     const bytes = body === null ? null : await body;
@@ -290,17 +297,30 @@ export class Replica {
     return { kind: 'turn-release-reply' };
   }
 
-  /** Reads part of a body. Needs no epoch check, because a body is immutable and addressed by ID. */
-  async readBody(request: BodyFetchRequest): Promise<BodyFetchReply> {
-    const { store, views } = this.#deps;
+  /**
+   * Reads part of a body. Needs no epoch check, because a body is immutable and addressed by ID. A transient read error
+   * is a fault, because callers conclude from `hasBody: false` that the data is lost.
+   */
+  async readBody(request: BodyFetchRequest): Promise<BodyFetchReply | FaultReply> {
+    const { store, views, sleeper } = this.#deps;
     const layout = views.current()?.layout;
     if (layout === undefined) return { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
     // Do not check `hasBody`: a body that was just replaced must remain readable until its readers finish.
     const key = objectKey(request.name, layout.keyBits);
-    const stored = await store
-      .readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES))
-      .catch(() => null);
-    return { kind: 'body-fetch-reply', hasBody: stored !== null, size: stored?.size ?? 0, body: stored?.bytes ?? null };
+    try {
+      const stored = await readWithRetry(
+        () => store.readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES)),
+        () => sleeper.wait(READ_RETRY_DELAY_MS),
+      );
+      return {
+        kind: 'body-fetch-reply',
+        hasBody: stored !== null,
+        size: stored?.size ?? 0,
+        body: stored?.bytes ?? null,
+      };
+    } catch {
+      return buildReadFault('read-failed');
+    }
   }
 
   /**
@@ -314,7 +334,7 @@ export class Replica {
     const key = objectKey(request.name, layout.keyBits);
     const summary = store.getSummary(key);
     const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
-    if (accepted === 'unreadable') return buildUnreadableFault();
+    if (typeof accepted === 'string') return buildReadFault(accepted);
     const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
     return {
       kind: 'inspect-reply',
@@ -396,14 +416,15 @@ export class Replica {
     name: string,
     summary: RegisterSummary | null,
     logWrite: Promise<void>,
-  ): Promise<AcceptedValue | null | 'unreadable'> {
+  ): Promise<AcceptedValue | null | ReadFailure> {
     if (summary === null || summary.kind === 'none') {
       await this.#waitDurable(logWrite);
       return null;
     }
-    const loadPromise = this.#deps.store.load(key, summary).catch(() => null);
+    const loadPromise = this.#deps.store.load(key, summary).catch(classifyReadError);
     await this.#waitDurable(logWrite);
     const loaded = await loadPromise;
+    if (typeof loaded === 'string') return loaded;
     // Treat a collision of the 160-bit key hash as unreadable instead of returning another object's record.
     if (loaded === null || loaded.name !== name) return 'unreadable';
     return { ballot: summary.accepted, record: loaded.record };
@@ -476,6 +497,13 @@ function buildExpiredFault(): FaultReply {
   return buildFault('DHT_ERR_NOT_READY', 'the request expired while queued');
 }
 
-function buildUnreadableFault(): FaultReply {
-  return buildFault('DHT_ERR_DATA_DAMAGED', 'the stored record for this key is unreadable');
+function classifyReadError(error: unknown): ReadFailure {
+  const isTransient = error instanceof DhtError && error.code === 'DHT_ERR_DISK_FAILED' && !isUnreadable(error);
+  return isTransient ? 'read-failed' : 'unreadable';
+}
+
+function buildReadFault(failure: ReadFailure): FaultReply {
+  return failure === 'unreadable'
+    ? buildFault('DHT_ERR_DATA_DAMAGED', 'the stored record for this key is unreadable')
+    : buildFault('DHT_ERR_DISK_FAILED', 'failed to read from disk');
 }

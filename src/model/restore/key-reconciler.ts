@@ -9,7 +9,6 @@ import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { BODY_LOST_DETAIL, CHUNK_LOST_DETAIL, RECORD_LOST_DETAIL } from '../../common/domain/object-operation.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -258,9 +257,11 @@ export class KeyReconciler {
   }
 }
 
-/** Whether data is unreadable on every replica, so that a retry cannot succeed. */
+/**
+ * Whether data is unreadable on every replica, so that a retry cannot succeed. No client writes during a restore, so a
+ * body that disappears during a read is corrupt too.
+ */
 export function isCorruption(error: unknown): error is DhtError {
   if (!(error instanceof DhtError)) return false;
-  const details = [BODY_LOST_DETAIL, CHUNK_LOST_DETAIL, RECORD_LOST_DETAIL];
-  return error.code === 'DHT_ERR_DATA_DAMAGED' || details.some((detail) => error.message.endsWith(detail));
+  return ['DHT_ERR_DATA_DAMAGED', 'DHT_ERR_DATA_LOST', 'DHT_ERR_BODY_GONE'].includes(error.code);
 }

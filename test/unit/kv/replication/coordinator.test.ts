@@ -2,7 +2,6 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { GetOutcome, PutOutcome, WriteCondition } from '../../../../src/common/domain/object-operation.ts';
-import { RECORD_LOST_DETAIL } from '../../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
@@ -432,7 +431,7 @@ describe('reads', () => {
     const { coordinator } = cluster.node(3);
     const page = await cluster.clock.runUntilSettled(coordinator.list({ ...request, records: 'all' }));
     for (const outcome of [page, await get(cluster, cluster.node(3))])
-      expect('detail' in outcome && outcome.detail.endsWith(RECORD_LOST_DETAIL)).toBe(!isDown);
+      expect(outcome).toMatchObject({ code: isDown ? 'DHT_ERR_NO_QUORUM' : 'DHT_ERR_DATA_LOST' });
     expect(await cluster.clock.runUntilSettled(coordinator.list(request))).toMatchObject({ objects: [{ name: 'n' }] });
   });
   test('hedge the body fetch if a replica hangs after returning the record', async () => {

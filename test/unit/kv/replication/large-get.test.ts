@@ -1,4 +1,5 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
 import { type ReplicaCluster, flushMicrotasks } from '../../../support/replica-cluster.ts';
@@ -138,7 +139,7 @@ describe('overwriting an object', () => {
     await putBytes(cluster, cluster.node(0), BYTES);
     await flushMicrotasks();
     const startedAt = cluster.clock.nowMs;
-    await expect(readAll(cluster, reader)).rejects.toThrow('replaced or deleted during the read');
+    await expect(readAll(cluster, reader)).rejects.toMatchObject({ code: 'DHT_ERR_BODY_GONE' });
     expect(cluster.clock.nowMs).toBe(startedAt);
   });
 
@@ -159,6 +160,42 @@ describe('overwriting an object', () => {
   });
 });
 
+describe('a read error on every replica', () => {
+  const get = { name: 'n', consistency: 'linearizable', wantBody: true } as const;
+
+  function failReads(cluster: ReplicaCluster, method: 'readBody' | 'load', errno: string, durationMs: number): void {
+    const cause = Object.assign(new Error(errno), { code: errno });
+    for (const { store } of cluster.nodes) {
+      const spy = jest.spyOn(store, method).mockRejectedValue(new DhtError('DHT_ERR_DISK_FAILED', errno, { cause }));
+      if (durationMs < Infinity) cluster.clock.after(durationMs, () => spy.mockRestore());
+    }
+  }
+
+  test.each([
+    ['readBody', 'EMFILE', 10, 'DHT_ERR_NO_QUORUM'],
+    ['readBody', 'EMFILE', 330, 'DHT_ERR_NO_QUORUM'],
+    ['load', 'EMFILE', 10, 'DHT_ERR_NO_QUORUM'],
+    ['readBody', 'EIO', 330, 'DHT_ERR_DATA_LOST'],
+    ['load', 'EIO', 10, 'DHT_ERR_DATA_LOST'],
+  ] as const)('in %s with %s fails a read of %i bytes with %s', async (method, errno, size, code) => {
+    const cluster = await createClusterWithObject(generateBytes(size));
+    await flushMicrotasks();
+    failReads(cluster, method, errno, Infinity);
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).coordinator.get(get))).toMatchObject({ code });
+  });
+
+  test.each([
+    ['EMFILE', 300],
+    ['EIO', 1],
+  ])('with %s for %i ms only delays a download', async (errno, durationMs) => {
+    const cluster = await createClusterWithObject(BYTES);
+    await flushMicrotasks();
+    const { open } = await getExisting(cluster, cluster.node(3));
+    failReads(cluster, 'readBody', errno, durationMs);
+    expect((await readAll(cluster, open(FULL_RANGE))).equals(BYTES)).toBe(true);
+  });
+});
+
 describe('a corrupt body', () => {
   const corruptBytes = Buffer.from(BYTES).fill(0, 100, 101);
 
@@ -174,7 +211,7 @@ describe('a corrupt body', () => {
   }
 
   test.each([10, 330])('of %i bytes fails the read before its deadline if every replica has lost it', async (size) => {
-    expect(await getAfterLoss(size, false)).toMatchObject({ detail: expect.stringContaining('on every replica') });
+    expect(await getAfterLoss(size, false)).toMatchObject({ code: 'DHT_ERR_DATA_LOST' });
   });
 
   test.each([10, 330])('of %i bytes is retried until the deadline if a silent replica may have it', async (size) => {

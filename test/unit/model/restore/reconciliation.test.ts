@@ -2,12 +2,7 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
-import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
-import {
-  BODY_LOST_DETAIL,
-  CHUNK_LOST_DETAIL,
-  RECORD_LOST_DETAIL,
-} from '../../../../src/common/domain/object-operation.ts';
+import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
 import { formatSalvageName } from '../../../../src/common/domain/restore.ts';
 import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
@@ -178,7 +173,7 @@ describe('in a versioned bucket', () => {
     registers.get = (request) => {
       if (parseRowName(request.name)?.table !== 'manifest') return get(request);
       if (++failureCount > 3) throw new Error('The reconciliation keeps retrying.');
-      return Promise.resolve({ kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: BODY_LOST_DETAIL });
+      return Promise.resolve({ kind: 'unavailable', code: 'DHT_ERR_DATA_LOST', detail: '' });
     };
     await reconcile();
     expect(await findCurrentId()).toBe(id);
@@ -237,7 +232,7 @@ describe('in an unversioned bucket', () => {
 });
 
 describe('with unreadable registers', () => {
-  const code = 'DHT_ERR_NO_QUORUM';
+  const detail = 'cannot read';
   const isSettings = (name: string): boolean => name === BUCKET_PREFIX + BUCKET;
   const isUploadRow = (name: string): boolean => parseRowName(name)?.table === 'upload';
   let errors: unknown[];
@@ -251,7 +246,7 @@ describe('with unreadable registers', () => {
   });
 
   /** Fails the reads of the matching registers, until the reconciliation has retried twice. */
-  function failReads(matches: (name: string) => boolean, detail: string): void {
+  function failReads(matches: (name: string) => boolean, code: ErrorCode): void {
     const { registers } = fixture;
     const [get, list] = [registers.get.bind(registers), registers.list.bind(registers)];
     const fails = ({ name }: { name: string }): boolean => retryCount < 2 && matches(name);
@@ -259,7 +254,7 @@ describe('with unreadable registers', () => {
     registers.list = async (request) => {
       const page = await list(request);
       const isFailed = request.records === 'all' && page.kind === 'page' && page.objects.some(fails);
-      return isFailed ? { kind: 'failed', code, detail: `cannot read "a": ${detail}` } : page;
+      return isFailed ? { kind: 'failed', code, detail } : page;
     };
   }
 
@@ -272,12 +267,11 @@ describe('with unreadable registers', () => {
   }
 
   test.each([
-    ['the body of bucket settings', isSettings, BODY_LOST_DETAIL, { bucket: BUCKET }],
-    ['the record of bucket settings', isSettings, RECORD_LOST_DETAIL, { bucket: BUCKET }],
-    ['an upload row', isUploadRow, RECORD_LOST_DETAIL, { key: AUTHZ.name }],
-  ])('logs and skips %s that is corrupt on every replica', async (_name, matches, detail, fields) => {
+    ['the document of bucket settings', isSettings, { bucket: BUCKET }],
+    ['an upload row', isUploadRow, { key: AUTHZ.name }],
+  ])('logs and skips %s that is corrupt on every replica', async (_name, matches, fields) => {
     const before = takeSnapshot();
-    failReads(matches, detail);
+    failReads(matches, 'DHT_ERR_DATA_LOST');
     await run();
     expect({ retryCount, errors }).toMatchObject({ retryCount: 0, errors: [fields] });
     for (const [name, entry] of before) expect(fixture.registers.entries.get(name)).toEqual(entry);
@@ -287,15 +281,15 @@ describe('with unreadable registers', () => {
     ['bucket settings', isSettings],
     ['an upload row', isUploadRow],
   ])('retries %s without a quorum', async (_name, matches) => {
-    failReads(matches, 'too few replicas replied before the deadline');
+    failReads(matches, 'DHT_ERR_NO_QUORUM');
     await run();
     expect({ retryCount, errors }).toEqual({ retryCount: 2, errors: [] });
   });
 
   test.each([
-    [CHUNK_LOST_DETAIL, 0],
-    ['no replica that holds the object data responded', 2],
-  ])('keeps a version whose manifest fails partway because %s', async (detail, expectedRetries) => {
+    ['DHT_ERR_BODY_GONE', 0],
+    ['DHT_ERR_NO_QUORUM', 2],
+  ] as const)('keeps a version whose manifest fails partway with %s', async (code, expectedRetries) => {
     const id = await findCurrentId();
     const { registers } = fixture;
     const get = registers.get.bind(registers);
