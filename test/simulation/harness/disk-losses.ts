@@ -31,6 +31,8 @@ export interface DiskLossInjectorDeps {
   readonly cluster: SimCluster;
   readonly pickRunningNode: (index: number) => SimNode | null;
   readonly isFinished: () => boolean;
+  /** Whether losses must wait, because the cluster is being backed up or restored. */
+  readonly isSuspended: () => boolean;
   readonly sleep: (delayMs: number) => Promise<unknown>;
 }
 
@@ -217,7 +219,8 @@ export class DiskLossInjector {
   }
 
   #isIntact(): boolean {
-    const { cluster } = this.#deps;
+    const { cluster, isSuspended } = this.#deps;
+    if (isSuspended()) return false;
     return !this.#hasUnrepairedLoss && cluster.nodes().length >= MIN_MEMBERS_FOR_DISK_LOSS && cluster.isQuiescent();
   }
 
@@ -227,8 +230,8 @@ export class DiskLossInjector {
    * recovery.
    */
   #isRebalancing(): boolean {
-    const { cluster } = this.#deps;
-    if (this.#hasUnrepairedLoss) return false;
+    const { cluster, isSuspended } = this.#deps;
+    if (this.#hasUnrepairedLoss || isSuspended()) return false;
     const nodes = cluster.nodes();
     const layouts = cluster.programs().flatMap((instance) => instance.layout() ?? []);
     const firstLayout = layouts[0];

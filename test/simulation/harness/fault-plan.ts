@@ -7,7 +7,7 @@
  * the other nodes stay faulty. Source: [SwarmTesting] "Swarm testing"; [VOPR] "Liveness"; protocol#tests.
  */
 import type { Random } from '../../../src/common/ports/random.ts';
-import type { Fault, FaultKind, FileArea, FileOperation } from './fault.ts';
+import type { Fault, FaultByKind, FaultKind, FileArea, FileOperation } from './fault.ts';
 import { FAULT_KINDS } from './fault.ts';
 import type { NetworkFaults } from './sim-network.ts';
 import { HEALTHY_NETWORK } from './sim-network.ts';
@@ -98,6 +98,10 @@ const BURST_MS = 1500;
 const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wipe', 'wipe-during-rebalance', 'crash'];
 const TOPOLOGY_CHANGES = 8;
 const RIVAL_KINDS: readonly FaultKind[] = ['crash', 'crash-all', 'leave', 'join', 'partition', 'long-outage'];
+/** A snapshot does not record which files were corrupted, and `loss` needs automatic removal. */
+const KINDS_WITHOUT_RESTORE: readonly FaultKind[] = ['body-corruption', 'log-corruption', 'loss'];
+/** Virtual milliseconds from the last snapshot until the restore is usually complete. */
+const RESTORE_MS = 4_000;
 
 export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
   const { durationMs } = options;
@@ -157,6 +161,52 @@ export function addTopologyChanges(plan: FaultPlan, random: Random): FaultPlan {
   };
 }
 
+/** Plans a restore of the whole cluster, with other faults before, between and after its snapshots. */
+export function createRestorePlan(random: Random): FaultPlan {
+  const initialNodes = pick(random, [3, 5, 6]);
+  const restore = drawRestore(random);
+  const backupMs = Math.floor(between(random, 4_000, 8_000));
+  // An estimate, because the gaps are drawn during the run.
+  const restoreMs = backupMs + (initialNodes * restore.maxGapMs) / 2;
+  const durationMs = restoreMs + 2 * RESTORE_MS;
+  const possibleKinds = FAULT_KINDS.filter((kind) => !KINDS_WITHOUT_RESTORE.includes(kind));
+  const enabledKinds = shuffled(random, possibleKinds).slice(0, 1 + random.intBelow(possibleKinds.length));
+  const scatter = (count: number, fromMs: number, toMs: number, draw: () => Fault): PlannedFault[] =>
+    Array.from({ length: count }, () => ({ atMs: Math.floor(between(random, fromMs, toMs)), fault: draw() }));
+  const drawEnabled = (): Fault => drawFault(pick(random, enabledKinds), random);
+  const faults: PlannedFault[] = [
+    ...scatter(random.intBelow(4), 0, backupMs, drawEnabled),
+    { atMs: backupMs, fault: restore },
+    ...scatter(Number(chance(random, 0.2)), backupMs - 500, backupMs, () => ({ kind: 'join' })),
+    ...scatter(random.intBelow(4), backupMs, restoreMs, drawEnabled),
+    ...scatter(random.intBelow(5), restoreMs, durationMs, drawEnabled),
+    // Brief partitions make replicas miss some registers of a key and not others.
+    ...scatter(Math.floor(restoreMs / 700), 0, restoreMs, () => ({
+      ...drawFault('partial-partition', random),
+      durationMs: 50 + random.intBelow(550),
+    })),
+    ...scatter(pick(random, [0, 2, 6]), restoreMs, restoreMs + RESTORE_MS, () => ({
+      ...drawFault('crash', random),
+      downMs: 0,
+    })),
+  ];
+  return {
+    initialNodes,
+    membersMin: 3,
+    durationMs,
+    network: drawNetworkFaults(random),
+    faults: faults.sort((a, b) => a.atMs - b.atMs),
+    livenessMode: null,
+    disaster: null,
+    addsFallbackFaults: false,
+  };
+}
+
+function drawRestore(random: Random): FaultByKind<'restore-all'> {
+  const missing = chance(random, 0.4) ? random.intBelow(1000) : null;
+  return { kind: 'restore-all', maxGapMs: pick(random, [50, 1_000, 2_500]), missing };
+}
+
 function drawBurst(random: Random, durationMs: number): PlannedFault[] {
   const startMs = random.float() * (durationMs - BURST_MS);
   return Array.from({ length: 3 + random.intBelow(5) }, () => ({
@@ -192,6 +242,8 @@ const drawClockError = (random: Random): number =>
 function drawFault(kind: FaultKind, random: Random): Fault {
   const victim = random.intBelow(1000);
   switch (kind) {
+    case 'restore-all':
+      return drawRestore(random);
     case 'set-replicas':
       return { kind, victim, replicas: pick(random, [3, 3, 4, 5, 5]) };
     case 'set-weight':

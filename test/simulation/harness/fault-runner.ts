@@ -1,31 +1,31 @@
 /**
  * Executes a fault plan on a cluster. Faults overlap freely, with two limits that keep the checks valid: disks are lost
- * one at a time (disk-losses.ts), and the cluster never shrinks below the planned minimum.
+ * one at a time (disk-losses.ts), and the cluster never shrinks below the planned minimum. No node leaves or
+ * loses its disk between the snapshots of `restore-all`, because that can move data off every snapshot.
  *
  * `finish` heals the network and disks, then resumes or restarts every node.
  */
 import { assertNever } from '../../../src/common/domain/assert.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import { restoreCluster, type ClusterRestoreDeps } from './cluster-restore.ts';
 import { DiskLossInjector } from './disk-losses.ts';
 import type { Fault, FaultKind, FaultByKind } from './fault.ts';
 import { formatFault } from './fault.ts';
-import type { FaultPlan } from './fault-plan.ts';
+import type { FaultPlan, PlannedFault } from './fault-plan.ts';
 import { injectNetworkFault } from './network-faults.ts';
-import type { SimCluster } from './sim-cluster.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { HEALTHY_NETWORK } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
-import type { Simulation } from './simulation.ts';
 
 /** Some crashes are triggered by a disk operation. If none occurs within this virtual time, the crash is skipped. */
 const OPERATION_WAIT_MS = 15_000;
 /** Downtime of the extra crash that is injected if no planned crash happened, in virtual milliseconds. */
 const FALLBACK_DOWNTIME_MS = 1000;
 const COMMAND_WAIT_MS = 20_000;
+const LEAVE_WAIT_MS = 5000;
+const REBALANCE_WAIT_MS = 60_000;
 
-export interface FaultRunnerDeps {
-  readonly sim: Simulation;
-  readonly cluster: SimCluster;
+export interface FaultRunnerDeps extends ClusterRestoreDeps {
   readonly network: SimNetwork;
   /** Starts a new node that joins the cluster. */
   readonly addNode: () => void;
@@ -38,6 +38,8 @@ export class FaultRunner {
   #membersMin = 1;
   readonly #diskLosses: DiskLossInjector;
   #isFinished = false;
+  #hasRequestedLeave = false;
+  #restoreState: 'none' | 'in-progress' | 'restarted' = 'none';
 
   constructor(deps: FaultRunnerDeps) {
     this.#deps = deps;
@@ -45,22 +47,20 @@ export class FaultRunner {
       ...deps,
       pickRunningNode: (index) => this.#pickRunningNode(index),
       isFinished: () => this.#isFinished,
+      isSuspended: () => this.#restoreState === 'in-progress',
       sleep: (delayMs) => this.#sleep(delayMs),
     });
   }
 
   /** Resolves when all planned faults have ended. */
   async run(plan: FaultPlan): Promise<void> {
-    const { clock } = this.#deps.sim;
     this.#deps.network.setFaults(plan.network);
     if (plan.faults.some(({ fault }) => fault.kind === 'repeat')) this.#deps.network.recordRequests();
     this.#membersMin = plan.membersMin;
-    await Promise.all(
-      plan.faults.map(async ({ atMs, fault }) => {
-        await clock.sleep(atMs);
-        await this.#injectAndCount(fault);
-      }),
-    );
+    const backupMs = plan.faults.find(({ fault }) => fault.kind === 'restore-all')?.atMs ?? Infinity;
+    const earlier = plan.faults.filter(({ atMs }) => atMs < backupMs);
+    const later = plan.faults.filter(({ atMs }) => atMs >= backupMs);
+    await Promise.all([...this.#schedule(earlier, 0), this.#scheduleFromBackup(later, backupMs)]);
     if (!plan.addsFallbackFaults) return;
     // Every run needs a crash and a layout change, even if the planned ones were skipped.
     if (!this.wasAnyInjected('crash', 'crash-all'))
@@ -82,6 +82,28 @@ export class FaultRunner {
 
   wasAnyInjected(...kinds: readonly FaultKind[]): boolean {
     return kinds.some((kind) => this.counts.has(kind));
+  }
+
+  #schedule(faults: readonly PlannedFault[], elapsedMs: number): Promise<void>[] {
+    return faults.map(async ({ atMs, fault }) => {
+      await this.#deps.sim.clock.sleep(atMs - elapsedMs);
+      await this.#injectAndCount(fault);
+    });
+  }
+
+  /** The backup waits for leaves and disk replacements. Later faults wait too, so that they still overlap with it. */
+  async #scheduleFromBackup(faults: readonly PlannedFault[], backupMs: number): Promise<void> {
+    if (faults.length === 0) return;
+    const { sim, cluster } = this.#deps;
+    await sim.clock.sleep(backupMs);
+    this.#restoreState = 'in-progress';
+    const isReady = (): boolean =>
+      !this.#diskLosses.hasUnrepairedLoss() && (!this.#hasRequestedLeave || cluster.isQuiescent());
+    // A leaving node is still a serving member for a moment.
+    if (this.#hasRequestedLeave) await sim.clock.sleep(LEAVE_WAIT_MS);
+    if (!(await sim.waitUntil(isReady, REBALANCE_WAIT_MS, 50)))
+      sim.abort(`the rebalance before the backup does not end: ${cluster.describeInstability() ?? ''}`);
+    await Promise.all(this.#schedule(faults, backupMs));
   }
 
   async #injectAndCount(fault: Fault): Promise<void> {
@@ -113,6 +135,11 @@ export class FaultRunner {
         return await this.#diskLosses.inject(fault, (node) => {
           this.#logFault(fault, node);
         });
+      case 'restore-all':
+        this.#logFault(fault);
+        await restoreCluster(this.#deps, fault);
+        this.#restoreState = 'restarted';
+        return true;
       case 'join':
         this.#logFault(fault);
         this.#deps.addNode();
@@ -219,6 +246,7 @@ export class FaultRunner {
   }
 
   async #leave(fault: Fault, victim: number): Promise<boolean> {
+    if (this.#restoreState === 'in-progress') return false;
     const node = this.#pickRunningNode(victim);
     // A leaving node is still in the `serving` state. Exclude such nodes from the count, or every node could leave.
     const leaving = new Set<string>(
@@ -232,7 +260,8 @@ export class FaultRunner {
     // Skip the leave while a lost disk is being replaced, because too few nodes might remain to restore its replicas.
     if (node === null || remainingCount <= this.#membersMin || this.#diskLosses.hasUnrepairedLoss()) return false;
     this.#logFault(fault, node);
-    const outcome = await Promise.race([node.instance()?.service.leave(), this.#deps.sim.clock.sleep(5000)]);
+    this.#hasRequestedLeave = true;
+    const outcome = await Promise.race([node.instance()?.service.leave(), this.#deps.sim.clock.sleep(LEAVE_WAIT_MS)]);
     return outcome?.kind === 'leaving';
   }
 
@@ -301,7 +330,10 @@ export class FaultRunner {
   }
 
   #pickRunningNode(index: number): SimNode | null {
-    const nodes = this.#deps.cluster.nodes().filter((node) => node.instance() !== null && !node.isPaused());
+    // The merge of a restore is part of a node's startup, and faults must be able to interrupt it.
+    const isRunning = (node: SimNode): boolean =>
+      this.#restoreState === 'none' ? node.instance() !== null : node.isUp();
+    const nodes = this.#deps.cluster.nodes().filter((node) => isRunning(node) && !node.isPaused());
     return nodes[index % nodes.length] ?? null;
   }
 

@@ -44,6 +44,11 @@ export type Fault =
   | { readonly kind: 'long-outage'; readonly victim: number; readonly downMs: number }
   /** One node's disk is restored from a snapshot taken `ageMs` earlier. */
   | { readonly kind: 'old-snapshot'; readonly victim: number; readonly ageMs: number; readonly downMs: number }
+  /**
+   * Snapshots every node, each up to `maxGapMs` after the previous one, and then restores the whole cluster. `missing`
+   * is the index of a node whose snapshot is lost. Only `createRestorePlan` draws it, because it undoes writes.
+   */
+  | { readonly kind: 'restore-all'; readonly maxGapMs: number; readonly missing: number | null }
   | { readonly kind: 'join' }
   | { readonly kind: 'leave'; readonly victim: number }
   /** Operator commands, sent through the victim. Only `addTopologyChanges` draws them. */

@@ -28,6 +28,16 @@ interface Key {
   readonly writes: Write[];
 }
 
+interface Connection {
+  readonly model: ObjectModel;
+  readonly authz: Authorization;
+}
+
+export interface ModelProcess {
+  readonly model: ObjectModel;
+  readonly exited: Promise<void>;
+}
+
 const KEYS_PER_BUCKET = 6;
 const READ = { customerKey: null, consistency: 'linearizable', wantBody: true } as const;
 const METADATA = { contentType: '', user: [], headers: {} };
@@ -35,7 +45,7 @@ const METADATA = { contentType: '', user: [], headers: {} };
 export class RestoreWorkload {
   readonly #sim: Simulation;
   readonly #random: SimRandom;
-  readonly #pickModel: () => ObjectModel;
+  readonly #listProcesses: () => readonly ModelProcess[];
   readonly #keys = (['versioned', 'plain'] as const).flatMap((bucket) =>
     Array.from({ length: KEYS_PER_BUCKET }, (_, i): Key => ({ bucket, key: `k${i}`, writes: [] })),
   );
@@ -43,10 +53,10 @@ export class RestoreWorkload {
   isRunning = true;
   isBeforeSnapshots = true;
 
-  constructor(sim: Simulation, pickModel: () => ObjectModel) {
+  constructor(sim: Simulation, listProcesses: () => readonly ModelProcess[]) {
     this.#sim = sim;
     this.#random = sim.random.fork('workload');
-    this.#pickModel = pickModel;
+    this.#listProcesses = listProcesses;
   }
 
   async createBuckets(): Promise<void> {
@@ -59,7 +69,12 @@ export class RestoreWorkload {
     const runClient = async (key: Key): Promise<void> => {
       const thinkMs = pick(this.#random, [500, 1_500, 4_000]);
       while (this.isRunning) {
-        await this.#act(key).catch(describeError);
+        const processes = this.#listProcesses();
+        if (processes.length > 0) {
+          const { model, exited } = pick(this.#random, processes);
+          // A request never ends if its process dies.
+          await Promise.race([this.#act(key, model).catch(describeError), exited]);
+        }
         await this.#sim.clock.sleep(between(this.#random, 0, thinkMs));
       }
     };
@@ -83,7 +98,7 @@ export class RestoreWorkload {
     this.isBeforeSnapshots = true;
     for (const key of this.#keys) {
       const ids = key.writes.map(({ versionId }) => versionId ?? '');
-      await this.#put(key);
+      await this.#put(key, await this.#connect(key));
       const id = key.writes.at(-1)?.versionId ?? '';
       if (id !== 'null' && ids.some((earlier) => earlier >= id)) throw new Violation(`I31: version ${id} is not new`);
     }
@@ -102,22 +117,21 @@ export class RestoreWorkload {
     }
   }
 
-  #act(key: Key): Promise<void> {
+  async #act(key: Key, model: ObjectModel): Promise<void> {
+    const connection = await this.#connect(key, model);
     const action = pick(this.#random, ['put', 'put', 'multipart', 'multipart', 'copy', 'delete']);
-    if (action === 'put') return this.#put(key);
-    if (action === 'multipart') return this.#upload(key);
-    return action === 'copy' ? this.#copyInPlace(key) : this.#delete(key);
+    if (action === 'put') return this.#put(key, connection);
+    if (action === 'multipart') return this.#upload(key, connection);
+    return action === 'copy' ? this.#copyInPlace(key, connection) : this.#delete(key, connection);
   }
 
-  async #put(key: Key): Promise<void> {
-    const { model, authz } = await this.#connect(key);
+  async #put(key: Key, { model, authz }: Connection): Promise<void> {
     const content = this.#createContent();
     const request = { ...this.#createAttributes(), body: { data: createBody(content), checksumAlgorithm: null } };
     await this.#record(key, content, false, async () => (await model.objects.put(authz, request)).version.id);
   }
 
-  async #upload(key: Key): Promise<void> {
-    const { model, authz } = await this.#connect(key);
+  async #upload(key: Key, { model, authz }: Connection): Promise<void> {
     const content = this.#createContent();
     const upload = await model.uploads.create(authz, { ...this.#createAttributes(), owner: 'owner', checksum: null });
     // Parts above 16 lie outside the key's partition.
@@ -129,8 +143,7 @@ export class RestoreWorkload {
   }
 
   /** The new version shares the upload of a multipart object. */
-  async #copyInPlace(key: Key): Promise<void> {
-    const { model, authz } = await this.#connect(key);
+  async #copyInPlace(key: Key, { model, authz }: Connection): Promise<void> {
     const found = await model.reader.get(authz, { ...READ, versionId: null });
     if (found.kind !== 'found') return;
     const { data, encryption } = found.version.content;
@@ -140,8 +153,7 @@ export class RestoreWorkload {
     await this.#record(key, identifyBody(await readBody(found)), data.kind === 'upload', copy);
   }
 
-  async #delete(key: Key): Promise<void> {
-    const { model, authz } = await this.#connect(key);
+  async #delete(key: Key, { model, authz }: Connection): Promise<void> {
     const victim = key.writes.at(-pick(this.#random, [1, 1, 2, 3]));
     if (key.bucket === 'plain' || !victim?.versionId || chance(this.#random, 0.3))
       return this.#record(key, null, false, async () => (await model.objects.delete(authz, {})).marker?.id ?? 'null');
@@ -175,8 +187,11 @@ export class RestoreWorkload {
     return stored;
   }
 
-  async #connect({ bucket, key }: Key): Promise<{ model: ObjectModel; authz: Authorization }> {
-    const model = this.#pickModel();
+  #pickModel(): ObjectModel {
+    return pick(this.#random, this.#listProcesses()).model;
+  }
+
+  async #connect({ bucket, key }: Key, model = this.#pickModel()): Promise<Connection> {
     const request = { principal: createAdminUser('user'), action: 's3:PutObject', bucket, key } as const;
     const { access } = await model.buckets.get(bucket);
     const decision = decide({ ...request, settings: access, conditionValues: () => [] });
