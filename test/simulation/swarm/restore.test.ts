@@ -3,8 +3,12 @@ import { expect, test } from '@jest/globals';
 import { runRestoreSimulation } from '../harness/s3/restore-run.ts';
 
 /** Its snapshots are inconsistent. If the mutant "objects are not reconciled" survives, choose another such seed. */
-const SEED = 4;
+const SEED = 15;
 
 test('a restore from snapshots keeps what was acknowledged before the first one (I31)', async () => {
-  expect((await runRestoreSimulation(SEED)).violation).toBeNull();
+  const { violation, counts } = await runRestoreSimulation(SEED);
+  expect(violation).toBeNull();
+  expect(Object.keys(counts)).toEqual(
+    expect.arrayContaining(['restore-all', 'crash', 'partial-partition', 'no-space']),
+  );
 }, 120_000);
