@@ -146,7 +146,8 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const streams = new EventStreams(deps.clock);
   const checkHolds = createHoldCheck(deps.store, deps.clock);
   const getRing = jsonHandler({}, async (node): Promise<RingView> => {
-    const [holds, ring] = await Promise.all([checkHolds(), getClusterStatus(node)]);
+    const holds = await checkHolds();
+    const ring = await getClusterStatus(node);
     return { ...ring, warnings: [...holds, ...ring.warnings] };
   });
   const getCapacity = jsonHandler({}, (node) => node.capacity());
