@@ -19,10 +19,12 @@ const REPLICA_COUNT = `replicaCount=${PODS.length}`;
 const Bucket = 'backup';
 const VOLUME = '/var/lib/dht';
 const TIMEOUT_MS = 300_000;
-/** The pod shares its process namespace. The image has no `pkill`. */
+/** The pod shares its process namespace. The image has no `pkill`. A thread stops only after its disk write. */
 const ARCHIVE_WHILE_PAUSED = `
   pid=$(grep -la 'dht[.]js' /proc/[0-9]*/cmdline | cut -d/ -f3)
-  kill -STOP $pid && cd ${VOLUME} && tar --exclude=ballast -cf - dht-*
+  kill -STOP $pid || exit
+  while grep -h '^State' /proc/$pid/task/*/status | grep -qv stopped; do sleep 0.05; done
+  cd ${VOLUME} && tar --exclude=ballast -cf - dht-*
   status=$?; kill -CONT $pid; exit $status`;
 
 const missingPrerequisite = findMissingPrerequisite();
