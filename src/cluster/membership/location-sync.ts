@@ -5,6 +5,7 @@
  * If no connected member is at its old address, the cluster may be a restored copy whose original still runs there. The
  * update then replaces every address, so that no later layout leads to the original. Source: protocol#address-changes.
  */
+import { hasNodeMoved } from '../../common/domain/address-change.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -42,8 +43,7 @@ export class LocationSync {
   /** Whether the layout lists this node under another address. */
   get hasMoved(): boolean {
     const { layoutState, options } = this.#deps;
-    const ownEntry = layoutState.layout === null ? undefined : findMember(layoutState.layout, options.self.nodeId);
-    return ownEntry !== undefined && ownEntry.advertise !== options.self.advertise;
+    return hasNodeMoved(layoutState.layout, options.self.nodeId, options.self.advertise) ?? false;
   }
 
   /** A request is valid for one epoch, so a new layout makes the next one due. */

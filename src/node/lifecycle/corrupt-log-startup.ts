@@ -13,13 +13,14 @@
  *
  * Source: protocol#log-recovery, R11, R16; [ProtocolAware18] "Safety"; [Amnesia17].
  */
+import { hasNodeMoved } from '../../common/domain/address-change.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { compareLineage } from '../../cluster/layout/lineage.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { findMember, getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
 
 export interface CorruptLogStartupDeps {
   /** Makes calls under a temporary node ID that belongs to no cluster. */
@@ -71,7 +72,7 @@ export async function decideCorruptLogStartup(
         : describeQuorumLoss(layout, node.nodeId, liveNodeIds);
     // A moved node may be a copy, and the addresses in the layout may then lead to the original cluster. A removed node
     // cannot tell, so it counts as moved.
-    const hasMoved = layout !== null && findMember(layout, node.nodeId)?.advertise !== node.advertise;
+    const hasMoved = layout !== null && (hasNodeMoved(layout, node.nodeId, node.advertise) ?? true);
     const others = hasMoved
       ? [...addresses, ...(await fetchPeers(deps, options, addresses))]
       : (layout?.members ?? []).filter(({ nodeId }) => nodeId !== node.nodeId).map(({ advertise }) => advertise);

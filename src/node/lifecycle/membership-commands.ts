@@ -7,9 +7,10 @@ import { SYSTEM_LOSS_DETAIL } from '../../kv/repair/system/system-loss.ts';
 import type { JoinOutcome, LeaveOutcome, RecoverOutcome, TopologyRequest } from '../status/node-service.ts';
 import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
+import type { LayoutChangeDeps } from './request-layout-change.ts';
 import { requestRemoval } from './request-removal.ts';
 import type { StatusReporter } from './status-reporter.ts';
-import { changeTopology, type TopologyChangeDeps } from './topology-change.ts';
+import { changeTopology } from './topology-change.ts';
 
 /** Extra time after which a join fails even if the membership state machine has not reported a timeout. */
 const JOIN_GRACE_MS = 2_000;
@@ -146,24 +147,12 @@ export class MembershipCommands {
     if (member.state === 'leaving') return { kind: 'leaving' };
     const { refusal } = await this.#status.preview({ kind: 'remove', name: member.name });
     if (refusal !== null) return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: refusal };
-    const { clock, log } = this.#node.deps;
-    log.info('Removing member', { member: member.name });
-    const isStopped = (): boolean => this.#node.getTermination() !== null;
-    return await requestRemoval(
-      { driver: this.#components.member.driver, clock, isStopped },
-      member.nodeId,
-      layout.epoch,
-    );
+    this.#node.deps.log.info('Removing member', { member: member.name });
+    return await requestRemoval(this.#getLayoutChangeDeps(), member.nodeId, layout.epoch);
   }
 
   async changeTopology(request: TopologyRequest): Promise<TopologyChangeJson> {
-    const deps: TopologyChangeDeps = {
-      clock: this.#node.deps.clock,
-      driver: this.#components.member.driver,
-      getLayout: () => this.#status.requireClusterView().layout,
-      isStopped: () => this.#node.getTermination() !== null,
-    };
-    const result = await changeTopology(deps, request, await this.#status.fetchPreviewInput());
+    const result = await changeTopology(this.#getLayoutChangeDeps(), request, await this.#status.fetchPreviewInput());
     const { outcome, epoch, replicationFactor } = result;
     if (outcome === 'applied') this.#node.deps.log.info('Topology changed', { epoch, replicationFactor });
     return result;
@@ -241,6 +230,11 @@ export class MembershipCommands {
 
   get #components(): NodeComponents {
     return this.#node.getComponents();
+  }
+
+  #getLayoutChangeDeps(): LayoutChangeDeps {
+    const isStopped = (): boolean => this.#node.getTermination() !== null;
+    return { driver: this.#components.member.driver, clock: this.#node.deps.clock, isStopped };
   }
 }
 

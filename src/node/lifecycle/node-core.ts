@@ -78,7 +78,7 @@ export function buildCore(
     { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp, isRestorePending },
     tuning,
   );
-  const isMigrating = (): boolean => store.legacyFormat !== null || deps.isRestoring?.() === true;
+  const isInMaintenance = (): boolean => store.legacyFormat !== null || deps.isRestoring?.() === true;
   const router = new RequestRouter({
     member,
     getActivity: deps.getActivity,
@@ -87,7 +87,7 @@ export function buildCore(
     getSystemRecords,
     capacity,
     health,
-    isMigrating,
+    isInMaintenance,
     listPeers: deps.listPeers,
   });
   const halt = (): void => {

@@ -221,6 +221,7 @@ async function queryCluster(
     { clock, random: random.fork('question peers'), network, meters, local, handler },
     tuning.peer,
   );
+  // A corrupt store yields addresses without node IDs, so `hasNodeMoved` does not apply.
   const hasMoved = !corruptStore.addresses.includes(advertise);
   const addresses = [...new Set([...(hasMoved ? [] : corruptStore.addresses), ...options.join])].filter(
     (candidate) => candidate !== advertise && (hasMoved || candidate !== name),

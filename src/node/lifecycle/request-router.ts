@@ -43,7 +43,7 @@ export interface RequestRouterDeps {
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly getActivity: (() => NodeActivity) | undefined;
   /** Whether the data may still be in the format of an earlier release, or await reconciliation after a restore. */
-  readonly isMigrating: () => boolean;
+  readonly isInMaintenance: () => boolean;
 }
 
 const NOT_RESTORING = {
@@ -100,7 +100,7 @@ export class RequestRouter implements RequestHandler {
     switch (request.kind) {
       case 'join':
         // A node with an empty disk would not know to reject clients. It repeats its request until it is a member.
-        return this.#deps.isMigrating()
+        return this.#deps.isInMaintenance()
           ? { kind: 'join-reply', state: 'accepted', detail: '' }
           : member.handle(from, request, epoch);
       case 'ping':

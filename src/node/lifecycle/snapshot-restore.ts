@@ -9,6 +9,7 @@
  * Until then, the node has its own peer server, which serves only the status and the stored records. It does not vote,
  * repair or collect garbage. The object model finishes the restore (model/restore). Source: protocol#snapshot-restore.
  */
+import { hasNodeMoved } from '../../common/domain/address-change.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -98,7 +99,7 @@ class SnapshotRestore {
   async #gather(): Promise<void> {
     const { store, names } = this.#context;
     // At a new address, the old ones may belong to the original cluster.
-    const hasMoved = findMember(this.#layout, store.nodeId)?.advertise !== names.advertise;
+    const hasMoved = hasNodeMoved(this.#layout, store.nodeId, names.advertise) ?? true;
     for (; ; await this.#sleeper.wait(POLL_MS)) {
       const layouts = [this.#layout, ...[...this.#statuses.values()].flatMap(({ layout }) => layout ?? [])];
       if (!hasMoved) for (const { members } of layouts) this.#addAddresses(members.map(({ advertise }) => advertise));

@@ -1,29 +1,18 @@
 /** Changes the replication factor or the weights on an operator's request. Source: protocol L13. */
-import { findUnappliedUpdate, type LayoutUpdate } from '../../cluster/layout/layout-update.ts';
-import type { MembershipDriver } from '../../cluster/membership/driver/membership-driver.ts';
+import { findUnappliedUpdate } from '../../cluster/layout/layout-update.ts';
 import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Epoch } from '../../common/domain/ids.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import type { Clock } from '../../common/ports/clock.ts';
 import type { ChangePreviewInput } from '../status/change-preview.ts';
 import type { TopologyRequest } from '../status/node-service.ts';
 import { planUpdate, previewUpdate } from '../status/topology-preview.ts';
+import { type LayoutChangeDeps, requestLayoutChange } from './request-layout-change.ts';
 
-/** Allows for another voter to take over from the leader. */
-const UPDATE_TIMEOUT_MS = 10_000;
-const RESEND_INTERVAL_MS = 200;
-
-export interface TopologyChangeDeps {
-  readonly getLayout: () => Layout;
-  readonly clock: Clock;
-  readonly driver: Pick<MembershipDriver, 'dispatch'>;
-  readonly isStopped: () => boolean;
-}
+/** The timeout allows for another voter to take over from the leader. */
+const TIMES = { timeoutMs: 10_000, pollMs: 200, resendMs: 200 };
 
 /** See `NodeService.changeTopology`. */
 export async function changeTopology(
-  deps: TopologyChangeDeps,
+  deps: LayoutChangeDeps,
   request: TopologyRequest,
   input: ChangePreviewInput,
 ): Promise<TopologyChangeJson> {
@@ -40,8 +29,8 @@ export async function changeTopology(
         'Confirm with --accept-fewer-replicas.'
       : null);
   if (rejection !== null) throw new DhtError('DHT_ERR_CONFLICT', rejection);
-  await requestUpdate(deps, layout.epoch, update);
-  const next = deps.getLayout();
+  const { epoch } = layout;
+  const next = (await requestLayoutChange(deps, epoch, { kind: 'update', epoch, update }, TIMES)) ?? layout;
   if (findUnappliedUpdate(next, update) === null) return { ...preview, outcome: 'applied', epoch: next.epoch };
   // In any later epoch, the update might have been applied and then replaced.
   if (next.epoch === layout.epoch + 1)
@@ -50,16 +39,4 @@ export async function changeTopology(
     'DHT_ERR_OUTCOME_UNKNOWN',
     'The voters have not confirmed the change. Check "dht status"; repeating the command is safe.',
   );
-}
-
-/** Repeats the request until the epoch ends, the time is up or the node stops. */
-async function requestUpdate(deps: TopologyChangeDeps, epoch: Epoch, update: LayoutUpdate): Promise<void> {
-  const { clock, driver, getLayout, isStopped } = deps;
-  for (let waitedMs = 0; waitedMs < UPDATE_TIMEOUT_MS; waitedMs += RESEND_INTERVAL_MS) {
-    if (isStopped() || getLayout().epoch !== epoch) return;
-    driver.dispatch({ kind: 'update', epoch, update });
-    await new Promise<void>((resolve) => {
-      clock.after(RESEND_INTERVAL_MS, resolve);
-    });
-  }
 }

@@ -12,6 +12,7 @@
  * Only a handshake changes where a node ID is dialed, so stale gossip has no effect. Nothing is persisted; each moved
  * node has the layout updated (membership/location-sync.ts). Source: protocol#address-changes.
  */
+import { hasNodeMoved } from '../../common/domain/address-change.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
@@ -55,7 +56,8 @@ export class AddressBook {
     this.#deps = deps;
     this.#seeds = new Set(seeds);
     const listed = this.#layoutAddresses.get(deps.self.nodeId);
-    this.#hadMoved = listed === undefined ? this.#hasOnlyUnlistedSeeds() : listed !== deps.self.advertise;
+    this.#hadMoved =
+      hasNodeMoved(deps.getLayout(), deps.self.nodeId, deps.self.advertise) ?? this.#hasOnlyUnlistedSeeds();
     this.previousAddress = (this.#hadMoved && listed) || null;
     if (this.previousAddress !== null) this.#avoided = new Set(this.#layoutAddresses.values());
   }
@@ -63,8 +65,7 @@ export class AddressBook {
   /** Whether the layout lists this node under another address, or the node was removed and may have moved. */
   get hasMoved(): boolean {
     const { nodeId, advertise } = this.#deps.self;
-    const listed = this.#layoutAddresses.get(nodeId);
-    return listed === undefined ? this.#hadMoved : listed !== advertise;
+    return hasNodeMoved(this.#deps.getLayout(), nodeId, advertise) ?? this.#hadMoved;
   }
 
   /** Whether another process with this node's ID has responded at `previousAddress`. */
