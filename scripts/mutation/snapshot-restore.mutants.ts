@@ -33,11 +33,22 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/node/lifecycle/snapshot-restore.ts', CLUSTER_TESTS, [
     ['the flag excuses a later rollback', "stage === 'merged' || !this.#isAnyMemberRunning()", 'true'],
+    ['leftovers reach a new replica', 'isComplete ? []', 'true ? []'],
     ['a fast clock dates the snapshots', 'Math.min(lastWriteMs, store.recoveredBatchMs)', 'lastWriteMs'],
   ]),
   ...createMutants('src/cluster/layout/restore-plan.ts', CLUSTER_TESTS, [
-    ['a removed node builds the layout', 'findMember(newest, nodeId) !== undefined', 'true'],
+    ['an outdated layout adds members', 'layouts.filter(({ epoch }) => epoch >= baseEpoch)', 'layouts'],
+    ['an outdated volume keeps its ranges', 'outdated.length > 0', 'false'],
   ]),
+  ...createMutants(
+    'src/cluster/layout/restore-plan.ts',
+    ['test/unit/cluster/layout/restore-plan.test.ts'],
+    [
+      ['a removed node builds the layout', 'findMember(newest, nodeId) !== undefined', 'true'],
+      ['an early snapshot discards the only copy', '2 * behind.length <= old.length', 'true'],
+      ['an interrupted restore counts as complete', 'if (isRecoveryLayout(layout)) return false;', ''],
+    ],
+  ),
   ...createMutants('src/node/lifecycle/dht-node.ts', CLUSTER_TESTS, [
     ['a rolled-back node discards its data at once', 'loss === null || loss.isRolledBack', 'loss === null'],
   ]),

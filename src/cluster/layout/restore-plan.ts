@@ -4,6 +4,9 @@
  * The snapshots can have different layouts, and a rebalance between them can leave the only copy of a record on a node
  * that the newest layout no longer lists. The restore therefore needs the members of all of these layouts. Its layout
  * is stable from the start, because every replica reads every member before it serves a request.
+ *
+ * The exception is an outdated layout, one that is older than a layout whose quorums are present. Its volume may be
+ * months old, and hold records whose tombstones have been purged.
  * Source: protocol#snapshot-restore.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -11,11 +14,12 @@ import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_RECOVERIES } from '../../common/domain/limits.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { formatRestoreAuthor } from '../../common/domain/restore.ts';
+import type { TokenRange } from '../../common/domain/ring-position.ts';
 import { findMember, findReplicaSets } from '../ring/placement.ts';
+import { filterRanges } from '../ring/replicated-ranges.ts';
 import { compareByNodeId } from './initial-layout.ts';
 import { computeRestoreRanges } from './layout-ranges.ts';
-import { compareLineage } from './lineage.ts';
-import { inheritRecoveries } from './lineage.ts';
+import { compareLineage, inheritRecoveries, isRecoveryLayout } from './lineage.ts';
 import { chooseInitialVoters } from './voter-selection.ts';
 
 /** What a node reports about its snapshot. */
@@ -28,6 +32,8 @@ export interface Snapshot {
   /** The names of the members that the operator has given up on. */
   readonly without: readonly string[];
 }
+
+type LocalSnapshot = Snapshot & { readonly nodeId: NodeId; readonly layout: Layout };
 
 export interface RestorePlan {
   readonly kind: 'ready';
@@ -43,16 +49,17 @@ export interface RestorePlan {
 export type RestoreDecision =
   | RestorePlan
   | { readonly kind: 'waiting'; readonly members: readonly LayoutMember[] }
+  /** These members must first adopt `layout`, and discard the token ranges that it does not assign to them. */
+  | { readonly kind: 'outdated'; readonly members: readonly LayoutMember[]; readonly layout: Layout }
   | { readonly kind: 'blocked'; readonly detail: string };
 
 /** @param snapshots - Of the nodes that have replied, including `self`. */
-export function planRestore(
-  self: Snapshot & { readonly layout: Layout },
-  snapshots: ReadonlyMap<NodeId, Snapshot>,
-): RestoreDecision {
+export function planRestore(self: LocalSnapshot, snapshots: ReadonlyMap<NodeId, Snapshot>): RestoreDecision {
   const layouts = collectLayouts(self, snapshots);
   const [newest = self.layout] = layouts;
-  const known = listMembers(layouts);
+  const base = layouts.find((layout) => hasQuorums(layout, snapshots, self.without));
+  const baseEpoch = base?.epoch ?? 0;
+  const known = listMembers(layouts.filter(({ epoch }) => epoch >= baseEpoch));
   const skipped = known.filter(({ name }) => self.without.includes(name));
   // A reply with the member's ID and no layout proves that its snapshot predates its join. An empty disk has a new ID.
   const wanted = known.filter((member) => !skipped.includes(member) && snapshots.get(member.nodeId)?.layout !== null);
@@ -67,6 +74,9 @@ export function planRestore(
     return { kind: 'waiting', members: wanted.filter(({ nodeId }) => !snapshots.has(nodeId)) };
   const detail = findObstacle(layouts, known, self.without);
   if (detail !== null) return { kind: 'blocked', detail };
+  const outdated = present.filter(({ snapshot }) => (snapshot.layout?.epoch ?? 0) < baseEpoch);
+  if (base !== undefined && outdated.length > 0)
+    return { kind: 'outdated', members: outdated.map(({ member }) => member), layout: base };
   const writeTimes = present.map(({ snapshot }) => snapshot.lastWriteMs).filter((ms) => ms > 0);
   return {
     kind: 'ready',
@@ -88,6 +98,18 @@ export function findProposer({ members, newest }: RestorePlan): LayoutMember | u
   return members.find(({ nodeId }) => findMember(newest, nodeId) !== undefined);
 }
 
+/** Returns the token ranges that a node does not replicate, and of which one of `members` is a replica. */
+export function listForeignRanges(
+  layout: Layout,
+  self: NodeId,
+  members: readonly LayoutMember[],
+): readonly TokenRange[] {
+  // An interrupted restore has not yet copied these ranges to their replicas.
+  if (isRecoveryLayout(layout)) return [];
+  const ids = new Set(members.map(({ nodeId }) => nodeId));
+  return filterRanges(layout, ({ old, all }) => !all.includes(self) && old.some((nodeId) => ids.has(nodeId)));
+}
+
 /** @param epoch - Must exceed every epoch that the cluster may have reached after the snapshots. */
 export function buildRestoreLayout(plan: RestorePlan, id: string, epoch: number): Layout {
   const { members, skipped, firstSnapshotMs: atMs } = plan;
@@ -105,12 +127,28 @@ export function buildRestoreLayout(plan: RestorePlan, id: string, epoch: number)
   };
 }
 
+/**
+ * Whether each token range has a replica whose snapshot has reached this layout, and at most half that are behind it.
+ * Previous replicas then have nothing that the restore needs.
+ */
+function hasQuorums(layout: Layout, snapshots: ReadonlyMap<NodeId, Snapshot>, without: readonly string[]): boolean {
+  if (isRecoveryLayout(layout)) return false;
+  const expected = layout.members.filter(({ name, state }) => state !== 'lost' && !without.includes(name));
+  const isCurrent = new Map(
+    expected.map(({ nodeId }) => [nodeId, (snapshots.get(nodeId)?.layout?.epoch ?? 0) >= layout.epoch]),
+  );
+  return layout.ranges.every(({ old }) => {
+    const behind = old.filter((nodeId) => isCurrent.get(nodeId) === false);
+    return 2 * behind.length <= old.length && old.some((nodeId) => isCurrent.get(nodeId));
+  });
+}
+
 /** Returns the layouts of this node, of its members, of their members and so on, newest first. */
-function collectLayouts(
-  self: Snapshot & { readonly layout: Layout },
-  snapshots: ReadonlyMap<NodeId, Snapshot>,
-): readonly Layout[] {
+function collectLayouts(self: LocalSnapshot, snapshots: ReadonlyMap<NodeId, Snapshot>): readonly Layout[] {
   const layouts = [self.layout];
+  // Every other member of an outdated layout may have been replaced.
+  for (const { layout } of snapshots.values())
+    if (layout !== null && layout.epoch > self.layout.epoch && findMember(layout, self.nodeId)) layouts.push(layout);
   const visited = new Set<NodeId>();
   for (const { members } of layouts) {
     for (const { nodeId, name } of members) {

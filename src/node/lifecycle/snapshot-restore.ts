@@ -19,7 +19,14 @@ import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { findRestore, RESTORE_STAGES, type RestoreProgress, type RestoreStage } from '../../common/domain/restore.ts';
 import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
-import { buildRestoreLayout, findProposer, planRestore, type RestorePlan } from '../../cluster/layout/restore-plan.ts';
+import {
+  buildRestoreLayout,
+  findProposer,
+  listForeignRanges,
+  planRestore,
+  type RestorePlan,
+} from '../../cluster/layout/restore-plan.ts';
+import { planAdoption } from '../../cluster/layout/adoption.ts';
 import { assessRecovery, drawRecoveryEpoch } from '../../cluster/layout/recovery.ts';
 import { findMember } from '../../cluster/ring/placement.ts';
 import { SnapshotMerge } from '../../kv/repair/snapshot-merge.ts';
@@ -104,12 +111,14 @@ class SnapshotRestore {
       const layouts = [this.#layout, ...[...this.#statuses.values()].flatMap(({ layout }) => layout ?? [])];
       if (!hasMoved) for (const { members } of layouts) this.#addAddresses(members.map(({ advertise }) => advertise));
       await this.#poll(this.#addresses);
-      const layout = this.#findRestoreLayout() ?? this.#propose();
+      const layout = this.#findRestoreLayout() ?? (await this.#propose());
       if (layout === null) continue;
       if (findMember(layout, store.nodeId) === undefined) return;
       await this.#rejectIfLeftBehind();
       await store.saveRestoreProgress({ ...this.#progress, stage: 'adopted' });
-      await store.adoptLayout(layout, []);
+      // Without some member, ranges go to nodes that lack their watermarks, and would accept this node's leftovers.
+      const isComplete = this.#layout.members.every(({ nodeId }) => findMember(layout, nodeId) !== undefined);
+      await store.adoptLayout(layout, isComplete ? [] : listForeignRanges(this.#layout, store.nodeId, layout.members));
       await this.#advance('adopted');
       return;
     }
@@ -121,9 +130,9 @@ class SnapshotRestore {
   }
 
   /** Returns null unless all members are present and it is this node's turn to build the layout. */
-  #propose(): Layout | null {
+  async #propose(): Promise<Layout | null> {
     const { store, deps } = this.#context;
-    const self = { ...this.#getStatus(), layout: this.#layout };
+    const self = { ...this.#getStatus(), nodeId: store.nodeId, layout: this.#layout };
     const snapshots = [...this.#statuses].filter(([, { id, layout }]) => id === self.id || layout === null);
     const plan = planRestore(self, new Map([...snapshots, [store.nodeId, self]]));
     // Removing such a member would discard its snapshot, or split a live cluster.
@@ -138,12 +147,24 @@ class SnapshotRestore {
     else if (plan.kind === 'blocked') this.#report(`cannot proceed: ${plan.detail}`);
     else if (plan.kind === 'waiting')
       this.#report(`waiting for ${this.#describeMembers(plan.members)}. ${this.#describeNextStep(plan.members)}`);
-    else if (findProposer(plan)?.nodeId !== store.nodeId) this.#report(`waiting for ${findProposer(plan)?.name ?? ''}`);
+    else if (plan.kind === 'outdated') {
+      this.#report(`updating the layout of ${plan.members.map(({ name }) => name).join(', ')}`);
+      if (plan.members.some(({ nodeId }) => nodeId === self.nodeId)) await this.#skipTo(plan.layout);
+    } else if (findProposer(plan)?.nodeId !== store.nodeId)
+      this.#report(`waiting for ${findProposer(plan)?.name ?? ''}`);
     else {
       this.#warnAboutLoss(plan);
       return buildRestoreLayout(plan, self.id, drawRecoveryEpoch(plan.newest, deps.random.fork('restore epoch')));
     }
     return null;
+  }
+
+  /** Discards the records whose deletion this node may have missed (R14). */
+  async #skipTo(layout: Layout): Promise<void> {
+    const { store } = this.#context;
+    const { rangesToDiscard } = planAdoption(this.#layout, layout, store.nodeId);
+    await store.adoptLayout(layout, [...rangesToDiscard, ...listForeignRanges(layout, store.nodeId, layout.members)]);
+    this.#peers.publishLayout();
   }
 
   /** An empty directory has a new node ID. Only the operator knows whether a volume was left out by mistake. */

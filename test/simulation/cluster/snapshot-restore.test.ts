@@ -1,5 +1,5 @@
 /** A restore of all nodes from snapshots that were taken one after another (protocol#snapshot-restore). */
-import { expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { SALVAGE_PREFIX } from '../../../src/common/domain/restore.ts';
@@ -16,6 +16,7 @@ import { runOnNodes } from './run-scenario.ts';
 
 const RESTORE = { id: 'backup', without: [] };
 const OLD_KEYS = Array.from({ length: 12 }, (_, i) => `old ${i}`);
+const EMPTY_VOLUME: DiskSnapshot = { directories: [], files: [] };
 const LARGE = 'x'.repeat(MAX_INLINE_BODY_BYTES + 1);
 
 const getNode = (node: SimNode | undefined): DhtNode => assertDefined(node?.instance(), 'instance').service as DhtNode;
@@ -119,37 +120,81 @@ test.each([
   }),
 );
 
-test('the volume of a node that was removed while down does not bring deleted objects back', () => {
-  const tombstoneGc = { ...NODE_TUNING.tombstoneGc, ageMs: 500, minSinceAcceptMs: 100, staggerMs: 500 };
-  const steps = async (scenario: Scenario, nodes: readonly SimNode[]): Promise<void> => {
-    const byId = nodes.toSorted((a, b) => ((getId(a) ?? '') < (getId(b) ?? '') ? -1 : 1));
-    const [removed, ...others] = byId as [SimNode, SimNode, ...SimNode[]];
-    const deleted = OLD_KEYS.map((name) => `deleted ${name}`);
-    for (const name of OLD_KEYS) await put(removed, name);
-    for (const name of deleted) await scenario.put(removed, name, name);
-    removed.crash();
-    const { service } = scenario.getInstance(others[0]);
-    await waitUntil(scenario.sim, () => service.ring().members.some(({ liveness }) => liveness === 'down'));
-    await service.remove(removed.name);
-    await waitUntil(scenario.sim, () => others.every((node) => node.instance()?.layout()?.members.length === 3));
-    for (const name of deleted) await scenario.remove(others[0], name);
-    await waitUntil(scenario.sim, () => others.every((node) => node.instance()?.store.totals().tombstones === 0));
-    await scenario.sleep(1_000);
+describe('an old volume does not bring deleted objects back', () => {
+  const DELETED = Array.from({ length: 40 }, (_, i) => `deleted ${i}`);
 
-    for (const node of nodes) node.restoreBackup(node.disk.takeSnapshot(), RESTORE);
-    removed.expectExits(true);
-    // The removed node has the lowest ID, and is the first to see all the others.
-    for (const node of [...others, removed]) {
-      node.start();
-      await scenario.sleep(20);
-    }
-    await finishRestore(scenario, others);
-    expect(await Promise.all(deleted.map((name) => read(others[0], name)))).toEqual(deleted.map(() => 'absent'));
-  };
-  return runOnNodes(
-    4,
-    steps,
-    new Scenario(ALL_RULES, { tombstoneGc: { ...tombstoneGc, passDurationMs: 300, stepMs: 5 } }),
+  /** Each letter is a node's zone. Nodes in the same zone share no token range, so they can be down together. */
+  function runInZones(zones: string, steps: (scenario: Scenario, nodes: readonly SimNode[]) => Promise<void>) {
+    const timing = { ageMs: 500, minSinceAcceptMs: 100, staggerMs: 500, passDurationMs: 300, stepMs: 5 };
+    const scenario = new Scenario(ALL_RULES, { tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...timing } });
+    for (const [i, zone] of zones.split('').entries()) scenario.locations.set(`node:${i + 1}`, { zone, machine: '' });
+    const fillAndRun = async (_: Scenario, nodes: readonly SimNode[]): Promise<void> => {
+      for (const name of OLD_KEYS) await put(nodes[0], name);
+      for (const name of DELETED) await scenario.put(assertDefined(nodes[0], 'node'), name, name);
+      await steps(scenario, nodes);
+    };
+    return runOnNodes(zones.length, fillAndRun, scenario);
+  }
+
+  function isStable(nodes: readonly SimNode[], memberCount: number): boolean {
+    const layouts = nodes.map((node) => node.instance()?.layout());
+    return layouts.every((layout) => layout?.phase === 'stable' && layout.members.length === memberCount);
+  }
+
+  async function purge(scenario: Scenario, node: SimNode): Promise<void> {
+    for (const name of DELETED) await scenario.remove(node, name);
+    await scenario.sleep(5_000);
+  }
+
+  async function expectDeleted(scenario: Scenario, nodes: readonly SimNode[]): Promise<void> {
+    await finishRestore(scenario, nodes);
+    expect(await Promise.all(DELETED.map((name) => read(nodes[0], name)))).toEqual(DELETED.map(() => 'absent'));
+  }
+
+  test.each(['started', 'gone'])('of a removed node that a failed member still lists, and that is %s', (volume) =>
+    runInZones('aaaabc', async (scenario, nodes) => {
+      // The failed member must not inherit the removed node's ranges, which would prevent the purge.
+      const [removed, , down] = nodes as [SimNode, SimNode, SimNode];
+      const members = nodes.slice(1);
+      const up = members.filter((node) => node !== down) as [SimNode, ...SimNode[]];
+      for (const node of [removed, down]) node.crash();
+      const { service } = scenario.getInstance(up[0]);
+      const countDown = (): number => service.ring().members.filter(({ liveness }) => liveness === 'down').length;
+      await waitUntil(scenario.sim, () => countDown() === 2);
+      await service.remove(removed.name);
+      await waitUntil(scenario.sim, () => isStable(up, 5));
+      await purge(scenario, up[0]);
+
+      for (const node of members) node.restoreBackup(node.disk.takeSnapshot(), RESTORE);
+      removed.restoreBackup(volume === 'started' ? removed.disk.takeSnapshot() : EMPTY_VOLUME, RESTORE);
+      removed.expectExits(true);
+      for (const node of [...members, removed]) {
+        node.start();
+        await scenario.sleep(20);
+      }
+      await expectDeleted(scenario, members);
+    }),
+  );
+
+  test.each(['before', 'at the end of'])('of a member that failed %s a rebalance, and regains its ranges', (when) =>
+    runInZones('abc', async (scenario, nodes) => {
+      const [down, ...up] = nodes as [SimNode, SimNode, SimNode];
+      if (when === 'before') down.crash();
+      scenario.locations.set('node:4', { zone: 'a', machine: '' });
+      const missing = scenario.addNode('node:4', ['node:2'], 0);
+      if (when !== 'before') {
+        await scenario.sim.waitUntil(() => isStable([down], 4), 60_000, 1);
+        down.crash();
+      }
+      await waitUntil(scenario.sim, () => isStable([...up, missing], 4));
+      await purge(scenario, up[0]);
+
+      const restore = { ...RESTORE, without: [missing.name] };
+      missing.restoreBackup(EMPTY_VOLUME, restore);
+      for (const node of nodes) node.restoreBackup(node.disk.takeSnapshot(), restore);
+      for (const node of [...nodes, missing]) node.start();
+      await expectDeleted(scenario, nodes);
+    }),
   );
 });
 
@@ -196,7 +241,7 @@ test('continues without a missing snapshot only on request, and the empty node j
   runOnNodes(4, async (scenario, nodes) => {
     const snapshots = await backUp(scenario, nodes);
     const [missing, ...others] = nodes as [SimNode, ...SimNode[]];
-    snapshots.set(missing, { directories: [], files: [] });
+    snapshots.set(missing, EMPTY_VOLUME);
     for (const without of [[], ['node:1', 'node:9'], ['node:1']]) {
       expect(without.length === 0 || others.every((node) => node.instance() === null)).toBe(true);
       for (const [node, snapshot] of snapshots) node.restoreBackup(snapshot, { ...RESTORE, without });
