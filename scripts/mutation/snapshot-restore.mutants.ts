@@ -24,6 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants('src/kv/repair/snapshot-merge.ts', CLUSTER_TESTS, [
     ['replaced heads are lost', 'await this.#salvage(fetched);', ''],
+    ['corrupt records are not replaced', '!verifiesRecords ||', 'true ||'],
   ]),
   ...createMutants('src/cluster/layout/restore-plan.ts', CLUSTER_TESTS, [
     ['a member that had not joined is awaited', ' && snapshots.get(member.nodeId)?.layout !== null', ''],

@@ -102,6 +102,8 @@ export interface ListRequest {
   readonly includesHidden?: boolean;
   /** Omits the keys of token ranges whose quorum is known to be unreachable, instead of failing. */
   readonly skipsUnavailable?: boolean;
+  /** Lists a key whose record is corrupt (DHT_ERR_DATA_LOST) without its `record`, instead of failing. */
+  readonly includesCorrupt?: boolean;
 }
 
 /** The token range (from, to], whose keys a page omits. */

@@ -41,6 +41,8 @@ export interface SnapshotMergeDeps {
   readonly self: NodeId;
   readonly layout: Layout;
   readonly restore: RecoveryRecord;
+  /** Whether to read the local records that are up to date, and to replace the corrupt ones. */
+  readonly verifiesRecords: boolean;
   readonly store: RegisterStore;
   readonly caller: PeerCaller;
   readonly downloads: Pick<BodyDownloads, 'download'>;
@@ -103,10 +105,14 @@ export class SnapshotMerge {
           else if (order === 0) newest.get(key)?.holders.push(source);
         }
       }
-      const wanted = [...newest.values()].filter((c) => (end === null || c.key <= end) && this.#isWanted(c, replicas));
+      const covered = [...newest.values()].filter(({ key }) => end === null || key <= end);
       const isReplica = replicas.includes(this.#deps.self);
+      const merge = async (candidate: Candidate): Promise<void> => {
+        if (this.#isWanted(candidate, replicas) || (isReplica && (await this.#isCorruptCopy(candidate))))
+          await this.#mergeKey(candidate, range, isReplica);
+      };
       // A retry must not overlap with copies that are still in flight.
-      const errors = await pMap(wanted, (c) => this.#mergeKey(c, range, isReplica).catch((e: unknown) => e as Error), {
+      const errors = await pMap(covered, (c) => merge(c).catch((e: unknown) => e as Error), {
         concurrency: KEY_CONCURRENCY,
       });
       for (const error of errors) if (error !== undefined) throw error;
@@ -121,6 +127,14 @@ export class SnapshotMerge {
     // A previous replica misses deletes, whose tombstones may since have been purged (R12).
     const isOnReplica = holders.some(({ nodeId }) => replicas.includes(nodeId));
     return replicas.includes(self) && (isOnReplica || compareBallots(accepted, store.watermark(key)) > 0);
+  }
+
+  /** A write-back cannot repair a record that is corrupt on a majority. A copy with the same ballot is identical. */
+  async #isCorruptCopy({ key, accepted }: Candidate): Promise<boolean> {
+    const { store, verifiesRecords } = this.#deps;
+    const summary = store.getSummary(key);
+    if (!verifiesRecords || summary === null || !equalBallots(summary.accepted, accepted)) return false;
+    return (await store.load(key, summary).catch(() => null)) === null;
   }
 
   /** A previous replica only salvages its head. Cleanup deletes its records later. */

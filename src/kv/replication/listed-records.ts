@@ -20,7 +20,7 @@ export interface RecordRef extends Pick<ListedEntry, 'name' | 'version'> {
 }
 
 /** Records by name. Null if the object was deleted after it was listed. */
-type Records = Map<string, LiveRecord | null>;
+type Records = Map<string, LiveRecord | 'corrupt' | null>;
 
 /** Performs a linearizable read of a record, without its body, within the deadline. */
 export type ReadRecordByName = (name: string, deadline: MonotonicMs) => Promise<GetOutcome>;
@@ -33,6 +33,7 @@ export async function loadListedRecords(
   read: ReadRecordByName,
   entries: readonly RecordRef[],
   deadline: MonotonicMs,
+  includesCorrupt = false,
 ): Promise<Records | DhtError> {
   const recordsByName: Records = new Map();
   const view = context.views.current();
@@ -50,13 +51,18 @@ export async function loadListedRecords(
   const readRemaining = async (): Promise<void> => {
     for (let next = remaining.pop(); next !== undefined && readError === null; next = remaining.pop()) {
       const outcome = await read(next.name, deadline);
-      if (outcome.kind === 'unavailable')
+      if (includesCorrupt && isRecordLost(outcome)) recordsByName.set(next.name, 'corrupt');
+      else if (outcome.kind === 'unavailable')
         readError = new DhtError(outcome.code, `cannot read "${next.name}": ${outcome.detail}`);
       else recordsByName.set(next.name, outcome.kind === 'found' ? outcome.record : null);
     }
   };
   await Promise.all(Array.from({ length: Math.min(READ_CONCURRENCY, remaining.length) }, readRemaining));
   return readError ?? recordsByName;
+}
+
+export function isRecordLost(outcome: GetOutcome): boolean {
+  return outcome.kind === 'unavailable' && outcome.code === 'DHT_ERR_DATA_LOST';
 }
 
 /** Fetches a batch, which takes several requests if its records exceed a frame. Stops at a failed or empty reply. */

@@ -21,7 +21,7 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { Timer } from '../../common/ports/clock.ts';
-import { majoritySize } from '../register/joint-quorum.ts';
+import { JointQuorum, majoritySize } from '../register/joint-quorum.ts';
 import { ReadTally, type AcceptedValue } from '../register/read-decision.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { objectKey, getNamePosition } from '../../common/domain/hasher.ts';
@@ -66,6 +66,8 @@ interface Round {
 
 /** One such round may have raced with an overwrite. More allow for a transient disk error. */
 const MAX_ROUNDS_WITHOUT_BODY = 3;
+/** Allows for a transient disk error. */
+const MAX_ROUNDS_WITHOUT_RECORD = 3;
 
 export class QuorumRead {
   readonly #context: OperationContext;
@@ -81,6 +83,7 @@ export class QuorumRead {
   #missingBody: { readonly bodyId: BodyId; readonly rounds: number } | null = null;
   /** The replicas whose latest reply was that their record is unreadable. */
   #corruptReplicas: Set<NodeId> | null = null;
+  #roundsWithoutRecord = 0;
 
   /**
    * @param writeBack - Queues a write-back for this key.
@@ -110,7 +113,7 @@ export class QuorumRead {
       this.#onComplete(
         view === null
           ? { kind: 'unavailable', code: 'DHT_ERR_NOT_READY', detail: 'this node has not joined a cluster yet' }
-          : this.#explainTimeout(view),
+          : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas replied before the deadline' },
       );
       return;
     }
@@ -148,12 +151,8 @@ export class QuorumRead {
     if (round.unqueriedReplicas.length > 0) this.#startHedgeTimer(round);
   }
 
-  #explainTimeout({ layout }: ClusterView): GetOutcome {
-    const { all } = findReplicaSets(layout, getNamePosition(this.#name, layout.keyBits));
-    const isLost = all.every((id) => this.#corruptReplicas?.has(id) === true);
-    return isLost
-      ? { kind: 'unavailable', code: 'DHT_ERR_DATA_LOST', detail: 'the record is corrupt on every replica' }
-      : { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas replied before the deadline' };
+  #isRecordLost(sets: ReplicaSets): boolean {
+    return this.#corruptReplicas !== null && new JointQuorum(sets).isImpossible(this.#corruptReplicas);
   }
 
   /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
@@ -265,6 +264,11 @@ export class QuorumRead {
       case 'wait':
         return;
       case 'impossible':
+        if (this.#isRecordLost(round.sets) && ++this.#roundsWithoutRecord >= MAX_ROUNDS_WITHOUT_RECORD) {
+          this.#endRound(round);
+          const detail = 'the record is corrupt on too many replicas to form a quorum';
+          return this.#onComplete({ kind: 'unavailable', code: 'DHT_ERR_DATA_LOST', detail });
+        }
         if (round.unreachableReplicas !== null)
           this.#deadline = shortenDeadlineIfUnreachable(
             this.#context,

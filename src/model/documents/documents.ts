@@ -35,6 +35,8 @@ export interface DocumentWriteOptions {
 
 /** Selects the first `limit` names that follow `after`. By default, all names are selected. */
 export interface NamePage {
+  /** Lists corrupt documents instead of failing. */
+  readonly includesCorrupt?: boolean;
   readonly after?: string | null | undefined;
   readonly limit?: number | undefined;
 }
@@ -128,13 +130,23 @@ export class Documents {
   }
 
   /** Lists the names that start with `prefix`, in order and with the prefix removed. */
-  async listNames(prefix: string, { after = null, limit = Infinity }: NamePage = {}): Promise<readonly string[]> {
+  async listNames(
+    prefix: string,
+    { after = null, limit = Infinity, includesCorrupt = false }: NamePage = {},
+  ): Promise<readonly string[]> {
     const from = after === null ? null : { name: prefix + after, isInclusive: false };
     const names: string[] = [];
     let cursor: string | null = null;
     do {
       const pageSize = Math.min(limit - names.length, MAX_LIST_PAGE_SIZE);
-      const page = await this.#registers.list({ prefix, delimiter: null, limit: pageSize, cursor, from });
+      const page = await this.#registers.list({
+        prefix,
+        delimiter: null,
+        limit: pageSize,
+        cursor,
+        from,
+        includesCorrupt,
+      });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
       names.push(...page.objects.map(({ name }) => name.slice(prefix.length)));
       cursor = page.cursor;

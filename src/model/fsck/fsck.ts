@@ -88,7 +88,8 @@ class PageChecker {
     const start = this.#start;
     const from = start === null ? FIRST_CLIENT_NAME : { name: start.name, isInclusive: start.seq !== null };
     const listing = { prefix, from, delimiter: null, cursor: null, limit: this.#limits.keys, includesHidden: true };
-    const page = await readPage(this.#deps.registers, { ...listing, records: 'all', skipsUnavailable: true });
+    const tolerance = { skipsUnavailable: true, includesCorrupt: true };
+    const page = await readPage(this.#deps.registers, { ...listing, ...tolerance, records: 'all' });
     const { objects, cursor, skippedRanges } = page;
     if (start === null && objects.length === 0 && cursor === null && skippedRanges === undefined)
       await this.#requireBucket();
@@ -118,7 +119,6 @@ class PageChecker {
     const startedAt = clock.monotonicNow();
     let count = 0;
     for (const { name, record } of heads) {
-      if (record === undefined) continue;
       for await (const step of this.#listKeySteps(name, record)) {
         yield step;
         // A repeated step makes no progress.
@@ -130,10 +130,12 @@ class PageChecker {
     }
   }
 
-  async *#listKeySteps(name: string, record: LiveRecord): AsyncGenerator<Step> {
+  async *#listKeySteps(name: string, record: LiveRecord | undefined): AsyncGenerator<Step> {
     const key = new KeyRegisters(this.#deps.registers, name);
     const start = this.#start?.name === name ? this.#start : null;
     try {
+      if (record === undefined)
+        throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record is corrupt on most of its replicas.');
       if (record.value === undefined) throw createLegacyRecordError();
       const head = decodeHead(record);
       const bucketState = await this.#getBucketState(name, head);

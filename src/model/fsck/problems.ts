@@ -49,6 +49,7 @@ export function toProblem(error: unknown, damage: Cause = 'record-invalid'): Pro
   if (!(error instanceof DhtError || error instanceof ModelError)) throw error;
   const causes: Partial<Record<typeof error.code, Cause>> = {
     DHT_ERR_DATA_DAMAGED: damage,
+    DHT_ERR_DATA_LOST: damage,
     DHT_ERR_SECRET_NEEDED: 'secret-missing',
     KmsKeyNotFound: 'key-lost',
     KmsKeyDisabled: 'kms-key-disabled',

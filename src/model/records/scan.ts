@@ -1,4 +1,5 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import type { ListOutcome, ListRequest, ObjectService } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 
@@ -32,6 +33,26 @@ export async function* scanRecords(
     // A page that reaches its deadline can be short or empty. Only a null cursor proves that nothing follows.
     const page = await readPage(registers, { ...request, delimiter: null, cursor, records: 'all' });
     for (const { name, record } of page.objects) if (record !== undefined) yield { name, record };
+    cursor = page.cursor;
+  } while (cursor !== null);
+}
+
+/** Like `scanRecords`, but yields a null record for a corrupt register. Such a register may also be a tombstone. */
+export async function* scanIncludingCorrupt(
+  registers: Pick<ObjectService, 'list'>,
+  prefix: string,
+): AsyncGenerator<{ readonly name: string; readonly record: LiveRecord | null }, void> {
+  const request = {
+    prefix,
+    delimiter: null,
+    limit: MAX_LIST_PAGE_SIZE,
+    records: 'all',
+    includesCorrupt: true,
+  } as const;
+  let cursor: string | null = null;
+  do {
+    const page = await readPage(registers, { ...request, cursor });
+    for (const { name, record = null } of page.objects) yield { name, record };
     cursor = page.cursor;
   } while (cursor !== null);
 }

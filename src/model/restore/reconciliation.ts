@@ -7,8 +7,6 @@ import pMap from 'p-map';
 import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
-import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import type { ListRequest } from '../../common/domain/object-operation.ts';
 import { findPartitionKey } from '../../common/domain/partition.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import { mayFollowFirstSnapshot, SALVAGE_PREFIX } from '../../common/domain/restore.ts';
@@ -20,7 +18,7 @@ import { Documents } from '../documents/documents.ts';
 import { SNAPSHOT_RESTORE_PREFIX } from '../documents/reserved-names.ts';
 import { decodeRow, encodeRow } from '../records/record-codec.ts';
 import { getTablePrefix } from '../records/row-names.ts';
-import { readPage } from '../records/scan.ts';
+import { scanIncludingCorrupt } from '../records/scan.ts';
 import { UploadData } from '../uploads/upload-data.ts';
 import type { StoredUpload } from '../uploads/upload-records.ts';
 import { isCorruption, KeyReconciler } from './key-reconciler.ts';
@@ -92,20 +90,10 @@ async function* listKeys(
   isSelected: (record: LiveRecord) => boolean = () => true,
 ): AsyncGenerator<string> {
   let previous: string | null = null;
-  let cursor: string | null = null;
-  do {
-    const request: ListRequest = { prefix, delimiter: null, limit: MAX_LIST_PAGE_SIZE, cursor };
-    const page = await readPage(registers, { ...request, records: 'all' }).catch((error: unknown) => {
-      if (!isCorruption(error)) throw error;
-      // One corrupt record fails its whole page, but the names are still available.
-      return readPage(registers, request);
-    });
-    for (const { name, record } of page.objects) {
-      const key = findPartitionKey(name);
-      if (key === null || key === previous || (record?.value !== undefined && !isSelected(record))) continue;
-      previous = key;
-      yield key;
-    }
-    cursor = page.cursor;
-  } while (cursor !== null);
+  for await (const { name, record } of scanIncludingCorrupt(registers, prefix)) {
+    const key = findPartitionKey(name);
+    if (key === null || key === previous || (record?.value !== undefined && !isSelected(record))) continue;
+    previous = key;
+    yield key;
+  }
 }

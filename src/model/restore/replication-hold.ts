@@ -23,5 +23,6 @@ export async function holdReplication(documents: Documents, log: Log): Promise<v
       if (!isCorruption(error)) throw error;
       log.error('Cannot hold the replication of a bucket with corrupt settings', { bucket, detail: error.message });
     });
-  await pMap(await documents.listNames(BUCKET_PREFIX), holdBucket, { concurrency: CONCURRENCY });
+  const buckets = await documents.listNames(BUCKET_PREFIX, { includesCorrupt: true });
+  await pMap(buckets, holdBucket, { concurrency: CONCURRENCY });
 }

@@ -4,10 +4,11 @@ import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
 import { SALVAGE_PREFIX } from '../../../src/common/domain/restore.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { scanRecords } from '../../../src/model/records/scan.ts';
+import { scanIncludingCorrupt, scanRecords } from '../../../src/model/records/scan.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { SEGMENT_SUFFIX } from '../harness/sim-disk.ts';
 import { buildPut } from '../../support/builders.ts';
 import { Scenario } from '../../support/scenario.ts';
 import type { DiskSnapshot } from '../harness/sim-disk.ts';
@@ -271,3 +272,32 @@ test('skips a member whose snapshot has its ID and predates its join', () =>
     await finishRestore(scenario, nodes);
     expect(late.instance()?.status().state).toBe('serving');
   }));
+
+test('repairs a record that is corrupt in most snapshots from an identical copy, but never from an older one', () =>
+  runOnNodes(3, async (scenario, nodes) => {
+    const [first, second, stale] = nodes as [SimNode, SimNode, SimNode];
+    for (const name of ['repairable', 'superseded']) await put(first, name, 'old');
+    await scenario.sim.clock.sleep(500);
+    await stale.stop();
+    await put(first, 'superseded', 'new');
+    // After a restart, the scrub soon writes a checkpoint. Without one, corruption would fail the replay of the log.
+    for (const node of [first, second]) await node.stop();
+    for (const node of [first, second]) node.start();
+    await scenario.sim.clock.sleep(7_000);
+    scenario.cluster.stopChecks();
+    for (const node of nodes) node.restoreBackup(node.disk.takeSnapshot(), RESTORE);
+    for (const node of [first, second]) for (const name of ['repairable', 'superseded']) corruptRecords(node, name);
+    for (const node of nodes) node.start();
+    await waitUntil(scenario.sim, () => nodes.every((node) => node.instance()?.status().state === 'serving'));
+    expect([await read(first, 'repairable'), await read(stale, 'superseded')]).toEqual(['old', 'unavailable']);
+    for (const node of nodes) {
+      const listed = await Array.fromAsync(scanIncludingCorrupt(getNode(node).objects, 's'));
+      expect(listed).toEqual([{ name: 'superseded', record: null }]);
+    }
+  }));
+
+function corruptRecords({ disk }: SimNode, name: string): void {
+  for (const [path, bytes] of disk.snapshot())
+    for (let at = bytes.indexOf(name); at >= 0 && path.endsWith(SEGMENT_SUFFIX); at = bytes.indexOf(name, at + 1))
+      disk.flipBit(path, at, 2);
+}

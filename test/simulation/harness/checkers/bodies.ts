@@ -20,6 +20,8 @@ const ignoreDiskError = (error: unknown): null => {
   throw error;
 };
 
+const isCorruptRecord = (error: unknown): boolean => error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED';
+
 /** Returns one violation per invalid record on the node. */
 export async function checkBodies(
   nodeName: string,
@@ -33,7 +35,10 @@ export async function checkBodies(
     for (const { key, ...summary } of page.entries) {
       after = key;
       if (summary.kind !== 'object' || summary.bodyId === null) continue;
-      const stored = await store.load(key, summary).catch(ignoreDiskError);
+      const isExcused = mayBeLost(summary.bodyId);
+      const stored = await store
+        .load(key, summary)
+        .catch((error: unknown) => (isExcused && isCorruptRecord(error) ? null : ignoreDiskError(error)));
       if (stored === null) continue;
       if (stored.record.kind !== 'object') {
         violations.push(`${nodeName} can't read the record of ${key}`);

@@ -238,3 +238,17 @@ test.each([
   });
   expect(judgeReplicas('the object', reports, expected)?.cause).toBe(cause);
 });
+
+test('names a key whose head is corrupt, and checks the other keys', async () => {
+  const fixture = await StoreFixture.create();
+  await fixture.put('a');
+  const list = fixture.registers.list.bind(fixture.registers);
+  const corruptHead = { name: `${BUCKET}/0`, size: 0, etag: '', modified: '' };
+  fixture.registers.list = async (request) => {
+    const page = await list(request);
+    const isListed = page.kind === 'page' && request.includesCorrupt === true;
+    return isListed ? { ...page, objects: [corruptHead, ...page.objects] } : page;
+  };
+  const findings = [{ key: '0', status: 'damaged', cause: 'record-invalid' }];
+  expect(await fsck(fixture)).toMatchObject({ versions: 2, findings });
+});

@@ -251,8 +251,17 @@ describe('with unreadable registers', () => {
     const [get, list] = [registers.get.bind(registers), registers.list.bind(registers)];
     const fails = ({ name }: { name: string }): boolean => retryCount < 2 && matches(name);
     registers.get = async (request) => (fails(request) ? { kind: 'unavailable', code, detail } : await get(request));
+    const update = registers.update.bind(registers);
+    registers.update = async (request) =>
+      fails(request) ? { kind: 'not-applied', code, detail: 'too few replicas replied' } : await update(request);
     registers.list = async (request) => {
       const page = await list(request);
+      if (page.kind === 'page' && request.includesCorrupt === true && code === 'DHT_ERR_DATA_LOST') {
+        const objects = page.objects.map(({ record, ...rest }) =>
+          fails(rest) || !record ? rest : { ...rest, record },
+        );
+        return { ...page, objects };
+      }
       const isFailed = request.records === 'all' && page.kind === 'page' && page.objects.some(fails);
       return isFailed ? { kind: 'failed', code, detail } : page;
     };
