@@ -1,6 +1,6 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import type { ListOutcome, ListRequest, ObjectService } from '../../common/domain/object-operation.ts';
+import type { ListedObject, ListOutcome, ListRequest, ObjectService } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 
 export interface NamedRecord {
@@ -28,13 +28,8 @@ export async function* scanRecords(
   registers: Pick<ObjectService, 'list'>,
   request: Pick<ListRequest, 'prefix' | 'from' | 'limit' | 'includesHidden'>,
 ): AsyncGenerator<NamedRecord, void> {
-  let cursor: string | null = null;
-  do {
-    // A page that reaches its deadline can be short or empty. Only a null cursor proves that nothing follows.
-    const page = await readPage(registers, { ...request, delimiter: null, cursor, records: 'all' });
-    for (const { name, record } of page.objects) if (record !== undefined) yield { name, record };
-    cursor = page.cursor;
-  } while (cursor !== null);
+  for await (const objects of scanPages(registers, request))
+    for (const { name, record } of objects) if (record !== undefined) yield { name, record };
 }
 
 /** Like `scanRecords`, but yields a null record for a corrupt register. Such a register may also be a tombstone. */
@@ -42,17 +37,19 @@ export async function* scanIncludingCorrupt(
   registers: Pick<ObjectService, 'list'>,
   prefix: string,
 ): AsyncGenerator<{ readonly name: string; readonly record: LiveRecord | null }, void> {
-  const request = {
-    prefix,
-    delimiter: null,
-    limit: MAX_LIST_PAGE_SIZE,
-    records: 'all',
-    includesCorrupt: true,
-  } as const;
+  for await (const objects of scanPages(registers, { prefix, limit: MAX_LIST_PAGE_SIZE, includesCorrupt: true }))
+    for (const { name, record = null } of objects) yield { name, record };
+}
+
+async function* scanPages(
+  registers: Pick<ObjectService, 'list'>,
+  request: Omit<ListRequest, 'delimiter' | 'cursor' | 'records'>,
+): AsyncGenerator<readonly ListedObject[], void> {
   let cursor: string | null = null;
   do {
-    const page = await readPage(registers, { ...request, cursor });
-    for (const { name, record = null } of page.objects) yield { name, record };
+    // A page that reaches its deadline can be short or empty. Only a null cursor proves that nothing follows.
+    const page = await readPage(registers, { ...request, delimiter: null, cursor, records: 'all' });
+    yield page.objects;
     cursor = page.cursor;
   } while (cursor !== null);
 }
