@@ -12,7 +12,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['a replaced value is not restored', '? [replaced, ...kept]', '? kept'],
   ]),
   ...createMutants('src/model/restore/key-reconciler.ts', MODEL_TESTS, [
-    ['old damage is deleted', "(!isRecent && origin !== 'salvage') ||", ''],
+    ['old damage is deleted', " || (!isRecent && origin !== 'salvage')", ''],
+    ['a corrupt row holds no reference', "if (table === 'version') this.#unknownReferences++;", ''],
+    ['a corrupt head prevents the recount', 'await this.#retainUploads(salvage);', ';'],
     ['missing parts go unnoticed', 'return missing.size === 0;', 'return true;'],
     ['references are not recounted', "row.state !== 'attached' || row.refs !== next.refs", "row.state === 'open'"],
     ['a paused run deletes new rows', 'if (!(await this.#key.isHeadUnchanged(snapshot)))', 'if (false)'],

@@ -3,12 +3,12 @@
  *
  * Everything is read first, and every write is conditional on what was read, so a run that was paused until clients
  * are served again changes nothing of theirs. The salvage rows are deleted last, so an interrupted run can be repeated.
+ * Corrupt registers are skipped one by one, because the references must be recounted regardless.
  * Source: protocol#snapshot-restore.
  */
 import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
-import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -24,7 +24,7 @@ import { decodeHead, decodeRow, decodeVersionRow, encodeHead, encodeRow } from '
 import { encodeUploadRow, encodeVersionRow } from '../records/record-codec.ts';
 import type { Head } from '../records/records.ts';
 import { formatRowName, toAliasRow, toVersionRow, type Table } from '../records/row-names.ts';
-import { scanRecords, type NamedRecord } from '../records/scan.ts';
+import { scanIncludingCorrupt, type NamedRecord } from '../records/scan.ts';
 import { NULL_VERSION_ID, parseSeq, toSeq } from '../records/seq.ts';
 import { getLiveRecord, hasImportedId, hasOwnBody, KeyRegisters } from '../transaction/key-registers.ts';
 import type { HeadSnapshot } from '../transaction/key-registers.ts';
@@ -54,6 +54,9 @@ const DELETE: RegisterChange = { kind: 'delete' };
 export class KeyReconciler {
   readonly #deps: KeyReconcilerDeps;
   readonly #key: KeyRegisters;
+  /** An upper bound on the versions that corruption hides from the recount. Each may use any upload of the key. */
+  #unknownReferences = 0;
+  #hasCorruption = false;
 
   /** @param name - The key's full name, "bucket/key". */
   constructor(deps: KeyReconcilerDeps, name: string) {
@@ -64,34 +67,45 @@ export class KeyReconciler {
   /** @throws DhtError if a register is unavailable or has changed. The caller should retry. */
   async run(): Promise<void> {
     const salvage = await Array.fromAsync(this.#scan('salvage'));
-    const snapshot = await this.#key.readHead();
-    // The migration has yet to convert a head without a value.
-    if (snapshot.found === null || snapshot.found.record.value !== undefined) await this.#reconcile(snapshot, salvage);
-    for (const { name, record } of salvage) await this.#replace(name, record.version, DELETE);
+    try {
+      const snapshot = await this.#key.readHead();
+      // The migration has yet to convert a head without a value.
+      if (snapshot.found === null || snapshot.found.record.value !== undefined)
+        await this.#reconcile(snapshot, salvage);
+    } catch (error) {
+      this.#skipCorruption(error);
+      await this.#retainUploads(salvage);
+    }
+    // A salvage row may be the only readable copy of a version.
+    if (this.#unknownReferences === 0)
+      for (const { name, record } of salvage) await this.#replace(name, record.version, DELETE);
+    if (this.#hasCorruption)
+      this.#deps.log.error('Skipped corrupt data of a key; run dht fsck', { key: this.#key.name });
+  }
+
+  /** Without the head, any version may still exist. */
+  async #retainUploads(salvage: readonly NamedRecord[]): Promise<void> {
+    this.#unknownReferences++;
+    const versions = [...(await this.#readRows()), ...(await this.#describeSalvage(salvage))];
+    await this.#recountAll(await Array.fromAsync(this.#scan('upload')), versions);
   }
 
   async #reconcile(snapshot: HeadSnapshot, salvage: readonly NamedRecord[]): Promise<void> {
     const { head, found } = snapshot;
     await this.#applyPending(snapshot, salvage);
+    const rows = await this.#readRows();
     const current = found && head.current && (await this.#describe('head', this.#key.name, found.record, head.current));
-    const rows: FoundVersion[] = [];
-    for await (const { name, record } of this.#scan('version'))
-      rows.push(await this.#describe('row', name, record, decodeVersionRow(record).version));
-    const salvaged: FoundVersion[] = [];
-    for (const { name, record } of salvage) {
-      const version = decodeHead(record).current;
-      if (version !== null) salvaged.push(await this.#describe('salvage', name, record, version));
-    }
+    const salvaged = await this.#describeSalvage(salvage);
     const uploads = await Array.fromAsync(this.#scan('upload'));
     if (!(await this.#key.isHeadUnchanged(snapshot))) throw new DhtError('DHT_ERR_CONFLICT', 'a key has changed');
 
     const kept = await this.#archive(selectVersions({ current, nullSeq: head.nullSeq, rows, salvaged }), salvaged);
     await this.#rewriteHead(snapshot, kept[0] ?? null);
     const keptSeqs = new Set(kept.map(({ seq }) => seq));
-    for (const row of rows) if (!keptSeqs.has(row.seq)) await this.#replace(row.name, row.recordVersion, DELETE);
-    const users = Map.groupBy(kept, ({ upload }) => upload?.uploadId);
-    for (const upload of uploads) await this.#recount(upload, users.get(findRowUpload(upload.name)?.id) ?? []);
-    await this.#recheckUploadRows();
+    for (const { seq, name, recordVersion } of rows)
+      if (!keptSeqs.has(seq) && !(await this.#replace(name, recordVersion, DELETE))) this.#unknownReferences++;
+    await this.#recountAll(uploads, kept);
+    if (this.#unknownReferences === 0) await this.#recheckUploadRows();
     for (const { id, isComplete } of current === null ? rows : [current, ...rows])
       if (!isComplete)
         this.#deps.log.warn('Dropped a multipart object that was completed after the first snapshot', {
@@ -102,10 +116,32 @@ export class KeyReconciler {
 
   /** The operation history proves which of the salvaged heads were chosen. */
   async #applyPending(snapshot: HeadSnapshot, salvage: readonly NamedRecord[]): Promise<void> {
-    await this.#key.applyPending(snapshot);
-    for (const { record } of salvage)
-      if (snapshot.found?.record.ops.some(({ version }) => equalBallots(version, record.version)) === true)
-        await this.#key.applyChanges(decodeHead(record).pending, record.version);
+    if (snapshot.found === null) return;
+    const merged = snapshot.found.record;
+    const chosen = salvage.filter(({ record }) =>
+      merged.ops.some(({ version }) => equalBallots(version, record.version)),
+    );
+    for (const head of [merged, ...chosen.map(({ record }) => record)])
+      for (const change of decodeHead(head).pending)
+        await this.#tryWrite([formatRowName(this.#key.name, change.row)], () =>
+          this.#key.applyChanges([change], head.version),
+        );
+  }
+
+  async #readRows(): Promise<FoundVersion[]> {
+    const rows: FoundVersion[] = [];
+    for await (const { name, record } of this.#scan('version'))
+      rows.push(await this.#describe('row', name, record, decodeVersionRow(record).version));
+    return rows;
+  }
+
+  async #describeSalvage(salvage: readonly NamedRecord[]): Promise<FoundVersion[]> {
+    const salvaged: FoundVersion[] = [];
+    for (const { name, record } of salvage) {
+      const version = decodeHead(record).current;
+      if (version !== null) salvaged.push(await this.#describe('salvage', name, record, version));
+    }
+    return salvaged;
   }
 
   async #describe(
@@ -121,18 +157,19 @@ export class KeyReconciler {
       this.#deps.restore,
     );
     // An older version that lacks data was damaged before the snapshots, and is left to `dht fsck`.
-    const isComplete = upload === null || (!isRecent && origin !== 'salvage') || (await this.#hasAllParts(upload));
+    const isTrusted = upload === null || (!isRecent && origin !== 'salvage');
+    // The version that would replace the head may be in a corrupt row.
+    const isComplete =
+      isTrusted ||
+      (origin === 'head' && this.#unknownReferences > 0) ||
+      (await this.#hasAllParts(upload).catch((error: unknown) => this.#skipCorruption(error))) !== false;
     return { seq, prev, id, modifiedMs, isRecent, isComplete, origin, name, recordVersion: record.version, upload };
   }
 
   async #hasAllParts({ uploadId, manifestId }: MultipartData): Promise<boolean> {
     const rows = new UploadRegisters(this.#deps.registers, { name: this.#key.name, id: uploadId });
     if ((await rows.readRow()) === null) return false;
-    const manifest = await this.#deps.uploadData.readManifest(rows.upload, manifestId).catch((error: unknown) => {
-      if (!isCorruption(error)) throw error;
-      this.#deps.log.error('Cannot verify an object with a corrupt manifest; run dht fsck', { key: this.#key.name });
-      return { parts: [] };
-    });
+    const manifest = await this.#deps.uploadData.readManifest(rows.upload, manifestId);
     if (manifest === null) return false;
     const parts = manifest.parts.filter(({ register }) => register === undefined);
     const missing = new Set(parts.map((part) => formatPartName(rows.upload, part)));
@@ -147,10 +184,18 @@ export class KeyReconciler {
       const isCurrent = found.origin === 'head' || (found === versions[0] && found.id === NULL_VERSION_ID);
       let exists = true;
       // Even an existing row can be outdated, because a promoted version keeps its row while its protection changes.
-      for (const copy of salvaged) if (!isCurrent && copy.seq === found.seq) exists = await this.#writeRow(copy);
+      for (const copy of salvaged) if (!isCurrent && copy.seq === found.seq) exists = await this.#tryWriteRow(copy);
       if (exists) kept.push(found);
     }
     return kept;
+  }
+
+  /** Returns false only if the row is known to have a tombstone. */
+  async #tryWriteRow(found: FoundVersion): Promise<boolean> {
+    const names = [toVersionRow(found.seq), toAliasRow(found.id)].map((row) => formatRowName(this.#key.name, row));
+    let exists = true;
+    if (!(await this.#tryWrite(names, async () => (exists = await this.#writeRow(found))))) this.#unknownReferences++;
+    return exists;
   }
 
   /** Returns false if the row has a tombstone. */
@@ -174,11 +219,18 @@ export class KeyReconciler {
     const { found } = snapshot;
     const head = { ...snapshot.head, pending: [] };
     if (found === null) return;
-    if (head.current === null || next?.origin === 'head') {
+    const isKept = head.current === null || next?.origin === 'head';
+    const copy =
+      isKept || next === null
+        ? undefined
+        : await this.#copy(next, this.#key.name).catch((error: unknown) => this.#skipCorruption(error));
+    // If the previous version is corrupt, the incomplete one stays current.
+    if (copy === null) this.#unknownReferences++;
+    if (isKept || copy === null) {
       if (snapshot.head.pending.length > 0) await this.#key.replaceHead(snapshot, head);
       return;
     }
-    const { version: current = null, body = null } = next === null ? {} : await this.#copy(next, this.#key.name);
+    const { version: current = null, body = null } = copy ?? {};
     const rolledBack: Head = {
       ...head,
       current,
@@ -202,24 +254,32 @@ export class KeyReconciler {
     return { version, body: hasOwnBody(version) ? await this.#key.copyBody(source.name, found, name) : null };
   }
 
+  async #recountAll(uploads: readonly NamedRecord[], versions: readonly FoundVersion[]): Promise<void> {
+    const users = Map.groupBy(versions, ({ upload }) => upload?.uploadId);
+    for (const upload of uploads) await this.#recount(upload, users.get(findRowUpload(upload.name)?.id) ?? []);
+  }
+
   /** The stamp stays, because every later commit has a higher epoch. */
   async #recount({ name, record }: NamedRecord, users: readonly FoundVersion[]): Promise<void> {
     const row = decodeRow<StoredUpload>(record);
     const oldest = users.at(-1);
     const entryName = formatUploadName({ name: this.#key.name, id: findRowUpload(name)?.id ?? '' }, 'upload-entry');
+    const refs = users.length + this.#unknownReferences;
     if (oldest?.upload) {
       const { seq, id, prev, modifiedMs, upload } = oldest;
       const completion = row.completion ?? { seq, id, prev, modifiedMs };
       const next = {
         ...row,
         state: 'attached',
-        refs: users.length,
+        refs,
         manifestId: upload.manifestId,
         completion,
       } as const;
       if (row.state !== 'attached' || row.refs !== next.refs)
         await this.#replace(name, record.version, encodeUploadRow(next));
-    } else if (row.state === 'attached')
+    } else if (refs > 0 && row.manifestId !== null)
+      await this.#replace(name, record.version, encodeUploadRow({ ...row, state: 'attached', refs }));
+    else if (row.state === 'attached')
       await this.#replace(name, record.version, encodeUploadRow({ ...row, state: 'garbage', refs: 0 }));
     else if (row.state === 'open' && row.parameters !== null)
       // The entry's deletion can outlive the commit that closed the upload.
@@ -239,26 +299,60 @@ export class KeyReconciler {
     }
   }
 
-  /** @param expected - The version that the register must have, or null if it must have no live record. */
-  async #replace(name: string, expected: Ballot | null, next: RegisterChange, body?: StagedBody | null): Promise<void> {
-    const outcome = await this.#deps.registers.update({
-      ...{ name, opId: null, isIdempotent: true, freesSpace: true, body: body ?? null },
-      change: (state) => {
-        const version = getLiveRecord(state)?.version ?? null;
-        return (version && expected ? equalBallots(version, expected) : version === expected) ? next : KEEP;
-      },
+  /**
+   * @param expected - The version that the register must have, or null if it must have no live record.
+   * @returns False if the register is corrupt.
+   */
+  #replace(name: string, expected: Ballot | null, next: RegisterChange, body?: StagedBody | null): Promise<boolean> {
+    const change = (state: RegisterState): RegisterChange => {
+      const version = getLiveRecord(state)?.version ?? null;
+      return (version && expected ? equalBallots(version, expected) : version === expected) ? next : KEEP;
+    };
+    return this.#tryWrite([name], async () => {
+      const request = { name, change, opId: null, isIdempotent: true, freesSpace: true, body: body ?? null };
+      const outcome = await this.#deps.registers.update(request);
+      if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
     });
-    if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
   }
 
-  #scan(table: Table): AsyncGenerator<NamedRecord, void> {
+  /** Returns false if corruption prevents the write. Only a read tells that from an outage, so it reads `names`. */
+  async #tryWrite(names: readonly string[], write: () => Promise<unknown>): Promise<boolean> {
+    try {
+      await write();
+      return true;
+    } catch (error) {
+      const reads = names.map((name) =>
+        this.#deps.registers.get({ name, consistency: 'linearizable', wantBody: false }),
+      );
+      const isLost = (await Promise.all(reads)).some((read) => 'code' in read && read.code === 'DHT_ERR_DATA_LOST');
+      if (!isLost && !isCorruption(error)) throw error;
+      this.#hasCorruption = true;
+      return false;
+    }
+  }
+
+  /** Rethrows any other error. */
+  #skipCorruption(error: unknown): null {
+    if (!isCorruption(error)) throw error;
+    this.#hasCorruption = true;
+    return null;
+  }
+
+  /** Yields the readable rows. */
+  async *#scan(table: Table): AsyncGenerator<NamedRecord, void> {
     const prefix = formatRowName(this.#key.name, { table, id: '' });
-    return scanRecords(this.#deps.registers, { prefix, limit: MAX_LIST_PAGE_SIZE });
+    for await (const { name, record } of scanIncludingCorrupt(this.#deps.registers, prefix)) {
+      if (record !== null) yield { name, record };
+      else {
+        this.#hasCorruption = true;
+        if (table === 'version') this.#unknownReferences++;
+      }
+    }
   }
 }
 
 /**
- * Whether data is unreadable on every replica, so that a retry cannot succeed. No client writes during a restore, so a
+ * Whether data is corrupt on so many replicas that a retry cannot succeed. No client writes during a restore, so a
  * body that disappears during a read is corrupt too.
  */
 export function isCorruption(error: unknown): error is DhtError {

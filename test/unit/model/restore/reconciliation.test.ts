@@ -253,7 +253,9 @@ describe('with unreadable registers', () => {
     registers.get = async (request) => (fails(request) ? { kind: 'unavailable', code, detail } : await get(request));
     const update = registers.update.bind(registers);
     registers.update = async (request) =>
-      fails(request) ? { kind: 'not-applied', code, detail: 'too few replicas replied' } : await update(request);
+      fails(request)
+        ? { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas replied' }
+        : await update(request);
     registers.list = async (request) => {
       const page = await list(request);
       if (page.kind === 'page' && request.includesCorrupt === true && code === 'DHT_ERR_DATA_LOST') {
@@ -284,6 +286,60 @@ describe('with unreadable registers', () => {
     await run();
     expect({ retryCount, errors }).toMatchObject({ retryCount: 0, errors: [fields] });
     for (const [name, entry] of before) expect(fixture.registers.entries.get(name)).toEqual(entry);
+  });
+
+  const isIn = (table: Table) => (name: string) => parseRowName(name)?.table === table;
+  const salvage = (snapshot: Snapshot): unknown =>
+    fixture.registers.entries.set(formatSalvageName(AUTHZ.name, '0'), assertDefined(snapshot.get(AUTHZ.name), 'head'));
+
+  /** Runs with the matching registers corrupt, and then collects garbage with all of them readable. */
+  async function runAndCollect(matches: (name: string) => boolean): Promise<void> {
+    failReads(matches, 'DHT_ERR_DATA_LOST');
+    await run();
+    expect([retryCount, errors[0]]).toEqual([0, { key: AUTHZ.name }]);
+    retryCount = Infinity;
+    await collectAll(fixture);
+  }
+
+  test.each([
+    ['a salvage row', isIn('salvage')],
+    ['the version rows', isIn('version')],
+    ['the head', (name: string) => name === AUTHZ.name],
+  ])('keeps the parts of versions whose deletion is lost, despite corruption of %s', async (_name, matches) => {
+    const ids = [await findCurrentId(), await putMultipart('current')];
+    const early = takeSnapshot();
+    for (const id of ids) await fixture.deleteVersion(id);
+    rollBack(early, 'head', 'version');
+    salvage(early);
+    await runAndCollect(matches);
+    expect(await fixture.listVersionBodies()).toEqual(['current', 'parts']);
+  });
+
+  test('counts a corrupt version row as a reference to a shared upload', async () => {
+    const early = takeSnapshot();
+    const copyId = await copyInPlace();
+    rollBack(early, 'upload');
+    salvage(takeSnapshot());
+    await runAndCollect(isIn('version'));
+    await fixture.deleteVersion(copyId);
+    await collectAll(fixture);
+    expect(await fixture.listVersionBodies()).toEqual(['parts']);
+  });
+
+  test('finishes, and keeps the salvaged head, if the row that it needs is corrupt', async () => {
+    const early = takeSnapshot();
+    await fixture.put('new');
+    salvage(early);
+    await runAndCollect(isIn('version'));
+    expect(listRows(fixture, 'salvage')).toHaveLength(1);
+  });
+
+  test('does not roll an incomplete version back past a corrupt one', async () => {
+    const early = takeSnapshot();
+    const id = await putMultipart('incomplete');
+    rollBack(early, 'part');
+    await runAndCollect(isIn('version'));
+    expect(await findCurrentId()).toBe(id);
   });
 
   test.each([
