@@ -157,7 +157,7 @@ export const ERRORS = {
   DHT_ERR_DATA_LOST: {
     status: 503,
     retryable: false,
-    title: 'The data is missing or corrupt on every replica',
+    title: 'The data is missing or corrupt on too many replicas',
     remedy: 'Run dht fsck, then restore the damaged objects from a backup or delete them.',
   },
   DHT_ERR_BODY_GONE: {
