@@ -180,32 +180,37 @@ export class KeyReconciler {
   /** Gives the salvaged noncurrent versions their rows. Returns the versions without those that were deleted. */
   async #archive(versions: readonly FoundVersion[], salvaged: readonly FoundVersion[]): Promise<FoundVersion[]> {
     const kept: FoundVersion[] = [];
-    for (const found of versions) {
+    for (const [i, found] of versions.entries()) {
       const isCurrent = found.origin === 'head' || (found === versions[0] && found.id === NULL_VERSION_ID);
       let exists = true;
       // Even an existing row can be outdated, because a promoted version keeps its row while its protection changes.
-      for (const copy of salvaged) if (!isCurrent && copy.seq === found.seq) exists = await this.#tryWriteRow(copy);
+      for (const copy of salvaged)
+        if (!isCurrent && copy.seq === found.seq) exists = await this.#tryWriteRow(copy, versions[i - 1]);
       if (exists) kept.push(found);
     }
     return kept;
   }
 
-  /** Returns false only if the row is known to have a tombstone. */
-  async #tryWriteRow(found: FoundVersion): Promise<boolean> {
+  /** Returns false only if the row is known to have been deleted. */
+  async #tryWriteRow(found: FoundVersion, newer: FoundVersion | undefined): Promise<boolean> {
     const names = [toVersionRow(found.seq), toAliasRow(found.id)].map((row) => formatRowName(this.#key.name, row));
     let exists = true;
-    if (!(await this.#tryWrite(names, async () => (exists = await this.#writeRow(found))))) this.#unknownReferences++;
+    const write = async (): Promise<boolean> => (exists = await this.#writeRow(found, newer));
+    if (!(await this.#tryWrite(names, write))) this.#unknownReferences++;
     return exists;
   }
 
-  /** Returns false if the row has a tombstone. */
-  async #writeRow(found: FoundVersion): Promise<boolean> {
+  /** Returns false if the row has a tombstone, or if the version was replaced so long ago that one was purged. */
+  async #writeRow(found: FoundVersion, newer: FoundVersion | undefined): Promise<boolean> {
     const row = toVersionRow(found.seq);
     const stamp = toSeq(found.recordVersion);
     const { version, body } = await this.#copy(found, formatRowName(this.#key.name, row));
     const write = encodeVersionRow({ stamp, version }, body === null ? 'none' : 'staged');
-    const change = ({ record }: RegisterState): RegisterChange =>
-      record === null || (record.kind === 'object' && decodeVersionRow(record).stamp < stamp) ? write : KEEP;
+    const replacedBy = newer?.prev === found.seq ? newer.seq : (newer?.prev ?? null);
+    const change = ({ record, watermark }: RegisterState): RegisterChange => {
+      if (record === null) return replacedBy !== null && toSeq(watermark) > replacedBy ? KEEP : write;
+      return record.kind === 'object' && decodeVersionRow(record).stamp < stamp ? write : KEEP;
+    };
     await this.#key.updateRow(row, change, { body });
     if ((await this.#key.readRow(row)) === null) return false;
     const alias = encodeRow({ stamp, seq: version.seq });

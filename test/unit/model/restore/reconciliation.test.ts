@@ -100,6 +100,24 @@ describe('in a versioned bucket', () => {
     expect(await fixture.listVersionBodies()).toEqual(['kept']);
   });
 
+  test.each([
+    ['does not bring back a version whose tombstone was purged', true, ['new']],
+    ['restores a version that was replaced after the last purge', false, ['new', 'old']],
+  ])('the head of a previous replica %s', async (_name, isDeleted, expected) => {
+    const first = await fixture.put('purged');
+    const id = await fixture.put('old');
+    await fixture.deleteVersion(first);
+    fixture.registers.purgeTombstones();
+    const stale = takeSnapshot();
+    await fixture.put('new');
+    if (isDeleted) await fixture.deleteVersion(id);
+    else rollBack(stale, 'version');
+    fixture.registers.purgeTombstones();
+    // A volume that has long been down makes every later write recent.
+    await reconcile([stale]);
+    expect(await fixture.listVersionBodies()).toEqual(expected);
+  });
+
   test('deletes the row of a version that the head has dropped', async () => {
     await fixture.put('kept');
     const id = await fixture.put('deleted');
