@@ -155,7 +155,7 @@ describe('an old volume does not bring deleted objects back', () => {
   test.each(['started', 'gone'])('of a removed node that a failed member still lists, and that is %s', (volume) =>
     runInZones('aaaabc', async (scenario, nodes) => {
       // The failed member must not inherit the removed node's ranges, which would prevent the purge.
-      const [removed, , down] = nodes as [SimNode, SimNode, SimNode];
+      const [removed, down] = nodes as [SimNode, SimNode];
       const members = nodes.slice(1);
       const up = members.filter((node) => node !== down) as [SimNode, ...SimNode[]];
       for (const node of [removed, down]) node.crash();
