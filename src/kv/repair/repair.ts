@@ -68,6 +68,8 @@ export interface RepairDeps {
   readonly onCleanupDone: () => void;
   /** Whether this node has yet to restore the system records after a recovery. */
   readonly isRestorePending: () => boolean;
+  /** Whether a restore from snapshots is unfinished. */
+  readonly isRestoring: () => boolean;
 }
 
 export interface RepairOptions {
@@ -106,7 +108,7 @@ export class Repair {
   #hintLostAt: MonotonicMs | null = null;
 
   constructor(deps: RepairDeps, options: RepairOptions) {
-    const { clock, log, random, caller, store, views, transfers, onCaughtUp, isRestorePending } = deps;
+    const { clock, log, random, caller, store, views, transfers, onCaughtUp, isRestorePending, isRestoring } = deps;
     const metrics = new RepairMetrics(deps.meter, clock.wallNow());
     const {
       transferTimeoutMs: callTimeoutMs,
@@ -158,7 +160,7 @@ export class Repair {
       { ...pageOptions, retryMs, maxWriteBacksPerPass: options.maxWriteBacksPerPass },
     );
     this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
-    this.#tombstoneGc = new TombstoneGc(syncDeps, { ...options.tombstoneGc, callTimeoutMs });
+    this.#tombstoneGc = new TombstoneGc({ ...syncDeps, isRestoring }, { ...options.tombstoneGc, callTimeoutMs });
     this.#source = new RepairSource(
       {
         ...syncDeps,

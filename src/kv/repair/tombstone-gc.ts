@@ -31,6 +31,8 @@ export interface TombstoneGcDeps {
   readonly rules: Rules;
   readonly sleeper: Sleeper;
   readonly writeBack: (name: string, above: Ballot) => Promise<boolean>;
+  /** A snapshot restore infers deletions from the watermarks, so they must not rise until it is complete. */
+  readonly isRestoring: () => boolean;
 }
 
 export interface TombstoneGcOptions {
@@ -75,7 +77,7 @@ export class TombstoneGc {
     for (;;) {
       await sleeper.wait(this.#options.passDurationMs);
       if (sleeper.isStopped) return;
-      if (store.totals().tombstones > 0) await this.#runPass();
+      if (store.totals().tombstones > 0 && !this.#deps.isRestoring()) await this.#runPass();
     }
   }
 

@@ -74,11 +74,12 @@ export function buildCore(
     member.driver.dispatch({ kind: 'caught-up', epoch, rangeEnds });
   };
   const isRestorePending = (): boolean => getSystemRecords().isRestorePending();
+  const isRestoring = (): boolean => deps.isRestoring?.() === true;
   const repair: Repair = new Repair(
-    { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp, isRestorePending },
+    { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp, isRestorePending, isRestoring },
     tuning,
   );
-  const isInMaintenance = (): boolean => store.legacyFormat !== null || deps.isRestoring?.() === true;
+  const isInMaintenance = (): boolean => store.legacyFormat !== null || isRestoring();
   const router = new RequestRouter({
     member,
     getActivity: deps.getActivity,

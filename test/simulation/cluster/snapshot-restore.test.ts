@@ -53,6 +53,11 @@ async function backUp({ sim }: Scenario, nodes: readonly SimNode[]): Promise<Map
   return snapshots;
 }
 
+function createFastPurgeScenario(): Scenario {
+  const timing = { ageMs: 500, minSinceAcceptMs: 100, staggerMs: 500, passDurationMs: 300, stepMs: 5 };
+  return new Scenario(ALL_RULES, { tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...timing } });
+}
+
 async function waitUntil(sim: Scenario['sim'], condition: () => boolean): Promise<void> {
   expect(await sim.waitUntil(condition, 60_000, 50)).toBe(true);
 }
@@ -121,13 +126,33 @@ test.each([
   }),
 );
 
+// The reconciliation takes a watermark above a version's successor as proof that the version was deleted.
+test('purges no tombstone until the reconciliation is complete', () =>
+  runOnNodes(
+    3,
+    async (scenario, nodes) => {
+      const [first] = nodes as [SimNode];
+      const countTombstones = (): number => getNode(first).store.totals().tombstones;
+      for (const name of OLD_KEYS) await put(first, name);
+      await scenario.put(first, 'deleted', 'deleted');
+      await scenario.remove(first, 'deleted');
+      for (const node of nodes) node.restoreBackup(node.disk.takeSnapshot(), RESTORE);
+      for (const node of nodes) node.start();
+      await waitUntil(scenario.sim, () => nodes.every((node) => node.instance()?.status().state === 'serving'));
+      await scenario.sleep(5_000);
+      expect(countTombstones()).toBe(1);
+      await finishRestore(scenario, nodes);
+      await waitUntil(scenario.sim, () => countTombstones() === 0);
+    },
+    createFastPurgeScenario(),
+  ));
+
 describe('an old volume does not bring deleted objects back', () => {
   const DELETED = Array.from({ length: 40 }, (_, i) => `deleted ${i}`);
 
   /** Each letter is a node's zone. Nodes in the same zone share no token range, so they can be down together. */
   function runInZones(zones: string, steps: (scenario: Scenario, nodes: readonly SimNode[]) => Promise<void>) {
-    const timing = { ageMs: 500, minSinceAcceptMs: 100, staggerMs: 500, passDurationMs: 300, stepMs: 5 };
-    const scenario = new Scenario(ALL_RULES, { tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...timing } });
+    const scenario = createFastPurgeScenario();
     for (const [i, zone] of zones.split('').entries()) scenario.locations.set(`node:${i + 1}`, { zone, machine: '' });
     const fillAndRun = async (_: Scenario, nodes: readonly SimNode[]): Promise<void> => {
       for (const name of OLD_KEYS) await put(nodes[0], name);
