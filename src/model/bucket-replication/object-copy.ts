@@ -80,6 +80,8 @@ export function isAheadOfSource(copy: TargetHeaders, bucket: Bucket, revision: s
   const written = { ...ballot, ...parseSeq(seq) };
   // A restore can continue in a lower epoch than the lost writes had. Its own writes are still later by the clock.
   if (isOwn && seq > toSeq(ballot)) return written.hlc >= ballot.hlc;
+  // Unless the bucket has been restored, no other cluster has its ID, and ballots give the order despite any skew.
+  if (isOwn && bucket.isReplicationHeld === undefined) return false;
   // Only the clock orders the writes of two clusters. Within one, a new epoch can set a key's clock back by the skew.
   const marginMs = isOwn ? MAX_HLC_SKEW_MS : 0;
   const writtenMs = getBallotWallMs(written);

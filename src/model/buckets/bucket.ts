@@ -86,7 +86,10 @@ export interface BucketSettings {
   readonly subscriptions: readonly Subscription[];
   /** Absent or null if the bucket is not replicated. */
   readonly replication?: ReplicationConfig | null;
-  /** Set by a snapshot restore or an import. Until the resume, changes wait and no lifecycle rule applies. */
+  /**
+   * Set by a snapshot restore or an import. Until the resume, changes wait and no lifecycle rule applies. False after
+   * the resume, and absent only if the bucket was never held.
+   */
   readonly isReplicationHeld?: boolean;
 }
 
