@@ -158,7 +158,9 @@ export const ERRORS = {
     status: 503,
     retryable: false,
     title: 'The data is missing or corrupt on too many replicas',
-    remedy: 'Run dht fsck, then restore the damaged objects from a backup or delete them.',
+    remedy:
+      'Run dht fsck, then upload the damaged objects again from a backup. If a record is corrupt on a majority ' +
+      'of its replicas, its key cannot be written or deleted; use another key.',
   },
   DHT_ERR_BODY_GONE: {
     status: 503,
