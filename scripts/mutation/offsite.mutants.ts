@@ -21,8 +21,12 @@ export const MUTANTS: readonly Mutant[] = [
     ['rules are not held', 'config === null', 'true'],
   ]),
   ...createMutants('src/model/bucket-replication/bucket-replication.ts', TESTS, [
-    ['an imported bucket is not held', 'isReplicationHeld: true', 'isReplicationHeld: false'],
+    ['an imported bucket is not held', 'replication), isReplicationHeld: true', 'replication)'],
+    ['a new configuration ends the hold', '...hold, ', ''],
     ['a resume skips the destination check', 'await this.#checkConfig(bucket, bucket.replication);', ';'],
+  ]),
+  ...createMutants('src/model/buckets/bucket.ts', TESTS, [
+    ['a recovery sets no hold', '(bucket.recoveryEpoch ?? 0) !== recoveryEpoch', 'false'],
   ]),
   ...createMutants('src/model/identity/keyring.ts', TESTS, [
     ['any master key replaces a lost one', 'fits && this.isConfigured', 'true'],

@@ -25,6 +25,8 @@ export interface ObjectModelDeps extends JobsEnvironment {
   readonly log: Log;
   /** Whether this is the only node in the cluster. Defaults to true. */
   readonly isSingleNode?: () => boolean;
+  /** See `BucketsDeps`. Defaults to 0. */
+  readonly getRecoveryEpoch?: () => number;
 }
 
 export class ObjectModel {
@@ -42,12 +44,13 @@ export class ObjectModel {
   readonly fsckResults: FsckResultStore;
 
   constructor(deps: ObjectModelDeps, options: JobsOptions) {
-    const { isSingleNode = () => true } = deps;
+    const { isSingleNode = () => true, getRecoveryEpoch = () => 0 } = deps;
     const documents = new Documents(deps.registers);
     const buckets = new Buckets({
       ...deps,
       documents,
       isSingleNode,
+      getRecoveryEpoch,
       flushOutbox: (bucket) => this.jobs.flushOutbox(bucket),
     });
     const quotas = new Quotas(deps);

@@ -21,8 +21,6 @@ import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { deriveKey, wrap } from '../../src/model/identity/key-wrapping.ts';
 import { Keyring } from '../../src/model/identity/keyring.ts';
-import { reconcileSnapshots } from '../../src/model/restore/reconciliation.ts';
-import { holdReplication } from '../../src/model/restore/replication-hold.ts';
 import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
@@ -85,6 +83,10 @@ async function importFile(file: ConfigFileJson, dryRun = false): Promise<string[
 
 async function put(gateway: S3Gateway, path: string, body: string | Buffer = '', headers = {}): Promise<void> {
   expect(await gateway.send('PUT', path, { body, headers })).toMatchObject({ status: 200 });
+}
+
+function recover(epoch: number): void {
+  jest.spyOn(old.store.buckets, 'getRecoveryEpoch').mockReturnValue(epoch);
 }
 
 async function replicate(gateway: S3Gateway): Promise<void> {
@@ -490,13 +492,11 @@ test('a verification reports a copy that the target serves but does not list, as
   expect(await verifyDeep(old)).toEqual(['unlisted a/b', 'unlisted a/c/d']);
 });
 
-test('a restore from snapshots holds replication, reports the hold, and loses no change', async () => {
+test('a recovery or snapshot restore holds replication, reports the hold, and loses no change', async () => {
   for (const key of ['deleted', 'overwritten']) await put(old, `/data/${key}`, 'backup');
   await replicate(old);
-  const deps = { registers: old.registers, restore: { epoch: 2, atMs: 0 }, clock: new NodeClock(), log: silentLog };
-  const reconcile = (): Promise<void> =>
-    reconcileSnapshots({ ...deps, isResponsible: () => true, onProgress: () => undefined });
-  await reconcile();
+  recover(2);
+  expect(await createHoldCheck(old.store, new NodeClock())()).toHaveLength(1);
   const recordProblem = jest.spyOn(ReplicationMetrics.prototype, 'recordProblem');
   await old.replication.resync.runIfDue('data');
   expect(recordProblem).toHaveBeenCalledWith('failed', 'data', expect.stringContaining('is held'));
@@ -511,11 +511,28 @@ test('a restore from snapshots holds replication, reports the hold, and loses no
   expect(await call(old, 'buckets/data/replication/verify')).toMatchObject({ isHeld: true });
 
   await post(old, 'buckets/data/replication/resume');
-  // A node that restarts with the same restore ID must not hold it again.
-  await reconcile();
   await replicate(old);
   expect(await verifyDeep(old)).toEqual([]);
   expect((await target.send('GET', '/copy/deleted')).status).toBe(404);
+  recover(3);
+  expect(await call(old, 'buckets/data/replication/verify')).toMatchObject({ isHeld: true });
+});
+
+test('a delivery whose read waited for a recovery leaves the copy alone', async () => {
+  await put(old, '/data/a', 'backup');
+  await replicate(old);
+  await old.send('DELETE', '/data/a');
+  const find = old.store.reader.find.bind(old.store.reader);
+  jest.spyOn(old.store.reader, 'find').mockImplementation((...args) => find(...args).finally(() => recover(2)));
+  expect(await old.store.jobs.runDueWork()).toBe(1);
+  expect((await target.send('GET', '/copy/a')).text).toBe('backup');
+});
+
+test('replication that is first configured after a recovery is not held', async () => {
+  await old.send('DELETE', '/data?replication');
+  recover(2);
+  await put(old, '/data?replication', REPLICATION);
+  expect(await call(old, 'buckets/data/replication/verify')).toMatchObject({ isHeld: false });
 });
 
 test('the status warns about a hold until the resume, also without a quorum or a configuration', async () => {
@@ -535,7 +552,7 @@ test('the status warns about a hold until the resume, also without a quorum or a
 
 test('a hold outlasts the replication configuration, and can be ended without one', async () => {
   await put(old, '/data?replication', REPLICATION);
-  await holdReplication(new Documents(old.registers), silentLog);
+  recover(2);
   await old.send('DELETE', '/data?replication');
   expect(await old.store.buckets.findUncached('data')).toMatchObject({ replication: null, isReplicationHeld: true });
   await old.replication.resume('data');

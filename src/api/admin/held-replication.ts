@@ -26,8 +26,8 @@ export function createHoldCheck(store: ObjectModel, clock: Clock): () => Promise
 async function listHeldBuckets({ documents, buckets }: ObjectModel): Promise<string[]> {
   const names: string[] = [];
   // Every replicated or held bucket has a resync record, so the others need not be read.
-  await buckets.scan(await documents.listNames(RESYNC_PREFIX), ({ name, isReplicationHeld }) => {
-    if (isReplicationHeld) names.push(name);
+  await buckets.scan(await documents.listNames(RESYNC_PREFIX), (bucket) => {
+    if (buckets.isReplicationHeld(bucket)) names.push(bucket.name);
   });
   return names;
 }

@@ -103,6 +103,7 @@ export function createGatewayServices(
       meter,
       localReplica,
       isSingleNode,
+      getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
       ciphers,
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },

@@ -94,6 +94,12 @@ async function recover(context: CommandContext, { fsck, wait, ...accepted }: Rec
   const body = { acceptDataLoss: false, ...accepted };
   const ring = await new NodeClient(context).postAdmin(statusSchema, '/v1/ring/recover', body);
   if (!fsck || !context.flags.json) printResult(context, ring, ['Recovery complete.', '', ...formatStatus(ring)]);
+  printNotice(
+    context.deps.terminal,
+    'replication and lifecycle rules of replicated buckets are now held, because their targets may have newer ' +
+      'copies; "dht status" names them. For each, run "dht replication verify BUCKET", copy back what was lost, ' +
+      'and then run "dht replication resume BUCKET".',
+  );
   if (!fsck) return;
   await runFsck(context, { prefix: '', isDeep: false, parent: ring, waitSeconds: wait }).catch((error: unknown) => {
     if (!(error instanceof ReportedFailure)) throw error;

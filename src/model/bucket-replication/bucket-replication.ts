@@ -103,7 +103,7 @@ export class BucketReplication {
   async configure(bucket: Bucket, config: ReplicationConfig): Promise<void> {
     await this.#checkConfig(bucket, config);
     await this.resync.register(bucket.name);
-    await this.#deps.store.buckets.update(bucket, (current) => toSettings(current, config));
+    await this.#deps.store.buckets.update(bucket, (current) => this.#reconfigure(current, config));
     void this.resync.runIfDue(bucket.name);
   }
 
@@ -123,7 +123,7 @@ export class BucketReplication {
 
   /** Removes the configuration and discards undelivered changes. The target keeps what it has, and a hold stays. */
   unconfigure(bucket: Bucket): Promise<void> {
-    return this.#deps.store.buckets.update(bucket, (current) => toSettings(current, null));
+    return this.#deps.store.buckets.update(bucket, (current) => this.#reconfigure(current, null));
   }
 
   /** Returns the names of the buckets whose rules refer to each target. */
@@ -175,7 +175,7 @@ export class BucketReplication {
     const page = await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(
       rethrowReadError,
     );
-    return { ...page, isHeld: bucket.isReplicationHeld === true };
+    return { ...page, isHeld: this.#deps.store.buckets.isReplicationHeld(bucket) };
   }
 
   /**
@@ -196,21 +196,31 @@ export class BucketReplication {
   }
 
   /**
-   * Ends the hold that an import or a snapshot restore has set. Idempotent.
+   * Ends the hold that follows an import, a recovery or a snapshot restore. Idempotent.
    *
    * @throws DhtError DHT_ERR_NOT_FOUND, or ModelError as `configure` does.
    */
   async resume(name: string): Promise<void> {
+    const { buckets } = this.#deps.store;
+    // Read first, so that a recovery during this call holds the bucket again.
+    const recoveryEpoch = buckets.getRecoveryEpoch();
     const bucket = await this.#getBucket(name);
-    if (!bucket.isReplicationHeld) {
+    if (!buckets.isReplicationHeld(bucket)) {
       if (isReplicated(bucket)) return;
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no replication rules.`);
     }
     // The rules were checked by another cluster, and the target has changed since their last comparison.
     if (isReplicated(bucket)) await this.#checkConfig(bucket, bucket.replication);
     await this.resync.register(name);
-    await this.#deps.store.buckets.update(bucket, () => ({ isReplicationHeld: false }));
+    await buckets.update(bucket, () => ({ isReplicationHeld: false, recoveryEpoch }));
     void this.resync.runIfDue(name);
+  }
+
+  /** Stores a derived hold, which the new settings would otherwise end. */
+  #reconfigure(bucket: Bucket, config: ReplicationConfig | null): Partial<BucketSettings> {
+    const { buckets } = this.#deps.store;
+    const hold = buckets.isReplicationHeld(bucket) && { isReplicationHeld: true };
+    return { ...toSettings(bucket, config), ...hold, recoveryEpoch: buckets.getRecoveryEpoch() };
   }
 
   async #checkConfig(bucket: Bucket, config: ReplicationConfig): Promise<void> {

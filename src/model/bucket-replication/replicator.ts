@@ -6,6 +6,7 @@ import type { Action } from '../access/actions.ts';
 import { decide, type Authorization } from '../access/decision.ts';
 import { createAdminUser, ROOT_USER } from '../access/principal.ts';
 import type { Bucket } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
 import { findReplicationRule, REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../buckets/replication-rules.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import type { FoundMetadata, FoundObject, ObjectReader } from '../objects/object-reader.ts';
@@ -28,6 +29,7 @@ import type { Transfers } from './transfer.ts';
 export type ReplicatedBucket = Bucket & { readonly replication: ReplicationConfig };
 
 export interface ReplicatorDeps {
+  readonly buckets: Pick<Buckets, 'isReplicationHeld'>;
   readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision' | 'get'>;
   readonly jobs: Pick<Jobs, 'markChanged'>;
   readonly targets: Targets;
@@ -66,7 +68,7 @@ export class Replicator {
   async replicate(bucket: ReplicatedBucket, key: string): Promise<void> {
     const rule = findReplicationRule(bucket.replication, key);
     if (rule === null) return;
-    if (bucket.isReplicationHeld) throw createHeldError(bucket);
+    this.#checkNotHeld(bucket);
     const name = `${bucket.name}/${key}`;
     const previous = this.#running.get(name);
     if (previous !== undefined) await this.#deps.sleeper.withTimeout(previous, BUSY_WAIT_MS);
@@ -100,6 +102,10 @@ export class Replicator {
     return found.kind === 'found' ? found : null;
   }
 
+  #checkNotHeld(bucket: Bucket): void {
+    if (this.#deps.buckets.isReplicationHeld(bucket)) throw createHeldError(bucket);
+  }
+
   #hasRoom({ name }: Bucket): boolean {
     const inBucket = [...this.#running.keys()].filter((running) => running.startsWith(`${name}/`));
     return this.#running.size < MAX_RUNNING && inBucket.length < MAX_RUNNING_PER_BUCKET;
@@ -113,6 +119,8 @@ export class Replicator {
     const client = await this.#deps.targets.connect(bucket.replication.destination);
     for (let round = 0; round < MAX_ROUNDS; round++) {
       const found = await this.#find(bucket, key);
+      // The read may have waited for a recovery.
+      this.#checkNotHeld(bucket);
       const version = found?.version ?? null;
       const isChanged =
         found === null

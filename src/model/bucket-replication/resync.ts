@@ -13,7 +13,7 @@ import type { ReplicationMetrics } from './replication-metrics.ts';
 import { createHeldError, isReplicated, type ReplicatedBucket } from './replicator.ts';
 
 export interface ResyncDeps extends ComparisonDeps, LeaseDeps {
-  readonly buckets: Pick<Buckets, 'findUncached'>;
+  readonly buckets: Pick<Buckets, 'findUncached' | 'isReplicationHeld'>;
   readonly metrics: ReplicationMetrics;
   readonly sleeper: Sleeper;
   /** Milliseconds after which every node writes with a bucket's new settings. */
@@ -88,7 +88,7 @@ export class Resync {
         const ageMs = Math.abs(clock.wallNow() - progress.savedMs);
         const bucket = await buckets.findUncached(name);
         // Every poll counts as a failure, so that a forgotten hold raises an alert even if the bucket is idle.
-        if (bucket?.isReplicationHeld) throw createHeldError(bucket);
+        if (bucket !== null && buckets.isReplicationHeld(bucket)) throw createHeldError(bucket);
         if (!isReplicated(bucket)) {
           if (ageMs > ORPHAN_AGE_MS) await documents.remove(RESYNC_PREFIX + name, toCondition(document.version));
           return;

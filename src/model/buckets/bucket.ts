@@ -87,10 +87,12 @@ export interface BucketSettings {
   /** Absent or null if the bucket is not replicated. */
   readonly replication?: ReplicationConfig | null;
   /**
-   * Set by a snapshot restore or an import. Until the resume, changes wait and no lifecycle rule applies. False after
-   * the resume, and absent only if the bucket was never held.
+   * Set by an import, or by a change of `replication` during a hold. False after any resume, and absent before the
+   * first. A recovery holds replication without setting it, so call `isHeld`.
    */
   readonly isReplicationHeld?: boolean;
+  /** The cluster's recovery epoch when replication was last configured or resumed. Absent means 0. */
+  readonly recoveryEpoch?: number;
 }
 
 interface BucketIdentity {
@@ -111,6 +113,17 @@ export interface Bucket extends BucketIdentity, BucketSettings {
   /** Increases with every change to the record. */
   readonly generation: Seq;
   readonly access: BucketAccess;
+}
+
+/**
+ * Whether changes wait for `dht replication resume`, and no lifecycle rule applies. The hold after a recovery is
+ * derived, because a stored one would race with the jobs that resume as soon as there is a quorum.
+ *
+ * @param recoveryEpoch - See `BucketsDeps.getRecoveryEpoch`.
+ */
+export function isHeld(bucket: BucketSettings, recoveryEpoch: number): boolean {
+  if (bucket.isReplicationHeld === true) return true;
+  return (bucket.replication ?? null) !== null && (bucket.recoveryEpoch ?? 0) !== recoveryEpoch;
 }
 
 export function newBucket(owner: string): BucketSettings {

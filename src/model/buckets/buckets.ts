@@ -26,7 +26,15 @@ import type { EventSegment } from '../records/records.ts';
 import { getTablePrefix } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import { toSeq, type Seq } from '../records/seq.ts';
-import { isBucketName, newBucket, toBucket, type Bucket, type BucketRecord, type BucketSettings } from './bucket.ts';
+import {
+  isBucketName,
+  isHeld,
+  newBucket,
+  toBucket,
+  type Bucket,
+  type BucketRecord,
+  type BucketSettings,
+} from './bucket.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
 
 export interface BucketsDeps {
@@ -35,6 +43,8 @@ export interface BucketsDeps {
   readonly clock: Clock;
   /** Whether this is the only node in the cluster. */
   readonly isSingleNode: () => boolean;
+  /** The epoch of the latest forced recovery or snapshot restore in this node's layout, or 0. */
+  readonly getRecoveryEpoch: () => number;
   /** Tries to deliver the bucket's waiting events, which would otherwise block DeleteBucket. */
   readonly flushOutbox: (bucket: Bucket) => Promise<void>;
 }
@@ -108,6 +118,15 @@ export class Buckets {
     if (record?.id === id && record.state !== 'deleted') return;
     this.#cache.invalidate(BUCKET_PREFIX + name);
     throw new DhtError('DHT_ERR_OVERLOADED', 'the bucket was deleted during the request');
+  }
+
+  getRecoveryEpoch(): number {
+    return this.#deps.getRecoveryEpoch();
+  }
+
+  /** Call after reading the state to act on: a read that was waiting for a quorum can return what a recovery left. */
+  isReplicationHeld(bucket: BucketSettings): boolean {
+    return isHeld(bucket, this.getRecoveryEpoch());
   }
 
   listNames(): Promise<readonly string[]> {

@@ -45,7 +45,13 @@ export class ObjectExport implements ExportSource {
   constructor(deps: ObjectExportDeps) {
     const documents = new Documents(deps.registers);
     this.#registers = deps.registers;
-    this.#buckets = new Buckets({ ...deps, documents, isSingleNode: () => true, flushOutbox: () => Promise.resolve() });
+    this.#buckets = new Buckets({
+      ...deps,
+      documents,
+      isSingleNode: () => true,
+      getRecoveryEpoch: () => 0,
+      flushOutbox: () => Promise.resolve(),
+    });
     this.#reader = new ObjectReader({ ...deps, buckets: this.#buckets, uploadData: new UploadData(deps) });
   }
 

@@ -6,7 +6,8 @@ import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import type { ObjectService } from '../../common/domain/object-operation.ts';
-import type { BucketRecord } from '../buckets/bucket.ts';
+import { isHeld, type BucketRecord } from '../buckets/bucket.ts';
+import type { Buckets } from '../buckets/buckets.ts';
 import type { LifecycleRule } from '../buckets/lifecycle-rules.ts';
 import type { Documents } from '../documents/documents.ts';
 import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
@@ -33,14 +34,20 @@ const MAX_CACHED_BYTES = 32 * 2 ** 20;
 export class BucketDirectory {
   readonly #registers: Pick<ObjectService, 'list'>;
   readonly #documents: Documents;
-  readonly #summaries = new LRUCache<string, BucketSummary>({
+  readonly #buckets: Pick<Buckets, 'getRecoveryEpoch'>;
+  readonly #summaries = new LRUCache<string, BucketSummary & { readonly recoveryEpoch: number }>({
     maxSize: MAX_CACHED_BYTES,
     sizeCalculation: ({ rules }) => SUMMARY_BYTES + 2 * JSON.stringify(rules).length,
   });
 
-  constructor(registers: Pick<ObjectService, 'list'>, documents: Documents) {
+  constructor(
+    registers: Pick<ObjectService, 'list'>,
+    documents: Documents,
+    buckets: Pick<Buckets, 'getRecoveryEpoch'>,
+  ) {
     this.#registers = registers;
     this.#documents = documents;
+    this.#buckets = buckets;
   }
 
   /** Yields the names from `first` on, in order. @throws DhtError without a quorum. */
@@ -59,13 +66,15 @@ export class BucketDirectory {
   /** @throws DhtError without a quorum. */
   async describe({ name, etag }: ListedBucket): Promise<BucketSummary> {
     const cached = this.#summaries.get(name);
-    if (cached?.etag === etag) return cached;
+    const recoveryEpoch = this.#buckets.getRecoveryEpoch();
+    if (cached?.etag === etag && cached.recoveryEpoch === recoveryEpoch) return cached;
     const record = (await this.#documents.read(BUCKET_PREFIX + name))?.value as BucketRecord | undefined;
     if (record === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record of a listed bucket is missing.');
     const isDeleted = record.state === 'deleted';
     // The target may have a newer version of a held bucket's key, which a replicated expiration would delete.
-    const rules = isDeleted || record.isReplicationHeld ? [] : record.lifecycle.filter(({ isEnabled }) => isEnabled);
-    const summary = { name, etag, id: record.id, firstId: record.firstId, isDeleted, rules };
+    const rules =
+      isDeleted || isHeld(record, recoveryEpoch) ? [] : record.lifecycle.filter(({ isEnabled }) => isEnabled);
+    const summary = { name, etag, id: record.id, firstId: record.firstId, isDeleted, rules, recoveryEpoch };
     this.#summaries.set(name, summary);
     return summary;
   }

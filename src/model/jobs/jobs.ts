@@ -71,7 +71,7 @@ export class Jobs {
     const backlog = new OutboxBacklog(services, options.maxBacklogEvents);
     const sources = [createKeyWork({ ...deps, outbox, backlog }), createUploadWork(new UploadCollector(deps), metrics)];
     const reports: UsageReports = new UsageReports(services, options);
-    const directory = new BucketDirectory(deps.registers, deps.documents);
+    const directory = new BucketDirectory(deps.registers, deps.documents, deps.buckets);
     const lifecycle = new Lifecycle(deps, options.dayMs);
     this.dayMs = options.dayMs;
     this.#deps = deps;

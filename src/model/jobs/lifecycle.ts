@@ -200,6 +200,8 @@ export class Lifecycle {
     const bucket = yield* read(() => this.#deps.buckets.findUncached(planned.name));
     // The versioning state decides whether an expiration destroys the object.
     if (bucket?.id !== planned.id || bucket.versioning !== planned.versioning) throw createNotDueError();
+    // A recovery since the nomination may have rolled the key back.
+    if (this.#deps.buckets.isReplicationHeld(bucket)) throw createNotDueError();
     const object = describeVersion(name, version);
     if (candidate.successor === null) {
       const isMarker = version.kind === 'delete-marker';

@@ -14,7 +14,6 @@ import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { Documents } from '../documents/documents.ts';
 import { SNAPSHOT_RESTORE_PREFIX } from '../documents/reserved-names.ts';
 import { decodeRow, encodeRow } from '../records/record-codec.ts';
 import { getTablePrefix } from '../records/row-names.ts';
@@ -22,7 +21,6 @@ import { scanIncludingCorrupt } from '../records/scan.ts';
 import { UploadData } from '../uploads/upload-data.ts';
 import type { StoredUpload } from '../uploads/upload-records.ts';
 import { isCorruption, KeyReconciler } from './key-reconciler.ts';
-import { holdReplication } from './replication-hold.ts';
 
 export interface ReconciliationDeps {
   readonly registers: Registers;
@@ -49,7 +47,6 @@ export async function reconcileSnapshots(deps: ReconciliationDeps): Promise<void
       if (done.kind === 'unavailable') onProgress(`waiting for a quorum: ${done.detail}`);
       else if (!deps.isResponsible()) onProgress('another node is reconciling objects');
       else {
-        await holdReplication(new Documents(registers), log);
         log.info('Reconciled the objects that were written between the snapshots', { keys: await reconcileKeys(deps) });
         await registers.update({ name, opId: null, isIdempotent: true, freesSpace: true, change: () => encodeRow({}) });
       }

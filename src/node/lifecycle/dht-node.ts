@@ -290,6 +290,11 @@ export class DhtNode implements NodeService {
     return layout !== undefined && isSoleMember(layout, this.#components.store.nodeId);
   }
 
+  /** The epoch of the latest forced recovery or snapshot restore, or 0. */
+  get recoveryEpoch(): number {
+    return this.#components.member.driver.current()?.layout.recoveries.at(-1)?.epoch ?? 0;
+  }
+
   view(): NodeView {
     return this.#status.getNodeView(this.#ports);
   }

@@ -118,6 +118,7 @@ describe('dht recover', () => {
   test('with --no-fsck only recovers', async () => {
     adapters.responses = [buildRing('moving')];
     expect(await run('recover', '--accept-data-loss', '--no-fsck', '--json')).toBe(EXIT.OK);
+    expect(adapters.stderr).toMatch(/held.*dht replication resume/);
     expect([adapters.requests.length, JSON.parse(adapters.stdout)]).toMatchObject([1, { epoch: 2 }]);
   });
 });

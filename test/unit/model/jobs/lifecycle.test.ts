@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import type { ObjectProtection, RetentionMode } from '../../../../src/model/records/object-version.ts';
 import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
@@ -44,6 +44,31 @@ test('no rule applies while replication is held', async () => {
   expect([await scanAfter(fixture, 5), countRows(fixture, 'upload-entry')]).toEqual([['data'], 1]);
   await fixture.configure({ isReplicationHeld: false });
   expect([await scanAfter(fixture, 1), countRows(fixture, 'upload-entry')]).toEqual([[], 0]);
+});
+
+describe('after a recovery', () => {
+  const replication = { role: '', destination: { target: 'offsite', bucket: 'copy' }, rules: [], configuredMs: 0 };
+
+  test.each([
+    ['is held if it is replicated', replication, [['data'], 1]],
+    ['is not held otherwise', null, [[], 0]],
+  ])('a bucket %s', async (_case, config, expected) => {
+    const fixture = await setUp({ ...EXPIRE, ...ABORT }, 'off');
+    await fixture.configure({ replication: config });
+    await fixture.put('data');
+    await fixture.startUpload('data');
+    await scanAfter(fixture, 0);
+    jest.spyOn(fixture.node.buckets, 'getRecoveryEpoch').mockReturnValue(2);
+    expect([await scanAfter(fixture, 5), countRows(fixture, 'upload-entry')]).toEqual(expected);
+  });
+
+  test('an expiration that was nominated before it does not apply', async () => {
+    const fixture = await setUp(EXPIRE, 'off');
+    await fixture.configure({ replication });
+    await fixture.put('data');
+    jest.spyOn(fixture.node.buckets, 'getRecoveryEpoch').mockReturnValue(2).mockReturnValueOnce(0);
+    expect(await scanAfter(fixture, 5)).toEqual(['data']);
+  });
 });
 
 describe('Expiration', () => {

@@ -4,7 +4,6 @@ import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
 import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
 import { formatSalvageName } from '../../../../src/common/domain/restore.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
 import { parseRowName, type Table } from '../../../../src/model/records/row-names.ts';
 import { toSeq } from '../../../../src/model/records/seq.ts';
@@ -251,7 +250,6 @@ describe('in an unversioned bucket', () => {
 
 describe('with unreadable registers', () => {
   const detail = 'cannot read';
-  const isSettings = (name: string): boolean => name === BUCKET_PREFIX + BUCKET;
   const isUploadRow = (name: string): boolean => parseRowName(name)?.table === 'upload';
   let errors: unknown[];
   let retryCount: number;
@@ -295,14 +293,11 @@ describe('with unreadable registers', () => {
     return fixture.run(reconcileSnapshots({ registers, restore, clock, log, isResponsible: () => true, onProgress }));
   }
 
-  test.each([
-    ['the document of bucket settings', isSettings, { bucket: BUCKET }],
-    ['an upload row', isUploadRow, { key: AUTHZ.name }],
-  ])('logs and skips %s that is corrupt on every replica', async (_name, matches, fields) => {
+  test('logs and skips an upload row that is corrupt on every replica', async () => {
     const before = takeSnapshot();
-    failReads(matches, 'DHT_ERR_DATA_LOST');
+    failReads(isUploadRow, 'DHT_ERR_DATA_LOST');
     await run();
-    expect({ retryCount, errors }).toMatchObject({ retryCount: 0, errors: [fields] });
+    expect({ retryCount, errors }).toMatchObject({ retryCount: 0, errors: [{ key: AUTHZ.name }] });
     for (const [name, entry] of before) expect(fixture.registers.entries.get(name)).toEqual(entry);
   });
 
@@ -360,11 +355,8 @@ describe('with unreadable registers', () => {
     expect(await findCurrentId()).toBe(id);
   });
 
-  test.each([
-    ['bucket settings', isSettings],
-    ['an upload row', isUploadRow],
-  ])('retries %s without a quorum', async (_name, matches) => {
-    failReads(matches, 'DHT_ERR_NO_QUORUM');
+  test('retries an upload row without a quorum', async () => {
+    failReads(isUploadRow, 'DHT_ERR_NO_QUORUM');
     await run();
     expect({ retryCount, errors }).toEqual({ retryCount: 2, errors: [] });
   });
