@@ -22,6 +22,7 @@ const LARGE = 'x'.repeat(MAX_INLINE_BODY_BYTES + 1);
 
 const getNode = (node: SimNode | undefined): DhtNode => assertDefined(node?.instance(), 'instance').service as DhtNode;
 const getId = (node: SimNode): string | undefined => node.instance()?.status().nodeId;
+const getRecoveryEpochs = (nodes: readonly SimNode[]): number[] => nodes.map((node) => getNode(node).recoveryEpoch);
 
 async function put(node: SimNode | undefined, name: string, body = name): Promise<void> {
   expect((await getNode(node).objects.put(buildPut(name, body))).kind).toBe('stored');
@@ -74,6 +75,7 @@ test('waits for every member, salvages replaced heads, and takes effect only onc
     const { sim } = scenario;
     const ids = nodes.map(getId);
     const snapshots = await backUp(scenario, nodes);
+    expect(getRecoveryEpochs(nodes)).toEqual([0, 0, 0]);
     for (const [node, snapshot] of snapshots) node.restoreBackup(snapshot, RESTORE);
     const [first, ...others] = nodes as [SimNode, ...SimNode[]];
     for (const node of others) node.start();
@@ -87,10 +89,14 @@ test('waits for every member, salvages replaced heads, and takes effect only onc
     expect(salvaged).toEqual([LARGE, 'after node:1']);
 
     const { epoch } = getNode(first).summary();
+    // A new recovery epoch holds bucket replication, so a restart must neither end nor renew it.
+    const { recoveryEpoch } = getNode(first);
+    expect(recoveryEpoch).toBeGreaterThan(0);
     for (const node of nodes) node.crash();
     for (const node of nodes) node.start();
     await finishRestore(scenario, nodes);
     expect([nodes.map(getId), getNode(first).summary().epoch]).toEqual([ids, epoch]);
+    expect(getRecoveryEpochs(nodes)).toEqual(nodes.map(() => recoveryEpoch));
   }));
 
 test.each([
