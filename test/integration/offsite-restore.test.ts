@@ -538,7 +538,7 @@ test('replication that is first configured after a recovery is not held', async 
 test('the status warns about a hold until the resume, also without a quorum or a configuration', async () => {
   await replicateAndImport();
   const checkHolds = createHoldCheck(fresh.store, new NodeClock());
-  const warning = [expect.stringMatching(/1 bucket is held \(data\).*dht replication resume/)];
+  const warning = [expect.stringMatching(/1 bucket is held \(data\).*--dry-run.*dht replication resume/)];
   expect(await checkHolds()).toEqual(warning);
   jest.spyOn(fresh.store.documents, 'listNames').mockRejectedValueOnce(new Error('no quorum'));
   expect(await checkHolds()).toEqual(warning);

@@ -37,7 +37,9 @@ function formatWarnings(names: readonly string[]): string[] {
   const listed = names.slice(0, MAX_LISTED_NAMES).join(', ') + (names.length > MAX_LISTED_NAMES ? ', ...' : '');
   return [
     `Replication of ${names.length} ${names.length === 1 ? 'bucket' : 'buckets'} is held (${listed}): changes are ` +
-      'not backed up, and lifecycle rules do not apply. Unless this is a rehearsal, finish the restore with ' +
-      '"dht replication restore BUCKET" and "dht replication verify BUCKET", then run "dht replication resume BUCKET".',
+      'not backed up, and lifecycle rules do not apply. Unless this is a rehearsal, copy back what was lost. ' +
+      'Check "dht replication restore BUCKET" with --dry-run first, because it can bring back deleted objects. ' +
+      'Then run "dht replication verify BUCKET" and "dht replication resume BUCKET". ' +
+      'See docs/operations/replication.md.',
   ];
 }

@@ -121,7 +121,9 @@ async function verifyBucket(context: CommandContext, bucket: string, deep: boole
   if (differences === 0 && !isHeld) return printResult(context, { bucket, objects, differences }, [summarize()]);
   const failures = listed.map(({ key, kind }) => ({ name: key, message: kind, code: null }));
   if (!isHeld) throw new CommandFailure(EXIT.ERROR, summarize(), null, false, failures);
-  const hold = `replication is held; unless this is a rehearsal, run "dht replication resume ${bucket}"`;
+  const hold =
+    'replication is held; unless this is a rehearsal, copy back what was lost, and then run ' +
+    `"dht replication resume ${bucket}"`;
   throw new CommandFailure(EXIT.ABSENT, `${summarize()}; ${hold}`, null, false, failures);
 }
 

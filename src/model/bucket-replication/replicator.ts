@@ -200,7 +200,8 @@ export function isReplicated(bucket: Bucket | null): bucket is ReplicatedBucket 
 export function createHeldError({ name }: Bucket): DhtError {
   return new DhtError(
     'DHT_ERR_NOT_FOUND',
-    `The replication of ${name} is held. Unless this is a rehearsal, run "dht replication resume ${name}".`,
+    `The replication of ${name} is held. Unless this is a rehearsal, copy back what was lost, ` +
+      `and then run "dht replication resume ${name}".`,
   );
 }
 
