@@ -793,6 +793,7 @@ describe('dht replication verify', () => {
       const isFirst = adapters.requests.length === 1;
       return jsonResponse(200, {
         objects: 2,
+        isHeld: false,
         ...(isFirst ? { differences, cursor: 'c' } : { differences: [], cursor: null }),
       });
     };
