@@ -30,6 +30,9 @@ export const MIN_UNSHARED_BUFFER_BYTES = 32 * 1024;
 export const PAGE_BYTES = 4096;
 /** 32 MiB, shared by coordinated uploads and chunks received as a replica. */
 const POOL_CHUNKS = 128;
+/** Limit on freed buffers kept for reuse. Each is at most `MAX_SPARE_BYTES`. */
+const MAX_SPARES = 16;
+const MAX_SPARE_BYTES = 4 * CHUNK_BYTES;
 const WASM_PAGE_BYTES = 65_536;
 
 /** WebAssembly memory is the only way to get a page-aligned address in Node. Null if the allocation failed. */
@@ -37,6 +40,8 @@ const pool = allocatePool();
 const freeChunks = Array.from({ length: pool === null ? 0 : POOL_CHUNKS }, (_, i) => i);
 const chunkIndexes = new WeakMap<Uint8Array, number>();
 const finalizer = new FinalizationRegistry<number>((chunk) => freeChunks.push(chunk));
+/** Freed buffers, oldest first. Held weakly, so that a full garbage collection releases them. */
+let spares = new WeakRef<ArrayBuffer[]>([]);
 
 function allocatePool(): ArrayBuffer | null {
   const pages = (POOL_CHUNKS * CHUNK_BYTES) / WASM_PAGE_BYTES;
@@ -55,6 +60,17 @@ export function allocateChunk(bytes: number): Buffer {
   chunkIndexes.set(memory, chunk);
   finalizer.register(memory, chunk, memory);
   return memory;
+}
+
+/**
+ * Allocates an uninitialized buffer outside the pool. Reuses the memory of a freed body if possible, because the page
+ * faults of new memory cost about as much as reading a cached file into it.
+ */
+export function allocateBuffer(bytes: number): Buffer {
+  const buffers = isSpareSize(bytes) ? spares.deref() : undefined;
+  const index = buffers?.findLastIndex(({ byteLength }) => byteLength === bytes) ?? -1;
+  const spare = index < 0 ? undefined : buffers?.splice(index, 1)[0];
+  return spare === undefined ? Buffer.allocUnsafe(bytes) : Buffer.from(spare);
 }
 
 export function countAllocatedChunks(): number {
@@ -86,5 +102,18 @@ export function freeBuffer(bytes: Uint8Array): void {
 }
 
 function detach({ buffer }: Uint8Array): void {
-  if (buffer !== pool && buffer instanceof ArrayBuffer) buffer.transfer(0);
+  if (buffer === pool || !(buffer instanceof ArrayBuffer)) return;
+  // Either transfer empties every view of the buffer, so a stale slice never sees the next owner's data.
+  if (isSpareSize(buffer.byteLength)) keepSpare(buffer.transfer());
+  else buffer.transfer(0);
+}
+
+function isSpareSize(bytes: number): boolean {
+  return bytes > 0 && bytes <= MAX_SPARE_BYTES && bytes % CHUNK_BYTES === 0;
+}
+
+function keepSpare(buffer: ArrayBuffer): void {
+  const buffers = spares.deref();
+  if (buffers === undefined) spares = new WeakRef([buffer]);
+  else if (buffers.push(buffer) > MAX_SPARES) buffers.shift()?.transfer(0);
 }

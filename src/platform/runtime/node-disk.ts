@@ -15,7 +15,7 @@ import { constants } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import * as net from 'node:net';
 import * as path from 'node:path';
-import { isPageAligned, PAGE_BYTES } from '../../common/domain/body-memory.ts';
+import { allocateBuffer, isPageAligned, PAGE_BYTES } from '../../common/domain/body-memory.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
 import { getErrnoCode } from './error-code.ts';
@@ -51,7 +51,7 @@ class NodeDiskFile implements DiskFile {
   }
 
   async read(position: number, length: number): Promise<Buffer> {
-    const buffer = Buffer.allocUnsafe(length);
+    const buffer = allocateBuffer(length);
     let bytesFilled = 0;
     while (bytesFilled < length) {
       const { bytesRead } = await retryOnResourceShortage(() =>

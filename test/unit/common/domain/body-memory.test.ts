@@ -2,6 +2,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from '@jest/globals';
 import {
+  allocateBuffer,
   allocateChunk,
   countAllocatedChunks,
   isPageAligned,
@@ -30,6 +31,21 @@ test('allocates separate buffers when the pool is exhausted', () => {
   const chunks = Array.from({ length: 200 }, (_, i) => allocateChunk(CHUNK_BYTES).fill(i));
   expect(chunks.every((chunk, i) => chunk.length === CHUNK_BYTES && chunk[0] === i && chunk.at(-1) === i)).toBe(true);
   chunks.forEach(freeBody);
+});
+
+test('reuses a freed buffer once, and empties its old views', () => {
+  const first = allocateBuffer(3 * CHUNK_BYTES).fill(7);
+  const staleSlice = first.subarray(1);
+  freeBody(first);
+  freeBody(staleSlice);
+  const [second, third] = [allocateBuffer(3 * CHUNK_BYTES), allocateBuffer(3 * CHUNK_BYTES).fill(8)];
+  expect([first.length, staleSlice.length, second.length, third.length]).toEqual([
+    0,
+    0,
+    3 * CHUNK_BYTES,
+    3 * CHUNK_BYTES,
+  ]);
+  expect([second[0], second.at(-1)]).toEqual([7, 7]);
 });
 
 test('reclaims a leaked chunk after garbage collection', async () => {
