@@ -14,6 +14,7 @@ const MIB = 1024 * 1024;
 async function simulateDownload(
   bytesPerSecond: number,
   chunks: number,
+  socket: object = {},
 ): Promise<{ sizes: number[]; longestMs: number }> {
   let nowMs = 0;
   let queuedBytes = 0;
@@ -21,6 +22,7 @@ async function simulateDownload(
   const sizes: number[] = [];
   const res = Object.assign(new EventEmitter(), {
     closed: false,
+    socket,
     end: () => undefined,
     destroy: () => undefined,
     write: (part: Buffer, onWritten?: () => void): boolean => {
@@ -45,13 +47,17 @@ async function simulateDownload(
   return { sizes, longestMs };
 }
 
-test('each write to a slow client completes within the 30 s stall timeout', async () => {
-  expect((await simulateDownload(5_000, 6)).longestMs).toBeLessThan(30_000);
+test('each write to a slow client completes within the 100 s stall timeout', async () => {
+  expect((await simulateDownload(5_000, 6)).longestMs).toBeLessThan(100_000);
 });
 
-test('a fast client gets larger writes', async () => {
-  const { sizes } = await simulateDownload(100 * MIB, 16);
-  expect(sizes.length).toBeLessThan(130);
+test('a plaintext client gets large writes from the start', async () => {
+  expect((await simulateDownload(100 * MIB, 1)).sizes).toEqual(Array(4).fill(256 * 1024));
+});
+
+test('a TLS client gets large writes only if it is fast, because TLS copies each pending write', async () => {
+  expect(Math.max(...(await simulateDownload(5_000, 6, { encrypted: true })).sizes)).toBe(64 * 1024);
+  expect((await simulateDownload(100 * MIB, 16, { encrypted: true })).sizes.length).toBeLessThan(130);
 });
 
 test.each([

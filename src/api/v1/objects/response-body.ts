@@ -10,12 +10,15 @@ import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { BodyReader } from '../../../common/domain/object-operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 
-/** Default write size. A client that reads 2 KiB/s drains one write before the stall timeout expires. */
-const WRITE_BYTES = 64 * 1024;
-/** Write size if the previous write drained quickly. Larger writes cause fewer wakeups on both sides. */
-const FAST_WRITE_BYTES = 256 * 1024;
+/**
+ * Large writes cost fewer system calls and wakeups on both sides. At 16 KiB/s, the slowest supported rate, one write
+ * drains well before the stall timeout expires.
+ */
+const WRITE_BYTES = 256 * 1024;
+/** Write size for a TLS client that is not known to be fast. TLS holds an encrypted copy of each pending write. */
+const SLOW_TLS_WRITE_BYTES = 64 * 1024;
 const FAST_DRAIN_MS = 50;
-/** Writes stay small until this much has been sent, because kernel buffering makes even a slow client appear fast. */
+/** No client counts as fast until this much has been sent, because kernel buffering makes even a slow one seem fast. */
 const FAST_THRESHOLD_BYTES = 4 * 1024 * 1024;
 
 export class ResponseBody {
@@ -61,7 +64,8 @@ export class ResponseBody {
   async send(firstChunk: Buffer | null, byteCount: number, onBytes: (count: number) => void): Promise<boolean> {
     let bytesLeft = byteCount;
     let sentBytes = 0;
-    let writeBytes = WRITE_BYTES;
+    const slowWriteBytes = 'encrypted' in (this.#res.socket ?? {}) ? SLOW_TLS_WRITE_BYTES : WRITE_BYTES;
+    let writeBytes = slowWriteBytes;
     for (let chunk = firstChunk; chunk !== null && !this.#isDisconnected; chunk = await this.next()) {
       bytesLeft -= chunk.length;
       if (bytesLeft < 0) break;
@@ -76,7 +80,7 @@ export class ResponseBody {
         sentBytes += part.length;
         const isFast =
           sentBytes >= FAST_THRESHOLD_BYTES && elapsedMs(startedAt, this.#clock.monotonicNow()) < FAST_DRAIN_MS;
-        writeBytes = isFast ? FAST_WRITE_BYTES : WRITE_BYTES;
+        writeBytes = isFast ? WRITE_BYTES : slowWriteBytes;
       }
       // The closed socket no longer uses the chunk. Free it now, or chunks accumulate until the next GC.
       if (this.#isDisconnected) free();
