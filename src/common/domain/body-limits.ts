@@ -14,7 +14,7 @@ import {
 export interface BodyLimits {
   /** Largest body that is sent in one RPC frame and stored in the log instead of its own file. At most `chunkBytes`. */
   readonly inlineBytesMax: number;
-  /** The unit of checksums, range reads and failover between replicas. */
+  /** The unit of transfers, checksums and failover between replicas. */
   readonly chunkBytes: number;
   /** A replica that lags an upload by more than this is dropped from the upload and repaired later. */
   readonly lagBytesMax: number;

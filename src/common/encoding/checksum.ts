@@ -6,24 +6,34 @@ import { crc32 } from './crc32.ts';
 
 /** Minimum chunk size at which caching and combining is cheaper than recomputing. */
 const MIN_CACHED_BYTES = 32 * 1024;
+/** Interval between the running checksums of a chunk, and so the smallest range that can be verified. */
+export const CHECKSUM_BLOCK_BYTES = 16 * 1024;
 const POLYNOMIAL = 0xedb88320;
 /** x^(2^i) modulo the polynomial, for i from 0 to 31; x^0 is the highest bit. */
 const POWERS = computePowers();
 
-const cache = new WeakMap<Uint8Array, number>();
+const cache = new WeakMap<Uint8Array, readonly number[]>();
 /** Caches the shift factor for the most recent length, because most chunks have the same size. */
 let lastLength = 0;
 let lastFactor = 1 << 31;
 
 /** Returns the CRC32. The result may be cached, so the bytes must not change afterward. */
 export function checksum(bytes: Uint8Array): number {
-  if (bytes.length < MIN_CACHED_BYTES) return crc32(bytes);
-  let sum = cache.get(bytes);
-  if (sum === undefined) {
-    sum = crc32(bytes);
-    cache.set(bytes, sum);
-  }
-  return sum;
+  return bytes.length < MIN_CACHED_BYTES ? crc32(bytes) : (getRunningChecksums(bytes).at(-1) ?? 0);
+}
+
+/**
+ * Returns, for each block, the CRC32 of the bytes up to its end. The last one is `checksum(bytes)`, and both functions
+ * share one pass over the bytes.
+ */
+export function getRunningChecksums(bytes: Uint8Array): readonly number[] {
+  const cached = cache.get(bytes);
+  if (cached !== undefined) return cached;
+  const sums: number[] = [];
+  for (let offset = 0; offset < bytes.length; offset += CHECKSUM_BLOCK_BYTES)
+    sums.push(crc32(bytes.subarray(offset, offset + CHECKSUM_BLOCK_BYTES), sums.at(-1)));
+  if (bytes.length >= MIN_CACHED_BYTES) cache.set(bytes, sums);
+  return sums;
 }
 
 /** Returns the CRC32 of `head` followed by `body`. */

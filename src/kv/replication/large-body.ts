@@ -59,8 +59,8 @@ export function createReplicaBodyOpener(
 }
 
 /**
- * Finds a replica that has the body and returns `holders` with that replica first, or null if none is found. If the
- * object was just overwritten, the probe also briefly delays the deletion of the old body.
+ * Finds a replica that has the body and returns `holders` with that replica first, or null if none is found. The
+ * probe is an empty read: it opens the file without reading data, and keeps it readable if the object is overwritten.
  *
  * @param onMissing - Called for each replica that replies that it lacks the body.
  */
@@ -75,7 +75,7 @@ export function locateBody(
   const { body } = record;
   const { timers, options } = context;
   return requestHedged(timers, rankTargets(context, name, holders), options.readHedgeDelayMs, async (target) => {
-    const request = { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: 1 } as const;
+    const request = { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: 0 } as const;
     const outcome = await context.caller.call<'body-fetch'>(target, request, callTimeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply' || target.nodeId === null) return null;
     if (outcome.reply.hasBody) return [target.nodeId, ...holders.filter((id) => id !== target.nodeId)];

@@ -1,9 +1,13 @@
 /**
- * Body file format (version 1) and file paths. Field sizes are in bytes.
+ * Body file format and file paths. Field sizes are in bytes.
  *
- *   file   = body | table | footer (80)
+ *   file   = body | blocks | table | footer (80)
+ *   blocks = for each block, the CRC32 from the start of its chunk to the end of the block, 4 bytes each
  *   table  = CRC32 of each chunk, 4 bytes each
- *   footer = magic 8 | crc 4 | version 4 | body size 8 | chunk size 4 | zeros 4 | body ID 16 | SHA-256 of the body 32
+ *   footer = magic 8 | crc 4 | version 4 | body size 8 | chunk size 4 | block size 4 | body ID 16 | SHA-256 32
+ *
+ * Version 1 has no block checksums and a block size of 0. It is still written if chunks cannot be divided into blocks.
+ * Block checksums are read on demand, and the footer CRC does not cover them (see body-range.ts).
  *
  * The body starts at offset 0, so body offsets equal file offsets. Each chunk can be verified on its own, and
  * the footer CRC covers the table and the rest of the footer. A file is written under `staging/` and then renamed to
@@ -20,10 +24,9 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import { getLinkPrefix, isValidId } from '../../common/domain/ids.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { checksum } from '../../common/encoding/checksum.ts';
+import { checksum, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
 import type { DiskFile } from '../../common/ports/disk.ts';
 
-export const BODY_FORMAT_VERSION = 1;
 export const BODY_FOOTER_BYTES = 80;
 /** Size of one entry in the checksum table. */
 export const CHUNK_CHECKSUM_BYTES = 4;
@@ -31,6 +34,8 @@ export const CHUNK_CHECKSUM_BYTES = 4;
 const MAGIC = Buffer.from('dhtbody\n', 'latin1');
 const CRC_OFFSET = 8;
 const CRC_DATA_OFFSET = 12;
+/** The first read of a file covers the footer and, for a body of up to 256 chunks, the table. */
+const TAIL_BYTES = BODY_FOOTER_BYTES + 256 * CHUNK_CHECKSUM_BYTES;
 /** Suffix of the sidecar file that holds the chunk checksums of a staged file, used to resume a transfer. */
 const CHECKSUMS_SUFFIX = '.sums';
 
@@ -39,6 +44,8 @@ export interface BodyFileMetadata {
   readonly size: number;
   readonly sha256: string;
   readonly chunkBytes: number;
+  /** 0 if the file has no block checksums. */
+  readonly blockBytes: number;
   readonly table: Buffer;
 }
 
@@ -76,16 +83,25 @@ export function countChunks(size: number, chunkBytes: number): number {
   return Math.ceil(size / chunkBytes);
 }
 
-/** Encodes the checksum table and footer that follow the body. */
+/** Returns the block size for a new file, or 0 if its chunks cannot be divided into blocks. */
+export function getBlockBytes(chunkBytes: number): number {
+  return chunkBytes > CHECKSUM_BLOCK_BYTES && chunkBytes % CHECKSUM_BLOCK_BYTES === 0 ? CHECKSUM_BLOCK_BYTES : 0;
+}
+
+function getFormatVersion(blockBytes: number): number {
+  return blockBytes === 0 ? 1 : 2;
+}
+
+/** Encodes the checksum table and footer that end the file. */
 export function encodeBodyTrailer(metadata: BodyFileMetadata): Buffer {
   const writer = new BinaryWriter(metadata.table.length + BODY_FOOTER_BYTES);
   writer.raw(metadata.table);
   writer.raw(MAGIC);
   writer.u32(0);
-  writer.u32(BODY_FORMAT_VERSION);
+  writer.u32(getFormatVersion(metadata.blockBytes));
   writer.u64(metadata.size);
   writer.u32(metadata.chunkBytes);
-  writer.u32(0);
+  writer.u32(metadata.blockBytes);
   writer.hex(metadata.bodyId, 16);
   writer.hex(metadata.sha256, 32);
   writer.patchU32(
@@ -99,26 +115,35 @@ export function encodeBodyTrailer(metadata: BodyFileMetadata): Buffer {
 export async function readBodyMetadata(file: DiskFile, bodyId: BodyId): Promise<BodyFileMetadata | null> {
   const fileBytes = await file.size();
   if (fileBytes < BODY_FOOTER_BYTES) return null;
-  const footer = await file.read(fileBytes - BODY_FOOTER_BYTES, BODY_FOOTER_BYTES);
-  if (footer.length !== BODY_FOOTER_BYTES || footer.compare(MAGIC, 0, MAGIC.length, 0, MAGIC.length) !== 0) return null;
-  const crc = footer.readUInt32BE(CRC_OFFSET);
-  if (
-    footer.readUInt32BE(CRC_DATA_OFFSET) !== BODY_FORMAT_VERSION ||
-    footer.readUInt32BE(CRC_DATA_OFFSET + 4) >= 2 ** 21
-  )
-    return null;
-  const reader = new BinaryReader(footer, CRC_DATA_OFFSET + 4);
+  const tailBytes = Math.min(fileBytes, TAIL_BYTES);
+  const tail = await file.read(fileBytes - tailBytes, tailBytes);
+  const footer = tail.subarray(-BODY_FOOTER_BYTES);
+  const fields = tail.length === tailBytes ? parseFooter(footer, bodyId) : null;
+  if (fields === null) return null;
+  const { size, chunkBytes, blockBytes } = fields;
+  const tableOffset = size + (blockBytes === 0 ? 0 : CHUNK_CHECKSUM_BYTES * countChunks(size, blockBytes));
+  const tableBytes = CHUNK_CHECKSUM_BYTES * countChunks(size, chunkBytes);
+  const trailerBytes = tableBytes + BODY_FOOTER_BYTES;
+  if (tableOffset + trailerBytes !== fileBytes) return null;
+  // A copy, because a slice would pin its whole backing buffer for as long as the file is open.
+  const table = Buffer.alloc(tableBytes);
+  (trailerBytes <= tailBytes ? tail.subarray(-trailerBytes) : await file.read(tableOffset, tableBytes)).copy(table);
+  const isValid = crc32(footer.subarray(CRC_DATA_OFFSET), crc32(table)) === footer.readUInt32BE(CRC_OFFSET);
+  return isValid ? { ...fields, table } : null;
+}
+
+function parseFooter(footer: Buffer, bodyId: BodyId): Omit<BodyFileMetadata, 'table'> | null {
+  if (footer.compare(MAGIC, 0, MAGIC.length, 0, MAGIC.length) !== 0) return null;
+  // The size must be a safe integer.
+  if (footer.readUInt32BE(CRC_DATA_OFFSET + 4) >= 2 ** 21) return null;
+  const reader = new BinaryReader(footer, CRC_DATA_OFFSET);
+  const version = reader.u32();
   const size = reader.u64();
   const chunkBytes = reader.u32();
-  reader.u32();
+  const blockBytes = reader.u32();
   const isSameBody = getLinkPrefix(reader.hex(16) as BodyId) === getLinkPrefix(bodyId);
-  const sha256 = reader.hex(32);
-  const tableBytes = fileBytes - BODY_FOOTER_BYTES - size;
-  if (!isSameBody || chunkBytes === 0 || tableBytes !== CHUNK_CHECKSUM_BYTES * countChunks(size, chunkBytes))
-    return null;
-  const table = await file.read(size, tableBytes);
-  if (table.length !== tableBytes || crc32(footer.subarray(CRC_DATA_OFFSET), crc32(table)) !== crc) return null;
-  return { bodyId, size, sha256, chunkBytes, table };
+  if (!isSameBody || chunkBytes === 0 || version !== getFormatVersion(blockBytes)) return null;
+  return { bodyId, size, sha256: reader.hex(32), chunkBytes, blockBytes };
 }
 
 /** Verifies consecutive chunks, starting at chunk index `first`. Only the last chunk of the body may be short. */

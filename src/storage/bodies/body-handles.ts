@@ -1,5 +1,5 @@
 /**
- * Reads body files (object data) through an LRU cache of open file handles, verifying every chunk.
+ * Reads body files (object data) through an LRU cache of open file handles, verifying every byte it returns.
  *
  * An unlinked file stays readable while its handle is open, so a download in progress survives an overwrite. The handle
  * of an unlinked file stays open ("lingers") until it has been idle for `lingerMs`, and does not count against the
@@ -15,7 +15,8 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { openIfExists } from './disk-errors.ts';
-import { getBodyPath, verifyChunks, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
+import { getBodyPath, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
+import { readVerified } from './body-range.ts';
 
 export interface BodyHandlesDeps {
   readonly disk: Disk;
@@ -72,7 +73,7 @@ export class BodyHandles {
     return this.#unlinkedHandles.has(bodyId);
   }
 
-  /** Reads bytes [offset, offset + length), verifying every chunk that the range overlaps. Disk errors propagate. */
+  /** Reads and verifies bytes [offset, offset + length). An empty read only opens the file. Disk errors propagate. */
   async read(bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
     const handle = this.#acquire(bodyId);
     try {
@@ -82,24 +83,13 @@ export class BodyHandles {
         return { kind: result };
       }
       const { file, metadata } = result;
-      const { size, chunkBytes } = metadata;
+      const { size } = metadata;
       const end = Math.min(offset + length, size);
-      if (end <= offset) return { kind: 'read', bytes: Buffer.alloc(0), size };
       if (end < size) this.#trackPartialRead(bodyId);
-      const firstChunk = Math.floor(offset / chunkBytes);
-      const from = firstChunk * chunkBytes;
-      const readBytes = Math.min(Math.ceil(end / chunkBytes) * chunkBytes, size) - from;
-      const bytes = await file.read(from, readBytes);
-      if (bytes.length !== readBytes || !verifyChunks(bytes, firstChunk, metadata)) {
-        this.#evict(bodyId, handle);
-        return { kind: 'corrupt' };
-      }
-      // Return the same Buffer if possible, because its checksum is cached.
-      return {
-        kind: 'read',
-        bytes: end - offset === readBytes ? bytes : bytes.subarray(offset - from, end - from),
-        size,
-      };
+      const bytes = end <= offset ? Buffer.alloc(0) : await readVerified(file, metadata, { start: offset, end });
+      if (bytes !== null) return { kind: 'read', bytes, size };
+      this.#evict(bodyId, handle);
+      return { kind: 'corrupt' };
     } catch (error) {
       this.#evict(bodyId, handle);
       throw error;

@@ -19,12 +19,13 @@ import { crc32 } from '../../common/encoding/crc32.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { checksum } from '../../common/encoding/checksum.ts';
+import { checksum, getRunningChecksums } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { toBodyWriteError, isOutOfSpace, isTransientDiskError, openIfExists, removeIfExists } from './disk-errors.ts';
 import {
   getBodyDirectory,
   getBodyPath,
+  getBlockBytes,
   encodeBodyTrailer,
   getStagedPath,
   getStagingDirectory,
@@ -69,6 +70,8 @@ export class BodyFileWriter implements BodyWriter {
   readonly #file: DiskFile;
   readonly #hash: Hash | null;
   readonly #checksums = new BinaryWriter(64);
+  /** 256 KiB per GiB of the body. */
+  readonly #blockChecksums = new BinaryWriter(64);
   /** Bytes of `#checksums` already written to the sidecar file. */
   #checksumBytesWritten = 0;
   #length = 0;
@@ -207,6 +210,8 @@ export class BodyFileWriter implements BodyWriter {
     this.#length += chunk.length;
     this.#hash?.update(chunk);
     this.#checksums.u32(checksum(chunk));
+    if (getBlockBytes(this.#options.chunkBytes) > 0)
+      for (const sum of getRunningChecksums(chunk)) this.#blockChecksums.u32(sum);
   }
 
   /** Starts a background fsync after the previous one completes, so at most two intervals are ever unsynced. */
@@ -268,9 +273,10 @@ export class BodyFileWriter implements BodyWriter {
       size: this.#length,
       sha256,
       chunkBytes,
+      blockBytes: getBlockBytes(chunkBytes),
       table: this.#checksums.finish(),
     });
-    await this.#file.write(this.#length, [trailer]);
+    await this.#file.write(this.#length, [this.#blockChecksums.finish(), trailer]);
     await this.#sync();
     await this.#close();
     await disk.makeDirectory(getBodyDirectory(directory, bodyId));

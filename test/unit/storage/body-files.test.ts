@@ -576,6 +576,19 @@ describe('a body file', () => {
     expect(await store.readBody(key, bodyId(1), 0, 1000)).toBeNull();
   });
 
+  test('stays readable after an overwrite if an empty read located it, even if its handle was evicted', async () => {
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
+    await putFile(store, 1, bytes);
+    expect(await store.readBody(key, bodyId(1), 0, 0)).toEqual({ bytes: Buffer.alloc(0), size: bytes.length });
+    for (let n = 2; n <= 300; n++) {
+      await putFile(store, n, makeBody(n, 600), buildKeyAt(n));
+      await store.readBody(buildKeyAt(n), bodyId(n), 0, 600);
+    }
+    await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    await waitForBackgroundWork();
+    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+  });
+
   test('is reopened after its handle is evicted', async () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     for (let n = 1; n <= 150; n++) await putFile(store, n, makeBody(n, 2000), buildKeyAt(n));

@@ -1,0 +1,65 @@
+/**
+ * Reads and verifies a byte range of a body file.
+ *
+ * Whole chunks are verified against the chunk table, which is in memory. For part of a chunk, only the blocks that
+ * overlap the range are read, along with their checksums. If those do not match, the whole chunks decide, so a damaged
+ * block checksum costs a longer read but never the file.
+ *
+ * Source: protocol#body-files.
+ */
+import { crc32 } from '../../common/encoding/crc32.ts';
+import type { DiskFile } from '../../common/ports/disk.ts';
+import { CHUNK_CHECKSUM_BYTES, countChunks, verifyChunks, type BodyFileMetadata } from './body-format.ts';
+
+/** Bytes [start, end) of a body. */
+interface Span {
+  readonly start: number;
+  readonly end: number;
+}
+
+/** Returns null if the data is corrupt. The span must be non-empty and within the body. Disk errors propagate. */
+export async function readVerified(file: DiskFile, metadata: BodyFileMetadata, span: Span): Promise<Buffer | null> {
+  const { size, chunkBytes, blockBytes } = metadata;
+  const chunks = align(span, chunkBytes, size);
+  const blocks = blockBytes === 0 ? chunks : align(span, blockBytes, size);
+  if (getLength(blocks) < getLength(chunks)) {
+    const bytes = await readBlocks(file, metadata, blocks);
+    if (bytes !== null) return slice(bytes, blocks, span);
+  }
+  const bytes = await file.read(chunks.start, getLength(chunks));
+  const isValid = bytes.length === getLength(chunks) && verifyChunks(bytes, chunks.start / chunkBytes, metadata);
+  return isValid ? slice(bytes, chunks, span) : null;
+}
+
+async function readBlocks(file: DiskFile, metadata: BodyFileMetadata, blocks: Span): Promise<Buffer | null> {
+  const { size, chunkBytes, blockBytes } = metadata;
+  // The checksum of the preceding block is the initial value for the first one.
+  const first = Math.max(blocks.start / blockBytes - 1, 0);
+  const sumsBytes = (countChunks(blocks.end, blockBytes) - first) * CHUNK_CHECKSUM_BYTES;
+  const sums = await file.read(size + first * CHUNK_CHECKSUM_BYTES, sumsBytes);
+  const bytes = await file.read(blocks.start, getLength(blocks));
+  if (sums.length !== sumsBytes || bytes.length !== getLength(blocks)) return null;
+  const getSumUpTo = (offset: number): number =>
+    sums.readUInt32BE((countChunks(offset, blockBytes) - 1 - first) * CHUNK_CHECKSUM_BYTES);
+  for (let { start } = blocks; start < blocks.end;) {
+    const end = Math.min(start - (start % chunkBytes) + chunkBytes, blocks.end);
+    const initial = start % chunkBytes === 0 ? 0 : getSumUpTo(start);
+    if (crc32(slice(bytes, blocks, { start, end }), initial) !== getSumUpTo(end)) return null;
+    start = end;
+  }
+  return bytes;
+}
+
+/** Widens a span to multiples of `unitBytes`, or to the end of the body. */
+function align({ start, end }: Span, unitBytes: number, size: number): Span {
+  return { start: start - (start % unitBytes), end: Math.min(countChunks(end, unitBytes) * unitBytes, size) };
+}
+
+/** Returns the `inner` part of bytes that hold `outer`: the same Buffer if possible, because its checksum is cached. */
+function slice(bytes: Buffer, outer: Span, inner: Span): Buffer {
+  return getLength(inner) === bytes.length ? bytes : bytes.subarray(inner.start - outer.start, inner.end - outer.start);
+}
+
+function getLength({ start, end }: Span): number {
+  return end - start;
+}
