@@ -5,6 +5,7 @@ import { getAdvertisedAddress } from '../config/parse-settings.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import { PROTOCOL_VERSIONS } from '../../common/domain/protocol-versions.ts';
 import type { NodeOptions } from '../../node/lifecycle/node-options.ts';
+import { fitBodyHandles, getOpenFileLimit } from '../../platform/runtime/connection-limits.ts';
 import { getIndexMemoryBudget } from '../../platform/runtime/memory-limit.ts';
 
 /** Converts user-facing settings to the options of a DhtNode. */
@@ -46,6 +47,7 @@ export function toNodeOptions(
     tuning: {
       ...NODE_TUNING,
       store: { ...NODE_TUNING.store, indexBytesMax: getIndexMemoryBudget(settings.indexMemory) },
+      bodies: { ...NODE_TUNING.bodies, handlesMax: fitBodyHandles(getOpenFileLimit()) },
       peer: { ...NODE_TUNING.peer, acceptedConnectionsMax },
     },
   };

@@ -24,6 +24,8 @@ export interface BodyLimits {
   readonly lingerMs: number;
   /** How long an uploaded body is kept if no object record references it. */
   readonly stagingTtlMs: number;
+  /** Body files kept open between reads. The default suits the lowest open file limit (see `fitBodyHandles`). */
+  readonly handlesMax: number;
 }
 
 export const BODY_LIMITS: BodyLimits = {
@@ -33,4 +35,5 @@ export const BODY_LIMITS: BodyLimits = {
   progressTimeoutMs: BODY_STALL_TIMEOUT_MS,
   lingerMs: BODY_LINGER_MS,
   stagingTtlMs: STAGING_TTL_MS,
+  handlesMax: 64,
 };

@@ -90,7 +90,7 @@ export class BodyFiles {
   constructor(deps: BodyFilesDeps, options: BodyFilesOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#handles = new BodyHandles(deps, { directory: options.directory, lingerMs: options.bodies.lingerMs });
+    this.#handles = new BodyHandles(deps, { ...options.bodies, directory: options.directory });
     this.#gcTimer = this.#scheduleGc();
   }
 
@@ -216,6 +216,11 @@ export class BodyFiles {
   /** Returns null if the file is missing or its footer is corrupt. Disk errors propagate. */
   readMetadata(bodyId: BodyId): Promise<BodyFileMetadata | null> {
     return this.#handles.readMetadata(bodyId);
+  }
+
+  /** Makes the next read reopen the file. */
+  invalidateHandle(bodyId: BodyId): void {
+    this.#handles.invalidate(bodyId);
   }
 
   /** Returns whether the body's file is unlinked but still readable through an open handle. */

@@ -28,6 +28,8 @@ export interface BodyHandlesOptions {
   readonly directory: string;
   /** How long an unlinked file stays readable after its last read. */
   readonly lingerMs: number;
+  /** Cache size. */
+  readonly handlesMax: number;
 }
 
 export type BodyRead =
@@ -35,8 +37,6 @@ export type BodyRead =
   | { readonly kind: 'missing' }
   | { readonly kind: 'corrupt' };
 
-/** Cache size: above the expected number of concurrent large downloads, well below the file descriptor limit. */
-const MAX_HANDLES = 64;
 /** Limit on lingering handles. Beyond it, the least recently used one is closed. */
 const MAX_UNLINKED_HANDLES = 1024;
 /** Limit on tracked downloads. Each uses about 100 bytes. */
@@ -97,7 +97,7 @@ export class BodyHandles {
       handle.readers--;
       handle.lastReadAt = this.#deps.clock.monotonicNow();
       this.#closeIfEvictedAndIdle(bodyId, handle);
-      this.#evictExcess(this.#handles, MAX_HANDLES);
+      this.#evictExcess(this.#handles, this.#options.handlesMax);
     }
   }
 
@@ -109,7 +109,7 @@ export class BodyHandles {
     return result.metadata;
   }
 
-  /** Evicts the handle because the file is being replaced. The next read reopens it. */
+  /** Evicts the handle, so that the next read reopens the file. */
   invalidate(bodyId: BodyId): void {
     this.#evict(bodyId, this.#find(bodyId));
   }
@@ -151,7 +151,7 @@ export class BodyHandles {
     handle.readers++;
     handles.delete(bodyId);
     handles.set(bodyId, handle);
-    this.#evictExcess(this.#handles, MAX_HANDLES);
+    this.#evictExcess(this.#handles, this.#options.handlesMax);
     return handle;
   }
 

@@ -242,6 +242,8 @@ export class LocalBodies {
       this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, null);
       return false;
     };
+    // A cached handle would hide a deleted file or a damaged footer.
+    this.#files.invalidateHandle(bodyId);
     for (let offset = 0; offset < size; offset += VERIFY_CHUNK_BYTES) {
       const read = await readWithRetry(
         async () => ({

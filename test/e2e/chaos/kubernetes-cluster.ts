@@ -4,6 +4,7 @@
  *
  * Pods are polled several times a second, because a replaced pod has a new address.
  */
+import { MAX_BODY_HANDLES } from '../../../src/platform/runtime/connection-limits.ts';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NetworkingV1Api } from '@kubernetes/client-node';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
@@ -219,7 +220,9 @@ export class KubernetesCluster implements ChaosCluster {
     for (const pod of this.#pods) {
       const { name, uid, restarts, isReady } = pod;
       const count = isReady ? await scrapeMetric(this.#getUrls(pod).admin, 'process_open_fds') : null;
-      if (count !== null) files.set(`${name} (${uid.slice(0, 8)}, start ${restarts + 1})`, count);
+      // The metric does not tell cached body files from leaked ones, so allow for a full cache.
+      if (count !== null)
+        files.set(`${name} (${uid.slice(0, 8)}, start ${restarts + 1})`, Math.max(0, count - MAX_BODY_HANDLES));
     }
     return files;
   }

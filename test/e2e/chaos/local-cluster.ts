@@ -5,7 +5,7 @@
  * Each pod advertises its proxy's address. Like a Kubernetes DNS name, that address is stable and can be pointed at
  * another process.
  */
-import { readdirSync } from 'node:fs';
+import { readdirSync, readlinkSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
@@ -435,7 +435,7 @@ export class LocalCluster implements ChaosCluster {
       const pid = node.isRunning ? node.process?.pid : undefined;
       if (pid === undefined) continue;
       try {
-        counts.set(`${node.name}, process ${pid}`, readdirSync(`/proc/${pid}/fd`).length);
+        counts.set(`${node.name}, process ${pid}`, countUncachedFiles(pid));
       } catch {
         // The process has just exited, or there is no /proc.
       }
@@ -529,4 +529,17 @@ export class LocalCluster implements ChaosCluster {
   async #writeControl(ordinal: number, control: Control): Promise<void> {
     await writeFile(this.#getControlPath(ordinal), JSON.stringify(control));
   }
+}
+
+/** Counts open descriptors, except one for each existing body file, which the node's handle cache may hold. */
+function countUncachedFiles(pid: number): number {
+  const targets = readdirSync(`/proc/${pid}/fd`).flatMap((fd) => {
+    try {
+      return readlinkSync(`/proc/${pid}/fd/${fd}`);
+    } catch {
+      // The descriptor has just been closed.
+      return [];
+    }
+  });
+  return targets.length - new Set(targets.filter((target) => /\/bodies\/.*[0-9a-f]{32}$/.test(target))).size;
 }

@@ -24,6 +24,7 @@ const SIM_BODIES: BodyLimits = {
   progressTimeoutMs: 5_000,
   lingerMs: 1_000,
   stagingTtlMs: STAGING_TTL_MS,
+  handlesMax: 64,
 };
 /** Expiry time for uploaded but uncommitted bodies that is shorter than one Paxos round on the slowest network. */
 const SHORT_STAGING_TTL_MS = 400;

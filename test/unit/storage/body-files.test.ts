@@ -580,13 +580,23 @@ describe('a body file', () => {
     const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
     await putFile(store, 1, bytes);
     expect(await store.readBody(key, bodyId(1), 0, 0)).toEqual({ bytes: Buffer.alloc(0), size: bytes.length });
-    for (let n = 2; n <= 300; n++) {
+    for (let n = 2; n <= bodyLimits.handlesMax + 2; n++) {
       await putFile(store, n, makeBody(n, 600), buildKeyAt(n));
       await store.readBody(buildKeyAt(n), bodyId(n), 0, 600);
     }
     await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
     await waitForBackgroundWork();
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+  });
+
+  test('fails verification after it is deleted, even if its handle is cached', async () => {
+    const disk = createTestDisk('1').boot();
+    const store = await openStoreOrThrow(disk, OPTIONS);
+    await putFile(store, 1, bytes);
+    await store.readBody(key, bodyId(1), 0, bytes.length);
+    await disk.remove(getBodyPath(bodyId(1)));
+    await store.verify(key, () => Promise.resolve());
+    expect(store.hasBody(key, bodyId(1))).toBe(false);
   });
 
   test('is reopened after its handle is evicted', async () => {

@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import {
+  fitBodyHandles,
   fitConnectionLimits,
   getOpenFileLimit,
   capConcurrentRequests,
@@ -38,4 +39,8 @@ test('the request limit is capped at 75% of the connection limit', () => {
 
 test('reads the open file limit of the process', () => {
   expect(getOpenFileLimit()).toBeGreaterThanOrEqual(64);
+});
+
+test('the body handle cache grows with the open file limit, within bounds', () => {
+  expect([256, 1024, 4096, 2 ** 20].map(fitBodyHandles)).toEqual([64, 64, 256, 512]);
 });
