@@ -8,6 +8,7 @@
 import type { Socket } from 'node:net';
 import type { ByteStream, ByteStreamHandlers } from '../../common/ports/byte-network.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
+import { recordSocketRead } from './read-buffer-collector.ts';
 
 /** `write` returns false above this many queued bytes. */
 const HIGH_WATER_BYTES = 512 * 1024;
@@ -56,6 +57,7 @@ export class NodeStream implements ByteStream {
   start(handlers: ByteStreamHandlers): void {
     this.#handlers = handlers;
     this.#socket.on('data', (bytes: Buffer) => {
+      recordSocketRead(bytes.length);
       if (!this.#isDestroyed) handlers.onBytes(bytes);
     });
     if (this.#isClosed)

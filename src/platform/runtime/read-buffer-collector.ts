@@ -1,0 +1,30 @@
+/**
+ * Frees the read buffers of peer sockets early. Node allocates a buffer for every read, and an accepted socket cannot
+ * use the `onread` option to avoid that. V8 schedules minor collections by JavaScript allocations, of which a bulk
+ * transfer makes few. The dead buffers would therefore accumulate until they trigger a major collection, which costs
+ * far more CPU than a minor one.
+ */
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+
+/** Must stay below the growth that starts a major collection, which is about 25 MiB in a node with a small heap. */
+const COLLECTION_INTERVAL_BYTES = 14 * 2 ** 20;
+
+let uncollectedBytes = 0;
+let collectGarbage: NodeJS.GCFunction | null = null;
+
+/** Counts bytes read from a socket, and schedules a minor collection after every `COLLECTION_INTERVAL_BYTES`. */
+export function recordSocketRead(byteCount: number): void {
+  uncollectedBytes += byteCount;
+  if (uncollectedBytes < COLLECTION_INTERVAL_BYTES) return;
+  uncollectedBytes = 0;
+  setImmediate(() => {
+    (collectGarbage ??= exposeGarbageCollector())({ type: 'minor' });
+  });
+}
+
+/** The flag affects only contexts that are created after it is set. */
+function exposeGarbageCollector(): NodeJS.GCFunction {
+  setFlagsFromString('--expose-gc');
+  return runInNewContext('gc') as NodeJS.GCFunction;
+}
