@@ -1,7 +1,6 @@
 /**
  * Minimal HTTP/1.1 load generator. It writes directly to keep-alive sockets, one request at a time each, to minimize
- * its own CPU use. Supports responses with a Content-Length (dht) and chunked responses without line breaks in the body
- * (etcd).
+ * its own CPU use. Supports only responses with a Content-Length.
  */
 import { connect, type Socket } from 'node:net';
 
@@ -24,8 +23,6 @@ export interface LoadResult {
   readonly p99Ms: number;
   readonly failures: number;
 }
-
-const LAST_CHUNK = '0\r\n\r\n';
 
 /** Assigns connections to the targets round-robin, runs the load, and returns throughput and latency. */
 export async function runLoad(targets: readonly LoadTarget[], options: LoadOptions): Promise<LoadResult> {
@@ -64,7 +61,7 @@ class LoadConnection {
   readonly #socket: Socket;
   #received: Buffer[] = [];
   #receivedBytes = 0;
-  /** Total response length. -1 until the headers are parsed; Infinity for a chunked response. */
+  /** Total response length. -1 until the headers are parsed. */
   #expectedBytes = -1;
   #status = 0;
   #resolve: ((status: number) => void) | null = null;
@@ -116,12 +113,9 @@ class LoadConnection {
       if (headersEnd < 0) return;
       const headers = response.toString('latin1', 0, headersEnd);
       this.#status = Number(headers.slice(9, 12));
-      this.#expectedBytes = /\r\ntransfer-encoding: *chunked/i.test(headers)
-        ? Infinity
-        : headersEnd + 4 + Number(/\r\ncontent-length: *(\d+)/i.exec(headers)?.[1] ?? 0);
+      this.#expectedBytes = headersEnd + 4 + Number(/\r\ncontent-length: *(\d+)/i.exec(headers)?.[1] ?? 0);
     }
-    if (this.#receivedBytes < this.#expectedBytes && !(this.#expectedBytes === Infinity && this.#endsWithLastChunk()))
-      return;
+    if (this.#receivedBytes < this.#expectedBytes) return;
     this.#received = [];
     this.#receivedBytes = 0;
     this.#expectedBytes = -1;
@@ -129,10 +123,5 @@ class LoadConnection {
     this.#resolve = null;
     this.#reject = null;
     resolve?.(this.#status);
-  }
-
-  #endsWithLastChunk(): boolean {
-    const end = Buffer.concat(this.#received.slice(-LAST_CHUNK.length));
-    return end.subarray(-LAST_CHUNK.length).equals(Buffer.from(LAST_CHUNK));
   }
 }

@@ -3,7 +3,7 @@
  * ratios to the baselines.
  */
 import { execSync } from 'node:child_process';
-import { runCompareBench } from './compare-bench.ts';
+import { runCompareBench } from './compare/compare-bench.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
 import { runIndexWriteBench } from './index-write-bench.ts';
 import { runListBench } from './list-bench.ts';
@@ -31,25 +31,30 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   },
   compare: () => {
     build();
-    return runCompareBench(Number(values.rounds), Number(values.seconds));
+    return runCompareBench({ rounds, seconds, shouldWrite: values.write });
   },
 };
 
-const USAGE = `Usage: npm run bench -- [NAME...] [--rounds 3] [--seconds 5]
+const USAGE = `Usage: npm run bench -- [NAME...] [--rounds 3] [--seconds 2] [--write]
 
 Benchmarks: ${Object.keys(BENCHES).join(', ')}.
 With no names, runs all of them.
 
   --rounds 3        compare: number of rounds; medians are reported
-  --seconds 5       compare: duration of each measurement`;
+  --seconds 2       compare: duration of each measurement
+  --write           compare: update the results and the chart in docs/reference/performance.*`;
 
 const { values, positionals: selected } = parseToolArguments(USAGE, {
   allowPositionals: true,
   options: {
     rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '5' },
+    seconds: { type: 'string', default: '2' },
+    write: { type: 'boolean', default: false },
   },
 });
+const [rounds, seconds] = [Number(values.rounds), Number(values.seconds)];
+if (!Number.isInteger(rounds) || rounds < 1) exitWithUsage(USAGE, '--rounds must be a positive integer');
+if (!Number.isFinite(seconds) || seconds <= 0) exitWithUsage(USAGE, '--seconds must be positive');
 const unknown = selected.filter((name) => BENCHES[name] === undefined);
 if (unknown.length > 0) exitWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
 for (const [name, run] of Object.entries(BENCHES)) {

@@ -7,6 +7,8 @@ export interface SigningKey {
 }
 
 const REGION = 'us-east-1';
+/** Derivation is most of the cost of a signature, which matters to the benchmarks. */
+let lastSigningKey: { readonly secret: string; readonly scope: string; readonly key: Buffer } | undefined;
 
 /**
  * Returns the query string of a presigned URL that is valid for one minute.
@@ -74,7 +76,9 @@ function deriveSigningKey(secret: string): {
 } {
   const timestamp = new Date().toISOString().replace(/[-:]|\.\d{3}/g, '');
   const scope = `${timestamp.slice(0, 8)}/${REGION}/s3/aws4_request`;
-  return { timestamp, scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secret}`)) };
+  if (lastSigningKey?.secret !== secret || lastSigningKey.scope !== scope)
+    lastSigningKey = { secret, scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secret}`)) };
+  return { timestamp, scope, key: lastSigningKey.key };
 }
 
 function computeSignature(canonicalRequest: string, timestamp: string, scope: string, key: Buffer): string {

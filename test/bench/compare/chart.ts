@@ -1,0 +1,79 @@
+/** Renders results as an SVG bar chart with one panel per row. */
+import { describeRun, formatValue, summarize, type ResultRow, type Results, type Summary } from './results.ts';
+
+const MARGIN = 16;
+const HEADER_HEIGHT = 62;
+const COLUMNS = 2;
+const PANEL_WIDTH = 410;
+const PANEL_PADDING = 40;
+const LINE_HEIGHT = 19;
+const LABEL_WIDTH = 80;
+const PLOT_WIDTH = 230;
+
+// The chart has its own background, so it stays readable if the page's theme differs from the system's.
+const STYLE = `
+svg { --background: #fff; --text: #1f2328; --muted: #59636e; --baseline: #218bff; --other: #afb8c1 }
+@media (prefers-color-scheme: dark) {
+  svg { --background: #0d1117; --text: #f0f6fc; --muted: #9198a1; --baseline: #1f6feb; --other: #545d68 }
+}
+text { font: 12px system-ui, sans-serif; fill: var(--text) }
+.title { font-size: 13px; font-weight: 600 }
+.muted { font-size: 12px; font-weight: 400; fill: var(--muted) }
+.background { fill: var(--background) }
+.baseline { fill: var(--baseline) }
+.other { fill: var(--other) }
+.whisker { fill: none; stroke: var(--text) }
+`;
+
+export function renderChart(results: Results): string {
+  const names = results.systems.map(({ name }) => name);
+  const panelHeight = PANEL_PADDING + names.length * LINE_HEIGHT;
+  const width = 2 * MARGIN + COLUMNS * PANEL_WIDTH;
+  const height = HEADER_HEIGHT + Math.ceil(results.rows.length / COLUMNS) * panelHeight;
+  const panels = results.rows.map((row, i) => {
+    const x = MARGIN + (i % COLUMNS) * PANEL_WIDTH;
+    const y = HEADER_HEIGHT + Math.floor(i / COLUMNS) * panelHeight;
+    return `<g transform="translate(${x} ${y})">\n${renderPanel(row, names)}\n</g>`;
+  });
+  const title = 'Signed S3 requests on one machine. Bars are medians; whiskers span the rounds.';
+  return [
+    `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}">`,
+    `<title>${title}</title>`,
+    `<style>${STYLE}</style>`,
+    `<rect class="background" width="${width}" height="${height}" rx="6"/>`,
+    `<text class="title" x="${MARGIN}" y="24">${title}</text>`,
+    `<text class="muted" x="${MARGIN}" y="42">${escapeXml(describeRun(results))}</text>`,
+    ...panels,
+    '</svg>\n',
+  ].join('\n');
+}
+
+/** Each panel has its own linear scale, which starts at zero. */
+function renderPanel(row: ResultRow, names: readonly string[]): string {
+  const summaries = names.map((name) => summarize(row, name));
+  const scale = PLOT_WIDTH / Math.max(...summaries.map((summary) => summary?.max ?? 0));
+  const lines = summaries.map((summary, i) => {
+    const label = `<text y="4">${escapeXml(names[i] ?? '')}</text>`;
+    const bar =
+      summary === null
+        ? `<text class="muted" x="${LABEL_WIDTH}" y="4">not measured</text>`
+        : renderBar(summary, scale, i === 0 ? 'baseline' : 'other');
+    return `<g transform="translate(0 ${30 + i * LINE_HEIGHT})">${label}${bar}</g>`;
+  });
+  const unit = `<tspan class="muted" dx="8">${escapeXml(row.unit)}</tspan>`;
+  return [`<text class="title" y="12">${escapeXml(row.label)}${unit}</text>`, ...lines].join('\n');
+}
+
+function renderBar({ median, min, max, failures }: Summary, scale: number, className: string): string {
+  const toX = (value: number, gap = 0): string => (LABEL_WIDTH + value * scale + gap).toFixed(1);
+  const text = formatValue(median) + (failures > 0 ? `, ${failures} failed` : '');
+  return [
+    `<rect class="${className}" x="${LABEL_WIDTH}" y="-7" width="${(median * scale).toFixed(1)}" height="14"/>`,
+    min === max ? '' : `<path class="whisker" d="M${toX(min)} -4v8m0 -4H${toX(max)}m0 -4v8"/>`,
+    `<text x="${toX(max, 6)}" y="4">${text}</text>`,
+  ].join('');
+}
+
+function escapeXml(text: string): string {
+  return text.replace(/[&<>]/g, (character) => `&#${character.charCodeAt(0)};`);
+}

@@ -1,0 +1,96 @@
+/** A SigV4 client that neither hashes nor buffers object data, because it shares its cores with the servers. */
+import { Readable } from 'node:stream';
+import { Agent } from 'undici';
+import { buildSignedHeaders, type SigningKey } from '../../support/sign-request.ts';
+
+export const BUCKET = 'bench';
+const TIMEOUT_MS = 60_000;
+
+/** A successful response had the wrong content. Unlike a failed request, this aborts the benchmark. */
+export class WrongBodyError extends Error {}
+
+export interface S3Request {
+  readonly method: 'GET' | 'PUT' | 'POST';
+  /** The empty key addresses the bucket. */
+  readonly key: string;
+  /** In canonical form. */
+  readonly query?: string;
+  /** The body is hashed only if these lack `x-amz-content-sha256`. */
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: Buffer | Buffer[];
+  /** The response body is compared with these bytes as it arrives, instead of being returned. */
+  readonly expected?: Buffer;
+}
+
+export interface S3Response {
+  readonly etag: string;
+  readonly text: string;
+}
+
+export class S3Client {
+  readonly #agent = new Agent({ headersTimeout: TIMEOUT_MS, bodyTimeout: TIMEOUT_MS });
+  readonly #endpoints: readonly string[];
+  readonly #key: SigningKey;
+  #requestCount = 0;
+
+  /** @param endpoints - `host:port`. Requests are distributed round-robin. */
+  constructor(endpoints: readonly string[], key: SigningKey) {
+    this.#endpoints = endpoints;
+    this.#key = key;
+  }
+
+  /**
+   * Sends one request, without retries.
+   *
+   * @throws WrongBodyError if the body differs from `expected`, and Error on a network error or a status above 299.
+   */
+  send(request: S3Request): Promise<S3Response> {
+    const { expected } = request;
+    return new Promise((resolve, reject) => {
+      let status = 0;
+      let etag = '';
+      let text = '';
+      let offset = 0;
+      let isEqual = true;
+      this.#agent.dispatch(this.#sign(request), {
+        // undici selects the handler interface by the presence of this method.
+        onRequestStart: () => undefined,
+        onResponseStart: (_, statusCode, headers) => {
+          status = statusCode;
+          etag = String(headers['etag']);
+        },
+        onResponseData: (_, chunk) => {
+          if (expected === undefined || status > 299) text += chunk.toString();
+          else isEqual &&= chunk.equals(expected.subarray(offset, offset + chunk.length));
+          offset += chunk.length;
+        },
+        onResponseEnd: () => {
+          // CompleteMultipartUpload can report an error with status 200.
+          if (status > 299 || text.includes('<Error>')) reject(new Error(`Status ${status}: ${text.slice(0, 300)}`));
+          else if (expected === undefined || (isEqual && offset === expected.length)) resolve({ etag, text });
+          else reject(new WrongBodyError(`GET ${request.key} returned the wrong content`));
+        },
+        onResponseError: (_, error) => {
+          reject(error);
+        },
+      });
+    });
+  }
+
+  close(): Promise<void> {
+    return this.#agent.destroy();
+  }
+
+  #sign({ method, key, query = '', headers = {}, body }: S3Request): Agent.DispatchOptions {
+    const host = this.#endpoints[this.#requestCount++ % this.#endpoints.length] ?? '';
+    const path = key === '' ? `/${BUCKET}` : `/${BUCKET}/${key}`;
+    const needsHash = Buffer.isBuffer(body) && headers['x-amz-content-sha256'] === undefined;
+    return {
+      origin: `http://${host}`,
+      method,
+      path: query === '' ? path : `${path}?${query}`,
+      headers: buildSignedHeaders(this.#key, { method, host, path, query, headers, body: needsHash ? body : '' }),
+      body: Array.isArray(body) ? Readable.from(body) : (body ?? null),
+    };
+  }
+}

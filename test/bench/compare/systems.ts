@@ -1,0 +1,216 @@
+/** Starts each system on this machine with three replicas or the nearest equivalent, and otherwise its defaults. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { RealCluster, reservePorts, waitUntil } from '../../support/real-cluster.ts';
+import type { SigningKey } from '../../support/sign-request.ts';
+import { BUCKET } from './s3-client.ts';
+import type { Sandbox } from './sandbox.ts';
+
+const ROOT = path.resolve(import.meta.dirname, '../../..');
+const LOOPBACK = '127.0.0.1';
+const START_TIMEOUT_MS = 60_000;
+
+export interface System {
+  readonly name: string;
+  readonly configuration: string;
+  /** Returns null if the system is not on the PATH. */
+  readonly readVersion: () => string | null;
+  /** Returns the S3 endpoints as `host:port`. They may not be ready yet. */
+  readonly start: (sandbox: Sandbox, key: SigningKey) => Promise<string[]>;
+}
+
+/** dht is first, because it is the baseline of the ratios. */
+export function listSystems(): System[] {
+  const minioHost = findMinioHost();
+  return [
+    {
+      name: 'dht',
+      configuration: '3 nodes, 3 replicas, TLS between nodes; fsync on a majority',
+      readVersion: readDhtVersion,
+      start: startDht,
+    },
+    {
+      name: 'MinIO',
+      configuration:
+        (minioHost === null ? '1 process with 4 drives (no address for a distributed setup)' : '4 nodes') +
+        ', erasure coding 2+2 (2 bytes stored per byte), no TLS; fsync',
+      readVersion: () => readVersion('minio', '--version', /version (\S+)/),
+      start: (sandbox, key) => startMinio(sandbox, key, minioHost),
+    },
+    {
+      name: 'SeaweedFS',
+      configuration:
+        '1 master, 3 volume servers, 1 filer, 1 S3 gateway, 3 replicas of data, 1 of metadata, no TLS; no fsync',
+      readVersion: () => readVersion('weed', 'version', /version \S+ (\S+)/),
+      start: startSeaweedFs,
+    },
+    {
+      name: 'Garage',
+      configuration: '3 nodes, 3 replicas, LMDB, encrypted RPC; fsync of data and metadata (off by default)',
+      readVersion: () => readVersion('garage', '--version', /garage (\S+)/),
+      start: startGarage,
+    },
+  ];
+}
+
+function readVersion(command: string, argument: string, pattern: RegExp): string | null {
+  const { error, status, stdout, stderr } = spawnSync(command, [argument], { encoding: 'utf8', timeout: 30_000 });
+  if (error !== undefined && 'code' in error && error.code === 'ENOENT') return null;
+  if (status !== 0) throw new Error(`"${command} ${argument}" failed: ${error?.message ?? stderr}`);
+  return pattern.exec(stdout)?.[1] ?? 'unknown';
+}
+
+function readDhtVersion(): string {
+  const { version } = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')) as { version: string };
+  const git = spawnSync('git', ['rev-parse', '--short', 'HEAD'], { cwd: ROOT, encoding: 'utf8' });
+  return `${version}${git.status === 0 ? `+${git.stdout.trim()}` : ''}, Node ${process.versions.node}`;
+}
+
+async function startDht(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
+  const cluster = await RealCluster.create({ directory: sandbox.directory, usesCompiledBuild: true });
+  for (let i = 0; i < 3; i++) {
+    const joinFlags = cluster.nodes.slice(0, 1).flatMap((seed) => ['--join', seed.name]);
+    const node = await cluster.add();
+    node.authorization = `Bearer ${key.id}:${key.secret}`;
+    cluster.start(node, joinFlags, null, { DHT_ROOT_ACCESS_KEY: key.id, DHT_ROOT_SECRET_KEY: key.secret });
+    if (node.process !== null) sandbox.adopt(node.process);
+    await cluster.waitUntilReady(node);
+  }
+  await cluster.waitUntilStable();
+  return cluster.nodes.map((node) => `${LOOPBACK}:${node.httpPort}`);
+}
+
+/** In a container, MinIO rejects peers on loopback but accepts the container's own address. Null if there is none. */
+function findMinioHost(): string | null {
+  if (!['/.dockerenv', '/run/.containerenv'].some((file) => existsSync(file))) return LOOPBACK;
+  const addresses = Object.values(os.networkInterfaces()).flatMap((list) => list ?? []);
+  return addresses.find(({ family, internal }) => family === 'IPv4' && !internal)?.address ?? null;
+}
+
+async function startMinio(sandbox: Sandbox, key: SigningKey, host: string | null): Promise<string[]> {
+  const endpoints = await reserveAddresses(host === null ? 1 : 4, host ?? LOOPBACK);
+  const drives = [0, 1, 2, 3].map(
+    (i) => (host === null ? '' : `http://${endpoints[i]}`) + makeDirectory(sandbox, `drive-${i}`),
+  );
+  for (const [i, endpoint] of endpoints.entries())
+    sandbox.spawn(`minio-${i}`, 'minio', ['server', '--quiet', '--address', endpoint, ...drives], {
+      MINIO_ROOT_USER: key.id,
+      MINIO_ROOT_PASSWORD: key.secret,
+      // Allows drives on the root file system.
+      MINIO_CI_CD: 'on',
+      MINIO_BROWSER: 'off',
+      MINIO_UPDATE: 'off',
+    });
+  // Until all drives are online, MinIO would write fewer shards.
+  for (const endpoint of endpoints)
+    await waitForHttp(sandbox, `http://${endpoint}/minio/health/cluster?maintenance=${host !== null}`);
+  return endpoints;
+}
+
+async function startSeaweedFs(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
+  const start = async (name: string, role: string, flags: Record<string, unknown>): Promise<[number, number]> => {
+    const [port = 0, grpcPort = 0] = await reservePorts(2);
+    const allFlags = { 'ip.bind': LOOPBACK, port, 'port.grpc': grpcPort, ...flags };
+    const args = Object.entries(allFlags).map(([flag, value]) => `-${flag}=${value}`);
+    sandbox.spawn(name, 'weed', ['-logtostderr', role, ...args]);
+    return [port, grpcPort];
+  };
+  const masterPorts = await start('master', 'master', {
+    ip: LOOPBACK,
+    mdir: makeDirectory(sandbox, 'master'),
+    defaultReplication: '002',
+    volumeSizeLimitMB: 1024,
+    // A single master needs no election.
+    peers: 'none',
+  });
+  await waitForHttp(sandbox, `http://${LOOPBACK}:${masterPorts[0]}/dir/status`);
+  const master = `${LOOPBACK}:${masterPorts.join('.')}`;
+  for (const name of ['volume-0', 'volume-1', 'volume-2'])
+    await start(name, 'volume', { ip: LOOPBACK, dir: makeDirectory(sandbox, name), mserver: master, max: 100 });
+  const config = path.join(sandbox.directory, 's3.json');
+  const credentials = [{ accessKey: key.id, secretKey: key.secret }];
+  writeFileSync(config, JSON.stringify({ identities: [{ name: 'admin', credentials, actions: ['Admin'] }] }));
+  const filerPorts = await start('filer', 'filer', {
+    ip: LOOPBACK,
+    master,
+    defaultStoreDir: makeDirectory(sandbox, 'filer'),
+    defaultReplicaPlacement: '002',
+    localSocket: 'filer.sock',
+  });
+  await waitForHttp(sandbox, `http://${LOOPBACK}:${filerPorts[0]}/`);
+  const filer = `${LOOPBACK}:${filerPorts.join('.')}`;
+  const [s3Port] = await start('s3', 's3', { filer, config, 'port.iceberg': 0, localSocket: 's3.sock' });
+  // A new master delays the creation of volumes by several seconds, during which concurrent writes fail.
+  await waitForHttp(sandbox, `http://${LOOPBACK}:${masterPorts[0]}/vol/grow?collection=${BUCKET}&count=3`);
+  return [`${LOOPBACK}:${s3Port}`];
+}
+
+/** Requires Garage 2, whose `json-api` command reads the secret key from standard input. */
+async function startGarage(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
+  const rpcSecret = randomBytes(32).toString('hex');
+  const endpoints = await reserveAddresses(3, LOOPBACK);
+  const configs: string[] = [];
+  for (const endpoint of endpoints) configs.push(await startGarageNode(sandbox, endpoint, rpcSecret));
+  const run = (args: readonly string[], { config = configs[0] ?? '', input = '' } = {}): string =>
+    execFileSync('garage', ['-c', config, ...args], { input, encoding: 'utf8', stdio: 'pipe', timeout: 30_000 });
+  for (const [i, config] of configs.entries()) {
+    const peer = run(['node', 'id', '--quiet'], { config }).trim();
+    if (i > 0) run(['node', 'connect', peer]);
+    run(['layout', 'assign', '--zone', `zone-${i}`, '--capacity', '100G', peer.replace(/@.*/, '')]);
+  }
+  run(['layout', 'apply', '--version', '1']);
+  run(['json-api', 'ImportKey', '-'], { input: JSON.stringify({ accessKeyId: key.id, secretAccessKey: key.secret }) });
+  run(['bucket', 'create', BUCKET]);
+  run(['bucket', 'allow', BUCKET, '--read', '--write', '--key', key.id]);
+  return endpoints;
+}
+
+/** Returns the path of the node's configuration file. */
+async function startGarageNode(sandbox: Sandbox, endpoint: string, rpcSecret: string): Promise<string> {
+  const [rpcPort, adminPort] = await reservePorts(2);
+  const directory = makeDirectory(sandbox, `garage-${rpcPort}`);
+  const settings = {
+    metadata_dir: path.join(directory, 'metadata'),
+    data_dir: path.join(directory, 'data'),
+    db_engine: 'lmdb',
+    replication_factor: 3,
+    metadata_fsync: true,
+    data_fsync: true,
+    rpc_bind_addr: `${LOOPBACK}:${rpcPort}`,
+    rpc_public_addr: `${LOOPBACK}:${rpcPort}`,
+    rpc_secret: rpcSecret,
+    's3_api.api_bind_addr': endpoint,
+    's3_api.s3_region': 'us-east-1',
+    'admin.api_bind_addr': `${LOOPBACK}:${adminPort}`,
+  };
+  const config = path.join(directory, 'garage.toml');
+  const lines = Object.entries(settings).map(([name, value]) => `${name} = ${JSON.stringify(value)}\n`);
+  writeFileSync(config, lines.join(''));
+  // The default level logs every request.
+  sandbox.spawn(path.basename(directory), 'garage', ['-c', config, 'server'], { RUST_LOG: 'warn' });
+  await waitForHttp(sandbox, `http://${LOOPBACK}:${adminPort}/metrics`);
+  return config;
+}
+
+async function reserveAddresses(count: number, host: string): Promise<string[]> {
+  return (await reservePorts(count)).map((port) => `${host}:${port}`);
+}
+
+function makeDirectory(sandbox: Sandbox, name: string): string {
+  const directory = path.join(sandbox.directory, name);
+  mkdirSync(directory);
+  return directory;
+}
+
+async function waitForHttp(sandbox: Sandbox, url: string): Promise<void> {
+  const isUp = async (): Promise<boolean> => {
+    sandbox.assertRunning();
+    const response = await fetch(url, { signal: AbortSignal.timeout(START_TIMEOUT_MS) }).catch(() => null);
+    await response?.body?.cancel();
+    return response?.ok === true;
+  };
+  await waitUntil(isUp, START_TIMEOUT_MS, `${url} responds`);
+}

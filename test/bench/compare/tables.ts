@@ -1,0 +1,50 @@
+/** Renders results as Markdown that is also readable in a terminal. */
+import { describeRun, formatValue, summarize, type ResultRow, type Results } from './results.ts';
+
+export function renderTables(results: Results): string {
+  const names = results.systems.map(({ name }) => name);
+  const [baseline = ''] = names;
+  const valueRows = results.rows.map((row) => [
+    `${row.label}, ${row.unit}`,
+    ...names.map((name) => formatCell(row, name, baseline)),
+  ]);
+  const shareRows = results.rows
+    .filter((row) => (summarize(row, baseline)?.clientCpuShare ?? null) !== null)
+    .map((row) => [row.label, ...names.map((name) => formatShare(row, name))]);
+  return [
+    `${describeRun(results)}.`,
+    `Each cell is the median (minimum to maximum), then the ratio of ${baseline} to that system.`,
+    renderTable(['', ...names], valueRows),
+    renderSystems(results.systems),
+    "The client's share of the CPU time of client and servers:",
+    renderTable(['', ...names], shareRows),
+  ].join('\n\n');
+}
+
+export function renderSystems(systems: Results['systems']): string {
+  const rows = systems.map(({ name, version, configuration }) =>
+    version === null ? [name, '-', 'not measured: not on the PATH'] : [name, version, configuration],
+  );
+  return renderTable(['System', 'Version', 'Configuration'], rows);
+}
+
+function formatCell(row: ResultRow, system: string, baseline: string): string {
+  const summary = summarize(row, system);
+  if (summary === null) return 'not measured';
+  const cell = [`${formatValue(summary.median)} (${formatValue(summary.min)} to ${formatValue(summary.max)})`];
+  if (system !== baseline) cell.push(`${formatValue((summarize(row, baseline)?.median ?? NaN) / summary.median)}×`);
+  if (summary.failures > 0) cell.push(`${summary.failures} failed`);
+  return cell.join(', ');
+}
+
+function formatShare(row: ResultRow, system: string): string {
+  const share = summarize(row, system)?.clientCpuShare ?? null;
+  return share === null ? '-' : `${Math.round(100 * share)}%`;
+}
+
+function renderTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
+  const widths = header.map((title, i) => Math.max(3, title.length, ...rows.map((row) => row[i]?.length ?? 0)));
+  return [header, widths.map((width) => '-'.repeat(width)), ...rows]
+    .map((cells) => `| ${cells.map((cell, i) => cell.padEnd(widths[i] ?? 0)).join(' | ')} |`)
+    .join('\n');
+}

@@ -1,0 +1,216 @@
+/** The rows of the comparison. Every write creates a new key, and reads use the keys of the preceding writes. */
+import { hash, randomBytes } from 'node:crypto';
+import { crc32 } from 'node:zlib';
+import pMap from 'p-map';
+import type { S3Client } from './s3-client.ts';
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+const PART_BYTES = 8 * MIB;
+const PART_CONCURRENCY = 4;
+/** The aws-chunked chunk size of boto3 and the AWS CLI. */
+const CHUNK_BYTES = MIB;
+/** A measurement ends early after writing this much, which bounds disk use on fast machines. */
+const MAX_WRITE_BYTES = 1024 * MIB;
+const MAX_WRITES = 50_000;
+
+export interface Workload {
+  readonly label: string;
+  readonly concurrency: number;
+  /** The warm-up ends after `max` operations, or after `min` operations and `timeFactor` times the measuring time. */
+  readonly warmUp: { readonly min: number; readonly max: number; readonly timeFactor: number };
+  readonly maxOperations: number;
+  /** @param n - Counts from 0 through the warm-up and the measurement. */
+  readonly operate: (session: Session, n: number) => Promise<unknown>;
+  /** Runs after the measurement, for writes that no other row reads. */
+  readonly verify?: (session: Session) => Promise<unknown>;
+}
+
+/** The state of one system in one round. */
+export interface Session {
+  readonly client: S3Client;
+  /** The numbers of the successfully written objects. */
+  readonly written: Map<ObjectSet, number[]>;
+}
+
+interface ObjectSetOptions {
+  readonly label: string;
+  readonly bytes: number;
+  readonly concurrency: number;
+  /** The number of objects that reads cycle through. */
+  readonly readKeys: number;
+  readonly warmUpWrites: number;
+}
+
+/** Objects are overlapping windows of one random buffer: this needs no copies, yet defeats deduplication. */
+class ObjectSet {
+  static readonly #STRIDE = 8;
+  readonly options: ObjectSetOptions;
+  readonly maxMeasuredWrites: number;
+  readonly #count: number;
+  readonly #pool: Buffer;
+
+  constructor(options: ObjectSetOptions) {
+    this.options = options;
+    this.maxMeasuredWrites = Math.min(MAX_WRITES, MAX_WRITE_BYTES / options.bytes);
+    this.#count = options.warmUpWrites + this.maxMeasuredWrites;
+    this.#pool = randomBytes(options.bytes + this.#count * ObjectSet.#STRIDE);
+  }
+
+  getKey(n: number): string {
+    return `${this.options.label.replaceAll(' ', '-')}/${n}`;
+  }
+
+  getBody(n: number): Buffer {
+    return this.#pool.subarray(n * ObjectSet.#STRIDE, n * ObjectSet.#STRIDE + this.options.bytes);
+  }
+
+  mapBodies<T>(transform: (body: Buffer) => T): T[] {
+    return Array.from({ length: this.#count }, (_, n) => transform(this.getBody(n)));
+  }
+
+  recordWrite({ written }: Session, n: number): void {
+    const numbers = written.get(this) ?? [];
+    if (numbers.length < this.options.readKeys) written.set(this, [...numbers, n]);
+  }
+
+  pickWritten({ written }: Session, n: number): number {
+    const numbers = written.get(this) ?? [];
+    return numbers[n % numbers.length] ?? 0;
+  }
+}
+
+/** Generates all bodies and checksums, which takes a few seconds. */
+export function createWorkloads(): Workload[] {
+  const [small, medium, large, huge, multipart] = [
+    new ObjectSet({ label: '4 KiB', bytes: 4 * KIB, concurrency: 64, readKeys: 200, warmUpWrites: 12_000 }),
+    new ObjectSet({ label: '256 KiB', bytes: 256 * KIB, concurrency: 16, readKeys: 200, warmUpWrites: 600 }),
+    new ObjectSet({ label: '2 MiB', bytes: 2 * MIB, concurrency: 16, readKeys: 48, warmUpWrites: 100 }),
+    new ObjectSet({ label: '64 MiB', bytes: 64 * MIB, concurrency: 4, readKeys: 4, warmUpWrites: 4 }),
+    new ObjectSet({ label: 'Multipart 64 MiB', bytes: 64 * MIB, concurrency: 1, readKeys: 1, warmUpWrites: 2 }),
+  ];
+  return [
+    // The first rows also warm up the request path that all rows share, so they get more time.
+    createPut(small, { isSigned: true, timeFactor: 3 }),
+    createGet(small, { min: 200, max: 20_000, timeFactor: 1.5 }),
+    createPut(medium, { isSigned: true, timeFactor: 1 }),
+    createGet(medium, { min: 200, max: 2000, timeFactor: 0.75 }),
+    createPut(large, { isSigned: false, timeFactor: 0.5 }),
+    createGet(large, { min: 48, max: 200, timeFactor: 0.5 }),
+    createPut(huge, { isSigned: false, timeFactor: 0 }),
+    createGet(huge, { min: 4, max: 4, timeFactor: 0 }),
+    createMultipartUpload(multipart),
+    createRangeGet(huge),
+  ];
+}
+
+function describeWrites(objects: ObjectSet, timeFactor: number): Omit<Workload, 'label' | 'operate'> {
+  const { concurrency, readKeys, warmUpWrites } = objects.options;
+  const warmUp = { min: readKeys, max: warmUpWrites, timeFactor };
+  return { concurrency, warmUp, maxOperations: objects.maxMeasuredWrites };
+}
+
+function createPut(objects: ObjectSet, options: { readonly isSigned: boolean; readonly timeFactor: number }): Workload {
+  const hashes = objects.mapBodies((body) => (options.isSigned ? hash('sha256', body) : 'UNSIGNED-PAYLOAD'));
+  return {
+    label: `PUT ${objects.options.label}`,
+    ...describeWrites(objects, options.timeFactor),
+    operate: async (session, n) => {
+      const headers = { 'x-amz-content-sha256': hashes[n] ?? '' };
+      await session.client.send({ method: 'PUT', key: objects.getKey(n), headers, body: objects.getBody(n) });
+      objects.recordWrite(session, n);
+    },
+  };
+}
+
+function createGet(objects: ObjectSet, warmUp: Workload['warmUp']): Workload {
+  const { label, concurrency } = objects.options;
+  const operate = (session: Session, n: number): Promise<unknown> => getObject(session, objects, n);
+  return { label: `GET ${label}`, concurrency, warmUp, maxOperations: Infinity, operate };
+}
+
+function getObject(session: Session, objects: ObjectSet, n: number): Promise<unknown> {
+  const number = objects.pickWritten(session, n);
+  return session.client.send({ method: 'GET', key: objects.getKey(number), expected: objects.getBody(number) });
+}
+
+function createRangeGet(objects: ObjectSet): Workload {
+  const rangeBytes = 4 * KIB;
+  return {
+    label: 'Range GET 4 KiB',
+    concurrency: 16,
+    warmUp: { min: 16, max: 5000, timeFactor: 0.75 },
+    maxOperations: Infinity,
+    operate: (session, n) => {
+      const number = objects.pickWritten(session, n);
+      // A prime step scatters the offsets, in the same order for every system.
+      const start = (n * 7919 * rangeBytes) % objects.options.bytes;
+      return session.client.send({
+        method: 'GET',
+        key: objects.getKey(number),
+        headers: { range: `bytes=${start}-${start + rangeBytes - 1}` },
+        expected: objects.getBody(number).subarray(start, start + rangeBytes),
+      });
+    },
+  };
+}
+
+interface Part {
+  readonly checksum: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: Buffer[];
+}
+
+function createMultipartUpload(objects: ObjectSet): Workload {
+  const uploads = objects.mapBodies((body) => split(body, PART_BYTES).map(encodePart));
+  return {
+    label: objects.options.label,
+    ...describeWrites(objects, 0.5),
+    operate: async (session, n) => {
+      await uploadParts(session.client, objects.getKey(n), uploads[n] ?? []);
+      objects.recordWrite(session, n);
+    },
+    verify: (session) => getObject(session, objects, 0),
+  };
+}
+
+async function uploadParts(client: S3Client, key: string, parts: readonly Part[]): Promise<void> {
+  const algorithm = { 'x-amz-checksum-algorithm': 'CRC32' };
+  const { text } = await client.send({ method: 'POST', key, query: 'uploads=', headers: algorithm });
+  const query = `uploadId=${encodeURIComponent(/<UploadId>([^<]+)/.exec(text)?.[1] ?? '')}`;
+  const uploadPart = async ({ checksum, headers, body }: Part, i: number): Promise<string> => {
+    const { etag } = await client.send({ method: 'PUT', key, query: `partNumber=${i + 1}&${query}`, headers, body });
+    const fields = `<PartNumber>${i + 1}</PartNumber><ETag>${etag}</ETag><ChecksumCRC32>${checksum}</ChecksumCRC32>`;
+    return `<Part>${fields}</Part>`;
+  };
+  const elements = await pMap(parts, uploadPart, { concurrency: PART_CONCURRENCY });
+  const body = Buffer.from(`<CompleteMultipartUpload>${elements.join('')}</CompleteMultipartUpload>`);
+  await client.send({ method: 'POST', key, query, body });
+}
+
+/** Frames a part as aws-chunked with a trailing CRC32, the default of the AWS SDKs. */
+function encodePart(data: Buffer): Part {
+  const checksum = Buffer.from(crc32(data).toString(16).padStart(8, '0'), 'hex').toString('base64');
+  const frame = (chunk: Buffer): Buffer[] => [
+    Buffer.from(`${chunk.length.toString(16)}\r\n`),
+    chunk,
+    Buffer.from('\r\n'),
+  ];
+  const body = [
+    ...split(data, CHUNK_BYTES).flatMap(frame),
+    Buffer.from(`0\r\nx-amz-checksum-crc32:${checksum}\r\n\r\n`),
+  ];
+  const headers = {
+    'content-encoding': 'aws-chunked',
+    'content-length': String(body.reduce((sum, chunk) => sum + chunk.length, 0)),
+    'x-amz-content-sha256': 'STREAMING-UNSIGNED-PAYLOAD-TRAILER',
+    'x-amz-decoded-content-length': String(data.length),
+    'x-amz-sdk-checksum-algorithm': 'CRC32',
+    'x-amz-trailer': 'x-amz-checksum-crc32',
+  };
+  return { checksum, headers, body };
+}
+
+function split(data: Buffer, bytes: number): Buffer[] {
+  return Array.from({ length: Math.ceil(data.length / bytes) }, (_, i) => data.subarray(i * bytes, (i + 1) * bytes));
+}

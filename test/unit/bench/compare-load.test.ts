@@ -1,0 +1,66 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { describe, expect, test } from '@jest/globals';
+import { runClosedLoop } from '../../bench/compare/load.ts';
+import { S3Client, WrongBodyError } from '../../bench/compare/s3-client.ts';
+
+describe('runClosedLoop', () => {
+  const LIMITS = { concurrency: 1, seconds: 1, minOperations: 1, maxOperations: Infinity };
+
+  /** Every operation takes 300 ms. */
+  function run(limits: Partial<typeof LIMITS>, getError: (n: number) => Error | null = () => null): Promise<unknown> {
+    let count = 0;
+    const operate = (): Promise<void> => {
+      const error = getError(count++);
+      return error === null ? Promise.resolve() : Promise.reject(error);
+    };
+    return runClosedLoop(operate, { ...LIMITS, ...limits }, () => 300 * count);
+  }
+
+  test('counts the time of failed and late operations, but only successes as throughput', async () => {
+    const outcome = await run({}, (n) => (n % 2 === 1 ? new Error(`busy ${n}`) : null));
+    expect(outcome).toEqual({ successes: 2, failures: 2, firstError: 'Error: busy 1', seconds: 1.2 });
+  });
+
+  test('operation limits take precedence over the duration', async () => {
+    expect(await run({ minOperations: 9 })).toMatchObject({ successes: 9 });
+    expect(await run({ maxOperations: 2, concurrency: 8 })).toMatchObject({ successes: 2 });
+  });
+
+  test('aborts on a wrong body, and if nothing succeeds', async () => {
+    await expect(run({}, (n) => (n === 1 ? new WrongBodyError() : null))).rejects.toThrow(WrongBodyError);
+    await expect(run({}, () => new Error('busy'))).rejects.toThrow('All 4 operations failed: Error: busy');
+  });
+});
+
+describe('S3Client', () => {
+  async function receive(status: number, body: string, expected?: string): Promise<unknown> {
+    const server = createServer((_, response) => response.writeHead(status).end(body)).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const client = new S3Client([`127.0.0.1:${(server.address() as AddressInfo).port}`], { id: 'id', secret: 's' });
+    try {
+      return await client.send({
+        method: 'GET',
+        key: 'k',
+        ...(expected !== undefined && { expected: Buffer.from(expected) }),
+      });
+    } finally {
+      await client.close();
+      server.close();
+    }
+  }
+
+  test('accepts the expected body', async () => {
+    await expect(receive(200, 'abc', 'abc')).resolves.toBeDefined();
+  });
+
+  test.each(['abd', 'ab', 'abcd', ''])('rejects the body "%s" in place of "abc"', async (body) => {
+    await expect(receive(200, body, 'abc')).rejects.toThrow(WrongBodyError);
+  });
+
+  test('rejects an error status, and an error document with status 200', async () => {
+    await expect(receive(503, 'abc', 'abc')).rejects.toThrow('Status 503');
+    await expect(receive(200, '<Error></Error>')).rejects.toThrow('Status 200');
+  });
+});
