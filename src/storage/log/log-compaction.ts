@@ -58,6 +58,8 @@ const BACKLOG_BATCH_MULTIPLIER = 4;
 /** The index scan yields after this many hash buckets. For throttling, 16 scanned bytes count as 1 byte of I/O. */
 const SCAN_BATCH_BUCKETS = 256;
 const SCAN_COST_DIVISOR = 16;
+/** Equals the default segment size. */
+const MIN_GROUP_BYTES = 64 * 1024 * 1024;
 
 interface LiveItem {
   readonly position: number;
@@ -66,6 +68,24 @@ interface LiveItem {
   readonly key: ObjectKey | null;
   /** Null for a record. */
   readonly bodyId: BodyId | null;
+}
+
+/**
+ * Divides segments into groups, one for each call to `compactSegments`. Each call scans the whole index, so a group is
+ * at least as large as the index. With a fixed size, compacting a store would take time quadratic in its key count.
+ */
+export function groupSegments(segments: readonly Segment[], indexBytes: number): readonly (readonly Segment[])[] {
+  const groups: Segment[][] = [];
+  let bytes = Infinity;
+  for (const segment of segments) {
+    if (bytes >= Math.max(MIN_GROUP_BYTES, indexBytes)) {
+      groups.push([]);
+      bytes = 0;
+    }
+    groups.at(-1)?.push(segment);
+    bytes += getSegmentEnd(segment) - segment.position;
+  }
+  return groups;
 }
 
 /** Copies the live data out of closed segments. Rejects if the log fails or the store is closing. */

@@ -30,7 +30,7 @@ import { isTransientDiskError } from '../bodies/disk-errors.ts';
 import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { verifyCheckpoint } from '../checkpoint/checkpoint-reader.ts';
 import { writeCheckpoint, type Checkpoint } from '../checkpoint/checkpoint-writer.ts';
-import { compactSegments, type CompactionResult } from './log-compaction.ts';
+import { compactSegments, groupSegments, type CompactionResult } from './log-compaction.ts';
 import type { WriteAheadLog } from './write-ahead-log.ts';
 import { formatSegmentName } from './log-format.ts';
 import type { Segment } from './log-segments.ts';
@@ -104,8 +104,6 @@ const RECLAIM_GROWTH_FRACTION = 1 / 4;
 /** Compaction frees nothing until the next checkpoint, so its copies may take only this fraction of the free space. */
 const MAX_COPY_FRACTION = 1 / 2;
 
-/** Segment bytes compacted per index scan. Equals the default segment size. */
-const COMPACTION_GROUP_BYTES = 64 * 1024 * 1024;
 const NO_OP = { kind: 'drop-registers', keys: [] } as const;
 const NOTHING_COPIED: CompactionResult = { copiedBytes: 0, corruptSegments: new Set() };
 
@@ -304,7 +302,7 @@ export class LogMaintenance {
     const { log, state, clock, onCorruption } = this.#deps;
     const usage = this.#usage;
     let reclaimedBytes = 0;
-    for (const group of groupSegments(this.#selectSparseSegments())) {
+    for (const group of groupSegments(this.#selectSparseSegments(), state.index.allocatedBytes)) {
       const liveSegments = group.filter(({ number }) => usage.liveBytes(number) > 0);
       const { copiedBytes, corruptSegments: corrupt } =
         liveSegments.length === 0
@@ -406,18 +404,4 @@ export class LogMaintenance {
     });
     this.#pendingDelay = null;
   }
-}
-
-function groupSegments(segments: readonly Segment[]): readonly (readonly Segment[])[] {
-  const groups: Segment[][] = [];
-  let bytes = COMPACTION_GROUP_BYTES;
-  for (const segment of segments) {
-    if (bytes >= COMPACTION_GROUP_BYTES) {
-      groups.push([]);
-      bytes = 0;
-    }
-    groups.at(-1)?.push(segment);
-    bytes += (segment.end ?? segment.position) - segment.position;
-  }
-  return groups;
 }

@@ -4,6 +4,8 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { DiskFile } from '../../../src/common/ports/disk.ts';
+import { groupSegments } from '../../../src/storage/log/log-compaction.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
 import type { LocalStore, LocalStoreOptions } from '../../../src/storage/local-store.ts';
@@ -39,6 +41,22 @@ const getLogBytes = (disk: SimDisk): number =>
   listSegments(disk).reduce((sum, path) => sum + (disk.snapshot().get(path)?.length ?? 0), 0);
 
 describe('compaction', () => {
+  test.each([1, 10, 100])('scans no more index bytes than it compacts, with %d million keys', (millions) => {
+    const segmentBytes = 2 ** 26;
+    const indexBytes = millions * 64e6;
+    const segments = Array.from({ length: 20 * millions }, (_, number) => ({
+      number,
+      position: number * segmentBytes,
+      end: (number + 1) * segmentBytes,
+      file: {} as DiskFile,
+    }));
+    const groups = groupSegments(segments, indexBytes);
+    expect(groups.flat()).toEqual(segments);
+    expect((groups.length - 1) * indexBytes).toBeLessThanOrEqual(segments.length * segmentBytes);
+    // The size of a group bounds the memory for its live items.
+    for (const group of groups) expect(group.length * segmentBytes).toBeLessThan(indexBytes + segmentBytes);
+  });
+
   test.each(['random order', 'sequential order'] as const)(
     'bounds the log at twice the live data plus a few checkpoint intervals under overwrites in %s',
     async (order) => {
