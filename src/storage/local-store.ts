@@ -158,7 +158,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (outcome.kind !== 'opened') return outcome;
     const { recovered, lock } = outcome.opened;
     try {
-      const inventory = await scanBodyFiles(deps.disk, options.directory, recovered.state.listBodyFiles());
+      const inventory = await scanBodyFiles(deps.disk, options.directory, (visit) => {
+        recovered.state.visitBodyFiles(visit);
+      });
       const space = await SpaceGuard.open(
         { ...deps, random: deps.random.fork('ballast') },
         { ...options.space, directory: options.directory },

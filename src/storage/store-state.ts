@@ -273,19 +273,17 @@ export class StoreState {
     this.#stagedBodies.dropExpired(now);
   }
 
-  /** Maps each body that has its own file to the referencing key, or to null if it is staged. */
-  listBodyFiles(): ReadonlyMap<BodyId, ObjectKey | null> {
-    const bodies = new Map<BodyId, ObjectKey | null>();
-    for (const [bodyId, { at }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) bodies.set(bodyId, null);
+  /** Visits each body that has its own file, with the referencing key, or with null if it is staged. */
+  visitBodyFiles(visit: (bodyId: BodyId, key: ObjectKey | null) => void): void {
+    for (const [bodyId, { at }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) visit(bodyId, null);
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
       const entries = this.index.readBucket(bucket);
       visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, at) => {
         if (bodyAt !== BODY_IN_FILE) return;
         const { key, bodyId } = readEntryIds(bucket, entries, at);
-        bodies.set(bodyId, key);
+        visit(bodyId, key);
       });
     }
-    return bodies;
   }
 
   getSummary(key: ObjectKey): RegisterSummary | null {

@@ -7,6 +7,7 @@ import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { getBodiesDirectory, parseBodyFileName, getBodyPath, getStagingDirectory } from './body-format.ts';
+import { BodyIdSet } from './body-id-set.ts';
 
 interface BodyLink {
   /** The first link to the same file. */
@@ -27,45 +28,76 @@ export interface BodyInventory {
   readonly links: readonly BodyLink[];
 }
 
+/** Calls `visit` for each body that the log expects to have a file. `key` is null if the body is staged. */
+export type VisitReferencedBodies = (visit: (bodyId: BodyId, key: ObjectKey | null) => void) => void;
+
 const SCAN_CONCURRENCY = 16;
 
-/** Compares the files on disk with `referenced`, the bodies that the log expects. Creates `staging/` if missing. */
+/**
+ * Compares the files on disk with the bodies that the log expects. Creates `staging/` if missing. Only discrepancies
+ * and hard links are kept on the heap, so that a node that could store its files can also restart with them.
+ */
 export async function scanBodyFiles(
   disk: Disk,
   directory: string,
-  referenced: ReadonlyMap<BodyId, ObjectKey | null>,
+  visitReferenced: VisitReferencedBodies,
 ): Promise<BodyInventory> {
   await disk.makeDirectory(getStagingDirectory(directory));
-  const missing = new Map(referenced);
-  const unreferenced = new Set<BodyId>();
   const stagedIds = new Set(
     (await disk.list(getStagingDirectory(directory))).map(parseBodyFileName).filter((bodyId) => bodyId !== null),
   );
-  const bodiesRoot = getBodiesDirectory(directory);
-  const firstLevelDirectories = (await listAll(disk, [bodiesRoot])).filter(isFanOutDirectory);
+  const files = await findBodyFiles(disk, directory);
+  const missing = new Map<BodyId, ObjectKey | null>();
+  const redundantStaged: BodyId[] = [];
+  visitReferenced((bodyId, key) => {
+    if (!files.mark(bodyId)) missing.set(bodyId, key);
+    // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.
+    else if (stagedIds.delete(bodyId)) redundantStaged.push(bodyId);
+  });
+  const unreferenced = [...new Set([...files.list('unmarked'), ...stagedIds])].sort();
+  const links = addKeys(await findLinks(disk, directory, files.list('marked')), visitReferenced);
+  return { missing, unreferenced, redundantStaged: redundantStaged.sort(), links };
+}
+
+async function findBodyFiles(disk: Disk, directory: string): Promise<BodyIdSet> {
+  const firstLevelDirectories = (await listAll(disk, [getBodiesDirectory(directory)])).filter(isFanOutDirectory);
   const secondLevelDirectories = (await listAll(disk, firstLevelDirectories)).filter(isFanOutDirectory);
-  const present: BodyId[] = [];
-  for (const path of await listAll(disk, secondLevelDirectories)) {
-    const bodyId = parseBodyFileName(basename(path));
-    if (bodyId === null || getBodyPath(directory, bodyId) !== path) continue;
-    if (missing.delete(bodyId)) present.push(bodyId);
-    else unreferenced.add(bodyId);
-  }
-  // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.
-  const redundantStaged = [...stagedIds].filter((bodyId) => referenced.has(bodyId) && !missing.has(bodyId));
-  for (const bodyId of stagedIds) if (!redundantStaged.includes(bodyId)) unreferenced.add(bodyId);
-  const links = (await findLinks(disk, directory, present)).map((link) => ({
-    ...link,
-    key: referenced.get(link.bodyId) ?? null,
-  }));
-  return { missing, unreferenced: [...unreferenced].sort(), redundantStaged: redundantStaged.sort(), links };
+  const files = new BodyIdSet();
+  await mapConcurrently(secondLevelDirectories, async (parent) => {
+    const bodyIds = (await disk.list(parent)).flatMap((name) => {
+      const bodyId = parseBodyFileName(name);
+      return bodyId !== null && getBodyPath(directory, bodyId) === `${parent}/${name}` ? [bodyId] : [];
+    });
+    files.addDirectory(bodyIds);
+  });
+  return files;
+}
+
+function addKeys(links: readonly Omit<BodyLink, 'key'>[], visitReferenced: VisitReferencedBodies): BodyLink[] {
+  if (links.length === 0) return [];
+  const keys = new Map<BodyId, ObjectKey | null>(links.map(({ bodyId }) => [bodyId, null]));
+  visitReferenced((bodyId, key) => {
+    if (keys.has(bodyId)) keys.set(bodyId, key);
+  });
+  return links.map((link) => ({ ...link, key: keys.get(link.bodyId) ?? null }));
 }
 
 /** Only bodies with the same link prefix can share a file, and they are adjacent in the sorted `bodyIds`. */
-async function findLinks(disk: Disk, directory: string, bodyIds: readonly BodyId[]): Promise<Omit<BodyLink, 'key'>[]> {
-  const candidates = bodyIds.filter((bodyId, i) =>
-    [bodyIds[i - 1], bodyIds[i + 1]].some((neighbor) => neighbor?.startsWith(getLinkPrefix(bodyId)) === true),
-  );
+function findLinkCandidates(bodyIds: Iterable<BodyId>): BodyId[] {
+  const candidates: BodyId[] = [];
+  let previous: BodyId | null = null;
+  for (const bodyId of bodyIds) {
+    if (previous?.startsWith(getLinkPrefix(bodyId)) === true) {
+      if (candidates.at(-1) !== previous) candidates.push(previous);
+      candidates.push(bodyId);
+    }
+    previous = bodyId;
+  }
+  return candidates;
+}
+
+async function findLinks(disk: Disk, directory: string, bodyIds: Iterable<BodyId>): Promise<Omit<BodyLink, 'key'>[]> {
+  const candidates = findLinkCandidates(bodyIds);
   // The result only affects the reported disk usage, so an unreadable inode must not prevent startup.
   const fileIds = await mapConcurrently(candidates, (bodyId) =>
     disk.getFileId(getBodyPath(directory, bodyId)).catch(() => bodyId),

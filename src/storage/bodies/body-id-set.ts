@@ -1,0 +1,54 @@
+/**
+ * The IDs of the body files found at startup, each with a mark. They are packed, at 17 bytes each, because a node can
+ * store more files than the JavaScript heap can hold strings.
+ */
+import type { BodyId } from '../../common/domain/ids.ts';
+
+const ID_BYTES = 16;
+/** An ID, then its mark. */
+const ENTRY_BYTES = ID_BYTES + 1;
+/** The hex digits of an ID that select its directory (see `getBodyPath`). */
+const DIRECTORY_DIGITS = 4;
+
+export class BodyIdSet {
+  /** Sorted entries, by directory. */
+  readonly #directories = new Map<string, Buffer>();
+  readonly #wanted = Buffer.alloc(ID_BYTES);
+
+  /** Adds all IDs of one directory, unmarked. */
+  addDirectory(bodyIds: readonly BodyId[]): void {
+    const [first] = bodyIds;
+    if (first === undefined) return;
+    const entries = Buffer.from(bodyIds.toSorted().join('00') + '00', 'hex');
+    this.#directories.set(first.slice(0, DIRECTORY_DIGITS), entries);
+  }
+
+  /** Marks an ID. Returns false if it is not in the set. */
+  mark(bodyId: BodyId): boolean {
+    const entries = this.#directories.get(bodyId.slice(0, DIRECTORY_DIGITS));
+    if (entries === undefined) return false;
+    this.#wanted.write(bodyId, 'hex');
+    let low = 0;
+    let high = entries.length / ENTRY_BYTES;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const offset = middle * ENTRY_BYTES;
+      const order = this.#wanted.compare(entries, offset, offset + ID_BYTES);
+      if (order === 0) {
+        entries[offset + ID_BYTES] = 1;
+        return true;
+      }
+      if (order > 0) low = middle + 1;
+      else high = middle;
+    }
+    return false;
+  }
+
+  /** Yields the marked or the unmarked IDs, in order. */
+  *list(kind: 'marked' | 'unmarked'): Generator<BodyId, void> {
+    const mark = kind === 'marked' ? 1 : 0;
+    for (const [, entries] of [...this.#directories].sort(([a], [b]) => (a < b ? -1 : 1)))
+      for (let offset = 0; offset < entries.length; offset += ENTRY_BYTES)
+        if (entries[offset + ID_BYTES] === mark) yield entries.toString('hex', offset, offset + ID_BYTES) as BodyId;
+  }
+}
