@@ -11,6 +11,8 @@ export interface LoadTarget {
 export interface LoadOptions {
   readonly concurrency: number;
   readonly seconds: number;
+  /** Ends the load early, after this many requests. */
+  readonly maxRequests?: number;
   /** Returns the raw bytes of the i-th request across all connections. */
   readonly buildRequest: (i: number) => Buffer;
   readonly expectStatus: readonly number[];
@@ -35,7 +37,7 @@ export async function runLoad(targets: readonly LoadTarget[], options: LoadOptio
     Array.from({ length: options.concurrency }, async (_, connectionIndex) => {
       const target = targets[connectionIndex % targets.length] as LoadTarget;
       const connection = await LoadConnection.open(target.port);
-      while (performance.now() < end) {
+      while (performance.now() < end && nextRequestIndex < (options.maxRequests ?? Infinity)) {
         const sentAt = performance.now();
         const status = await connection.exchange(options.buildRequest(nextRequestIndex++));
         latencies.push(performance.now() - sentAt);

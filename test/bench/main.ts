@@ -6,11 +6,11 @@ import { execSync } from 'node:child_process';
 import { runCompareBench } from './compare/compare-bench.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
 import { runIndexWriteBench } from './index-write-bench.ts';
-import { runListBench } from './list-bench.ts';
+import { runLogBench } from './log-bench.ts';
+import { MILLION_MEASUREMENTS, MIN_OBJECTS, runMillionBench, type MillionOptions } from './million-bench.ts';
 import { runObjectModelBench } from './object-model-bench.ts';
 import { runPeerBench } from './peer-bench.ts';
 import { formatRow, type Report } from './report.ts';
-import { runRestartBench } from './restart-bench.ts';
 import { runS3Bench } from './s3-bench.ts';
 import { runStoreBench } from './store-bench.ts';
 import { exitWithUsage, parseToolArguments } from '../support/tool-arguments.ts';
@@ -21,9 +21,13 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   store: runStoreBench,
   memory: runIndexMemoryBench,
   index: runIndexWriteBench,
-  restart: runRestartBench,
+  log: runLogBench,
   peer: runPeerBench,
-  list: runListBench,
+  million: (report) => {
+    const options = parseMillionOptions();
+    build();
+    return runMillionBench(report, options);
+  },
   s3: runS3Bench,
   'object-model': (report) => {
     build();
@@ -35,11 +39,15 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   },
 };
 
-const USAGE = `Usage: npm run bench -- [NAME...] [--rounds 3] [--seconds 2] [--write]
+const USAGE = `Usage: npm run bench -- [NAME...] [OPTION...]
 
 Benchmarks: ${Object.keys(BENCHES).join(', ')}.
 With no names, runs all of them.
 
+  --objects N       million: number of objects (1000000); measures at 10% and at 100%
+  --data-dir DIR    million: keep the data in DIR; a later run loads only what is missing
+  --measure LIST    million: a subset of ${MILLION_MEASUREMENTS.join(',')}
+  --idle 600        million: seconds over which idle CPU use is averaged
   --rounds 3        compare: number of rounds; medians are reported
   --seconds 2       compare: duration of each measurement
   --write           compare: update the results and the chart in docs/reference/performance.*`;
@@ -47,6 +55,10 @@ With no names, runs all of them.
 const { values, positionals: selected } = parseToolArguments(USAGE, {
   allowPositionals: true,
   options: {
+    objects: { type: 'string', default: '1000000' },
+    'data-dir': { type: 'string' },
+    measure: { type: 'string', default: MILLION_MEASUREMENTS.join(',') },
+    idle: { type: 'string', default: '600' },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },
     write: { type: 'boolean', default: false },
@@ -63,4 +75,14 @@ for (const [name, run] of Object.entries(BENCHES)) {
   await run((row) => {
     console.log(formatRow(row));
   });
+}
+
+function parseMillionOptions(): MillionOptions {
+  const objects = Number(values.objects);
+  if (!Number.isInteger(objects) || objects < MIN_OBJECTS)
+    exitWithUsage(USAGE, `--objects must be an integer of at least ${MIN_OBJECTS}`);
+  const measurements = values.measure.split(',');
+  const invalid = measurements.find((name) => !MILLION_MEASUREMENTS.includes(name));
+  if (invalid !== undefined) exitWithUsage(USAGE, `Unknown measurement: "${invalid}"`);
+  return { objects, directory: values['data-dir'], measurements, idleSeconds: Number(values.idle) };
 }

@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
-import { createWriteStream } from 'node:fs';
+import { createWriteStream, existsSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -152,17 +152,23 @@ export class RealCluster {
   static async create(options: RealClusterOptions = {}): Promise<RealCluster> {
     const directory = options.directory ?? (await mkdtemp(path.join(os.tmpdir(), 'dht-ring-')));
     await mkdir(directory, { recursive: true });
-    await writeFile(path.join(directory, 'cluster-secret'), randomBytes(32).toString('hex'), { mode: 0o600 });
+    const secretFile = path.join(directory, 'cluster-secret');
+    if (!existsSync(secretFile)) await writeFile(secretFile, randomBytes(32).toString('hex'), { mode: 0o600 });
     return new RealCluster(directory, options);
   }
 
-  /** Allocates a node without starting it. `host` affects only its name; all nodes listen on loopback. */
-  async add(host = 'localhost'): Promise<RealNode> {
+  /**
+   * Allocates a node without starting it.
+   *
+   * @param host - Affects only the node's name; all nodes listen on loopback.
+   * @param peerPort - The port of an earlier run, to reuse its data directory.
+   */
+  async add(host = 'localhost', peerPort?: number): Promise<RealNode> {
     const ports = await reservePorts(3);
     const index = this.nodes.length;
     const node = new RealNode(
       index,
-      [ports[0] as number, ports[1] as number, ports[2] as number],
+      [peerPort ?? (ports[0] as number), ports[1] as number, ports[2] as number],
       path.join(this.directory, `node-${index}.log`),
       host,
     );

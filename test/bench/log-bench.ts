@@ -1,7 +1,6 @@
 /**
- * Measures a store with a million small objects on a real disk: startup time with and without a checkpoint, memory per
- * object, and event loop delay during a checkpoint. Then measures the log's space amplification under random
- * overwrites.
+ * Measures log maintenance on a real disk: the event loop delay during a checkpoint of a million small objects, and the
+ * log's space amplification under random overwrites.
  */
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
@@ -30,10 +29,10 @@ const SMALL_TUNING = { segmentBytes: 1024 * 1024, checkpointBytes: 4 * 1024 * 10
 
 const random = new NodeRandom();
 
-export async function runRestartBench(report: Report): Promise<void> {
-  const directory = await fs.mkdtemp(path.join(process.env['BENCH_DIRECTORY'] ?? tmpdir(), 'dht-restart-bench-'));
+export async function runLogBench(report: Report): Promise<void> {
+  const directory = await fs.mkdtemp(path.join(process.env['BENCH_DIRECTORY'] ?? tmpdir(), 'dht-log-bench-'));
   try {
-    await benchRestart(path.join(directory, 'restart'), report);
+    await benchCheckpointUnderLoad(path.join(directory, 'checkpoint'), report);
     await benchOverwrites(path.join(directory, 'unthrottled-overwrites'), Infinity, report);
     await benchOverwrites(path.join(directory, 'overwrites'), CLUSTER_WRITES_PER_SECOND, report);
   } finally {
@@ -55,53 +54,20 @@ function put(store: LocalStore, keyIndex: number, n: number, body: Buffer): Prom
   return store.accept(makeKey(keyIndex), name, makeBallot(n), makeRecord(n, body.length));
 }
 
-async function benchRestart(directory: string, report: Report): Promise<void> {
-  const initialStore = await openTunedStore(directory, { checkpointBytes: Infinity });
+async function loadObjects(directory: string): Promise<void> {
+  const store = await openTunedStore(directory, {});
   for (let n = 0; n < OBJECT_COUNT; n++) {
-    const durable = put(initialStore, n, n, BODY);
+    const durable = put(store, n, n, BODY);
     if (n % 1000 === 999) await durable;
   }
-  await initialStore.waitForFlush();
-  await initialStore.close();
-
-  const logReplayMs = await measureMs(async () => {
-    await (await openTunedStore(directory, { checkpointBytes: Infinity })).close();
-  });
-  report({ label: `restart with ${OBJECT_COUNT} objects, full log replay, seconds`, value: logReplayMs / 1000 });
-
-  // Closing the store writes a checkpoint.
-  const checkpointStore = await openTunedStore(directory, {});
-  const closeMs = await measureMs(() => checkpointStore.close());
-  const { checkpointBytes } = checkpointStore.maintenanceStats();
-  report({ label: 'shutdown checkpoint, seconds', value: closeMs / 1000 });
-  report({ label: 'checkpoint size, bytes per object', value: checkpointBytes / OBJECT_COUNT });
-
-  globalThis.gc?.();
-  const before = process.memoryUsage();
-  let store: LocalStore | null = null;
-  const checkpointLoadMs = await measureMs(async () => {
-    store = await openTunedStore(directory, {});
-  });
-  const after = process.memoryUsage();
-  report({
-    label: `restart with ${OBJECT_COUNT} objects from a checkpoint, seconds`,
-    value: checkpointLoadMs / 1000,
-    budget: 5,
-    ratioToBaseline: checkpointLoadMs / logReplayMs,
-  });
-  report({ label: 'RSS growth during restart, MB', value: (after.rss - before.rss) / 1e6 });
-  globalThis.gc?.();
-  const afterGc = process.memoryUsage();
-  report({
-    label: 'key and name index memory, bytes per object',
-    value: (afterGc.external + afterGc.heapUsed - before.external - before.heapUsed) / OBJECT_COUNT,
-  });
-  if (store === null) return;
-  await benchCheckpointUnderLoad(store, report);
+  await store.waitForFlush();
+  await store.close();
 }
 
 /** Writes until a background checkpoint completes, and reports its duration and the event loop delay. */
-async function benchCheckpointUnderLoad(store: LocalStore, report: Report): Promise<void> {
+async function benchCheckpointUnderLoad(directory: string, report: Report): Promise<void> {
+  await loadObjects(directory);
+  const store = await openTunedStore(directory, {});
   const loopDelay = monitorEventLoopDelay({ resolution: 1 });
   const initialCheckpoints = store.maintenanceStats().checkpoints;
   loopDelay.enable();
@@ -157,10 +123,4 @@ async function benchOverwrites(directory: string, writesPerSecond: number, repor
   report({ label: 'peak space amplification', value: peakAmplification });
   report({ label: 'compaction bytes / bytes written', value: copiedBytes / store.durablePosition() });
   await store.close();
-}
-
-async function measureMs(work: () => Promise<void>): Promise<number> {
-  const start = performance.now();
-  await work();
-  return performance.now() - start;
 }
