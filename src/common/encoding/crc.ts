@@ -1,9 +1,9 @@
 /**
- * S3 CRC checksums. Implements CRC32C and CRC64NVME with slicing-by-8 tables; CRC32 comes from zlib. For all three, the
+ * S3 CRC checksums. CRC64NVME uses slicing-by-8 tables, as does CRC32C without the native binary. For all three, the
  * checksums of parts can be combined into the checksum of the whole object.
  * Source: [CRC catalogue] "CRC-32/ISCSI", "CRC-64/NVME".
  */
-import { crc32 } from './crc32.ts';
+import { crc32, nativeCrc32c } from './crc32.ts';
 
 export type CrcAlgorithm = 'CRC32' | 'CRC32C' | 'CRC64NVME';
 
@@ -23,14 +23,20 @@ export interface Crc {
 }
 
 export function createCrc(algorithm: CrcAlgorithm): Crc {
-  return algorithm === 'CRC32' ? new IeeeCrc32() : new TableCrc(algorithm);
+  if (algorithm === 'CRC32') return new NativeCrc(crc32);
+  return algorithm === 'CRC32C' && nativeCrc32c !== null ? new NativeCrc(nativeCrc32c) : new TableCrc(algorithm);
 }
 
-class IeeeCrc32 implements Crc {
+class NativeCrc implements Crc {
+  readonly #compute: typeof crc32;
   #sum = 0;
 
+  constructor(compute: typeof crc32) {
+    this.#compute = compute;
+  }
+
   update(bytes: Uint8Array): void {
-    this.#sum = crc32(bytes, this.#sum);
+    this.#sum = this.#compute(bytes, this.#sum);
   }
 
   digest(): Buffer {
@@ -40,8 +46,8 @@ class IeeeCrc32 implements Crc {
 
 /** High and low 32-bit halves of the eight 256-entry tables. */
 interface Tables {
-  readonly high: Uint32Array;
-  readonly low: Uint32Array;
+  readonly high: Int32Array;
+  readonly low: Int32Array;
 }
 
 const tableCache = new Map<CrcAlgorithm, Tables>();
@@ -49,8 +55,8 @@ const tableCache = new Map<CrcAlgorithm, Tables>();
 class TableCrc implements Crc {
   readonly #algorithm: CrcAlgorithm;
   readonly #tables: Tables;
-  #high = 0xffffffff;
-  #low = 0xffffffff;
+  #high = ~0;
+  #low = ~0;
 
   constructor(algorithm: CrcAlgorithm) {
     this.#algorithm = algorithm;
@@ -68,8 +74,8 @@ class TableCrc implements Crc {
     const end = bytes.length - STEP_BYTES;
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     for (; offset <= end; offset += STEP_BYTES) {
-      const a = low ^ view.getUint32(offset, true);
-      const b = high ^ view.getUint32(offset + 4, true);
+      const a = low ^ view.getInt32(offset, true);
+      const b = high ^ view.getInt32(offset + 4, true);
       const i0 = 0x700 | (a & 0xff);
       const i1 = 0x600 | ((a >>> 8) & 0xff);
       const i2 = 0x500 | ((a >>> 16) & 0xff);
@@ -116,8 +122,8 @@ class TableCrc implements Crc {
 
 function makeTables(algorithm: CrcAlgorithm): Tables {
   const polynomial = POLYNOMIALS[algorithm];
-  const high = new Uint32Array(256 * STEP_BYTES);
-  const low = new Uint32Array(256 * STEP_BYTES);
+  const high = new Int32Array(256 * STEP_BYTES);
+  const low = new Int32Array(256 * STEP_BYTES);
   for (let i = 0; i < 256; i++) {
     let entry = BigInt(i);
     for (let bit = 0; bit < 8; bit++) entry = (entry & 1n) === 1n ? (entry >> 1n) ^ polynomial : entry >> 1n;

@@ -7,10 +7,11 @@ import { crc32 as zlibCrc32 } from 'node:zlib';
 /** For smaller inputs, the overhead of the native call outweighs its speedup. */
 const MIN_ACCELERATED_BYTES = 1024;
 
-const nativeCrc32 = await import('@node-rs/crc32').then(
-  (addon) => addon.crc32,
-  () => null,
-);
+const addon = await import('@node-rs/crc32').catch(() => null);
+const nativeCrc32 = addon?.crc32 ?? null;
+
+/** CRC32C, with the same parameters as `crc32`. Null without the binary. */
+export const nativeCrc32c = addon?.crc32c ?? null;
 
 export const IS_CRC32_ACCELERATED = nativeCrc32 !== null;
 
