@@ -1,6 +1,7 @@
 /** Assembles the bucket and object services on top of the linearizable registers. */
 import type { Registers } from '../common/domain/register-update.ts';
 import type { Clock } from '../common/ports/clock.ts';
+import type { DigestWorkers } from '../common/ports/digest-workers.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { Buckets } from './buckets/buckets.ts';
@@ -23,6 +24,8 @@ export interface ObjectModelDeps extends JobsEnvironment {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** If absent, all uploads are hashed in place. */
+  readonly digestWorkers?: DigestWorkers;
   /** Whether this is the only node in the cluster. Defaults to true. */
   readonly isSingleNode?: () => boolean;
   /** See `BucketsDeps`. Defaults to 0. */

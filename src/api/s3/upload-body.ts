@@ -54,15 +54,16 @@ export async function withUploadBody<T>(
   if (body.size === null && request.req.headers['transfer-encoding'] === undefined)
     throw new S3Error('MissingContentLength', 'The request has no Content-Length.');
   const checksumAlgorithm = expected?.algorithm ?? null;
+  const needsSha256 = request.identity.payload?.kind === 'hashed';
   const { verify } = body;
   if (body.size !== null && body.size <= MAX_INLINE_BODY_BYTES) {
     const data = await body.readInlineBody();
-    if (data !== null) return await write({ data, checksumAlgorithm, verify });
+    if (data !== null) return await write({ data, checksumAlgorithm, needsSha256, verify });
     request.exchange.metrics.recordAbort('upload');
     return null;
   }
   try {
-    return await write({ data: body, checksumAlgorithm, verify });
+    return await write({ data: body, checksumAlgorithm, needsSha256, verify });
   } catch (error) {
     throw body.toTruncationError(error);
   } finally {

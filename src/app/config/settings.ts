@@ -292,6 +292,12 @@ export const settingsSchema = z.object({
       'Retry-After. One user or IP address may use at most 75% of the limit. Allow 256 KiB of memory per request, ' +
       'because a stalled download holds one chunk.',
   }),
+  hashThreads: setting(integer(0, 64), null, {
+    help:
+      'Maximum worker threads that hash uploads of 4 MiB or more. They start on demand and exit when idle. With 0, ' +
+      'the main thread hashes everything, which suits a machine that has no more cores than nodes.',
+    defaultText: 'one less than the number of cores, at most 2',
+  }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:
       'Memory budget for the key index, in MiB. Each object replica on this node uses about 80 bytes, plus the ' +

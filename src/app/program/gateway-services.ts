@@ -26,6 +26,7 @@ import { BucketMetrics } from '../../model/jobs/bucket-metrics.ts';
 import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
+import { DigestWorkerPool } from '../../platform/runtime/digest-worker-pool.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 
 export interface GatewayServicesDeps {
@@ -105,6 +106,7 @@ export function createGatewayServices(
       isSingleNode,
       getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
       ciphers,
+      digestWorkers: new DigestWorkerPool(log, { threadsMax: settings.hashThreads }),
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
     createJobsOptions(settings.lifecycleDay * 1000),

@@ -58,6 +58,8 @@ export interface BodySource {
   free?(chunk: Buffer): void;
   /** Total size declared by the sender, if known. */
   readonly size?: number | null;
+  /** Returns the hex SHA-256 of the body once `next` has returned null. If omitted, the consumer computes it. */
+  readonly getSha256?: () => string;
 }
 
 export interface PutStreamRequest extends Omit<PutRequest, 'body'> {

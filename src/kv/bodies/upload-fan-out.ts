@@ -1,6 +1,6 @@
 /**
  * Uploads a large body from the coordinator to all replicas, before the Paxos round that commits it. Splits the source
- * into chunks, hashes it once, and passes each chunk to one sender per replica, including this node.
+ * into chunks, hashes it unless the source does, and passes each chunk to one sender per replica, including this node.
  *
  * Flow control: the source is read only while a quorum of replicas each have fewer than `windowBytes` unacknowledged.
  * With three replicas, the second fastest therefore sets the rate. A replica more than `lagBytes` behind is dropped and
@@ -105,7 +105,7 @@ export class UploadFanOut {
     const splitter = new ChunkSplitter(chunkBytes);
     const digest = createHash('sha256');
     const push = (chunk: Buffer): void => {
-      digest.update(chunk);
+      if (source.getSha256 === undefined) digest.update(chunk);
       for (const { sender } of this.#replicas) sender.push(this.#readBytes, chunk);
       this.#readBytes += chunk.length;
       if (!this.#replicas.some(({ sender }) => sender.hasFailed))
@@ -125,7 +125,7 @@ export class UploadFanOut {
     const finalChunk = splitter.flush();
     if (finalChunk !== null) push(finalChunk);
     const size = this.#readBytes;
-    const sha256 = digest.digest('hex');
+    const sha256 = source.getSha256?.() ?? digest.digest('hex');
     for (const { sender } of this.#replicas) sender.end(size, sha256);
     if (!(await this.#waitForQuorum(({ state }) => state === 'stored'))) return this.#rejectWithoutQuorum();
     return {

@@ -67,7 +67,7 @@ export class BodyStager {
     const collected = await readInline(data, inlineBytesMax);
     if (collected.kind === 'aborted')
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' };
-    if (collected.kind === 'small') return this.#stageInline(name, collected.bytes);
+    if (collected.kind === 'small') return this.#stageInline(name, collected.bytes, data.getSha256?.());
     return await this.#upload(name, collected.source);
   }
 

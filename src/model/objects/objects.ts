@@ -5,8 +5,6 @@ import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
-import type { Random } from '../../common/ports/random.ts';
 import type { Authorization } from '../access/decision.ts';
 import { getCanonicalId } from '../access/principal.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
@@ -26,7 +24,13 @@ import type {
 } from '../records/object-version.ts';
 import { checkMetadataSize, measureMetadata } from '../records/record-codec.ts';
 import type { EventType } from '../records/records.ts';
-import { getDeclaredSize, protectDigests, stageBody, type BodyInput } from '../transaction/body-pipeline.ts';
+import {
+  getDeclaredSize,
+  protectDigests,
+  stageBody,
+  type BodyInput,
+  type BodyPipelineDeps,
+} from '../transaction/body-pipeline.ts';
 import {
   getAddedVersion,
   measureVersion,
@@ -54,13 +58,11 @@ import {
 import type { Commit, TransactionRequest, Transactions } from '../transaction/transaction.ts';
 import type { FoundObject } from './object-reader.ts';
 
-export interface ObjectsDeps {
-  readonly registers: Registers;
+export interface ObjectsDeps extends BodyPipelineDeps {
   readonly transactions: Transactions;
   readonly buckets: Buckets;
   readonly quotas: Quotas;
   readonly ciphers: Ciphers;
-  readonly random: Random;
 }
 
 export interface WriteOptions {
@@ -96,7 +98,7 @@ export interface WriteResult {
   readonly version: ObjectVersion;
   /** The key had no current object. */
   readonly isCreated: boolean;
-  /** `version` in the receipt is the `x-dht-version` token. `sha256` is empty if no data was written. */
+  /** `version` in the receipt is the `x-dht-version` token. `sha256` is empty if it was not computed. */
   readonly receipt: WriteReceipt;
 }
 
@@ -256,7 +258,9 @@ export class Objects {
     const amount = bucket?.quota ? measureVersion(authz.name, size ?? 0, request) : NO_STORAGE;
     const quota = requestVersionQuota(this.#deps.transactions, { name: authz.name, bucket }, amount, size === null);
     return await withReservation(this.#deps.quotas, bucket, quota, async (reservation) => {
-      const body = await stageBody(this.#deps, authz.name, request.body, cipher, reservation);
+      // The fingerprint of an idempotent write covers its content.
+      const input = request.identity?.opId ? { ...request.body, needsSha256: true } : request.body;
+      const body = await stageBody(this.#deps, authz.name, input, cipher, reservation);
       const { checksum, sha256 } = body.digests;
       const { salt } = body.stored;
       const etag = imported?.etag ?? body.etag;
@@ -284,7 +288,7 @@ export class Objects {
         identity,
         isClientWaiting: request.isClientWaiting,
       });
-      return toWriteResult(commit, draft, imported, { ...content, etag, checksum }, sha256);
+      return toWriteResult(commit, draft, imported, { ...content, etag, checksum }, sha256 ?? '');
     });
   }
 

@@ -1,9 +1,13 @@
 /** Object checksums. Source: [S3] "Checking object integrity". */
-import { createHash, hash } from 'node:crypto';
-import { createCrc, combineCrcs, type CrcAlgorithm } from '../../common/encoding/crc.ts';
+import { hash } from 'node:crypto';
+import { DIGEST_ALGORITHMS, type DigestAlgorithm } from '../../common/domain/digests.ts';
+import { combineCrcs } from '../../common/encoding/crc.ts';
+import { isCrc, startChecksum } from '../../common/encoding/digest-set.ts';
 
-export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'MD5', 'SHA1', 'SHA256', 'SHA512'] as const;
-export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
+export { isCrc, startChecksum };
+
+export const CHECKSUM_ALGORITHMS = DIGEST_ALGORITHMS;
+export type ChecksumAlgorithm = DigestAlgorithm;
 /** FULL_OBJECT covers the object's bytes. COMPOSITE is a checksum of the part checksums. */
 export type ChecksumType = 'FULL_OBJECT' | 'COMPOSITE';
 
@@ -17,11 +21,6 @@ export interface Checksum extends ChecksumValue {
   readonly type: ChecksumType;
 }
 
-export interface RunningChecksum {
-  update(bytes: Uint8Array): void;
-  digest(): Buffer;
-}
-
 const DIGEST_BYTES: Readonly<Record<ChecksumAlgorithm, number>> = {
   CRC32: 4,
   CRC32C: 4,
@@ -31,14 +30,6 @@ const DIGEST_BYTES: Readonly<Record<ChecksumAlgorithm, number>> = {
   SHA256: 32,
   SHA512: 64,
 };
-
-export function isCrc(algorithm: ChecksumAlgorithm): algorithm is CrcAlgorithm {
-  return algorithm.startsWith('CRC');
-}
-
-export function startChecksum(algorithm: ChecksumAlgorithm): RunningChecksum {
-  return isCrc(algorithm) ? createCrc(algorithm) : createHash(algorithm.toLowerCase());
-}
 
 /** Whether the text is a well-formed base64 checksum for the algorithm. */
 export function isChecksum(algorithm: ChecksumAlgorithm, text: string): boolean {

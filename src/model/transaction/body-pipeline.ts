@@ -1,19 +1,30 @@
 /** The one path by which client data reaches the replicas: quota, digests, encryption and staging. */
-import { createHash, type Hash } from 'node:crypto';
+import { assert } from '../../common/domain/assert.ts';
+import type { DigestAlgorithm, Digests } from '../../common/domain/digests.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { Registers, StagedBody } from '../../common/domain/register-update.ts';
+import { DigestSet } from '../../common/encoding/digest-set.ts';
+import type { DigestWorkers } from '../../common/ports/digest-workers.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { QuotaReservation } from '../buckets/quotas.ts';
 import { SALT_BYTES, type ObjectCipher } from '../encryption/object-cipher.ts';
-import { startChecksum, type Checksum, type ChecksumAlgorithm } from '../records/checksums.ts';
+import type { Checksum, ChecksumAlgorithm } from '../records/checksums.ts';
+import { HashedSource } from './hashed-source.ts';
+
+export interface BodyPipelineDeps {
+  readonly registers: Registers;
+  readonly random: Random;
+  /** If absent, all bodies are hashed in place. */
+  readonly digestWorkers?: DigestWorkers;
+}
 
 export interface BodyDigests {
   readonly size: number;
   /** Hex. */
   readonly md5: string;
-  /** Hex. */
-  readonly sha256: string;
+  /** Hex. May be null unless the input set `needsSha256`. */
+  readonly sha256: string | null;
   /** Null if no algorithm was requested. */
   readonly checksum: Checksum | null;
 }
@@ -22,6 +33,8 @@ export interface BodyInput {
   /** An error thrown by a source ends the write and reaches the caller unchanged. */
   readonly data: Buffer | BodySource;
   readonly checksumAlgorithm: ChecksumAlgorithm | null;
+  /** Whether the caller needs the SHA-256, which costs an extra pass if the body is encrypted. */
+  readonly needsSha256?: boolean;
   /** Called after the last byte, with the digests of the plaintext. Throwing ends the write, which stores nothing. */
   readonly verify?: (digests: BodyDigests) => void | Promise<void>;
 }
@@ -33,6 +46,19 @@ export interface WrittenBody {
   readonly etag: string;
   /** What may be stored: for encrypted data, it reveals nothing about the plaintext. */
   readonly stored: { readonly etag: string; readonly checksum: Checksum | null; readonly salt: string | null };
+}
+
+interface Encryption {
+  readonly cipher: ObjectCipher;
+  readonly salt: string;
+}
+
+interface HashedBody {
+  readonly staged: StagedBody;
+  /** Length of the plaintext in bytes. */
+  readonly size: number;
+  /** Digests of the plaintext. */
+  readonly sums: Digests;
 }
 
 /** Returns the length in bytes that the client declared, or null. */
@@ -48,7 +74,7 @@ export function getDeclaredSize({ data }: BodyInput): number | null {
  * @throws DhtError, ModelError QuotaExceeded, or any error of the input.
  */
 export async function stageBody(
-  { registers, random }: { readonly registers: Registers; readonly random: Random },
+  deps: BodyPipelineDeps,
   name: string,
   input: BodyInput,
   cipher: ObjectCipher | null,
@@ -56,39 +82,30 @@ export async function stageBody(
   saltPrefix = '',
 ): Promise<WrittenBody> {
   const { data } = input;
-  // The coordinator computes the SHA-256 of what it stores, which is the plaintext unless it is encrypted.
-  const digester = new Digester(input.checksumAlgorithm, cipher !== null);
-  const salt = cipher === null ? '' : saltPrefix + random.hex(SALT_BYTES);
-  let payload: Buffer | BodySource;
-  if (Buffer.isBuffer(data)) {
-    digester.update(data);
-    payload = cipher?.encryptBytes(data, salt) ?? data;
-  } else {
-    const source = digester.observe(data, getDeclaredSize(input) === null ? reservation : null);
-    payload = cipher?.encryptSource(source, salt) ?? source;
-  }
-  const outcome = await registers.stage(name, payload);
-  if (outcome.kind !== 'staged') throw digester.sourceError ?? new DhtError(outcome.code, outcome.detail);
-  const digests = digester.finish(outcome.body.descriptor.sha256);
+  const algorithms = listAlgorithms(input);
+  const encryption = cipher && { cipher, salt: saltPrefix + deps.random.hex(SALT_BYTES) };
+  const { staged, size, sums } = Buffer.isBuffer(data)
+    ? await stageBytes(deps, name, data, algorithms, encryption)
+    : await stageStream(deps, name, data, algorithms, encryption, reservation);
+  const digests = toBodyDigests(size, sums, input.checksumAlgorithm);
   try {
     const declaredSize = getDeclaredSize(input) ?? digests.size;
     await input.verify?.(digests);
     if (declaredSize !== digests.size)
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `expected ${declaredSize} bytes but received ${digests.size}`);
   } catch (error) {
-    registers.discardBody(outcome.body);
+    deps.registers.discardBody(staged);
     throw error;
   }
   const etag = cipher?.deriveEtag(digests.md5, saltPrefix) ?? digests.md5;
-  const stored = { ...protectDigests({ etag, checksum: digests.checksum }, cipher), salt: cipher && salt };
-  return { staged: outcome.body, digests, etag, stored };
+  const stored = { ...protectDigests({ etag, checksum: digests.checksum }, cipher), salt: encryption?.salt ?? null };
+  return { staged, digests, etag, stored };
 }
 
 /** Computes the digests of a body that is not stored, such as an XML document. */
 export function digestBytes(bytes: Buffer, algorithm: ChecksumAlgorithm | null): BodyDigests {
-  const digester = new Digester(algorithm, true);
-  digester.update(bytes);
-  return digester.finish('');
+  const algorithms = listAlgorithms({ data: bytes, checksumAlgorithm: algorithm, needsSha256: true });
+  return toBodyDigests(bytes.length, computeDigests(bytes, algorithms), algorithm);
 }
 
 /** Returns an ETag and a checksum in their stored form. */
@@ -104,51 +121,80 @@ export function protectDigests(
   };
 }
 
-class Digester {
-  sourceError: Error | null = null;
-  readonly #md5 = createHash('md5');
-  readonly #sha256: Hash | null;
-  readonly #algorithm: ChecksumAlgorithm | null;
-  readonly #checksum: ReturnType<typeof startChecksum> | null;
-  #size = 0;
+async function stageBytes(
+  { registers }: BodyPipelineDeps,
+  name: string,
+  bytes: Buffer,
+  algorithms: readonly DigestAlgorithm[],
+  encryption: Encryption | null,
+): Promise<HashedBody> {
+  // The coordinator computes the SHA-256 of what it stores, which is the plaintext unless it is encrypted.
+  const sums = computeDigests(bytes, encryption === null ? algorithms.filter((name) => name !== 'SHA256') : algorithms);
+  const outcome = await registers.stage(name, encryption?.cipher.encryptBytes(bytes, encryption.salt) ?? bytes);
+  if (outcome.kind !== 'staged') throw new DhtError(outcome.code, outcome.detail);
+  const staged = outcome.body;
+  return { staged, size: bytes.length, sums: encryption ? sums : { SHA256: staged.descriptor.sha256, ...sums } };
+}
 
-  constructor(algorithm: ChecksumAlgorithm | null, needsSha256: boolean) {
-    this.#algorithm = algorithm;
-    this.#checksum = algorithm === null ? null : startChecksum(algorithm);
-    this.#sha256 = needsSha256 ? createHash('sha256') : null;
+async function stageStream(
+  { registers, digestWorkers }: BodyPipelineDeps,
+  name: string,
+  source: BodySource,
+  algorithms: readonly DigestAlgorithm[],
+  encryption: Encryption | null,
+  reservation: QuotaReservation | null,
+): Promise<HashedBody> {
+  const reserve = (chunk: Buffer): void => {
+    if ((source.size ?? null) === null) reservation?.add({ bytes: chunk.length, objects: 0, metadataBytes: 0 });
+  };
+  const plaintext = new HashedSource(
+    source,
+    encryption ? algorithms : [...algorithms, 'SHA256'],
+    digestWorkers,
+    reserve,
+  );
+  let stored = plaintext;
+  try {
+    if (encryption !== null)
+      stored = new HashedSource(encryption.cipher.encryptSource(plaintext, encryption.salt), ['SHA256'], digestWorkers);
+    const outcome = await registers.stage(name, {
+      next: () => stored.next(),
+      free: (chunk) => stored.free(chunk),
+      size: stored.size,
+      getSha256: () => getDigest(stored.digests, 'SHA256'),
+    });
+    if (outcome.kind !== 'staged') throw stored.error ?? new DhtError(outcome.code, outcome.detail);
+    return { staged: outcome.body, size: plaintext.byteCount, sums: plaintext.digests };
+  } finally {
+    plaintext.close();
+    stored.close();
   }
+}
 
-  update(bytes: Buffer): void {
-    this.#size += bytes.length;
-    this.#md5.update(bytes);
-    this.#sha256?.update(bytes);
-    this.#checksum?.update(bytes);
-  }
+function listAlgorithms({ checksumAlgorithm, needsSha256 }: BodyInput): DigestAlgorithm[] {
+  const algorithms: DigestAlgorithm[] = ['MD5'];
+  if (needsSha256 === true) algorithms.push('SHA256');
+  if (checksumAlgorithm !== null) algorithms.push(checksumAlgorithm);
+  return algorithms;
+}
 
-  observe(source: BodySource, reservation: QuotaReservation | null): BodySource {
-    const next = async (): Promise<Buffer | null> => {
-      try {
-        const chunk = await source.next();
-        if (chunk === null) return null;
-        reservation?.add({ bytes: chunk.length, objects: 0, metadataBytes: 0 });
-        this.update(chunk);
-        return chunk;
-      } catch (error) {
-        this.sourceError = error as Error;
-        throw error;
-      }
-    };
-    return { next, size: source.size ?? null, ...(source.free && { free: (chunk: Buffer) => source.free?.(chunk) }) };
-  }
+function computeDigests(bytes: Buffer, algorithms: readonly DigestAlgorithm[]): Digests {
+  const digests = new DigestSet(algorithms);
+  digests.update(bytes);
+  return digests.finish();
+}
 
-  finish(storedSha256: string): BodyDigests {
-    const algorithm = this.#algorithm;
-    const value = this.#checksum?.digest().toString('base64') ?? '';
-    return {
-      size: this.#size,
-      md5: this.#md5.digest('hex'),
-      sha256: this.#sha256?.digest('hex') ?? storedSha256,
-      checksum: algorithm === null ? null : { algorithm, type: 'FULL_OBJECT', value },
-    };
-  }
+function getDigest(sums: Digests, algorithm: DigestAlgorithm): string {
+  const digest = sums[algorithm];
+  assert(digest !== undefined, 'a requested digest was not computed');
+  return digest;
+}
+
+function toBodyDigests(size: number, sums: Digests, algorithm: ChecksumAlgorithm | null): BodyDigests {
+  const checksum: Checksum | null = algorithm && {
+    algorithm,
+    type: 'FULL_OBJECT',
+    value: Buffer.from(getDigest(sums, algorithm), 'hex').toString('base64'),
+  };
+  return { size, md5: getDigest(sums, 'MD5'), sha256: sums.SHA256 ?? null, checksum };
 }

@@ -8,9 +8,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
 import { createNoSuchBucketError, createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Random } from '../../common/ports/random.ts';
 import type { Authorization } from '../access/decision.ts';
 import { getCanonicalId } from '../access/principal.ts';
 import type { Bucket, StorageAmount } from '../buckets/bucket.ts';
@@ -28,7 +26,13 @@ import { computePartMac, signContent, verifyPart } from '../records/content-mac.
 import type { ObjectContent, ObjectDraft, ObjectVersion } from '../records/object-version.ts';
 import { checkMetadataSize, decodeRow } from '../records/record-codec.ts';
 import { toSeq } from '../records/seq.ts';
-import { getDeclaredSize, protectDigests, stageBody, type BodyInput } from '../transaction/body-pipeline.ts';
+import {
+  getDeclaredSize,
+  protectDigests,
+  stageBody,
+  type BodyInput,
+  type BodyPipelineDeps,
+} from '../transaction/body-pipeline.ts';
 import {
   getAddedVersion,
   measureVersion,
@@ -71,15 +75,13 @@ import {
 } from './upload-records.ts';
 import { UploadRegisters, type StoredPart } from './upload-registers.ts';
 
-export interface UploadsDeps {
-  readonly registers: Registers;
+export interface UploadsDeps extends BodyPipelineDeps {
   readonly transactions: Transactions;
   readonly buckets: Buckets;
   readonly quotas: Quotas;
   readonly ciphers: Ciphers;
   readonly uploadData: UploadData;
   readonly clock: Clock;
-  readonly random: Random;
 }
 
 export interface NewUpload extends Omit<UploadParameters, 'bucketId' | 'initiatedMs' | 'encryption'> {

@@ -64,10 +64,14 @@ export function withDigests(data: BodyInput['data'], declared: readonly Declared
   return {
     data,
     checksumAlgorithm: declared.some(({ algorithm }) => algorithm === 'sha512') ? 'SHA512' : null,
+    // The response reports it.
+    needsSha256: true,
     verify: (digests) => {
       for (const { header, algorithm, base64 } of declared) {
         const actual =
-          algorithm === 'sha512' ? digests.checksum?.value : Buffer.from(digests[algorithm], 'hex').toString('base64');
+          algorithm === 'sha512'
+            ? digests.checksum?.value
+            : Buffer.from(digests[algorithm] ?? '', 'hex').toString('base64');
         if (actual !== base64)
           throw new DhtError(
             'DHT_ERR_DIGEST_MISMATCH',

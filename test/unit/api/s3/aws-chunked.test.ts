@@ -127,6 +127,13 @@ describe('unsigned chunks', () => {
     expect([result.isComplete, [...result.trailers]]).toEqual([true, [['a', 'b']]]);
   });
 
+  test('does not copy the data of large chunks', () => {
+    const body = Buffer.from(`${encode(['a'.repeat(65_536), 'b'.repeat(8192)])}\r\n`);
+    const decoder = new AwsChunkedDecoder(null);
+    const chunks = [body.subarray(0, 65_536), body.subarray(65_536)].flatMap((bytes) => decoder.push(bytes));
+    expect(chunks.map(({ buffer }) => buffer === body.buffer)).toEqual([true, true, true]);
+  });
+
   test('merges one-byte chunks', () => {
     const chunks = new AwsChunkedDecoder(null).push(Buffer.from('1\r\nx\r\n'.repeat(10_000)));
     expect(chunks.map(({ length }) => length)).toEqual([4096, 4096, 1808]);

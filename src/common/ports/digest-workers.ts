@@ -1,0 +1,24 @@
+/** Computes the digests of large bodies off the main thread. The simulator has no workers and hashes in place. */
+import type { DigestAlgorithm, Digests } from '../domain/digests.ts';
+
+/** The running digests of one body. Calls must not overlap. */
+export interface DigestStream {
+  /**
+   * Appends bytes, waiting while the worker is behind. The caller may reuse them once this resolves.
+   *
+   * @throws DhtError DHT_ERR_INTERNAL if the worker failed or the stream was closed.
+   */
+  update(bytes: Uint8Array): Promise<void>;
+  /** @throws DhtError DHT_ERR_INTERNAL if the worker failed or the stream was closed. */
+  finish(): Promise<Digests>;
+  /** Frees the stream's buffers and its slot in the worker. Must be called, whether or not the stream finished. */
+  close(): void;
+}
+
+export interface DigestWorkers {
+  /**
+   * @param size - Length of the body in bytes.
+   * @returns Null if the caller should hash in place, because the body is small or no worker is available.
+   */
+  open(algorithms: readonly DigestAlgorithm[], size: number): DigestStream | null;
+}

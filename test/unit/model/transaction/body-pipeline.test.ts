@@ -1,0 +1,110 @@
+import { hash } from 'node:crypto';
+import { beforeEach, describe, expect, test } from '@jest/globals';
+import type { DigestAlgorithm } from '../../../../src/common/domain/digests.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import type { OpId } from '../../../../src/common/domain/ids.ts';
+import { DigestSet } from '../../../../src/common/encoding/digest-set.ts';
+import type { DigestWorkers } from '../../../../src/common/ports/digest-workers.ts';
+import { stageBody, type BodyInput, type WrittenBody } from '../../../../src/model/transaction/body-pipeline.ts';
+import { SimRandom } from '../../../simulation/harness/sim-random.ts';
+import { createLargeBodyCluster, generateBytes, TestSource } from '../../../support/large-bodies.ts';
+import { MemoryObjects } from '../../../support/memory-objects.ts';
+import { authorizeOwner } from '../../../support/object-model-factory.ts';
+import { BUCKET, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
+import { createTestEncryption } from '../../../support/test-encryption.ts';
+
+const BODY = generateBytes(200_000);
+
+let registers: MemoryObjects;
+let streams: { readonly algorithms: readonly DigestAlgorithm[]; isClosed: boolean }[];
+let workerError: DhtError | null;
+
+const digestWorkers: DigestWorkers = {
+  open: (algorithms) => {
+    const digests = new DigestSet(algorithms);
+    const stream = { algorithms: [...new Set(algorithms)], isClosed: false };
+    streams.push(stream);
+    return {
+      update: (bytes) => Promise.resolve(digests.update(bytes)),
+      finish: () => (workerError === null ? Promise.resolve(digests.finish()) : Promise.reject(workerError)),
+      close: () => void (stream.isClosed = true),
+    };
+  },
+};
+
+beforeEach(() => {
+  registers = new MemoryObjects();
+  streams = [];
+  workerError = null;
+});
+
+const createSource = (): TestSource => Object.assign(new TestSource(BODY, 30_000), { size: BODY.length });
+
+async function stage(isEncrypted: boolean, input: Partial<BodyInput> = {}): Promise<WrittenBody> {
+  const cipher = isEncrypted ? await createTestEncryption(registers).ciphers.create('n', { kind: 'sse-s3' }) : null;
+  const deps = { registers, random: new SimRandom('pipeline'), digestWorkers };
+  return await stageBody(deps, 'n', { data: createSource(), checksumAlgorithm: null, ...input }, cipher, null);
+}
+
+test.each<[boolean, Partial<BodyInput>, DigestAlgorithm[][]]>([
+  [false, { checksumAlgorithm: 'SHA256', needsSha256: true }, [['MD5', 'SHA256']]],
+  [false, { checksumAlgorithm: 'CRC64NVME' }, [['MD5', 'CRC64NVME', 'SHA256']]],
+  [true, { checksumAlgorithm: 'CRC32' }, [['MD5', 'CRC32'], ['SHA256']]],
+  [true, { needsSha256: true }, [['MD5', 'SHA256'], ['SHA256']]],
+])('computes only the digests that are needed (encrypted: %s, %j)', async (isEncrypted, input, expected) => {
+  const { digests } = await stage(isEncrypted, input);
+  expect(streams).toEqual(expected.map((algorithms) => ({ algorithms, isClosed: true })));
+  expect(digests).toMatchObject({
+    size: BODY.length,
+    md5: hash('md5', BODY),
+    sha256: expected[0]?.includes('SHA256') ? hash('sha256', BODY) : null,
+  });
+});
+
+describe.each([false, true])('encrypted: %s', (isEncrypted) => {
+  test('gives the coordinator the SHA-256 of the stored bytes', async () => {
+    const stageInMemory = registers.stage.bind(registers);
+    let reported: string | undefined;
+    registers.stage = async (name, data) => {
+      const outcome = await stageInMemory(name, data);
+      if (!Buffer.isBuffer(data)) reported = data.getSha256?.();
+      return outcome;
+    };
+    const { staged } = await stage(isEncrypted);
+    expect(reported).toBe(staged.descriptor.sha256);
+  });
+
+  test('a failed worker fails the upload', async () => {
+    workerError = new DhtError('DHT_ERR_INTERNAL', 'injected failure');
+    await expect(stage(isEncrypted)).rejects.toBe(workerError);
+    expect(registers.stagedBodies.size).toBe(0);
+  });
+
+  test('an aborted upload closes its streams', async () => {
+    const data = Object.assign(createSource(), { failAfterBytes: 150_000 });
+    await expect(stage(isEncrypted, { data })).rejects.toThrow('Client disconnected.');
+    expect(streams.map(({ isClosed }) => isClosed)).toEqual(isEncrypted ? [true, true] : [true]);
+  });
+});
+
+test.each([10, 100])('the coordinator does not hash a source of %d bytes that has a SHA-256', async (size) => {
+  const cluster = createLargeBodyCluster();
+  const sha256 = 'ab'.repeat(32);
+  const source = Object.assign(new TestSource(generateBytes(size), 7), { getSha256: () => sha256 });
+  const outcome = await cluster.clock.runUntilSettled(cluster.node(1).coordinator.stage('n', source));
+  expect(outcome).toMatchObject({ body: { descriptor: { sha256 } } });
+});
+
+test('an idempotency key of an encrypted write cannot be reused for other content', async () => {
+  const { peer } = await StoreFixture.create({});
+  const identity = { opId: 'ab'.repeat(16) as OpId, firstSentMs: null };
+  const put = (text: string): Promise<unknown> =>
+    peer.objects.put(authorizeOwner(BUCKET, 'k'), {
+      ...PLAIN_OBJECT,
+      encryption: { kind: 'sse-s3' },
+      identity,
+      body: { data: Buffer.from(text), checksumAlgorithm: null },
+    });
+  await put('one');
+  await expect(put('two')).rejects.toMatchObject({ code: 'DHT_ERR_KEY_REUSED' });
+});
