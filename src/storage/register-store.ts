@@ -187,8 +187,8 @@ export interface RegisterStore {
    */
   discardBody(key: ObjectKey, bodyId: BodyId): Promise<void>;
   /**
-   * Starts or resumes writing a large body under `staging/`. The body counts as stored only once `finish` resolves with
-   * `stored`. Returns `busy` if another writer has the body open.
+   * Starts or resumes writing a large body. The body counts as stored only once `finish` resolves with `stored`.
+   * Returns `busy` if another writer has the body open.
    *
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */

@@ -75,6 +75,11 @@ export class StoreState {
   readonly #stagedBodies: StagedBodies;
   /** Body files that are no longer referenced. */
   #unreferencedBodyFiles = new Set<BodyId>();
+  /**
+   * Body files that were lost or evicted without a log record, so that replay would restore their entries. Holds
+   * 16-bit hashes to bound its size. A false positive only makes an upload use a staging file.
+   */
+  readonly #forgottenBodyFiles = new Set<number>();
   readonly #keyBits: number;
   /** The names and index blocks left to sweep. The sweep stops when either count reaches zero. */
   #unsweptNames = 0;
@@ -88,6 +93,9 @@ export class StoreState {
     this.#stagedBodies = new StagedBodies({
       countMax: options.stagedBodiesMax,
       timeToLiveMs: options.bodies.stagingTtlMs,
+      onEvict: (bodyId, { at }) => {
+        if (at === BODY_IN_FILE) this.#forgottenBodyFiles.add(hashBodyId(bodyId));
+      },
       onDrop: (bodyId, { at }) => {
         if (at === BODY_IN_FILE) this.#unreferencedBodyFiles.add(bodyId);
       },
@@ -196,6 +204,12 @@ export class StoreState {
       : null;
   }
 
+  /** Returns whether a restart could count a file of this body as stored, even if the body is not stored now. */
+  mayLogNameBodyFile(key: ObjectKey, bodyId: BodyId): boolean {
+    const isNamed = this.#stagedBodies.peek(bodyId) !== null || !this.isReplaced(key, bodyId);
+    return isNamed || this.#forgottenBodyFiles.has(hashBodyId(bodyId));
+  }
+
   /** Returns whether the key's accepted record has this body and it is empty, which counts as stored. */
   hasEmptyBody(key: ObjectKey, bodyId: BodyId): boolean {
     const entry = this.index.find(key);
@@ -233,6 +247,7 @@ export class StoreState {
 
   /** Marks a corrupt or missing body as not stored. `key` is null for a staged body. */
   markBodyLost(key: ObjectKey | null, bodyId: BodyId, at: number): void {
+    if (at === BODY_IN_FILE) this.#forgottenBodyFiles.add(hashBodyId(bodyId));
     if (this.#stagedBodies.peek(bodyId)?.at === at) this.#stagedBodies.delete(bodyId);
     const entry = key === null ? null : this.index.find(key);
     if (key !== null && entry?.bodyId === bodyId && entry.bodyAt === at) this.index.setBodyPosition(key, 0);
@@ -511,4 +526,9 @@ function toRegisterSummary(entry: IndexEntry): RegisterSummary {
   const { promised, accepted, version, kind, bodyId, size, hasWork, isHidden, recordAt, recordBytes } = entry;
   const location: RecordLocation = { position: recordAt, bytes: recordBytes };
   return { promised, accepted, version, kind, bodyId, size, hasWork, isHidden, recordLocation: location };
+}
+
+/** The last digits of a body ID are random. */
+function hashBodyId(bodyId: BodyId): number {
+  return Number.parseInt(bodyId.slice(-4), 16);
 }

@@ -26,11 +26,27 @@ const OPERATION_DIGITS = 24;
 /** Leading digits of a BodyId that all hard links of a body share. */
 const LINK_PREFIX_DIGITS = 16;
 
+/** Leading digits of a BodyId that select the directory of its file. */
+const DIRECTORY_DIGITS = 4;
+const DIRECTORY_PERIOD_MS = 60_000;
+
 const ID_PATTERN = /^[0-9a-f]{32}$/;
 
 /** Whether the text is 32 lowercase hex digits. */
 export function isValidId(text: string): boolean {
   return ID_PATTERN.test(text);
+}
+
+/**
+ * Returns the ID for a body that gets its own file. It starts with the current minute, modulo 65,536, so that concurrent
+ * uploads share a directory and its fsync. A wrong clock affects only speed.
+ *
+ * @param wallMs - Unix milliseconds.
+ * @param randomHex - 32 random hex digits.
+ */
+export function createFileBodyId(wallMs: number, randomHex: string): BodyId {
+  const minute = Math.floor(Math.abs(wallMs) / DIRECTORY_PERIOD_MS) % 16 ** DIRECTORY_DIGITS;
+  return (minute.toString(16).padStart(DIRECTORY_DIGITS, '0') + randomHex.slice(DIRECTORY_DIGITS)) as BodyId;
 }
 
 /** Returns the part of a BodyId that its hard links share. A body file's footer is checked against only this part. */

@@ -7,7 +7,7 @@
  */
 import { hash } from 'node:crypto';
 import { getNamePosition } from '../../common/domain/hasher.ts';
-import { deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
+import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
@@ -117,7 +117,7 @@ export class BodyStager {
       return { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
     this.#uploadCount++;
     const deps = { caller, sleeper: largeBodies.sleeper };
-    const bodyId = random.hex(16) as BodyId;
+    const bodyId = createFileBodyId(largeBodies.sleeper.clock.wallNow(), random.hex(16));
     const fanOut = new UploadFanOut(deps, this.#getUploadOptions(), view, findSets(view, name), name, bodyId);
     const result = await fanOut.run(source);
     this.#uploadCount--;

@@ -1,7 +1,7 @@
 /**
  * Manages the files that store large bodies (object data), one file per body. BodyFileWriter writes them and
- * BodyHandles reads them. A body is written to a staging file and moved to its final path on commit, or is created
- * there as a hard link to another body's file.
+ * BodyHandles reads them. A body is written at its final path, is moved there from a staging file on commit, or is
+ * created there as a hard link to another body's file.
  *
  * The write-ahead log determines which bodies are stored. A file is unlinked only after the log record that removes its
  * last reference is durable. Until the unlink completes, writers of the same body get `busy`, so that a new file is
@@ -19,7 +19,7 @@ import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import type { Disk } from '../../common/ports/disk.ts';
+import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import {
   toBodyWriteError,
@@ -36,9 +36,10 @@ import {
   getChecksumsPath,
   type BodyFileMetadata,
 } from './body-format.ts';
+import { BodyDirectories } from './body-directories.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
 import { quarantineBody } from './body-quarantine.ts';
-import { BodyFileWriter } from './body-writer.ts';
+import { BodyFileWriter, SYNC_INTERVAL_CHUNKS } from './body-writer.ts';
 import type { BodyCheck, BodyWriter, LinkOutcome } from '../register-store.ts';
 
 export interface BodyFilesDeps {
@@ -59,10 +60,24 @@ export interface BodyFilesOptions {
   readonly bodies: BodyLimits;
 }
 
+export interface BodyWriteRequest {
+  readonly check: BodyCheck;
+  /** Logs that the body is stored. */
+  readonly onCommit: (size: number, sha256: string) => Promise<void>;
+  /** Returns whether the state currently references the body. */
+  readonly isReferenced: () => boolean;
+  /** Returns whether a restart could find a log record for the body, even though its file is gone. */
+  readonly mayBeLogged: () => boolean;
+}
+
 /** Maximum concurrent writers, each using two file descriptors. Additional writers get `busy`. */
 const MAX_WRITERS = 512;
 /** Inodes reserved for log segments, checkpoints and files created at startup. */
 const RESERVE_INODES = 16;
+/** How long uploads rely on one measurement of the free space. Other processes may use the volume too. */
+const SPACE_MAX_AGE_MS = 1000;
+/** A body file, its checksum file and two levels of directories. */
+const MAX_INODES_PER_BODY = 4;
 
 export class BodyFiles {
   readonly #deps: BodyFilesDeps;
@@ -81,6 +96,9 @@ export class BodyFiles {
   /** Quarantine moves in flight. Writers wait for them, so that a new, valid file is not quarantined by mistake. */
   readonly #quarantinesInFlight = new Map<BodyId, Promise<void>>();
   readonly #handles: BodyHandles;
+  readonly #directories: BodyDirectories;
+  /** How many more uploads fit in the free space that was last measured. */
+  #spaceCredit: { uploads: number; readonly measuredAt: MonotonicMs } | null = null;
   /** The time at which each orphan (an abandoned staging file or an unreferenced body file) was detected. */
   readonly #orphans = new Map<BodyId, MonotonicMs>();
   readonly #backgroundTasks = new Set<Promise<unknown>>();
@@ -91,47 +109,43 @@ export class BodyFiles {
     this.#deps = deps;
     this.#options = options;
     this.#handles = new BodyHandles(deps, { ...options.bodies, directory: options.directory });
+    this.#directories = new BodyDirectories(deps.disk);
     this.#gcTimer = this.#scheduleGc();
   }
 
   /**
    * Opens a writer, or returns `busy` if the body is in use or the writer limit is reached.
    *
-   * @param onCommit - Logs that the body is stored.
-   * @param isReferenced - Returns whether the state currently references the body.
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
-  async openWriter(
-    bodyId: BodyId,
-    check: BodyCheck,
-    onCommit: (size: number, sha256: string) => Promise<void>,
-    isReferenced: () => boolean,
-  ): Promise<BodyWriter | 'busy'> {
+  async openWriter(bodyId: BodyId, request: BodyWriteRequest): Promise<BodyWriter | 'busy'> {
     await this.#quarantinesInFlight.get(bodyId);
     if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
     if (this.#writers.has(bodyId) || this.#unlinksInFlight.has(bodyId) || this.#writers.size >= MAX_WRITERS)
       return 'busy';
     this.#writers.set(bodyId, null);
-    const writerPromise = this.#openWriter(bodyId, check, onCommit, isReferenced);
+    const writerPromise = this.#openWriter(bodyId, request);
     this.#runInBackground(writerPromise);
     return writerPromise;
   }
 
   async #openWriter(
     bodyId: BodyId,
-    check: BodyCheck,
-    onCommit: (size: number, sha256: string) => Promise<void>,
-    isReferenced: () => boolean,
+    { check, onCommit, isReferenced, mayBeLogged }: BodyWriteRequest,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
     // An orphan may exist at the final path as well as at the staging path. Both files must be garbage collected.
     let wasOrphan = false;
     try {
-      await this.#ensureSpace(0);
+      const isUpload = check === 'size';
+      if (!isUpload || !this.#takeSpaceCredit()) await this.#ensureSpace(0);
+      // An orphan may have a staged file to resume.
+      const mayWriteInPlace = isUpload && !this.#orphans.has(bodyId) && !mayBeLogged();
       const { directory, bodies } = this.#options;
       writer = await BodyFileWriter.open(
         {
           disk: this.#deps.disk,
+          directories: this.#directories,
           onFailure: this.#deps.onFailure,
           ensureSpace: (bytes) => this.#ensureSpace(bytes),
           onOutOfSpace: this.#deps.onOutOfSpace,
@@ -148,7 +162,7 @@ export class BodyFiles {
             }
           },
         },
-        { directory, bodyId, chunkBytes: bodies.chunkBytes, check },
+        { directory, bodyId, chunkBytes: bodies.chunkBytes, check, mayWriteInPlace },
       );
       this.#writers.set(bodyId, writer);
       wasOrphan = this.#orphans.delete(bodyId);
@@ -195,7 +209,8 @@ export class BodyFiles {
         if (isLinkUnsupported(error)) return 'unsupported';
         throw error;
       }
-      await disk.syncDirectory(getBodyDirectory(directory, bodyId)).catch((error: unknown) => {
+      const syncEntry = this.#directories.getNextSync(getBodyDirectory(directory, bodyId));
+      await syncEntry().catch((error: unknown) => {
         if (!isTransientDiskError(error)) this.#deps.onFailure(error);
         throw error;
       });
@@ -390,8 +405,25 @@ export class BodyFiles {
     if (shortfall !== null) throw new DhtError('DHT_ERR_DISK_FULL', shortfall);
   }
 
+  /** Returns whether a recent measurement leaves room for another upload until its first background fsync. */
+  #takeSpaceCredit(): boolean {
+    const credit = this.#spaceCredit;
+    if (credit === null || elapsedMs(credit.measuredAt, this.#deps.clock.monotonicNow()) >= SPACE_MAX_AGE_MS)
+      return false;
+    return --credit.uploads >= 0;
+  }
+
+  #renewSpaceCredit({ freeBytes, totalInodes, freeInodes }: DiskSpace): void {
+    const byBytes = (freeBytes - RESERVE_BYTES) / (SYNC_INTERVAL_CHUNKS * this.#options.bodies.chunkBytes);
+    const byInodes = totalInodes > 0 ? (freeInodes - RESERVE_INODES) / MAX_INODES_PER_BODY : Infinity;
+    const uploads = Math.min(byBytes, byInodes) - this.#writers.size;
+    this.#spaceCredit = { uploads, measuredAt: this.#deps.clock.monotonicNow() };
+  }
+
   async #describeShortfall(bytes: number): Promise<string | null> {
-    const { freeBytes, totalInodes, freeInodes } = await this.#deps.disk.getSpace(this.#options.directory);
+    const space = await this.#deps.disk.getSpace(this.#options.directory);
+    this.#renewSpaceCredit(space);
+    const { freeBytes, totalInodes, freeInodes } = space;
     if (freeBytes < RESERVE_BYTES + bytes)
       return `the remaining ${Math.floor(freeBytes / 2 ** 20)} MiB on the volume are reserved for deletes`;
     if (totalInodes > 0 && freeInodes < RESERVE_INODES)

@@ -10,11 +10,11 @@
  * Block checksums are read on demand, and the footer CRC does not cover them (see body-range.ts).
  *
  * The body starts at offset 0, so body offsets equal file offsets. Each chunk can be verified on its own, and
- * the footer CRC covers the table and the rest of the footer. A file is written under `staging/` and then renamed to
- * `bodies/ab/cd/<body ID>`. Body IDs are random, so paths never contain client input. Integers are big-endian and CRCs
- * are CRC32 (IEEE).
+ * the footer CRC covers the table and the rest of the footer. A body's path is `bodies/ab/cd/<body ID>`. Body IDs are
+ * generated (see `createFileBodyId`), so paths never contain client input. Integers are big-endian and CRCs are CRC32
+ * (IEEE).
  *
- * A file is never modified after the rename, so several bodies can be hard links to it. The footer has the ID of the
+ * A committed file is never modified, so several bodies can be hard links to it. The footer has the ID of the
  * first, and the others share its first half (see `deriveLinkId`), which also places them in the same directory.
  *
  * Source: protocol#body-files.

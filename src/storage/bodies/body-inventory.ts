@@ -1,7 +1,6 @@
 /**
- * Reconciles the object body files with the log at startup, to find missing and unreferenced files. `staging/` holds
- * uploads in progress and `bodies/` holds complete files. File contents are not read; they are verified on
- * first read.
+ * Reconciles the object body files with the log at startup, to find missing and unreferenced files. A file that the log
+ * references is complete, and any other may be partial. File contents are not read; they are verified on first read.
  */
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';

@@ -1,5 +1,9 @@
 /**
- * Writes one large body to `staging/` and commits it as a body file once it is complete and verified.
+ * Writes one large body and commits it as a body file once it is complete and verified.
+ *
+ * A new upload is written in place, at its final path. Any other body is written to `staging/` and renamed. Only staged
+ * files are resumed, because a file at a final path may be a hard link. An upload therefore moves to `staging/` when it
+ * is interrupted or reaches its first background fsync.
  *
  * One write is in flight at a time, since the file system serializes appends anyway. Chunks that arrive meanwhile are
  * batched into the next write.
@@ -8,9 +12,9 @@
  * each fsync the chunk checksums are appended to a sidecar file. A later attempt resumes after the last chunk that
  * matches its checksum, so losing checksums only causes chunks to be transferred again.
  *
- * `finish` writes the trailer, fsyncs the file, renames it, fsyncs both directories, and then appends the log record.
- * Only that record commits the body, so an earlier crash leaves an orphan (see BodyFiles). A failed write or a full
- * disk fails only this body, which has not been acknowledged. A failed fsync is fatal, as it is for the log.
+ * `finish` writes the trailer, makes the file and its directory entry durable, and then appends the log record. Only
+ * that record commits the body, so an earlier crash leaves an orphan (see BodyFiles). A failed write or a full disk
+ * fails only this body, which has not been acknowledged. A failed fsync is fatal, as it is for the log.
  *
  * Source: protocol#large-bodies, protocol#body-files, R6.
  */
@@ -21,7 +25,15 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checksum, getRunningChecksums } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { toBodyWriteError, isOutOfSpace, isTransientDiskError, openIfExists, removeIfExists } from './disk-errors.ts';
+import type { BodyDirectories, DirectorySync } from './body-directories.ts';
+import {
+  getDiskErrorCode,
+  toBodyWriteError,
+  isOutOfSpace,
+  isTransientDiskError,
+  openIfExists,
+  removeIfExists,
+} from './disk-errors.ts';
 import {
   getBodyDirectory,
   getBodyPath,
@@ -36,6 +48,7 @@ import type { BodyCheck, BodyWriter } from '../register-store.ts';
 
 export interface BodyFileWriterDeps {
   readonly disk: Disk;
+  readonly directories: BodyDirectories;
   /** Called when an fsync fails. */
   readonly onFailure: (error: unknown) => void;
   /** Rejects if the volume has no space for `bytes` more. */
@@ -54,10 +67,12 @@ export interface BodyFileWriterOptions {
   readonly bodyId: BodyId;
   readonly chunkBytes: number;
   readonly check: BodyCheck;
+  /** Requires that no log record names the body. Otherwise a restart would count a partial file as stored. */
+  readonly mayWriteInPlace: boolean;
 }
 
 /** Chunks between background fsyncs (16 MiB). A higher value means fewer fsyncs but a slower final one. */
-const SYNC_INTERVAL_CHUNKS = 64;
+export const SYNC_INTERVAL_CHUNKS = 64;
 
 interface WriteBatch {
   readonly chunks: Buffer[];
@@ -84,12 +99,40 @@ export class BodyFileWriter implements BodyWriter {
   #failure: DhtError | null = null;
   #finishPromise: Promise<'stored' | 'mismatch'> | null = null;
   #isClosed = false;
-  /** True once the rename has been attempted. */
+  /** Makes the directory entry of a file that is written in place durable. Null if the file is staged. */
+  #syncInPlaceEntry: DirectorySync | null = null;
+  /** True once a rename has been attempted, after which the file may be at either path. */
   #mayBeRenamed = false;
+  /** True once the log record may have been appended, after which the writer must not remove the file. */
+  #mayBeLogged = false;
   #isReleased = false;
 
-  /** Opens or creates the staged file, truncating it after the last valid chunk. Disk errors propagate. */
+  /** Creates the file, or resumes a staged one after its last valid chunk. Disk errors propagate. */
   static async open(deps: BodyFileWriterDeps, options: BodyFileWriterOptions): Promise<BodyFileWriter> {
+    const writer = options.mayWriteInPlace ? await BodyFileWriter.#createInPlace(deps, options) : null;
+    return writer ?? BodyFileWriter.#openStaged(deps, options);
+  }
+
+  /** Returns null if a file exists at the final path. It may be a stored body, so only a rename may replace it. */
+  static async #createInPlace(
+    deps: BodyFileWriterDeps,
+    options: BodyFileWriterOptions,
+  ): Promise<BodyFileWriter | null> {
+    const { disk, directories } = deps;
+    const bodyDirectory = getBodyDirectory(options.directory, options.bodyId);
+    const path = getBodyPath(options.directory, options.bodyId);
+    try {
+      const file = await directories.createIn(bodyDirectory, () => disk.open(path, 'create'));
+      const writer = new BodyFileWriter(deps, options, file);
+      writer.#syncInPlaceEntry = directories.getNextSync(bodyDirectory);
+      return writer;
+    } catch (error) {
+      if (getDiskErrorCode(error) === 'EEXIST') return null;
+      throw error;
+    }
+  }
+
+  static async #openStaged(deps: BodyFileWriterDeps, options: BodyFileWriterOptions): Promise<BodyFileWriter> {
     const path = getStagedPath(options.directory, options.bodyId);
     const existing = await openIfExists(deps.disk, path, 'update');
     const writer = new BodyFileWriter(deps, options, existing ?? (await deps.disk.open(path, 'create')));
@@ -159,14 +202,13 @@ export class BodyFileWriter implements BodyWriter {
         return 'mismatch';
       }
       await this.#commitFile(sha256);
+      this.#mayBeLogged = true;
       await this.#deps.onCommit(this.#length, sha256);
       this.#markReleased(false);
       return 'stored';
     } catch (error) {
       const failure = this.#recordFailure(error);
-      // The file may already be at its final path without a log record. Garbage collection then deletes it as an
-      // orphan.
-      await this.#closeAndCleanUp('drop', this.#mayBeRenamed);
+      await this.#closeAndCleanUp('drop');
       throw failure;
     }
   }
@@ -180,7 +222,7 @@ export class BodyFileWriter implements BodyWriter {
     this.#failure ??= new DhtError('DHT_ERR_CONFLICT', 'the body write was aborted');
     await this.#lastWrite;
     await this.#lastSync.catch(() => undefined);
-    if (mode === 'keep') await this.#writeChecksums().catch(() => undefined);
+    if (mode === 'keep') await this.#saveProgress().catch(() => undefined);
     await this.#closeAndCleanUp(mode);
   }
 
@@ -228,20 +270,38 @@ export class BodyFileWriter implements BodyWriter {
       reject(error);
       throw error;
     }
-    this.#sync()
-      .then(() => this.#writeChecksums())
+    this.#awaitSync(this.#file.sync())
+      .then(() => this.#saveProgress())
       .then(() => {
         resolve(undefined);
       }, reject);
   }
 
-  async #sync(): Promise<void> {
+  async #awaitSync(sync: Promise<void>): Promise<void> {
     try {
-      await this.#file.sync();
+      await sync;
     } catch (error) {
-      this.#onSyncError(error);
+      if (!isTransientDiskError(error)) this.#deps.onFailure(error);
       throw error;
     }
+  }
+
+  /** Lets a later attempt resume after the chunks written so far. */
+  async #saveProgress(): Promise<void> {
+    if (this.#syncInPlaceEntry !== null) {
+      const { directory, bodyId } = this.#options;
+      this.#mayBeRenamed = true;
+      await this.#deps.disk.rename(getBodyPath(directory, bodyId), getStagedPath(directory, bodyId));
+      this.#syncInPlaceEntry = null;
+      await this.#syncRename();
+    }
+    await this.#writeChecksums();
+  }
+
+  async #syncRename(): Promise<void> {
+    const { directory, bodyId } = this.#options;
+    for (const changed of [getBodyDirectory(directory, bodyId), getStagingDirectory(directory)])
+      await this.#awaitSync(this.#deps.directories.getNextSync(changed)());
   }
 
   /**
@@ -266,8 +326,7 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   async #commitFile(sha256: string): Promise<void> {
-    const { disk } = this.#deps;
-    const { directory, bodyId, chunkBytes } = this.#options;
+    const { bodyId, chunkBytes } = this.#options;
     const trailer = encodeBodyTrailer({
       bodyId,
       size: this.#length,
@@ -277,31 +336,35 @@ export class BodyFileWriter implements BodyWriter {
       table: this.#checksums.finish(),
     });
     await this.#file.write(this.#length, [this.#blockChecksums.finish(), trailer]);
-    await this.#sync();
+    const syncEntry = this.#syncInPlaceEntry;
+    const syncs = [this.#file.sync(), ...(syncEntry === null ? [] : [syncEntry()])];
+    await Promise.all(syncs.map((sync) => this.#awaitSync(sync)));
     await this.#close();
-    await disk.makeDirectory(getBodyDirectory(directory, bodyId));
-    this.#mayBeRenamed = true;
-    await disk.rename(getStagedPath(directory, bodyId), getBodyPath(directory, bodyId));
-    await removeIfExists(disk, getChecksumsPath(directory, bodyId));
-    try {
-      await disk.syncDirectory(getBodyDirectory(directory, bodyId));
-      await disk.syncDirectory(getStagingDirectory(directory));
-    } catch (error) {
-      this.#onSyncError(error);
-      throw error;
-    }
+    if (syncEntry === null) await this.#moveToFinalPath();
   }
 
-  async #closeAndCleanUp(mode: 'keep' | 'drop', mayBeRenamed = false): Promise<void> {
+  async #moveToFinalPath(): Promise<void> {
+    const { disk, directories } = this.#deps;
+    const { directory, bodyId } = this.#options;
+    this.#mayBeRenamed = true;
+    await directories.createIn(getBodyDirectory(directory, bodyId), () =>
+      disk.rename(getStagedPath(directory, bodyId), getBodyPath(directory, bodyId)),
+    );
+    await removeIfExists(disk, getChecksumsPath(directory, bodyId));
+    await this.#syncRename();
+  }
+
+  /** A leftover file at the final path has no log record, so garbage collection deletes it as an orphan. */
+  async #closeAndCleanUp(mode: 'keep' | 'drop'): Promise<void> {
     if (this.#isReleased) return;
     const { disk } = this.#deps;
     const { directory, bodyId } = this.#options;
     await this.#close().catch(() => undefined);
-    let hasLeftoverFile = mode === 'keep' || mayBeRenamed;
-    if (mode === 'drop') {
+    let hasLeftoverFile = mode === 'keep' || this.#mayBeRenamed || this.#mayBeLogged;
+    if (mode === 'drop' && !this.#mayBeLogged) {
+      const pathGetters = this.#syncInPlaceEntry === null ? [getStagedPath, getChecksumsPath] : [getBodyPath];
       try {
-        await removeIfExists(disk, getStagedPath(directory, bodyId));
-        await removeIfExists(disk, getChecksumsPath(directory, bodyId));
+        for (const getPath of pathGetters) await removeIfExists(disk, getPath(directory, bodyId));
       } catch {
         hasLeftoverFile = true;
       }
@@ -337,9 +400,5 @@ export class BodyFileWriter implements BodyWriter {
       if (isOutOfSpace(this.#failure)) this.#deps.onOutOfSpace(this.#failure.message);
     }
     return this.#failure;
-  }
-
-  #onSyncError(error: unknown): void {
-    if (!isTransientDiskError(error)) this.#deps.onFailure(error);
   }
 }

@@ -113,15 +113,15 @@ export class LocalBodies {
   }
 
   openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
-    return this.#files.openWriter(
-      bodyId,
+    return this.#files.openWriter(bodyId, {
       check,
-      (size, sha256) => {
+      onCommit: (size, sha256) => {
         this.#sharedFiles.remove(bodyId);
         return this.#deps.logBodyFile(key, bodyId, size, sha256);
       },
-      () => this.locate(key, bodyId) !== null,
-    );
+      isReferenced: () => this.locate(key, bodyId) !== null,
+      mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId),
+    });
   }
 
   /**

@@ -22,6 +22,8 @@ export interface StagedBodiesOptions {
   readonly timeToLiveMs: number;
   /** Called when a body expires, is evicted or is dropped. */
   readonly onDrop: (bodyId: BodyId, location: BodyLocation) => void;
+  /** Also called when a body expires or is evicted, which no log record states. */
+  readonly onEvict: (bodyId: BodyId, location: BodyLocation) => void;
 }
 
 export class StagedBodies {
@@ -60,6 +62,7 @@ export class StagedBodies {
   #dropWhile(shouldDrop: (stagedAt: MonotonicMs) => boolean): void {
     for (const [oldest, body] of this.#bodies) {
       if (!shouldDrop(body.stagedAt)) return;
+      this.#options.onEvict(oldest, body);
       this.drop(oldest);
     }
   }

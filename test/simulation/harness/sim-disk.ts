@@ -29,6 +29,9 @@ export type SimDiskOperation =
   | 'lock'
   | 'make-directory';
 
+/** A substring or a pattern. */
+export type PathFilter = string | RegExp;
+
 export interface SimDiskDeps {
   readonly clock: Clock;
   readonly random: Random;
@@ -76,7 +79,7 @@ export const SEGMENT_SUFFIX = '.seg';
 export class SimDisk {
   readonly #deps: SimDiskDeps;
   readonly #options: SimDiskOptions;
-  #watcher: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null =
+  #watcher: { readonly operation: SimDiskOperation; readonly pathFilter: PathFilter; readonly run: () => void } | null =
     null;
   readonly #directories = new Set<string>();
   #durableEntries = new Map<string, SimFile>();
@@ -96,7 +99,7 @@ export class SimDisk {
     readonly operation: SimDiskOperation;
     readonly code: string;
     skip: number;
-    readonly pathFilter: string;
+    readonly pathFilter: PathFilter;
   }[] = [];
 
   constructor(deps: SimDiskDeps, options: SimDiskOptions) {
@@ -140,7 +143,7 @@ export class SimDisk {
   }
 
   /** Fails one `operation` on a path containing `pathFilter` with error `code`. The first `skip` matches succeed. */
-  failNext(operation: SimDiskOperation, code: string, skip = 0, pathFilter = ''): void {
+  failNext(operation: SimDiskOperation, code: string, skip = 0, pathFilter: PathFilter = ''): void {
     this.#faults.push({ operation, code, skip, pathFilter });
   }
 
@@ -186,7 +189,7 @@ export class SimDisk {
 
   /** Calls `run` after the next matching operation on a path containing `pathFilter`. Replaces any earlier watch. */
   watchNext(
-    watcher: { readonly operation: SimDiskOperation; readonly pathFilter: string; readonly run: () => void } | null,
+    watcher: { readonly operation: SimDiskOperation; readonly pathFilter: PathFilter; readonly run: () => void } | null,
   ): void {
     this.#watcher = watcher;
   }
@@ -385,14 +388,16 @@ export class SimDisk {
 
   #notifyWatcher(operation: SimDiskOperation, path: string): void {
     const watcher = this.#watcher;
-    if (watcher === null || watcher.operation !== operation || !path.includes(watcher.pathFilter)) return;
+    if (watcher === null || watcher.operation !== operation || !matchesPath(path, watcher.pathFilter)) return;
     this.#watcher = null;
     watcher.run();
   }
 
   #takeFault(operation: SimDiskOperation, path: string): string | null {
     if (this.#faults.length === 0) return null;
-    const index = this.#faults.findIndex((fault) => fault.operation === operation && path.includes(fault.pathFilter));
+    const index = this.#faults.findIndex(
+      (fault) => fault.operation === operation && matchesPath(path, fault.pathFilter),
+    );
     const fault = this.#faults[index];
     if (fault === undefined) return null;
     if (fault.skip > 0) {
@@ -411,6 +416,10 @@ export class SimDisk {
 }
 
 const neverSettles = (): void => undefined;
+
+function matchesPath(path: string, filter: PathFilter): boolean {
+  return typeof filter === 'string' ? path.includes(filter) : filter.test(path);
+}
 
 function dirname(path: string): string {
   return path.slice(0, path.lastIndexOf('/'));

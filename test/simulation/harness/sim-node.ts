@@ -25,7 +25,7 @@ import { ProcessDisk } from './process-disk.ts';
 import { ProcessNetwork } from './process-network.ts';
 import type { FileArea, FileOperation } from './fault.ts';
 import type { DiskSnapshot, LatencyRange, SimDisk } from './sim-disk.ts';
-import { SEGMENT_SUFFIX } from './sim-disk.ts';
+import { SEGMENT_SUFFIX, type PathFilter } from './sim-disk.ts';
 import { SimLog } from './sim-log.ts';
 import { SIM_METER } from './sim-meter.ts';
 import type { Simulation } from './simulation.ts';
@@ -95,10 +95,11 @@ export interface SimNodeDeps {
 /** Delay before restarting a process that exited, as Kubernetes would. */
 const RESTART_MS = 1000;
 
-/** Path substrings that identify each file area. */
-const AREA_PATHS: Readonly<Record<FileArea, string>> = {
+/** The paths of each file area. */
+const AREA_PATHS: Readonly<Record<FileArea, PathFilter>> = {
   log: '/log',
-  staging: '/staging/',
+  // Uploads are staged at their final path.
+  staging: /\/(staging|bodies)\//,
   bodies: '/bodies/',
   any: '',
 };

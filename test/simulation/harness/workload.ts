@@ -613,7 +613,7 @@ export function getWriteId({ meta, ops }: LiveRecord): string {
   return latest === undefined ? 'no operation' : getOperationPrefix(latest.opId);
 }
 
-const formatBodyId = (bodyId: BodyId): string => bodyId.slice(0, 8);
+const formatBodyId = (bodyId: BodyId): string => bodyId.slice(-8);
 
 function drawSize(random: Random, bodies: BodyLimits): number {
   const sizes = getBodySizes(bodies);

@@ -52,10 +52,12 @@ class Model {
   readonly staged = new Map<number, ObjectKey>();
 }
 
+/** Even numbers are uploads, which are written in place. Odd numbers are downloads. */
 async function stage(store: LocalStore, key: ObjectKey, n: number): Promise<void> {
   const bytes = makeBody(n);
   if (isInline(n)) return store.stage(key, bodyId(n), bytes);
-  const writer = await store.openBody(key, bodyId(n), 'sha256');
+  const check = n % 2 === 0 ? 'size' : 'sha256';
+  const writer = await store.openBody(key, bodyId(n), check);
   if (typeof writer === 'string') throw new Error(writer);
   for (let offset = writer.length; offset < bytes.length; offset += CHUNK_BYTES) {
     await writer.append(bytes.subarray(offset, offset + CHUNK_BYTES));

@@ -43,7 +43,12 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
   );
   files.addOrphan(orphan);
   const linking = files.link(source, link, succeed);
-  const opening = files.openWriter(upload, 'size', succeed, () => false);
+  const opening = files.openWriter(upload, {
+    check: 'size',
+    onCommit: succeed,
+    isReferenced: () => false,
+    mayBeLogged: () => false,
+  });
   await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
   expect([await linking, [...paths]]).toEqual(['stored', [getBodyPath(DIRECTORY, link)]]);
 });

@@ -57,7 +57,7 @@ export async function checkBodies(
       // A concurrently replaced record no longer needs its body.
       if (!isIntact && store.getSummary(key)?.bodyId === body.bodyId)
         violations.push(
-          `${nodeName} accepted "${stored.name}" without holding its body ${body.bodyId.slice(0, 8)} ` +
+          `${nodeName} accepted "${stored.name}" without holding its body ${body.bodyId.slice(-8)} ` +
             `(${body.size} bytes)`,
         );
     }

@@ -1,0 +1,239 @@
+/** Uploads are written at their final path. A partial file there must never count as stored. */
+import { describe, expect, test } from '@jest/globals';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { createFileBodyId } from '../../../src/common/domain/ids.ts';
+import { RESERVE_BYTES } from '../../../src/common/domain/space-level.ts';
+import type { Disk } from '../../../src/common/ports/disk.ts';
+import { BodyDirectories } from '../../../src/storage/bodies/body-directories.ts';
+import { getBodyDirectory, getBodyPath } from '../../../src/storage/bodies/body-format.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import type { BodyWriter } from '../../../src/storage/register-store.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import {
+  ballot,
+  bodyId,
+  buildKeyAt,
+  buildLiveRecord,
+  DIRECTORY,
+  openStoreOrThrow,
+  tombstone,
+} from './store-fixture.ts';
+import { createTestClock, createTestDisk, tick } from './test-disk.ts';
+
+const CHUNK_BYTES = 100;
+const bodies = { ...BODY_LIMITS, inlineBytesMax: 50, chunkBytes: CHUNK_BYTES, lagBytesMax: 400 };
+const OPTIONS = { bodies };
+const key = buildKeyAt(1);
+const makeBody = (n: number, size = 250): Buffer => Buffer.from(Array.from({ length: size }, (_, i) => i * 7 + n));
+const getPath = (n: number): string => getBodyPath(DIRECTORY, bodyId(n));
+const listBodyFiles = (disk: SimDisk): string[] =>
+  disk.files().flatMap(([path]) => (/\/(bodies|staging)\//.test(path) ? [path] : []));
+
+async function startUpload(store: LocalStore, n: number, size: number, targetKey = key): Promise<BodyWriter> {
+  const writer = await store.openBody(targetKey, bodyId(n), 'size');
+  if (writer === 'busy') throw new Error(writer);
+  const bytes = makeBody(n, size);
+  while (writer.length < size) await writer.append(bytes.subarray(writer.length, writer.length + CHUNK_BYTES));
+  return writer;
+}
+
+async function upload(store: LocalStore, n: number, size = 250): Promise<void> {
+  const writer = await startUpload(store, n, size);
+  expect(await writer.finish({ size, sha256: '0'.repeat(64) })).toBe('stored');
+}
+
+function accept(store: LocalStore, n: number): Promise<void> {
+  const record = buildLiveRecord(ballot(n), bodyId(n), 250);
+  return store.accept(key, 'name', ballot(n), { ...record, body: { ...record.body, where: 'file' } });
+}
+
+async function read(store: LocalStore, n: number): Promise<Buffer | undefined> {
+  return (await store.readBody(key, bodyId(n), 0, 1e6))?.bytes;
+}
+
+describe('a crash during concurrent uploads', () => {
+  /** The last one is large enough to move to `staging/`. */
+  const SIZES = [100, 250, 250, 6500];
+
+  /** Crashes at one disk operation, or after the last. Returns the violations, or null if there is no such operation. */
+  async function crashAt(step: number, seed: number, breakDisk: (disk: Disk) => void): Promise<string[] | null> {
+    let remaining = Infinity;
+    const disk = createTestDisk(`${seed} ${step}`, () => {
+      if (--remaining === 0) disk.crash();
+    });
+    const mounted = disk.boot();
+    breakDisk(mounted);
+    const store = await openStoreOrThrow(mounted, OPTIONS);
+    remaining = step;
+    const acknowledged = new Set<number>();
+    for (const [n, size] of SIZES.entries()) void upload(store, n, size).then(() => acknowledged.add(n));
+    while (remaining > 0 && acknowledged.size < SIZES.length) await tick();
+    if (remaining > 1) return null;
+    remaining = Infinity;
+    disk.crash();
+
+    const clock = createTestClock();
+    const violations: string[] = [];
+    const reopened = await openStoreOrThrow(disk.boot(), OPTIONS, { clock, onCorruption: () => undefined });
+    for (const [n, size] of SIZES.entries()) {
+      if (!reopened.hasBody(key, bodyId(n))) {
+        if (acknowledged.has(n)) violations.push('lost');
+      } else if ((await read(reopened, n))?.equals(makeBody(n, size)) !== true) violations.push('partial');
+    }
+    clock.advance(bodies.stagingTtlMs);
+    await tick();
+    return listBodyFiles(disk).length > 0 ? [...violations, 'not collected'] : violations;
+  }
+
+  async function findViolations(breakDisk: (disk: Disk) => void): Promise<string[]> {
+    const found = new Set<string>();
+    for (let seed = 0; seed < 2; seed++) {
+      for (let step = 1; ; step++) {
+        const violations = await crashAt(step, seed, breakDisk);
+        if (violations === null) break;
+        for (const violation of violations) found.add(violation);
+      }
+    }
+    return [...found];
+  }
+
+  test('loses no acknowledged body, adopts no partial file and leaks none, at any operation', async () => {
+    expect(await findViolations(() => undefined)).toEqual([]);
+  }, 60_000);
+
+  test('is detected without the fsync of the file', async () => {
+    const violations = await findViolations((disk) => {
+      const open = disk.open.bind(disk);
+      disk.open = async (path, mode) => {
+        const file = await open(path, mode);
+        if (path === getPath(1)) file.sync = () => Promise.resolve();
+        return file;
+      };
+    });
+    expect(violations).toContain('partial');
+  }, 60_000);
+
+  test('is detected without the fsync of the directory', async () => {
+    const violations = await findViolations((disk) => {
+      const sync = disk.syncDirectory.bind(disk);
+      disk.syncDirectory = (path) => (path.includes('/bodies/') ? Promise.resolve() : sync(path));
+    });
+    expect(violations).toContain('lost');
+  }, 60_000);
+});
+
+describe('an upload', () => {
+  test('needs one open, one fsync and a share of a directory fsync', async () => {
+    const operations: string[] = [];
+    const store = await openStoreOrThrow(createTestDisk('1', (name) => operations.push(name)).boot(), OPTIONS);
+    await upload(store, 1);
+    await tick();
+    operations.length = 0;
+    await Promise.all([2, 3, 4].map((n) => upload(store, n)));
+    const others = operations.filter((name) => name !== 'write' && name !== 'sync');
+    expect(others).toEqual(['open', 'open', 'open', 'sync-directory']);
+  });
+
+  test('resumes after an interruption, and leaves no file after an abort', async () => {
+    const disk = createTestDisk('1');
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    await (await startUpload(store, 1, 200)).abort('drop');
+    expect(listBodyFiles(disk)).toEqual([]);
+    await (await startUpload(store, 1, 200)).abort('keep');
+    const resumed = await startUpload(store, 1, 0);
+    expect(resumed.length).toBe(200);
+    await resumed.abort('keep');
+    await upload(store, 1);
+    expect([await read(store, 1), listBodyFiles(disk)]).toEqual([makeBody(1), [getPath(1)]]);
+  });
+
+  test('resumes after a process kill once it has passed a background fsync', async () => {
+    const disk = createTestDisk('1');
+    await startUpload(await openStoreOrThrow(disk.boot(), OPTIONS), 1, 7000);
+    await tick();
+    disk.kill();
+    const resumed = await startUpload(await openStoreOrThrow(disk.boot(), OPTIONS), 1, 0);
+    expect(resumed.length).toBeGreaterThanOrEqual(6400);
+  });
+
+  test('does not touch the file of a body that another key stores', async () => {
+    const store = await openStoreOrThrow(createTestDisk('1').boot(), OPTIONS);
+    await upload(store, 1);
+    await accept(store, 1);
+    await (await startUpload(store, 1, 100, buildKeyAt(2))).abort('drop');
+    expect(await read(store, 1)).toEqual(makeBody(1));
+  });
+
+  test.each(['expired', 'was lost while staged', 'was lost while accepted', 'was accepted without it'] as const)(
+    'is not adopted after a restart if the log names its body, whose file %s',
+    async (scenario) => {
+      const [disk, clock] = [createTestDisk('1'), createTestClock()];
+      const deps = { clock, onCorruption: () => undefined };
+      const mounted = disk.boot();
+      const store = await openStoreOrThrow(mounted, OPTIONS, deps);
+      if (scenario !== 'was accepted without it') await upload(store, 1);
+      if (scenario.includes('accepted')) await accept(store, 1);
+      if (scenario === 'expired') clock.advance(bodies.stagingTtlMs);
+      if (scenario.includes('lost')) await mounted.remove(getPath(1)).then(() => read(store, 1));
+      await tick();
+      await startUpload(store, 1, 100);
+      expect(listBodyFiles(disk)).not.toContain(getPath(1));
+      disk.kill();
+      expect((await openStoreOrThrow(disk.boot(), OPTIONS, deps)).hasBody(key, bodyId(1))).toBe(false);
+    },
+  );
+
+  test('is rejected once another process has filled the volume', async () => {
+    const [disk, clock] = [createTestDisk('1'), createTestClock()];
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
+    await upload(store, 1);
+    await store.accept(key, 'name', ballot(1), tombstone(ballot(1)));
+    disk.setCapacity(disk.usedBytes() + RESERVE_BYTES / 2);
+    clock.advance(1000);
+    await expect(upload(store, 2)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+  });
+});
+
+describe('a directory fsync', () => {
+  test('covers only the files that were created before it started', async () => {
+    const disk = createTestDisk('1').boot();
+    const running: (() => void)[] = [];
+    disk.syncDirectory = () => new Promise((resolve) => running.push(resolve));
+    const directories = new BodyDirectories(disk);
+    const synced: string[] = [];
+    const [first, second] = [directories.getNextSync('/a'), directories.getNextSync('/a')];
+    void first().then(() => synced.push('first'));
+    void directories
+      .getNextSync('/a')()
+      .then(() => synced.push('late'));
+    void second().then(() => synced.push('second'));
+    running[0]?.();
+    await tick();
+    expect([running.length, synced]).toEqual([2, ['first', 'second']]);
+  });
+
+  test('waits until a new directory is durable in its parent', async () => {
+    const disk = createTestDisk('1').boot();
+    const { promise: parentSync, resolve } = Promise.withResolvers<void>();
+    const makeDirectory = disk.makeDirectory.bind(disk);
+    disk.makeDirectory = (path) => makeDirectory(path).then(() => parentSync);
+    const directories = new BodyDirectories(disk);
+    void directories.createIn('/a', () => disk.open('/a/1', 'create'));
+    await tick();
+    await directories.createIn('/a', () => disk.open('/a/2', 'create'));
+    const sync = directories.getNextSync('/a')();
+    expect(await Promise.race([sync, tick().then(() => 'waiting')])).toBe('waiting');
+    resolve();
+    await sync;
+  });
+});
+
+test('the bodies of one minute share a directory', () => {
+  const getDirectory = (wallMs: number, digit: string): string =>
+    getBodyDirectory('', createFileBodyId(wallMs, digit.repeat(32)));
+  expect([getDirectory(60_000, 'a'), getDirectory(119_999, 'b'), getDirectory(65_538 * 60_000, 'a')]).toEqual([
+    '/bodies/00/01',
+    '/bodies/00/01',
+    '/bodies/00/02',
+  ]);
+});
