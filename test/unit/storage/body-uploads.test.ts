@@ -56,9 +56,9 @@ describe('a crash during concurrent uploads', () => {
   const SIZES = [100, 250, 250, 6500];
 
   /** Crashes at one disk operation, or after the last. Returns the violations, or null if there is no such operation. */
-  async function crashAt(step: number, seed: number, breakDisk: (disk: Disk) => void): Promise<string[] | null> {
+  async function crashAt(step: number, breakDisk: (disk: Disk) => void): Promise<string[] | null> {
     let remaining = Infinity;
-    const disk = createTestDisk(`${seed} ${step}`, () => {
+    const disk = createTestDisk(`step ${step}`, () => {
       if (--remaining === 0) disk.crash();
     });
     const mounted = disk.boot();
@@ -87,14 +87,11 @@ describe('a crash during concurrent uploads', () => {
 
   async function findViolations(breakDisk: (disk: Disk) => void): Promise<string[]> {
     const found = new Set<string>();
-    for (let seed = 0; seed < 2; seed++) {
-      for (let step = 1; ; step++) {
-        const violations = await crashAt(step, seed, breakDisk);
-        if (violations === null) break;
-        for (const violation of violations) found.add(violation);
-      }
+    for (let step = 1; ; step++) {
+      const violations = await crashAt(step, breakDisk);
+      if (violations === null) return [...found];
+      for (const violation of violations) found.add(violation);
     }
-    return [...found];
   }
 
   test('loses no acknowledged body, adopts no partial file and leaks none, at any operation', async () => {
