@@ -2,8 +2,9 @@
  * Adapts a socket to ByteStream. Writes within one event-loop tick are coalesced, so 16 small frames cost one system
  * call and one TLS record. A single frame is delayed by a few microseconds.
  *
- * Chunks are copied into pooled buffers, because TLS would allocate a new buffer for each vectored write. At most one
- * write is in flight. Benchmarked in test/bench/peer-bench.ts.
+ * Small buffers are copied into pooled buffers, because TLS would allocate a new buffer for each vectored write. A full
+ * body chunk is written as is, since the extra system call costs less than the copy. At most one write is in flight.
+ * Benchmarked in test/bench/peer-bench.ts.
  */
 import type { Socket } from 'node:net';
 import type { ByteStream, ByteStreamHandlers } from '../../common/ports/byte-network.ts';
@@ -12,8 +13,8 @@ import { recordSocketRead } from './read-buffer-collector.ts';
 
 /** `write` returns false above this many queued bytes. */
 const HIGH_WATER_BYTES = 512 * 1024;
-/** Maximum size of one write: a chunk plus its frame header. */
-const MAX_WRITE_BYTES = CHUNK_BYTES + 4096;
+/** Maximum size of one write. Stall detection sees progress only when a write completes. */
+const MAX_WRITE_BYTES = CHUNK_BYTES;
 /** Writes up to this size use Node's own buffer pool. */
 const SMALL_WRITE_BYTES = 4096;
 const MAX_POOLED_BUFFERS = 16;
@@ -26,9 +27,8 @@ export class NodeStream implements ByteStream {
   readonly remote: string;
   readonly #socket: Socket;
   #handlers: ByteStreamHandlers | null = null;
+  /** Each has at most MAX_WRITE_BYTES. */
   #pendingChunks: Uint8Array[] = [];
-  /** Bytes of the first pending chunk that have already been written. */
-  #firstChunkOffset = 0;
   #isWriting = false;
   #scheduledFlush: NodeJS.Immediate | null = null;
   /** Bytes that are pending, or passed to the socket but not yet accepted by the kernel. */
@@ -69,7 +69,8 @@ export class NodeStream implements ByteStream {
   write(chunks: readonly Uint8Array[]): boolean {
     if (this.#isEnding || this.#isDestroyed || this.#isClosed) return true;
     for (const chunk of chunks) {
-      this.#pendingChunks.push(chunk);
+      if (chunk.length <= MAX_WRITE_BYTES) this.#pendingChunks.push(chunk);
+      else this.#pendingChunks.push(...splitChunk(chunk));
       this.#queuedBytes += chunk.length;
     }
     if (!this.#isWriting) this.#scheduledFlush ??= setImmediate(this.#flushNow);
@@ -110,11 +111,11 @@ export class NodeStream implements ByteStream {
       if (this.#isEnding) this.#socket.end();
       return;
     }
-    const length = Math.min(this.#queuedBytes, MAX_WRITE_BYTES);
-    const pooledBuffer =
-      length > SMALL_WRITE_BYTES ? (bufferPool.pop() ?? Buffer.allocUnsafeSlow(MAX_WRITE_BYTES)) : null;
-    const bytes = pooledBuffer?.subarray(0, length) ?? Buffer.allocUnsafe(length);
-    this.#movePendingTo(bytes);
+    const { chunks, length } = this.#takeBatch();
+    const onlyChunk = chunks.length === 1 ? chunks[0] : undefined;
+    const isPooled = onlyChunk === undefined && length > SMALL_WRITE_BYTES;
+    const pooledBuffer = isPooled ? (bufferPool.pop() ?? Buffer.allocUnsafeSlow(MAX_WRITE_BYTES)) : null;
+    const bytes = onlyChunk ?? copyChunks(chunks, pooledBuffer?.subarray(0, length) ?? Buffer.allocUnsafe(length));
     this.#isWriting = true;
     this.#socket.write(bytes, (error) => {
       // After a failure the closing socket may still reference the buffer, so do not reuse it.
@@ -126,20 +127,16 @@ export class NodeStream implements ByteStream {
     });
   };
 
-  #movePendingTo(target: Buffer): void {
-    let offset = 0;
-    let copiedChunks = 0;
+  /** Dequeues as many whole chunks as fit in one write. */
+  #takeBatch(): { readonly chunks: readonly Uint8Array[]; readonly length: number } {
+    let length = 0;
+    let count = 0;
     for (const chunk of this.#pendingChunks) {
-      const from = this.#firstChunkOffset;
-      const length = Math.min(chunk.length - from, target.length - offset);
-      target.set(length === chunk.length ? chunk : chunk.subarray(from, from + length), offset);
-      offset += length;
-      this.#firstChunkOffset += length;
-      if (this.#firstChunkOffset < chunk.length) break;
-      this.#firstChunkOffset = 0;
-      copiedChunks++;
+      if (length + chunk.length > MAX_WRITE_BYTES) break;
+      length += chunk.length;
+      count++;
     }
-    this.#pendingChunks = this.#pendingChunks.slice(copiedChunks);
+    return { chunks: this.#pendingChunks.splice(0, count), length };
   }
 
   #onWritten(bytes: number): void {
@@ -154,4 +151,18 @@ export class NodeStream implements ByteStream {
     if (this.#scheduledFlush !== null) clearImmediate(this.#scheduledFlush);
     this.#handlers?.onClose(this.#isDestroyed ? null : this.#error);
   }
+}
+
+function* splitChunk(chunk: Uint8Array): Generator<Uint8Array> {
+  for (let offset = 0; offset < chunk.length; offset += MAX_WRITE_BYTES)
+    yield chunk.subarray(offset, offset + MAX_WRITE_BYTES);
+}
+
+function copyChunks(chunks: readonly Uint8Array[], target: Buffer): Buffer {
+  let offset = 0;
+  for (const chunk of chunks) {
+    target.set(chunk, offset);
+    offset += chunk.length;
+  }
+  return target;
 }

@@ -1,6 +1,7 @@
 /** Contract tests for ByteNetwork, run against the Node (plain and TLS) and simulated implementations. */
 import { describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
+import { CHUNK_BYTES } from '../../../src/common/domain/limits.ts';
 import type { ByteNetwork, ByteStream } from '../../../src/common/ports/byte-network.ts';
 import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
 import { NodeNetwork } from '../../../src/platform/runtime/node-network.ts';
@@ -118,6 +119,20 @@ describe.each<readonly [string, HarnessRunner]>([
       expect(sha256(server.bytes)).toBe(sha256(bytes));
       expect(client.stream.queuedBytes()).toBe(0);
       client.stream.destroy();
+      await close();
+    }));
+
+  test('preserves order when small buffers alternate with buffers around the body chunk size', () =>
+    run(async (harness) => {
+      const { client, server, close } = await connectPair(harness);
+      const sizes = [-1, 0, 0, 1, CHUNK_BYTES + 7].flatMap((excess) => [100, CHUNK_BYTES + excess]);
+      const bytes = createPattern(sizes.reduce((sum, size) => sum + size));
+      let offset = 0;
+      client.stream.write(sizes.map((size) => bytes.subarray(offset, (offset += size))));
+      client.stream.end();
+      await waitUntil(harness, () => client.closes.length === 1 && server.closes.length === 1);
+      expect(sha256(server.bytes)).toBe(sha256(bytes));
+      expect(client.stream.queuedBytes()).toBe(0);
       await close();
     }));
 
