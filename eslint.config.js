@@ -301,7 +301,7 @@ export default defineConfig(
   // Buffer reuse has no observable effect, so it may depend on garbage collection.
   {
     files: ['src/common/domain/body-memory.ts'],
-    rules: { 'no-restricted-globals': restrictedGlobals('FinalizationRegistry') },
+    rules: { 'no-restricted-globals': restrictedGlobals('FinalizationRegistry', 'WeakRef') },
   },
   // The composition roots need `process`.
   {
