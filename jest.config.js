@@ -17,6 +17,7 @@ const SLOW_TESTS = [
   'test/e2e/upgrade/fixture.test.ts',
   'test/integration/background-jobs.test.ts',
   'test/integration/crash/every-crash-point.test.ts',
+  'test/integration/drives.test.ts',
   'test/integration/fuzz/peer-requests.test.ts',
   'test/integration/http-clients.test.ts',
   'test/integration/kubernetes-tokens.test.ts',

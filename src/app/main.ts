@@ -9,7 +9,9 @@ import { parseSettings } from './config/parse-settings.ts';
 import { formatSettingsHelp } from './config/settings-help.ts';
 import { assertNever } from '../common/domain/assert.ts';
 import { runCommand } from './program/commands.ts';
-import { runNode } from './program/run-node.ts';
+import { DRIVE_NODE_COMMAND } from './program/drives/drive-state.ts';
+import { SupervisorLink } from './program/drives/supervisor-link.ts';
+import { runDriveNode, runNode } from './program/run-node.ts';
 import { ignoreUnusedSignals } from '../platform/runtime/process-signals.ts';
 import { ProcessTerminal } from '../platform/runtime/process-terminal.ts';
 
@@ -17,7 +19,8 @@ async function main(): Promise<void> {
   ignoreUnusedSignals();
   const [command, ...args] = process.argv.slice(2);
   if (command === 'node') return await runNodeCommand(args);
-  await runCommand();
+  const link = command === DRIVE_NODE_COMMAND ? await SupervisorLink.connect() : null;
+  await (link === null ? runCommand() : runDriveNode(link));
 }
 
 async function runNodeCommand(args: readonly string[]): Promise<void> {

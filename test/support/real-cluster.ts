@@ -313,6 +313,16 @@ export async function reservePorts(count: number): Promise<number[]> {
   return ports;
 }
 
+/** Like `reservePorts`, but the ports are consecutive. Returns the first. */
+export async function reservePortRange(count: number): Promise<number> {
+  for (;;) {
+    const [first = 0] = await reservePorts(1);
+    let length = 1;
+    while (length < count && (await tryReserve(first + length)) && (await isFree(first + length))) length++;
+    if (length === count) return first;
+  }
+}
+
 function tryReserve(port: number): Promise<boolean> {
   const socket = createSocket('udp4').unref();
   return new Promise((resolve) => {

@@ -76,6 +76,8 @@ export interface AdminDeps extends HealthDeps {
   readonly signInLinks: SignInLinks;
   /** Returns the administrator's access key ID, or null if none is configured on this node. */
   readonly adminKeyId: () => string | null;
+  /** Names the drives of this host that do not serve. Absent without a drive supervisor. */
+  readonly listDriveWarnings?: () => readonly string[];
 }
 
 /** The routes that diagnose or recover a cluster, and so must accept the root key without a quorum. */
@@ -148,7 +150,7 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const getRing = jsonHandler({}, async (node): Promise<RingView> => {
     const holds = await checkHolds();
     const ring = await getClusterStatus(node);
-    return { ...ring, warnings: [...holds, ...ring.warnings] };
+    return { ...ring, warnings: [...(deps.listDriveWarnings?.() ?? []), ...holds, ...ring.warnings] };
   });
   const getCapacity = jsonHandler({}, (node) => node.capacity());
   const getPreview = jsonHandler({}, (node, request) => previewChange(platform, node, request));

@@ -19,6 +19,8 @@ export interface AuditLogDeps {
   /** Takes a whole line, including its newline. Must not throw or block. */
   readonly write: (line: string) => void;
   readonly wallNow: () => WallMs;
+  /** The node's name, if several nodes share the output. */
+  readonly node?: string | undefined;
 }
 
 /** The principal, operation and resource of an entry. Null and undefined values are omitted. */
@@ -103,12 +105,15 @@ export class AuditLog {
 
   write(entry: AuditEntry & Readonly<Record<string, unknown>>): void {
     const time = new Date(this.#deps.wallNow()).toISOString();
-    const line = JSON.stringify({ time, sequence: ++this.#sequence, ...entry }, (name, value: unknown) => {
-      if (value === null && TEXT_FIELDS.some((field) => field === name)) return undefined;
-      return typeof value === 'string' && value.length > MAX_TEXT_LENGTH
-        ? `${value.slice(0, MAX_TEXT_LENGTH).toWellFormed()}…`
-        : value;
-    });
+    const line = JSON.stringify(
+      { time, node: this.#deps.node, sequence: ++this.#sequence, ...entry },
+      (name, value: unknown) => {
+        if (value === null && TEXT_FIELDS.some((field) => field === name)) return undefined;
+        return typeof value === 'string' && value.length > MAX_TEXT_LENGTH
+          ? `${value.slice(0, MAX_TEXT_LENGTH).toWellFormed()}…`
+          : value;
+      },
+    );
     const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
     this.#deps.write(`${line.replace(UNSAFE_CHARACTERS, escape)}\n`);
   }

@@ -4,6 +4,7 @@
  */
 import { parseArgs } from 'node:util';
 import { isLoopback, type NodeAddress } from '../../common/domain/node-address.ts';
+import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
 import { findPortConflict } from './port-conflict.ts';
 import { COMMAND_LINE_ENVIRONMENT, SETTINGS, settingsSchema, type NodeSettings, type Setting } from './settings.ts';
 
@@ -31,6 +32,7 @@ export function parseSettings(args: readonly string[], environment: Environment)
     rejectUnknownVariables(environment);
     const settings = parseValues(flags, environment);
     checkCombinations(settings);
+    checkDrives(settings);
     checkListeners(settings);
     return { kind: 'settings', settings };
   } catch (error) {
@@ -136,6 +138,24 @@ function checkCombinations(settings: NodeSettings): void {
     fail(`--bootstrap-expect is ${bootstrapExpect}, which exceeds the number of --join addresses (${join.length})`);
 }
 
+function checkDrives(settings: NodeSettings): void {
+  const directories = listDataDirectories(settings.dataDir);
+  if (directories.length === 1) return;
+  const problem = findDirectoryOverlap(directories) ?? findMultiDriveConflict(settings);
+  if (problem !== null) fail(problem);
+}
+
+/** Returns an error message if a setting cannot apply to one node per drive, otherwise null. */
+export function findMultiDriveConflict({ port, noJoin, leavePolicy, kubernetesSecret }: NodeSettings): string | null {
+  const reject = (setting: string, advice: string): string =>
+    `${setting} is not supported with several data directories; ${advice}`;
+  if (port === 0) return reject('--port 0', 'set the first of their consecutive ports');
+  if (noJoin) return reject('--no-join', 'use --join');
+  if (kubernetesSecret !== null) return reject('--kubernetes-secret', 'run one pod per volume');
+  if (leavePolicy === 'never') return null;
+  return reject(`--leave-policy "${leavePolicy}"`, 'remove one drive at a time with "dht leave HOST:PORT"');
+}
+
 /** Rejects port conflicts, and non-loopback listeners that have no cluster secret. */
 function checkListeners(settings: NodeSettings): void {
   const { listen, httpListen, adminListen } = getBindInterfaces(settings);
@@ -152,7 +172,7 @@ function checkListeners(settings: NodeSettings): void {
     fail(
       `${describeExposingFlag(settings)} is not a loopback address, so --cluster-secret-file is required. ` +
         `Use the same secret on all nodes. If this node has run on loopback, keep the secret that it generated, ` +
-        `${settings.dataDir}/cluster-secret. For a new cluster, generate one with: openssl rand -hex 32`,
+        `${settings.dataDir.split(',')[0] ?? ''}/cluster-secret. For a new cluster, generate one with: openssl rand -hex 32`,
     );
   }
   if (!isLoopback(adminListen))

@@ -13,6 +13,7 @@ import {
   ADDRESS,
   BOOLEAN,
   BUCKET_NAMES,
+  DIRECTORIES,
   FILE,
   HOST,
   HOST_PATTERNS,
@@ -104,8 +105,10 @@ export const settingsSchema = z.object({
       'Dedicated port for Kubernetes probes (/livez, /readyz and /startupz), unaffected by load on the admin ' +
       'port. Binds the same interface as the peer port.',
   }),
-  dataDir: setting({ ...FILE, placeholder: 'DIRECTORY' }, './data', {
-    help: 'Data directory. This node stores its files in DIRECTORY/<host>_<port>/.',
+  dataDir: setting(DIRECTORIES, './data', {
+    help:
+      'Data directory. This node stores its files in DIRECTORY/<host>_<port>/. With several directories, one node ' +
+      'runs per drive, on consecutive ports from --port and behind one gateway; see docs/operations/drives.md.',
   }),
   join: setting(SEED_ADDRESSES, [], { help: 'Seed nodes of the cluster to join. One reachable seed is sufficient.' }),
   bootstrapExpect: setting(integer(1, 100), 1, {
@@ -148,7 +151,8 @@ export const settingsSchema = z.object({
   machine: setting(matching('NAME', /^[\w.-]{1,253}$/, 'up to 253 letters, digits, dots, hyphens or underscores'), '', {
     help:
       'Failure domain of this node within its zone. Give nodes that share a host the same name, so that replicas are ' +
-      'placed on different hosts. By default, each node counts as a machine of its own.',
+      'placed on different hosts. By default, each node counts as a machine of its own, and the nodes of several ' +
+      'data directories are labeled with their host.',
   }),
   weight: setting(WEIGHT, 1, {
     help:

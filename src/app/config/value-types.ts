@@ -79,6 +79,12 @@ export const HOST: ValueType<string> = {
 
 export const FILE = matching('FILE', /^[^\0]+$/, 'a path');
 
+/** Stays one string, which `listDataDirectories` splits. */
+export const DIRECTORIES: ValueType<string> = {
+  ...list({ ...FILE, placeholder: 'DIRECTORY' }),
+  schema: FILE.schema.refine((text) => !text.includes(',') || text.split(',').every((item) => item.trim() !== '')),
+};
+
 export const ADDRESS: ValueType<NodeAddress> = {
   schema: z
     .string()

@@ -14,14 +14,20 @@ export interface Audit {
 /**
  * Returns null if auditing is off.
  *
+ * @param node - The name to add to every entry, if several nodes share the output.
  * @throws Error if the file cannot be opened.
  */
-export function openAudit({ auditLog: file, auditReads }: NodeSettings, clock: Clock, log: Log): Audit | null {
+export function openAudit(
+  { auditLog: file, auditReads }: NodeSettings,
+  clock: Clock,
+  log: Log,
+  node?: string,
+): Audit | null {
   if (file === null) return null;
   const { write, flush } = openAuditOutput(file, {
     onFailure: (detail) =>
       log.error('Cannot write the audit log; entries will be lost if this continues', { file, detail }),
     onLost: (count) => log.error('Audit log entries were lost', { file, count }),
   });
-  return { log: new AuditLog({ write, wallNow: () => clock.wallNow() }, { includesReads: auditReads }), flush };
+  return { log: new AuditLog({ write, node, wallNow: () => clock.wallNow() }, { includesReads: auditReads }), flush };
 }

@@ -3,14 +3,34 @@ import { EXIT } from '../../cli/commands/exit-code.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
-import type { Log } from '../../common/ports/log.ts';
+import type { Log, LogFields } from '../../common/ports/log.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { createLogger } from '../../platform/runtime/logger.ts';
 import { createLogSink } from '../../platform/runtime/log-output.ts';
 import { onHangUp } from '../../platform/runtime/process-signals.ts';
+import { needsSupervisor, supervise } from './drives/supervise.ts';
+import type { SupervisorLink } from './drives/supervisor-link.ts';
 import { serve } from './serve.ts';
 
+/** Runs a node or, for several drives, their supervisor. */
 export async function runNode(settings: NodeSettings): Promise<void> {
+  if (!(await needsSupervisor(settings)))
+    return await runProcess(settings, { node: formatAddress(settings) }, (log) => serve(settings, log, null));
+  await runProcess(settings, { supervisor: settings.host }, (log) => supervise(settings, log));
+}
+
+/** Runs the node of one drive, in a process that the supervisor has started. */
+export async function runDriveNode(link: SupervisorLink): Promise<void> {
+  const { settings } = link;
+  await runProcess(settings, { node: formatAddress(settings), drive: settings.dataDir }, (log) =>
+    serve(settings, log, link).catch((error: unknown) => {
+      link.reportStartupFailure(error instanceof Error ? error.message : String(error));
+      throw error;
+    }),
+  );
+}
+
+async function runProcess(settings: NodeSettings, fields: LogFields, run: (log: Log) => Promise<void>): Promise<void> {
   const isText = settings.logFormat === 'text' || (settings.logFormat === 'auto' && process.stderr.isTTY);
   const write = createLogSink((count) => {
     log.warn('Log lines were dropped because the output was full or too slow', { count });
@@ -18,7 +38,7 @@ export async function runNode(settings: NodeSettings): Promise<void> {
   const log: Log = createLogger(write, {
     level: settings.logLevel,
     format: isText ? 'text' : 'json',
-    fields: { node: formatAddress(settings) },
+    fields,
   });
   const exitOnError = (error: unknown): void => {
     log.error('Internal error', { error: error instanceof Error ? error.stack : String(error) });
@@ -34,7 +54,7 @@ export async function runNode(settings: NodeSettings): Promise<void> {
     });
   });
   try {
-    await serve(settings, log);
+    await run(log);
   } catch (error) {
     // Expected startup failures: a port or directory in use, another node's data directory, an unreadable secret.
     if (!(error instanceof DhtError) && !(error instanceof Error && 'code' in error)) throw error;

@@ -2,7 +2,7 @@
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { getBindInterfaces } from '../config/parse-settings.ts';
-import { isLoopback } from '../../common/domain/node-address.ts';
+import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -34,6 +34,7 @@ import {
   watchInstallationTokens,
   loadRootKey,
 } from './credentials.ts';
+import type { SupervisorLink } from './drives/supervisor-link.ts';
 import { loadInstallation, monitorInstallation, resolveZone } from './installation.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
@@ -71,7 +72,7 @@ const INITIAL_STATE = {
   operatorToken: null,
 };
 
-export async function serve(parsedSettings: NodeSettings, log: Log): Promise<void> {
+export async function serve(parsedSettings: NodeSettings, log: Log, supervisor: SupervisorLink | null): Promise<void> {
   const version = readProgramVersion();
   const clock = new NodeClock();
   const random = new NodeRandom();
@@ -90,7 +91,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   });
   const state: ServerState = { ...INITIAL_STATE, tokens };
   let secret: ClusterSecret | null = null;
-  const audit = openAudit(settings, clock, log);
+  const audit = openAudit(settings, clock, log, supervisor === null ? undefined : formatAddress(settings));
   const services = createGatewayServices(settings, {
     audit: audit?.log ?? null,
     tokens: () => tokens.current ?? [],
@@ -104,10 +105,11 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   });
   const servers = await openServers(
     settings,
-    { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null },
+    { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null, supervisor },
     state,
   );
-  const { gateway, ports } = servers;
+  const { gateway } = servers;
+  const ports = supervisor?.ports ?? servers.ports;
   renewTls = (identity) => {
     gateway.renewTls(identity);
     servers.console.renewTls(identity);
@@ -118,6 +120,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
   onStopSignal((signal) => {
     onSignal(signal);
   });
+  supervisor?.attach({ clock, state, servers, stop: () => onSignal('supervisor') });
 
   const installation = await loadInstallation(settings, { clock, random, log, meter });
   state.waitReason = 'waiting for the cluster secret';
@@ -174,6 +177,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log): Promise<voi
     state.drainReason = 'draining: the node received a stop signal';
     shutdown.begin(signal);
   };
+  void node.whenTerminated.then((termination) => supervisor?.reportTermination(termination));
   await exitWhenStopped(node, { installation, shutdown, servers, audit, log });
 }
 

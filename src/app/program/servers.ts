@@ -1,6 +1,6 @@
 /** Starts the HTTP servers before the node itself, so that clients and probes get a "not ready" response. */
 import type { NodeSettings } from '../config/settings.ts';
-import { getAdvertisedAddress, getBindInterfaces } from '../config/parse-settings.ts';
+import { getAdvertisedAddress, getBindInterfaces, LOOPBACK } from '../config/parse-settings.ts';
 import { isLoopback } from '../../common/domain/node-address.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
 import { createAdminApp } from '../../api/admin/admin-app.ts';
@@ -52,7 +52,7 @@ export interface ServerState {
   operatorToken: string | null;
 }
 
-type App = Parameters<typeof HttpServer.start>[0];
+export type App = Parameters<typeof HttpServer.start>[0];
 type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tls'>;
 
 /** The console uses this port if no console port is configured and this one is free. */
@@ -67,7 +67,14 @@ export function isAuthDisabled(
   return tokens.current === null && rootAccessKey === null && (anonymous || isRequired !== true);
 }
 
+/** What a node knows about the drive supervisor, which owns the configured ports. */
+export interface Supervision {
+  readonly warnings: readonly string[];
+  readonly ports: { readonly httpPort: number };
+}
+
 export interface ServersDeps {
+  readonly supervisor: Supervision | null;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -106,37 +113,33 @@ interface AppContext extends ServersDeps {
 }
 
 export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServerState): Promise<Servers> {
-  const { connections, tls } = deps;
+  const { connections, tls, supervisor } = deps;
   const { listen, httpListen, adminListen } = getBindInterfaces(settings);
+  // A supervised node listens only on ephemeral loopback ports. Authorization still follows the configured interfaces.
+  const bind = (host: string, port: number) => (supervisor === null ? { host, port } : { host: LOOPBACK, port: 0 });
   const context = createContext(settings, deps, state);
-  const apps = createApps(context, () => gateway.port);
+  const apps = createApps(context, () => supervisor?.ports.httpPort ?? gateway.port);
 
   const gateway: HttpServer = await withPortHint(
     '--http-port',
     startClientServer(context, apps.gateway, {
-      host: httpListen,
-      port: settings.httpPort,
+      ...bind(httpListen, settings.httpPort),
       connectionsMax: connections.gateway,
       tls,
     }),
   );
   const admin = await withPortHint(
     '--admin-port',
-    startClientServer(context, apps.admin, {
-      host: adminListen,
-      port: settings.adminPort,
-      connectionsMax: connections.admin,
-      tls: null,
-    }),
+    startClientServer(
+      context,
+      apps.admin,
+      { ...bind(adminListen, settings.adminPort), connectionsMax: connections.admin, tls: null },
+      supervisor === null ? settings.trustedProxies : [LOOPBACK],
+    ),
   );
   const startConsole = (port: number): Promise<HttpServer> =>
-    startClientServer(context, apps.console, { host: httpListen, port, connectionsMax: connections.console, tls });
-  const consoleServer = await withPortHint(
-    '--console-port',
-    settings.consolePort === 0
-      ? startConsole(PREFERRED_CONSOLE_PORT).catch(() => startConsole(0))
-      : startConsole(settings.consolePort),
-  );
+    startClientServer(context, apps.console, { ...bind(httpListen, port), connectionsMax: connections.console, tls });
+  const consoleServer = await bindConsolePort(settings, startConsole);
   const startProbes = (port: number): Promise<HttpServer> =>
     startServer(context, apps.probes, { host: listen, port, connectionsMax: connections.probes, tls: null });
   const probes =
@@ -151,6 +154,13 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       for (const server of [consoleServer, admin, probes]) await server?.close(ADMIN_DRAIN_MS);
     },
   };
+}
+
+export function bindConsolePort<T>({ consolePort }: NodeSettings, bind: (port: number) => Promise<T>): Promise<T> {
+  return withPortHint(
+    '--console-port',
+    consolePort === 0 ? bind(PREFERRED_CONSOLE_PORT).catch(() => bind(0)) : bind(consolePort),
+  );
 }
 
 function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerState): AppContext {
@@ -226,8 +236,18 @@ function createApps(
     () => state.node?.view().M ?? settings.keyBits,
   );
   const { store } = context.services;
+  const listDriveWarnings = (): readonly string[] => context.supervisor?.warnings ?? [];
   const admin = createAdminApp(
-    { ...health, ...common, metrics: meter, store, platform, signInLinks, adminKeyId: findAdminKeyId },
+    {
+      ...health,
+      ...common,
+      metrics: meter,
+      store,
+      platform,
+      signInLinks,
+      adminKeyId: findAdminKeyId,
+      listDriveWarnings,
+    },
     { version },
   );
   const { documents } = store;
@@ -275,9 +295,14 @@ function createGateway(context: AppContext, access: Authenticator): App {
 }
 
 /** Starts a server that honors the forwarding headers of trusted proxies. */
-async function startClientServer(context: AppContext, app: App, listener: Listener): Promise<HttpServer> {
+async function startClientServer(
+  context: AppContext,
+  app: App,
+  listener: Listener,
+  trustedProxies = context.settings.trustedProxies,
+): Promise<HttpServer> {
   const proxiedApp: App = (req, res) => {
-    const client = applyForwardedHeaders(req, context.settings.trustedProxies);
+    const client = applyForwardedHeaders(req, trustedProxies);
     if (client !== null) for (const server of context.servers) server.assignToAddress(req.socket, client.address);
     app(req, res);
   };

@@ -187,8 +187,14 @@ export class HttpServer {
    * Keeps serving, but closes each connection after its next response so that clients reconnect to another node. Idle
    * connections stay open, because a request may be in transit.
    */
-  drain(): void {
-    this.#state.isDraining = true;
+  drain(isDraining = true): void {
+    this.#state.isDraining = isDraining;
+  }
+
+  /** Serves a connection that another process has accepted. */
+  adopt(socket: Socket): void {
+    if (this.#server.listening) this.#server.emit('connection', socket);
+    else socket.destroy();
   }
 
   /** Stops listening and closes each connection after its next response. Destroys any still open after `graceMs`. */
@@ -197,8 +203,12 @@ export class HttpServer {
     return new Promise((resolve) => {
       const graceTimer = setTimeout(() => this.#sockets.forEach((socket) => socket.destroy()), graceMs);
       this.#server.close(() => {
-        clearTimeout(graceTimer);
-        resolve();
+        // Node.js does not wait for adopted connections.
+        const closing = [...this.#sockets].map((socket) => new Promise((done) => socket.once('close', done)));
+        void Promise.all(closing).then(() => {
+          clearTimeout(graceTimer);
+          resolve();
+        });
       });
       this.#server.closeIdleConnections();
     });

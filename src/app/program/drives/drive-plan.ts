@@ -1,0 +1,231 @@
+/**
+ * Decides which node runs on which drive, and with which settings. Does no I/O.
+ *
+ * A node's directory, `<host>_<port>`, ties it to its drive. Every drive also has a copy of the manifest, so that the
+ * others remember a drive that is unreadable or unmounted: its port stays reserved, its empty mount point stays unused,
+ * and no second cluster is bootstrapped.
+ *
+ * @see docs/operations/drives.md
+ */
+import { z } from 'zod';
+import { getAdvertisedAddress } from '../../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
+import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
+import { CONFIRMATION_FILE, MANIFEST_FILE, type DriveContents } from '../../../platform/runtime/drive-files.ts';
+
+const MIN_INDEX_MIB = 16;
+const MAX_PORT = 65_535;
+
+const manifestSchema = z.object({
+  /** Incremented by every change. */
+  generation: z.number(),
+  /** The value of --port. */
+  basePort: z.number(),
+  /** The nodes that may bootstrap a cluster. Empty once any node has been a member. */
+  initialPorts: z.array(z.number()).readonly(),
+  /** Every port ever assigned. The directory is null if another node's drive is now mounted there. */
+  nodes: z.array(z.object({ port: z.number(), directory: z.string().nullable() })).readonly(),
+});
+export type Manifest = z.infer<typeof manifestSchema>;
+type NodeRecord = Manifest['nodes'][number];
+
+export type Inspection = { readonly directory: string } & (
+  ({ readonly kind: 'readable' } & DriveContents) | { readonly kind: 'unreadable'; readonly detail: string }
+);
+
+export type DriveDecision =
+  { readonly kind: 'run'; readonly port: number } | { readonly kind: 'blocked'; readonly reason: string };
+
+export interface DrivePlan {
+  /** In the order of the inspections. */
+  readonly decisions: readonly DriveDecision[];
+  /** Must be durable on a drive before its node starts. Null while no drive has ever been used. */
+  readonly manifest: Manifest | null;
+}
+
+/** What a drive alone reveals. `unknown` may hide a node's data; `unusable` does not. */
+type Finding =
+  | { readonly kind: 'node'; readonly port: number }
+  | { readonly kind: 'empty' }
+  | { readonly kind: 'unknown' | 'unusable'; readonly reason: string };
+
+/** Returns null if the text is absent or malformed. */
+export function parseManifest(text: string | null): Manifest | null {
+  try {
+    return manifestSchema.parse(JSON.parse(text ?? ''));
+  } catch {
+    return null;
+  }
+}
+
+/** @param current - The manifest of the previous plan, if any. */
+export function planDrives(settings: NodeSettings, drives: readonly Inspection[], current: Manifest | null): DrivePlan {
+  const copies = drives.map((drive) => (drive.kind === 'readable' ? parseManifest(drive.manifestText) : null));
+  const known = mergeManifests([current, ...copies]);
+  const findings = drives.map((drive) => ({ drive, finding: examineDrive(settings, drive, drives, known) }));
+  const isUnused = known === null && findings.every(({ finding }) => finding.kind !== 'node');
+  const hiding = findings.find(({ finding }) => finding.kind === 'unknown')?.drive.directory;
+  const isNew = isUnused && hiding === undefined;
+  const holders = findings.flatMap(({ drive: { directory }, finding }) =>
+    finding.kind === 'node' ? [{ port: finding.port, directory }] : [],
+  );
+  let nodes = holders
+    .filter((holder) => findRival(holder, holders, known) === undefined)
+    .reduce(assignPort, known?.nodes ?? []);
+  const decisions = findings.map(({ drive, finding }): DriveDecision => {
+    const { directory } = drive;
+    if ('reason' in finding) return { kind: 'blocked', reason: finding.reason };
+    if (finding.kind === 'node') return decideExistingNode(drive, finding.port, holders, known);
+    if (isUnused && hiding !== undefined && settings.join.length === 0)
+      return block(`not creating a cluster, because ${hiding} may hold one. Fix it or remove it from --data-dir`);
+    // A directory that ran a single node has no manifest, so only a new installation can be sure that --port is free.
+    const taken = [...nodes, ...holders].map(({ port }) => port).concat(isNew ? [] : [settings.port]);
+    const port = nodes.find((node) => node.directory === directory)?.port ?? findFreePort(settings, taken);
+    if (port > MAX_PORT) return block('no port is left above --port');
+    nodes = assignPort(nodes, { port, directory });
+    return { kind: 'run', port };
+  });
+  if (nodes.length === 0) return { decisions, manifest: null };
+  const initialPorts = isNew ? nodes.map(({ port }) => port) : (known?.initialPorts ?? []);
+  return { decisions, manifest: reviseManifest(known, { basePort: settings.port, initialPorts, nodes }) };
+}
+
+/** Records that the cluster exists, after which no node of this host bootstraps one. */
+export function markBootstrapped(manifest: Manifest): Manifest {
+  return reviseManifest(manifest, { ...manifest, initialPorts: [] });
+}
+
+function reviseManifest(
+  previous: Manifest | null,
+  { basePort, initialPorts, nodes }: Omit<Manifest, 'generation'>,
+): Manifest {
+  const generation = previous?.generation ?? 0;
+  const next = { generation, basePort, initialPorts, nodes: nodes.toSorted((a, b) => a.port - b.port) };
+  return JSON.stringify(next) === JSON.stringify(previous) ? next : { ...next, generation: generation + 1 };
+}
+
+/** The newest copy wins, but a port from any copy stays reserved. */
+function mergeManifests(copies: readonly (Manifest | null)[]): Manifest | null {
+  const sorted = copies.filter((copy) => copy !== null).sort((a, b) => a.generation - b.generation);
+  const newest = sorted.at(-1);
+  if (newest === undefined) return null;
+  const nodes = sorted.flatMap((copy) => copy.nodes).reduce(assignPort, []);
+  return { ...newest, nodes: nodes.toSorted((a, b) => a.port - b.port) };
+}
+
+function assignPort(nodes: readonly NodeRecord[], record: NodeRecord): readonly NodeRecord[] {
+  const others = nodes.filter(({ port }) => port !== record.port);
+  return [...others.map((node) => (node.directory === record.directory ? { ...node, directory: null } : node)), record];
+}
+
+function findFreePort({ port, httpPort, adminPort, consolePort, probePort }: NodeSettings, taken: number[]): number {
+  const unavailable = new Set([...taken, httpPort, adminPort, consolePort, probePort]);
+  let candidate = port;
+  while (unavailable.has(candidate)) candidate++;
+  return candidate;
+}
+
+const block = (reason: string): DriveDecision => ({ kind: 'blocked', reason });
+
+function decideExistingNode(
+  drive: Inspection,
+  port: number,
+  holders: NodeRecord[],
+  known: Manifest | null,
+): DriveDecision {
+  const rival = findRival({ port, directory: drive.directory }, holders, known);
+  if (rival !== undefined) return block(`${rival.directory ?? ''} holds a node with the same port, ${port}`);
+  return drive.kind === 'readable' && drive.isWritable ? { kind: 'run', port } : block('the directory is not writable');
+}
+
+/** Of several drives that hold the same node, only the one in the manifest may run. */
+function findRival(holder: NodeRecord, holders: NodeRecord[], known: Manifest | null): NodeRecord | undefined {
+  if (known?.nodes.some(({ port, directory }) => port === holder.port && directory === holder.directory)) return;
+  return holders.find(({ port, directory }) => port === holder.port && directory !== holder.directory);
+}
+
+function examineDrive(
+  settings: NodeSettings,
+  drive: Inspection,
+  all: readonly Inspection[],
+  known: Manifest | null,
+): Finding {
+  if (drive.kind === 'unreadable') return { kind: 'unknown', reason: drive.detail };
+  const record = known?.nodes.find(({ directory }) => directory === drive.directory);
+  if (drive.nodeDirectories.length > 0) return identifyNode(settings.host, drive.nodeDirectories, record);
+  if (drive.manifestText !== null && parseManifest(drive.manifestText) === null)
+    return { kind: 'unknown', reason: `${MANIFEST_FILE} is malformed` };
+  const suspicion = drive.isConfirmed || drive.manifestText !== null ? null : suspectMountPoint(drive, all, record);
+  if (suspicion !== null) {
+    const advice = `Mount the drive. If this is a new drive, run: touch ${drive.directory}/${CONFIRMATION_FILE}`;
+    return { kind: 'unknown', reason: `the directory is empty, ${suspicion}. ${advice}` };
+  }
+  return drive.isWritable ? { kind: 'empty' } : { kind: 'unusable', reason: 'the directory is not writable' };
+}
+
+function identifyNode(host: string, names: readonly string[], record: NodeRecord | undefined): Finding {
+  const ports = names
+    .map((name) => Number(name.slice(name.lastIndexOf('_') + 1)))
+    .filter((port, index) => getNodeDirectory('', { host, port }) === `/${names[index] ?? ''}`);
+  const port = ports.length === 1 ? ports[0] : ports.find((candidate) => candidate === record?.port);
+  if (port !== undefined) return { kind: 'node', port };
+  const reason = `the directory holds ${names.join(', ')}, but a drive must hold one node of --host ${host}`;
+  return { kind: 'unknown', reason };
+}
+
+/** Returns why an empty directory may be the mount point of an absent drive, or null. */
+function suspectMountPoint(
+  drive: DriveContents,
+  all: readonly Inspection[],
+  record: NodeRecord | undefined,
+): string | null {
+  if (record !== undefined) return `but it held the node with port ${record.port}`;
+  if (drive.isUnmounted) return 'and its file system in /etc/fstab is not mounted';
+  const hasDataDrive = all.some((other) => other.kind === 'readable' && !other.isOnRootDevice);
+  return drive.isOnRootDevice && hasDataDrive ? 'and it is on the root file system' : null;
+}
+
+/** Returns each group of directories that share a device, and so fail together. */
+export function findSharedDevices(drives: readonly Inspection[]): readonly (readonly string[])[] {
+  const readable = drives.filter((drive) => drive.kind === 'readable');
+  return [...Map.groupBy(readable, ({ device }) => device).values()]
+    .filter((group) => group.length > 1)
+    .map((group) => group.map(({ directory }) => directory));
+}
+
+export interface DriveAssignment {
+  readonly directory: string;
+  readonly port: number;
+  readonly manifest: Manifest;
+  readonly driveCount: number;
+  /** The index memory budget of the whole host. */
+  readonly indexBytes: number;
+}
+
+/** Derives the settings of one drive's node from those of the host. */
+export function deriveNodeSettings(settings: NodeSettings, assignment: DriveAssignment): NodeSettings {
+  const { directory, port, manifest, driveCount, indexBytes } = assignment;
+  const { initialPorts, nodes } = manifest;
+  const advertised = getAdvertisedAddress(settings);
+  const advertise = (nodePort: number) => ({ host: advertised.host, port: advertised.port + nodePort - settings.port });
+  const siblings = [...new Set([...initialPorts, ...nodes.map((node) => node.port)])].map(advertise);
+  const seeds = [...settings.join, ...siblings];
+  const initialCount = settings.join.length > 0 ? settings.bootstrapExpect : initialPorts.length;
+  const divide = (limit: number): number => Math.ceil(limit / driveCount);
+  const isRequestLimitSet = settings.explicitKeys?.includes('httpRequestsMax') === true;
+  return {
+    ...settings,
+    dataDir: directory,
+    port,
+    advertise: settings.advertise === null ? null : advertise(port),
+    machine: settings.machine || advertised.host.replaceAll(':', '-'),
+    join: seeds.filter((a, i) => seeds.findIndex((b) => a.host === b.host && a.port === b.port) === i),
+    bootstrapExpect: initialPorts.includes(port) ? initialCount : 0,
+    indexMemory: Math.max(MIN_INDEX_MIB, Math.floor(indexBytes / 2 ** 20 / driveCount)),
+    httpConnectionsMax: settings.httpConnectionsMax === null ? null : divide(settings.httpConnectionsMax),
+    httpRequestsMax: isRequestLimitSet ? divide(settings.httpRequestsMax) : settings.httpRequestsMax,
+    // The supervisor serves the probes and waits for the drain delay.
+    probePort: null,
+    drainDelay: 0,
+  };
+}

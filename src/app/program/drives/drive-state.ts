@@ -1,0 +1,88 @@
+/** The messages between the supervisor and its nodes, and the routing and restart decisions. Does no I/O. */
+import type { NodeSettings } from '../../config/settings.ts';
+
+/** The first argument of a supervised node. Its settings, which may contain secrets, arrive as a message. */
+export const DRIVE_NODE_COMMAND = 'drive-node';
+
+export const HEARTBEAT_MS = 500;
+/** A node that has been silent for this long gets no new connections. */
+const UNRESPONSIVE_MS = 3_000;
+const MIN_RESTART_DELAY_MS = 1_000;
+const MAX_RESTART_DELAY_MS = 60_000;
+
+export interface PublicPorts {
+  readonly httpPort: number;
+  readonly adminPort: number;
+  readonly consolePort: number;
+}
+
+export type NodeCommand =
+  | { readonly kind: 'start'; readonly settings: NodeSettings; readonly ports: PublicPorts }
+  | { readonly kind: 'connection'; readonly server: 'gateway' | 'console' }
+  | { readonly kind: 'warnings'; readonly warnings: readonly string[] }
+  /** The steps of a shutdown, in order. */
+  | { readonly kind: 'drain' | 'close-gateway' | 'stop' };
+
+export interface NodeReport {
+  /** `waiting` nodes respond, but are not ready. `closed` nodes serve only their peers. */
+  readonly state: 'waiting' | 'ready' | 'stalled' | 'closed' | 'failed' | 'left';
+  readonly reason: string;
+  readonly isMember: boolean;
+  /** The node's own admin port on the loopback interface. */
+  readonly adminPort: number;
+}
+
+export interface DriveStatus {
+  readonly directory: string;
+  /** Null until a node is assigned. */
+  readonly name: string | null;
+  readonly state: NodeReport['state'] | 'starting' | 'unresponsive';
+  readonly reason: string;
+  readonly adminPort: number | null;
+  readonly restarts: number;
+}
+
+/** Returns the state of a running node, given its latest report and the time since then or since its start. */
+export function assessNode(report: NodeReport | null, silentMs: number): Pick<DriveStatus, 'state' | 'reason'> {
+  if (report === null) return { state: 'starting', reason: 'the node is starting' };
+  if (silentMs > UNRESPONSIVE_MS) return { state: 'unresponsive', reason: 'the node process does not respond' };
+  return { state: report.state, reason: report.reason };
+}
+
+/** Returns the ready nodes. Only if there are none, returns those that can tell a client why. */
+export function listRoutable(drives: readonly DriveStatus[]): readonly DriveStatus[] {
+  const ready = drives.filter(({ state }) => state === 'ready');
+  return ready.length > 0 ? ready : drives.filter(({ state }) => state === 'waiting');
+}
+
+/**
+ * Selects the node for the console and the admin API. It changes only when it must, because sign-in links, the sign-in
+ * throttle and event cursors are local to a process.
+ */
+export function selectPrimary(drives: readonly DriveStatus[], previous: string | null): DriveStatus | undefined {
+  const routable = listRoutable(drives);
+  return routable.find(({ directory }) => directory === previous) ?? routable[0];
+}
+
+/** Doubles the delay after each failure, unless the node had been running for a while. */
+export function getRestartDelayMs(previousDelayMs: number, uptimeMs: number): number {
+  if (uptimeMs > 2 * MAX_RESTART_DELAY_MS) return MIN_RESTART_DELAY_MS;
+  return Math.min(MAX_RESTART_DELAY_MS, Math.max(MIN_RESTART_DELAY_MS, 2 * previousDelayMs));
+}
+
+/** Returns one sentence for each drive that does not serve. */
+export function listDriveWarnings(drives: readonly DriveStatus[]): readonly string[] {
+  return drives
+    .filter(({ state }) => state !== 'ready')
+    .map(
+      ({ directory, name, reason }) =>
+        `Drive ${directory}${name === null ? '' : ` (${name})`} is not serving: ${reason}`,
+    );
+}
+
+/** The host is ready as long as any drive is. */
+export function assessHost(drives: readonly DriveStatus[]): { readonly isOk: boolean; readonly reason: string } {
+  const readyCount = drives.filter(({ state }) => state === 'ready').length;
+  const summary = `${readyCount} of ${drives.length} drives are serving`;
+  return { isOk: readyCount > 0, reason: [summary, ...listDriveWarnings(drives)].join('. ') };
+}

@@ -1,0 +1,168 @@
+/** One drive of the supervisor: its files, its node process and its restart backoff. */
+import type { NodeSettings } from '../../config/settings.ts';
+import { formatAddress } from '../../../common/domain/node-address.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import { readDrive, writeDrive } from '../../../platform/runtime/drive-files.ts';
+import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
+import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
+import { SupervisedProcess, type Connection, type ProcessExit } from '../../../platform/runtime/supervised-process.ts';
+import type { Inspection } from './drive-plan.ts';
+import {
+  assessNode,
+  DRIVE_NODE_COMMAND,
+  getRestartDelayMs,
+  type DriveStatus,
+  type NodeCommand,
+  type NodeReport,
+  type PublicPorts,
+} from './drive-state.ts';
+
+export const DRIVE_TIMEOUT_MS = 5_000;
+/** Interval between inspections of a drive that cannot be used. */
+const RECHECK_MS = 2_000;
+
+export interface DriveDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly onReport: (report: NodeReport) => void;
+  readonly onExit: (exit: ProcessExit) => void;
+}
+
+export class Drive {
+  readonly directory: string;
+  readonly #deps: DriveDeps;
+  #process: SupervisedProcess<NodeCommand, NodeReport> | null = null;
+  #report: NodeReport | null = null;
+  #heardAtMs = 0;
+  #name: string | null = null;
+  #failure: string | null = null;
+  #sentWarnings = '';
+  #dueAtMs = 0;
+  #restartDelayMs = 0;
+  #starts = 0;
+  #isKilled = false;
+  #isStopping = false;
+  #hasPendingIo = false;
+
+  constructor(directory: string, deps: DriveDeps) {
+    this.directory = directory;
+    this.#deps = deps;
+  }
+
+  /** False for a killed process, which may never exit if it is blocked on its drive. */
+  get isRunning(): boolean {
+    return this.#process !== null && !this.#isKilled;
+  }
+
+  /** Whether it is time to try starting the node. */
+  get isDue(): boolean {
+    return this.#process === null && this.#report?.state !== 'left' && this.#deps.clock.monotonicNow() >= this.#dueAtMs;
+  }
+
+  getStatus(): DriveStatus {
+    const common = { directory: this.directory, name: this.#name, restarts: Math.max(0, this.#starts - 1) };
+    if (this.#process !== null)
+      return {
+        ...common,
+        ...assessNode(this.#report, this.#getSilentMs()),
+        adminPort: this.#report?.adminPort ?? null,
+      };
+    if (this.#report?.state === 'left') return { ...common, ...assessNode(this.#report, 0), adminPort: null };
+    const health = this.#failure === null ? assessNode(null, 0) : ({ state: 'failed', reason: this.#failure } as const);
+    return { ...common, ...health, adminPort: null };
+  }
+
+  /** Never rejects. */
+  async inspect(): Promise<Inspection> {
+    const { directory } = this;
+    try {
+      return { directory, kind: 'readable', ...(await this.#access(() => readDrive(directory))) };
+    } catch (error) {
+      const isMissing = getErrnoCode(error) === 'ENOENT';
+      const detail = isMissing
+        ? 'the directory does not exist. Mount the drive or create the directory'
+        : String(error);
+      return { directory, kind: 'unreadable', detail };
+    }
+  }
+
+  write(manifestText: string, secret: string | null): Promise<void> {
+    return this.#access(() => writeDrive(this.directory, manifestText, secret));
+  }
+
+  /** Records why the node cannot start. */
+  block(reason: string, name: string | null): void {
+    this.#name ??= name;
+    if (reason !== this.#failure) this.#deps.log.error('Drive is unusable', { drive: this.directory, detail: reason });
+    this.#failure = reason;
+    this.#dueAtMs = this.#deps.clock.monotonicNow() + RECHECK_MS;
+  }
+
+  start(settings: NodeSettings, ports: PublicPorts): void {
+    const { clock, log, onReport } = this.#deps;
+    const startedAtMs = clock.monotonicNow();
+    const child = new SupervisedProcess<NodeCommand, NodeReport>([DRIVE_NODE_COMMAND, this.directory], (report) => {
+      if (this.#process !== child) return;
+      this.#report = report;
+      this.#heardAtMs = clock.monotonicNow();
+      onReport(report);
+    });
+    this.#process = child;
+    this.#report = null;
+    this.#heardAtMs = startedAtMs;
+    this.#name = formatAddress(settings);
+    this.#isKilled = false;
+    this.#sentWarnings = '';
+    this.#starts++;
+    child.send({ kind: 'start', settings, ports });
+    log.info('Started the node of a drive', { drive: this.directory, node: this.#name, pid: child.pid });
+    void child.exited.then((exit) => this.#handleExit(exit, clock.monotonicNow() - startedAtMs));
+  }
+
+  send(command: NodeCommand, connection?: Connection): void {
+    if (command.kind === 'stop') this.#isStopping = true;
+    this.#process?.send(command, connection);
+  }
+
+  /** Sends only changes, and none to an unresponsive node, for which they would accumulate. */
+  sendWarnings(warnings: readonly string[]): void {
+    if (warnings.join() === this.#sentWarnings || this.getStatus().state === 'unresponsive') return;
+    this.#sentWarnings = warnings.join();
+    this.send({ kind: 'warnings', warnings });
+  }
+
+  /** Kills the node if it has sent no heartbeat for `timeoutMs`. */
+  checkHeartbeat(timeoutMs: number): void {
+    if (this.getStatus().state === 'unresponsive') this.#process?.dropQueuedConnections();
+    if (!this.isRunning || this.#getSilentMs() <= timeoutMs) return;
+    this.#deps.log.error('Killing the unresponsive node of a drive', { drive: this.directory, node: this.#name });
+    this.#isKilled = true;
+    this.#process?.kill();
+  }
+
+  #getSilentMs(): number {
+    return this.#deps.clock.monotonicNow() - this.#heardAtMs;
+  }
+
+  #handleExit(exit: ProcessExit, uptimeMs: number): void {
+    const { clock, log, onExit } = this.#deps;
+    this.#process = null;
+    this.#failure = this.#report?.state === 'failed' ? this.#report.reason : `the node exited (${exit.description})`;
+    this.#restartDelayMs = getRestartDelayMs(this.#restartDelayMs, uptimeMs);
+    this.#dueAtMs = clock.monotonicNow() + this.#restartDelayMs;
+    const fields = { drive: this.directory, node: this.#name };
+    if (this.#report?.state === 'left') log.info('Drive can be removed from --data-dir', fields);
+    else if (!this.#isStopping)
+      log.error('The node of a drive exited', { ...fields, detail: this.#failure, restartInMs: this.#restartDelayMs });
+    onExit(exit);
+  }
+
+  /** Allows one operation at a time, because each one on a hung drive occupies a thread of the pool. */
+  async #access<T>(operation: () => Promise<T>): Promise<T> {
+    if (this.#hasPendingIo) throw new Error('I/O on the drive is stalled');
+    this.#hasPendingIo = true;
+    const result = operation().finally(() => (this.#hasPendingIo = false));
+    return await withFileTimeout(result, this.#deps.clock, DRIVE_TIMEOUT_MS, `Cannot access ${this.directory}`);
+  }
+}

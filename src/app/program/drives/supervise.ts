@@ -1,0 +1,154 @@
+/** Runs the drive supervisor from startup to exit, and opens the ports that its nodes share. */
+import type { MetricsSource } from '../../../api/admin/admin-app.ts';
+import type { HealthChecks } from '../../../api/admin/health.ts';
+import { createProbesApp } from '../../../api/admin/probes-app.ts';
+import { createSupervisorApp } from '../../../api/admin/supervisor-app.ts';
+import { encodeRawProblem } from '../../../api/http/problem.ts';
+import { applyForwardedHeaders, getRemoteClient } from '../../../api/http/remote-client.ts';
+import { RequestIds } from '../../../api/http/request-ids.ts';
+import { EXIT } from '../../../cli/commands/exit-code.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import { mergeExpositions } from '../../../platform/metrics/merge-expositions.ts';
+import { PromMeter } from '../../../platform/metrics/prom-meter.ts';
+import { readManifestText } from '../../../platform/runtime/drive-files.ts';
+import { exitProcess } from '../../../platform/runtime/exit-process.ts';
+import { HttpServer } from '../../../platform/runtime/http-server.ts';
+import { proxyToLoopback } from '../../../platform/runtime/loopback-proxy.ts';
+import { NodeClock } from '../../../platform/runtime/node-clock.ts';
+import { NodeHttpClient } from '../../../platform/runtime/node-http-client.ts';
+import { NodeRandom } from '../../../platform/runtime/node-random.ts';
+import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
+import { getBuildInfo } from '../../../platform/runtime/program-version.ts';
+import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
+import { acceptConnections } from '../../../platform/runtime/supervised-process.ts';
+import { listDataDirectories } from '../../config/data-directories.ts';
+import {
+  findMultiDriveConflict,
+  getAdvertisedAddress,
+  getBindInterfaces,
+  LOOPBACK,
+} from '../../config/parse-settings.ts';
+import type { NodeSettings } from '../../config/settings.ts';
+import { getConfiguredConnectionLimits, HTTP_STALL_THRESHOLDS } from '../limits.ts';
+import { bindConsolePort, withPortHint, type App } from '../servers.ts';
+import { DRIVE_TIMEOUT_MS } from './drive.ts';
+import { registerDriveMetrics } from './drive-metrics.ts';
+import { parseManifest } from './drive-plan.ts';
+import { assessHost } from './drive-state.ts';
+import { Supervisor } from './supervisor.ts';
+
+/** Below Prometheus's default scrape timeout, so that one hung node does not hide the metrics of the others. */
+const SCRAPE_TIMEOUT_MS = 5_000;
+const MAX_SCRAPE_BYTES = 16 * 1024 * 1024;
+
+interface AdminDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly requestIds: RequestIds;
+  readonly supervisor: Supervisor;
+}
+
+/** True for several directories, and for the last one of a former list, whose node may have a port above --port. */
+export async function needsSupervisor({ dataDir, port }: NodeSettings): Promise<boolean> {
+  if (listDataDirectories(dataDir).length > 1) return true;
+  // The node itself reports an unusable directory.
+  const reading = withFileTimeout(readManifestText(dataDir), new NodeClock(), DRIVE_TIMEOUT_MS, dataDir);
+  return parseManifest(await reading.catch(() => null))?.basePort === port;
+}
+
+export async function supervise(settings: NodeSettings, log: Log): Promise<void> {
+  const conflict = findMultiDriveConflict(settings);
+  if (conflict !== null) throw new DhtError('DHT_ERR_SETTING_INVALID', conflict);
+  const clock = new NodeClock();
+  const random = new NodeRandom();
+  const supervisor = new Supervisor(settings, { clock, random, log, exit: exitProcess });
+  const { httpListen } = getBindInterfaces(settings);
+  const accept = (server: 'gateway' | 'console', port: number): ReturnType<typeof acceptConnections> =>
+    acceptConnections(httpListen, port, (connection) => supervisor.route(server, connection));
+  const gateway = await withPortHint('--http-port', accept('gateway', settings.httpPort));
+  const adminPort = await openAdminPorts(settings, { clock, log, requestIds: new RequestIds(random), supervisor });
+  const consoleListener = await bindConsolePort(settings, (port) => accept('console', port));
+  onStopSignal((signal) => {
+    if (supervisor.isStopping) return;
+    log.info('Supervisor stopping', { signal });
+    void supervisor.stop(gateway.close).then(() => {
+      log.info('Supervisor stopped');
+      exitProcess(EXIT.OK);
+    });
+  });
+  const ports = { httpPort: gateway.port, adminPort, consolePort: consoleListener.port };
+  await supervisor.start(ports);
+  log.info('Supervisor listening', { ...ports, drives: supervisor.listStatuses().length });
+}
+
+/** Opens the admin port and the optional probe port. Returns the bound admin port. */
+async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<number> {
+  const { requestIds, supervisor } = deps;
+  const { listen, adminListen } = getBindInterfaces(settings);
+  const limits = getConfiguredConnectionLimits(settings);
+  const start = (app: App, host: string, port: number, connectionsMax: number): Promise<HttpServer> =>
+    HttpServer.start(app, {
+      host,
+      port,
+      connectionsMax,
+      tls: null,
+      progress: HTTP_STALL_THRESHOLDS,
+      formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
+    });
+  const checks = createHostChecks(supervisor);
+  const app = createSupervisorApp({
+    ...deps,
+    checks,
+    metrics: createHostMetrics(supervisor),
+    hosts: { configured: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
+    driveCount: supervisor.listStatuses().length,
+    forward: (req, res) => forwardToPrimary(settings, supervisor, req, res),
+  });
+  const admin = await withPortHint('--admin-port', start(app, adminListen, settings.adminPort, limits.admin));
+  if (settings.probePort !== null)
+    await withPortHint('--probe-port', start(createProbesApp(checks), listen, settings.probePort, limits.probes));
+  return admin.port;
+}
+
+function createHostChecks(supervisor: Supervisor): HealthChecks {
+  const assess = (): ReturnType<typeof assessHost> => assessHost(supervisor.listStatuses());
+  const draining = { isOk: false, reason: 'draining: the supervisor received a stop signal' };
+  return new Map([
+    ['/livez', () => ({ isOk: true, reason: 'the process is responsive' })],
+    ['/readyz', () => (supervisor.isStopping ? draining : assess())],
+    ['/startupz', () => ({ ...assess(), isOk: supervisor.getPrimary() !== undefined })],
+  ]);
+}
+
+function forwardToPrimary(settings: NodeSettings, supervisor: Supervisor, ...[req, res]: Parameters<App>): void {
+  const port = supervisor.getPrimary()?.adminPort ?? null;
+  if (port === null) throw new DhtError('DHT_ERR_NOT_READY', assessHost(supervisor.listStatuses()).reason);
+  applyForwardedHeaders(req, settings.trustedProxies);
+  const { address, scheme } = getRemoteClient(req);
+  proxyToLoopback(req, res, port, { 'x-forwarded-for': address ?? 'unknown', 'x-forwarded-proto': scheme });
+}
+
+/** The supervisor's own series have no `drive` label unless they describe a drive. */
+function createHostMetrics(supervisor: Supervisor): MetricsSource {
+  const meter = new PromMeter(getBuildInfo());
+  registerDriveMetrics(meter, () => supervisor.listStatuses());
+  const http = new NodeHttpClient({ bytesMax: MAX_SCRAPE_BYTES });
+  const scrape = async (port: number): Promise<string> => {
+    const url = `http://${LOOPBACK}:${port}/metrics`;
+    const request = { method: 'GET', url, headers: {}, body: null, idleTimeoutMs: SCRAPE_TIMEOUT_MS } as const;
+    const response = await http.send(request).catch(() => null);
+    return response?.status === 200 ? response.body.toString('utf8') : '';
+  };
+  const text = async (): Promise<string> => {
+    const nodes = await Promise.all(
+      supervisor.listStatuses().map(async ({ directory, state, adminPort }) => ({
+        labels: { drive: directory },
+        text: adminPort === null || state === 'unresponsive' ? '' : await scrape(adminPort),
+      })),
+    );
+    return mergeExpositions([{ labels: {}, text: await meter.text() }, ...nodes]);
+  };
+  return { contentType: meter.contentType, text };
+}

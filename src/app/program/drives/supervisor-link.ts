@@ -1,0 +1,110 @@
+/** A supervised node's connection to the drive supervisor. */
+import type { NodeSettings } from '../../config/settings.ts';
+import { assertNever } from '../../../common/domain/assert.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';
+import { exitProcess } from '../../../platform/runtime/exit-process.ts';
+import { connectToParent, type Connection } from '../../../platform/runtime/supervised-process.ts';
+import type { Servers, ServerState, Supervision } from '../servers.ts';
+import { HEARTBEAT_MS, type NodeCommand, type NodeReport, type PublicPorts } from './drive-state.ts';
+
+export interface SupervisedNode {
+  readonly clock: Clock;
+  readonly state: ServerState;
+  readonly servers: Servers;
+  /** Starts the node's graceful shutdown. */
+  readonly stop: () => void;
+}
+
+export class SupervisorLink implements Supervision {
+  readonly settings: NodeSettings;
+  readonly ports: PublicPorts;
+  warnings: readonly string[] = [];
+  readonly #send: (report: NodeReport) => void;
+  #node: SupervisedNode | null = null;
+  #isDraining = false;
+  #finalState: Pick<NodeReport, 'state' | 'reason'> | null = null;
+
+  private constructor(settings: NodeSettings, ports: PublicPorts, send: (report: NodeReport) => void) {
+    this.settings = settings;
+    this.ports = ports;
+    this.#send = send;
+  }
+
+  /** Waits for the node's settings. Resolves to null if this process has no supervisor. */
+  static connect(): Promise<SupervisorLink | null> {
+    return new Promise((resolve) => {
+      let link: SupervisorLink | null = null;
+      const send = connectToParent((message, connection) => {
+        const command = message as NodeCommand;
+        if (command.kind !== 'start') return void (link !== null && link.#handle(command, connection));
+        link = new SupervisorLink(command.settings, command.ports, (report) => send?.(report));
+        resolve(link);
+      });
+      if (send === null) resolve(null);
+    });
+  }
+
+  /** Starts to report the node's state and to accept connections. */
+  attach(node: SupervisedNode): void {
+    this.#node = node;
+    const sendHeartbeat = (): void => {
+      this.#report();
+      node.clock.after(HEARTBEAT_MS, sendHeartbeat);
+    };
+    sendHeartbeat();
+  }
+
+  reportTermination(termination: NodeTermination): void {
+    if (termination.kind === 'left') this.#finish('left', 'its node left the cluster. Remove it from --data-dir');
+    else if (termination.kind === 'stopped') this.#finish('closed', 'the node is stopping');
+    else this.#finish('failed', termination.detail);
+  }
+
+  reportStartupFailure(reason: string): void {
+    this.#send({ state: 'failed', reason, isMember: false, adminPort: 0 });
+  }
+
+  #finish(state: NodeReport['state'], reason: string): void {
+    this.#finalState = { state, reason };
+    this.#report();
+  }
+
+  #report(): void {
+    if (this.#node === null) return;
+    const { state, servers } = this.#node;
+    const health = this.#finalState ?? assessHealth(state);
+    // Makes keep-alive clients reconnect, and so move to another node.
+    servers.gateway.drain(this.#isDraining || health.state !== 'ready');
+    this.#send({ ...health, isMember: state.node?.readiness().isOk === true, adminPort: servers.ports.adminPort });
+  }
+
+  #handle(command: Exclude<NodeCommand, { kind: 'start' }>, connection: Connection | undefined): void {
+    switch (command.kind) {
+      case 'connection':
+        return connection === undefined ? undefined : this.#node?.servers[command.server].adopt(connection);
+      case 'warnings':
+        return void (this.warnings = command.warnings);
+      case 'drain':
+        this.#isDraining = true;
+        return this.#report();
+      case 'close-gateway':
+        return void this.#node?.servers.gateway
+          .close(this.settings.httpDrain * 1000)
+          .then(() => this.#finish('closed', 'the node is stopping'));
+      case 'stop':
+        return this.#node === null ? exitProcess(0) : this.#node.stop();
+      default:
+        return assertNever(command);
+    }
+  }
+}
+
+function assessHealth(state: ServerState): Pick<NodeReport, 'state' | 'reason'> {
+  if (state.blockedReason !== null) return { state: 'stalled', reason: state.blockedReason };
+  if (state.drainReason !== null) return { state: 'closed', reason: state.drainReason };
+  if (state.node === null) return { state: 'waiting', reason: state.waitReason ?? 'the node is starting' };
+  if (state.maintenanceReason !== null) return { state: 'waiting', reason: state.maintenanceReason };
+  const { isOk, reason } = state.node.readiness();
+  return { state: isOk ? 'ready' : 'waiting', reason };
+}

@@ -1,0 +1,220 @@
+/** Runs one node process per drive, restarts those that fail, and hands each connection to one that can serve it. */
+import { EXIT } from '../../../cli/commands/exit-code.ts';
+import { findDirectoryOverlap, listDataDirectories } from '../../config/data-directories.ts';
+import type { NodeSettings } from '../../config/settings.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { formatAddress } from '../../../common/domain/node-address.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import type { Random } from '../../../common/ports/random.ts';
+import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
+import type { Connection } from '../../../platform/runtime/supervised-process.ts';
+import { Drive } from './drive.ts';
+import {
+  deriveNodeSettings,
+  findSharedDevices,
+  markBootstrapped,
+  planDrives,
+  type DriveDecision,
+  type Inspection,
+  type Manifest,
+} from './drive-plan.ts';
+import {
+  listDriveWarnings,
+  listRoutable,
+  selectPrimary,
+  type DriveStatus,
+  type NodeCommand,
+  type PublicPorts,
+} from './drive-state.ts';
+
+const TICK_MS = 250;
+const POLL_MS = 20;
+/** Far above any garbage collection pause. A node detects a stalled drive by itself. */
+const HEARTBEAT_TIMEOUT_MS = 60_000;
+/** Time that each step of a shutdown waits for a node, in addition to --http-drain. */
+const STOP_TIMEOUT_MS = 10_000;
+const SECRET_BYTES = 32;
+
+export interface SupervisorDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  readonly exit: (code: number) => void;
+}
+
+export class Supervisor {
+  readonly #settings: NodeSettings;
+  readonly #deps: SupervisorDeps;
+  readonly #drives: readonly Drive[];
+  #manifest: Manifest | null = null;
+  #secret: string | null = null;
+  #primary: string | null = null;
+  #connectionCount = 0;
+  #hasMember = false;
+  #isReconciling = false;
+  #isStopping = false;
+
+  constructor(settings: NodeSettings, deps: SupervisorDeps) {
+    this.#settings = settings;
+    this.#deps = deps;
+    this.#drives = listDataDirectories(settings.dataDir).map(
+      (directory) =>
+        new Drive(directory, {
+          ...deps,
+          onReport: ({ isMember }) => void (this.#hasMember ||= isMember),
+          onExit: ({ code }) => this.#handleExit(code),
+        }),
+    );
+  }
+
+  get isStopping(): boolean {
+    return this.#isStopping;
+  }
+
+  listStatuses(): readonly DriveStatus[] {
+    return this.#drives.map((drive) => drive.getStatus());
+  }
+
+  /** Returns the node that serves the console and the admin API. */
+  getPrimary(): DriveStatus | undefined {
+    const primary = selectPrimary(this.listStatuses(), this.#primary);
+    this.#primary = primary?.directory ?? null;
+    return primary;
+  }
+
+  /** Gateway connections go to the nodes in turn. Closes the connection if no node can respond. */
+  route(server: 'gateway' | 'console', connection: Connection): void {
+    const routable = listRoutable(this.listStatuses());
+    const target = server === 'console' ? this.getPrimary() : routable[this.#connectionCount++ % routable.length];
+    const drive = this.#drives.find(({ directory }) => directory === target?.directory);
+    if (drive === undefined) connection.destroy();
+    else drive.send({ kind: 'connection', server }, connection);
+  }
+
+  /** @throws DhtError if the directories overlap or none is usable. */
+  async start(ports: PublicPorts): Promise<void> {
+    const inspections = await this.#inspect();
+    const overlap = findDirectoryOverlap(
+      inspections.map((it) => (it.kind === 'readable' ? it.realPath : it.directory)),
+    );
+    if (overlap !== null) throw new DhtError('DHT_ERR_SETTING_INVALID', overlap);
+    for (const group of findSharedDevices(inspections))
+      this.#deps.log.warn('Data directories share a device, so their replicas fail together', {
+        drives: group.join(', '),
+      });
+    await this.#reconcile(inspections, ports);
+    if (!this.#isStopping && !this.#drives.some(({ isRunning }) => isRunning))
+      throw new DhtError(
+        'DHT_ERR_DISK_FAILED',
+        `no drive is usable. ${listDriveWarnings(this.listStatuses()).join('. ')}`,
+      );
+    this.#tick(ports);
+  }
+
+  /**
+   * Stops the nodes only after all gateways have closed, because a request in flight on one node needs the others.
+   *
+   * @param closeListeners - Called after the drain delay.
+   */
+  async stop(closeListeners: () => void): Promise<void> {
+    const { drainDelay, httpDrain } = this.#settings;
+    this.#isStopping = true;
+    this.#broadcast({ kind: 'drain' });
+    await this.#waitUntil(() => false, drainDelay * 1000);
+    closeListeners();
+    this.#broadcast({ kind: 'close-gateway' });
+    const isOpen = ({ state }: DriveStatus): boolean => state === 'ready' || state === 'waiting';
+    await this.#waitUntil(() => !this.listStatuses().some(isOpen), httpDrain * 1000 + STOP_TIMEOUT_MS);
+    this.#broadcast({ kind: 'stop' });
+    await this.#waitUntil(() => !this.#drives.some(({ isRunning }) => isRunning), STOP_TIMEOUT_MS);
+    for (const drive of this.#drives) drive.checkHeartbeat(-1);
+  }
+
+  #tick(ports: PublicPorts): void {
+    if (this.#isStopping) return;
+    this.#deps.clock.after(TICK_MS, () => this.#tick(ports));
+    for (const drive of this.#drives) drive.checkHeartbeat(HEARTBEAT_TIMEOUT_MS);
+    const warnings = listDriveWarnings(this.listStatuses());
+    for (const drive of this.#drives) drive.sendWarnings(warnings);
+    const isManifestStale = this.#hasMember && this.#manifest?.initialPorts.length !== 0;
+    if (this.#isReconciling || !(isManifestStale || this.#drives.some(({ isDue }) => isDue))) return;
+    this.#isReconciling = true;
+    void this.#inspect()
+      .then((inspections) => this.#reconcile(inspections, ports))
+      .then(() => (this.#isReconciling = false));
+  }
+
+  #inspect(): Promise<readonly Inspection[]> {
+    return Promise.all(this.#drives.map((drive) => drive.inspect()));
+  }
+
+  /** Updates the manifest on every usable drive, and starts the nodes that are due. */
+  async #reconcile(inspections: readonly Inspection[], ports: PublicPorts): Promise<void> {
+    const { decisions, manifest } = planDrives(this.#settings, inspections, this.#manifest);
+    this.#manifest = manifest !== null && this.#hasMember ? markBootstrapped(manifest) : manifest;
+    this.#secret ??= this.#findLocalSecret(inspections, decisions);
+    await Promise.all(
+      this.#drives.map((drive, index) => this.#apply(drive, inspections[index], decisions[index], ports)),
+    );
+  }
+
+  async #apply(
+    drive: Drive,
+    inspection: Inspection | undefined,
+    decision: DriveDecision | undefined,
+    ports: PublicPorts,
+  ): Promise<void> {
+    const { directory, isDue } = drive;
+    const manifest = this.#manifest;
+    const block = (reason: string): void => {
+      const port = manifest?.nodes.find((node) => node.directory === directory)?.port;
+      if (isDue) drive.block(reason, port === undefined ? null : formatAddress({ host: this.#settings.host, port }));
+    };
+    if (decision?.kind === 'blocked') return block(decision.reason);
+    if (decision === undefined || manifest === null || inspection?.kind !== 'readable') return;
+    const text = `${JSON.stringify(manifest)}\n`;
+    const missingSecret = inspection.secret === null ? this.#secret : null;
+    try {
+      if (text !== inspection.manifestText || missingSecret !== null) await drive.write(text, missingSecret);
+    } catch (error) {
+      // A node on a full drive can still serve reads and deletes.
+      if (inspection.nodeDirectories.length === 0) return block(String(error));
+    }
+    if (!isDue || this.#isStopping) return;
+    const indexBytes = getIndexMemoryBudget(this.#settings.indexMemory);
+    const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
+    drive.start(deriveNodeSettings(this.#settings, assignment), ports);
+  }
+
+  /** Returns the default cluster secret (local-secret.ts) that every drive needs a copy of, or null. */
+  #findLocalSecret(inspections: readonly Inspection[], decisions: readonly DriveDecision[]): string | null {
+    const { clusterSecret, clusterSecretFile, insecureTransport, join } = this.#settings;
+    if ((clusterSecret ?? clusterSecretFile) !== null || insecureTransport) return null;
+    const readable = inspections.filter((drive) => drive.kind === 'readable');
+    const stored = readable.find(({ secret }) => secret !== null)?.secret;
+    if (stored !== undefined) return stored;
+    const isNew = readable.every(({ nodeDirectories }) => nodeDirectories.length === 0);
+    const mayGenerate = isNew && join.length === 0 && decisions.some(({ kind }) => kind === 'run');
+    return mayGenerate ? `${this.#deps.random.hex(SECRET_BYTES)}\n` : null;
+  }
+
+  #handleExit(code: number | null): void {
+    if (this.#isStopping) return;
+    // An invalid setting affects every node, and a restart cannot fix it.
+    if (code === EXIT.USAGE && !this.#hasMember) this.#deps.exit(EXIT.USAGE);
+    else if (this.#drives.every((drive) => !drive.isRunning && drive.getStatus().state === 'left'))
+      this.#deps.exit(EXIT.OK);
+  }
+
+  #broadcast(command: NodeCommand): void {
+    for (const drive of this.#drives) drive.send(command);
+  }
+
+  async #waitUntil(isDone: () => boolean, timeoutMs: number): Promise<void> {
+    const { clock } = this.#deps;
+    const deadlineMs = clock.monotonicNow() + timeoutMs;
+    while (!isDone() && clock.monotonicNow() < deadlineMs)
+      await new Promise<void>((resolve) => void clock.after(POLL_MS, resolve));
+  }
+}

@@ -1,0 +1,91 @@
+/** Reads and writes the files that the drive supervisor keeps at the top of each data directory. */
+import * as fs from 'node:fs/promises';
+import * as path from 'node:path';
+import { getErrnoCode } from './error-code.ts';
+import { isWithinDirectory } from './file-walk.ts';
+import { NodeLocalFiles } from './node-local-files.ts';
+
+export const MANIFEST_FILE = 'drives.json';
+/** Created by the operator to confirm that an empty directory is the intended drive. */
+export const CONFIRMATION_FILE = 'new-drive';
+const SECRET_FILE = 'cluster-secret';
+const MAX_FILE_BYTES = 1024 * 1024;
+
+export interface DriveContents {
+  readonly realPath: string;
+  readonly device: number;
+  readonly isOnRootDevice: boolean;
+  /** Whether /etc/fstab lists a file system for this directory that is not mounted. */
+  readonly isUnmounted: boolean;
+  readonly isWritable: boolean;
+  readonly isConfirmed: boolean;
+  /** The entries that are named like a node directory, `<host>_<port>`. */
+  readonly nodeDirectories: readonly string[];
+  readonly manifestText: string | null;
+  readonly secret: string | null;
+}
+
+/** Changes nothing. Never settles if the drive hangs. @throws Error with the system error in `code`. */
+export async function readDrive(directory: string): Promise<DriveContents> {
+  const realPath = await fs.realpath(directory);
+  const names = await fs.readdir(realPath);
+  const { dev: device } = await fs.stat(realPath);
+  return {
+    realPath,
+    device,
+    isOnRootDevice: device === (await fs.stat('/')).dev,
+    isUnmounted: await isUnmounted(realPath),
+    isWritable: await fs.access(realPath, fs.constants.W_OK).then(
+      () => true,
+      () => false,
+    ),
+    isConfirmed: names.includes(CONFIRMATION_FILE),
+    nodeDirectories: names.filter((name) => /._\d{1,5}$/.test(name)),
+    manifestText: await readManifestText(realPath),
+    secret: await readIfPresent(path.join(realPath, SECRET_FILE)),
+  };
+}
+
+export function readManifestText(directory: string): Promise<string | null> {
+  return readIfPresent(path.join(directory, MANIFEST_FILE));
+}
+
+/** Durably replaces the manifest. Never creates the directory and never replaces a secret. */
+export async function writeDrive(directory: string, manifestText: string, secret: string | null): Promise<void> {
+  if (secret !== null) await new NodeLocalFiles().createSecret(path.join(directory, SECRET_FILE), secret);
+  const file = path.join(directory, MANIFEST_FILE);
+  await fs.writeFile(`${file}.part`, manifestText, { flush: true });
+  await fs.rename(`${file}.part`, file);
+  await fs.rm(path.join(directory, CONFIRMATION_FILE), { force: true });
+  const handle = await fs.open(directory, 'r');
+  await handle.sync().finally(() => handle.close());
+}
+
+async function readIfPresent(file: string): Promise<string | null> {
+  try {
+    return (await new NodeLocalFiles().read(file, MAX_FILE_BYTES)).toString('utf8');
+  } catch (error) {
+    if (getErrnoCode(error) === 'ENOENT') return null;
+    throw error;
+  }
+}
+
+async function isUnmounted(directory: string): Promise<boolean> {
+  const [fstab = '', mounts = ''] = await Promise.all(
+    ['/etc/fstab', '/proc/self/mounts'].map((file) => fs.readFile(file, 'utf8').catch(() => '')),
+  );
+  return mounts !== '' && lacksMount(directory, fstab, mounts);
+}
+
+/** Whether `fstab` has a mount point for the directory that `mounts` lacks. Both have the format of fstab(5). */
+export function lacksMount(directory: string, fstab: string, mounts: string): boolean {
+  const findDepth = (table: string): number =>
+    Math.max(
+      1,
+      ...Array.from(table.matchAll(/^[ \t]*[^#\s]\S*[ \t]+(\/\S*)/gm), ([, mountPoint = '']) => mountPoint)
+        .map((mountPoint) => path.resolve(mountPoint.replaceAll('\\040', ' ')))
+        .filter((mountPoint) => isWithinDirectory(directory, mountPoint))
+        .map(({ length }) => length),
+    );
+  return findDepth(fstab) > findDepth(mounts);
+}

@@ -1,0 +1,35 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { pipeline } from 'node:stream';
+import { nodeHttp } from './node-http.ts';
+
+/**
+ * Streams a request to a port on the loopback interface, and the response back. If that fails, the client is
+ * disconnected, because the request may have taken effect.
+ *
+ * @param forwarded - Headers that replace the client's.
+ */
+export function proxyToLoopback(
+  req: IncomingMessage,
+  res: ServerResponse,
+  port: number,
+  forwarded: Readonly<Record<string, string>>,
+): void {
+  const headers = { ...req.headers, ...forwarded, connection: 'close' };
+  const upstream = nodeHttp.request({
+    host: '127.0.0.1',
+    port,
+    method: req.method,
+    path: req.url,
+    headers,
+    agent: false,
+  });
+  upstream.on('continue', () => res.writeContinue());
+  upstream.on('response', (response) => {
+    delete response.headers.connection;
+    res.writeHead(response.statusCode ?? 502, response.headers).flushHeaders();
+    pipeline(response, res, () => undefined);
+  });
+  upstream.on('error', () => res.headersSent || res.destroy());
+  res.on('close', () => upstream.destroy());
+  req.pipe(upstream);
+}

@@ -1,0 +1,76 @@
+/** Runs `dht node` with several data directories as real processes. */
+import { expect, test } from '@jest/globals';
+import * as fs from 'node:fs';
+import * as path from 'node:path';
+import { directory, Program, waitUntil } from '../support/program.ts';
+import { reservePortRange } from '../support/real-cluster.ts';
+
+function isAlive(pid: number): boolean {
+  try {
+    return !/\) Z /.test(fs.readFileSync(`/proc/${pid}/stat`, 'utf8'));
+  } catch {
+    return false;
+  }
+}
+
+test('a drive that fails under load affects only its own node, and the nodes die with the supervisor', async () => {
+  const drives = ['a', 'b', 'c'].map((name) => path.join(directory, name));
+  const [failing = ''] = drives;
+  for (const drive of drives) fs.mkdirSync(drive);
+  const port = await reservePortRange(drives.length);
+  const ports = ['--port', String(port), '--http-port', '0', '--admin-port', '0'];
+  const host = new Program(['node', ...ports, '--data-dir', drives.join()]);
+  const { httpPort, adminPort } = await host.waitForLog('Supervisor listening');
+  const getAdmin = async (route: string): Promise<string> =>
+    (await fetch(`http://127.0.0.1:${String(adminPort)}${route}`)).text();
+  const waitForAdmin = (route: string, text: string): Promise<void> =>
+    waitUntil(
+      async () => (await getAdmin(route)).includes(text),
+      () => `${route} lacks ${text}\n${host.stderr}`,
+    );
+  const toUrl = (key: string): string => `http://127.0.0.1:${String(httpPort)}/v1/objects/${key}`;
+  const put = async (key: string): Promise<boolean> => {
+    const response = await fetch(toUrl(key), { method: 'PUT', body: key, headers: { connection: 'close' } });
+    await response.arrayBuffer();
+    return response.ok;
+  };
+  await waitForAdmin('/readyz', '3 of 3 drives');
+
+  const acknowledged: string[] = [];
+  const stopLoad = new AbortController();
+  const load = (async (): Promise<void> => {
+    for (let i = 0; !stopLoad.signal.aborted; i++)
+      if (await put(`k${i}`).catch(() => false)) acknowledged.push(`k${i}`);
+  })();
+  try {
+    await waitUntil(
+      () => acknowledged.length >= 10,
+      () => host.stderr,
+    );
+    // An unmounted drive leaves an empty mount point.
+    fs.renameSync(failing, `${failing}-unmounted`);
+    fs.mkdirSync(failing);
+    await waitForAdmin('/v1/ring', `Drive ${failing} (localhost:${port}) is not serving: the directory is empty`);
+  } finally {
+    stopLoad.abort();
+    await load;
+  }
+
+  for (let i = 0; i < 6; i++) expect(await put(`after${i}`)).toBe(true);
+  for (const key of acknowledged.filter((_, i) => i < 10 || i % 20 === 0))
+    expect(await (await fetch(toUrl(key))).text()).toBe(key);
+  expect(fs.readdirSync(failing)).toEqual([]);
+  expect(await getAdmin('/readyz')).toContain('"status": "ok"');
+  const metrics = await getAdmin('/metrics');
+  expect(metrics).toContain(`dht_drive_up{drive="${failing}"} 0`);
+  expect(metrics).toContain(`dht_storage_stalled_seconds{drive="${drives[1] ?? ''}"} 0`);
+  expect(await host.waitForLog('Drive is unusable')).toMatchObject({ drive: failing });
+
+  const pids = Array.from(host.stderr.matchAll(/"pid":(\d+)/g), ([, pid]) => Number(pid));
+  expect(pids.filter(isAlive)).toHaveLength(2);
+  host.process.kill('SIGKILL');
+  await waitUntil(
+    () => !pids.some(isAlive),
+    () => 'a node outlived the supervisor',
+  );
+});
