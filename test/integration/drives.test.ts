@@ -25,7 +25,8 @@ test('a drive that fails under load affects only its own node, and the nodes die
     (await fetch(`http://127.0.0.1:${String(adminPort)}${route}`)).text();
   const waitForAdmin = (route: string, text: string): Promise<void> =>
     waitUntil(
-      async () => (await getAdmin(route)).includes(text),
+      // A request that is in flight on the failing node is disconnected.
+      async () => (await getAdmin(route).catch(() => '')).includes(text),
       () => `${route} lacks ${text}\n${host.stderr}`,
     );
   const toUrl = (key: string): string => `http://127.0.0.1:${String(httpPort)}/v1/objects/${key}`;

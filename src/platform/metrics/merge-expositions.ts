@@ -8,7 +8,7 @@ export function mergeExpositions(sources: readonly { readonly text: string; read
   const families = new Map<string, { readonly comments: Set<string>; readonly samples: string[] }>();
   for (const { text, labels } of sources) {
     const added = Object.entries(labels).map(([name, value]) => `${name}="${escapeLabel(value)}"`);
-    for (const block of text.split(/^(?=# HELP )/m)) {
+    for (const block of text.split(/^(?=# HELP )/m).filter((part) => part !== '')) {
       const name = block.split(' ', 3)[2] ?? '';
       const family = families.get(name) ?? { comments: new Set(), samples: [] };
       families.set(name, family);

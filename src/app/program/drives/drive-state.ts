@@ -49,10 +49,10 @@ export function assessNode(report: NodeReport | null, silentMs: number): Pick<Dr
   return { state: report.state, reason: report.reason };
 }
 
-/** Returns the ready nodes. Only if there are none, returns those that can tell a client why. */
+/** Returns the ready nodes. Failing that, those that can tell a client why, or that may merely be overloaded. */
 export function listRoutable(drives: readonly DriveStatus[]): readonly DriveStatus[] {
-  const ready = drives.filter(({ state }) => state === 'ready');
-  return ready.length > 0 ? ready : drives.filter(({ state }) => state === 'waiting');
+  const byState = Map.groupBy(drives, ({ state }) => state);
+  return byState.get('ready') ?? byState.get('waiting') ?? byState.get('unresponsive') ?? [];
 }
 
 /**

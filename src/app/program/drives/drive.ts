@@ -21,6 +21,8 @@ import {
 export const DRIVE_TIMEOUT_MS = 5_000;
 /** Interval between inspections of a drive that cannot be used. */
 const RECHECK_MS = 2_000;
+/** How long connections wait for a silent node. */
+const HANDOFF_TIMEOUT_MS = 15_000;
 
 export interface DriveDeps {
   readonly clock: Clock;
@@ -134,7 +136,7 @@ export class Drive {
 
   /** Kills the node if it has sent no heartbeat for `timeoutMs`. */
   checkHeartbeat(timeoutMs: number): void {
-    if (this.getStatus().state === 'unresponsive') this.#process?.dropQueuedConnections();
+    if (this.#getSilentMs() > HANDOFF_TIMEOUT_MS) this.#process?.dropQueuedConnections();
     if (!this.isRunning || this.#getSilentMs() <= timeoutMs) return;
     this.#deps.log.error('Killing the unresponsive node of a drive', { drive: this.directory, node: this.#name });
     this.#isKilled = true;
