@@ -23,6 +23,8 @@ export const DRIVE_TIMEOUT_MS = 5_000;
 const RECHECK_MS = 2_000;
 /** How long connections wait for a silent node. */
 const HANDOFF_TIMEOUT_MS = 15_000;
+/** Loading the program is slow when all nodes start at once on a busy host. */
+const STARTUP_TIMEOUT_FACTOR = 5;
 
 export interface DriveDeps {
   readonly clock: Clock;
@@ -137,7 +139,8 @@ export class Drive {
   /** Kills the node if it has sent no heartbeat for `timeoutMs`. */
   checkHeartbeat(timeoutMs: number): void {
     if (this.#getSilentMs() > HANDOFF_TIMEOUT_MS) this.#process?.dropQueuedConnections();
-    if (!this.isRunning || this.#getSilentMs() <= timeoutMs) return;
+    const limitMs = this.#report === null ? STARTUP_TIMEOUT_FACTOR * timeoutMs : timeoutMs;
+    if (!this.isRunning || this.#getSilentMs() <= limitMs) return;
     this.#deps.log.error('Killing the unresponsive node of a drive', { drive: this.directory, node: this.#name });
     this.#isKilled = true;
     this.#process?.kill();
