@@ -12,6 +12,7 @@ import { runObjectModelBench } from './object-model-bench.ts';
 import { runPeerBench } from './peer-bench.ts';
 import { formatRow, type Report } from './report.ts';
 import { runS3Bench } from './s3-bench.ts';
+import { runScaleBench } from './scale-bench.ts';
 import { runStoreBench } from './store-bench.ts';
 import { exitWithUsage, parseToolArguments } from '../support/tool-arguments.ts';
 
@@ -29,6 +30,7 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
     return runMillionBench(report, options);
   },
   s3: runS3Bench,
+  scale: () => runScaleBench(nodeCounts, values.kinds),
   'object-model': (report) => {
     build();
     return runObjectModelBench(report);
@@ -48,6 +50,8 @@ With no names, runs all of them.
   --data-dir DIR    million: keep the data in DIR; a later run loads only what is missing
   --measure LIST    million: a subset of ${MILLION_MEASUREMENTS.join(',')}
   --idle 600        million: seconds over which idle CPU use is averaged
+  --nodes 3,12      scale: cluster sizes, from 3 to 200 (default 3,12,48,100)
+  --kinds           scale: also list the traffic by message kind
   --rounds 3        compare: number of rounds; medians are reported
   --seconds 2       compare: duration of each measurement
   --write           compare: update the results and the chart in docs/reference/performance.*`;
@@ -59,6 +63,8 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
     'data-dir': { type: 'string' },
     measure: { type: 'string', default: MILLION_MEASUREMENTS.join(',') },
     idle: { type: 'string', default: '600' },
+    nodes: { type: 'string', default: '3,12,48,100' },
+    kinds: { type: 'boolean', default: false },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },
     write: { type: 'boolean', default: false },
@@ -67,6 +73,9 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
 const [rounds, seconds] = [Number(values.rounds), Number(values.seconds)];
 if (!Number.isInteger(rounds) || rounds < 1) exitWithUsage(USAGE, '--rounds must be a positive integer');
 if (!Number.isFinite(seconds) || seconds <= 0) exitWithUsage(USAGE, '--seconds must be positive');
+const nodeCounts = values.nodes.split(',').map(Number);
+if (!nodeCounts.every((count) => Number.isInteger(count) && count >= 3 && count <= 200))
+  exitWithUsage(USAGE, `Invalid --nodes: ${values.nodes}`);
 const unknown = selected.filter((name) => BENCHES[name] === undefined);
 if (unknown.length > 0) exitWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
 for (const [name, run] of Object.entries(BENCHES)) {

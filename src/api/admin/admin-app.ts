@@ -109,7 +109,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
       .all(rejectUnlessGet);
   }
   const renderMetrics = coalesce(clock, async () => {
-    await deps.node()?.refreshReports();
+    await deps.node()?.refreshReports('scrape');
     return Buffer.from(await metrics.text());
   });
   // Needs no credentials, so metrics must never expose user names or object keys.

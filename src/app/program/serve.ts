@@ -12,6 +12,7 @@ import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
 import { rejectChangedHostName } from '../../node/lifecycle/previous-identity.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
@@ -197,11 +198,11 @@ interface Provisioning {
 }
 
 /** Starts background work, and creates the configured users and buckets once the node is ready. */
-function startBackgroundWork(
+export function startBackgroundWork(
   { buckets, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
   node: DhtNode,
   { services, initialUsers, hasSecret, whenUpgraded, dropSecondSecret }: Provisioning,
-  { clock, log }: { readonly clock: NodeClock; readonly log: Log },
+  { clock, log }: { readonly clock: Clock; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
   const provision = async (): Promise<void> => {

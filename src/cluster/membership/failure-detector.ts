@@ -392,12 +392,14 @@ export class FailureDetector {
 
   #refreshUnreachable(now: MonotonicMs): void {
     const { table } = this.#deps;
-    const current = table.otherMemberIds.filter(
-      (nodeId) => table.getState(nodeId) !== 'alive' || this.#pingDetector.getStatus(nodeId) !== 'up',
+    const silent = this.#pingDetector.targetIds.filter(
+      (nodeId) => table.getState(nodeId) === 'alive' && this.#pingDetector.getStatus(nodeId) !== 'up',
     );
+    const current = [...table.unhealthyIds, ...silent];
     const added = current.filter((nodeId) => !this.#unreachable.has(nodeId));
     if (added.length === 0 && current.length === this.#unreachable.size) return;
-    this.#unreachable = new Set(current);
+    const ids = new Set(current);
+    this.#unreachable = new Set(table.otherMemberIds.filter((nodeId) => ids.has(nodeId)));
     for (const nodeId of added) this.#recordDetection(nodeId, now);
   }
 

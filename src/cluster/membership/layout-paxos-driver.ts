@@ -16,8 +16,10 @@ import { assertNever } from '../../common/domain/assert.ts';
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
+import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { Rules } from '../../common/domain/rules.ts';
+import { computeLayoutDelta } from './layout-delta.ts';
 import { stepLayoutAcceptor, type LayoutPaxosReply, type LayoutPaxosRequest } from '../layout/layout-paxos-acceptor.ts';
 import {
   createLayoutBallot,
@@ -35,6 +37,8 @@ import type { MembershipTimes } from './membership-options.ts';
 
 /** The number of distinct boots that a ballot can encode. */
 const BOOT_COUNT_RANGE = 2 ** 24;
+/** Smaller clusters announce whole layouts, which take a few kilobytes. */
+const MIN_MEMBERS_FOR_DELTA = 12;
 
 export interface LayoutPaxosDriverDeps {
   readonly self: NodeId;
@@ -219,19 +223,24 @@ export class LayoutPaxosDriver {
   }
 
   #announce(current: Layout, decided: Layout): void {
-    const { effectTracker, layoutState, self, times } = this.#deps;
-    for (const member of listAllMembers(current, decided)) {
-      if (member.nodeId === self) continue;
-      effectTracker.request<'layout-announce'>(
-        member,
-        { kind: 'layout-announce', layout: decided },
-        times.requestTimeoutMs,
-        (result) => {
-          if (result.kind === 'reply' && result.reply.layout !== null)
-            layoutState.adoptIfNewer(result.reply.layout, result.from);
-        },
-      );
-    }
+    const delta = current.members.length < MIN_MEMBERS_FOR_DELTA ? null : computeLayoutDelta(current, decided);
+    for (const member of listAllMembers(current, decided))
+      if (member.nodeId !== this.#deps.self) this.#announceTo(member, decided, delta);
+  }
+
+  /** Falls back to the whole layout if the member cannot apply the delta. */
+  #announceTo(member: PeerTarget, layout: Layout, delta: LayoutDelta | null): void {
+    const { effectTracker, layoutState, times } = this.#deps;
+    effectTracker.request<'layout-announce' | 'layout-delta'>(
+      member,
+      delta === null ? { kind: 'layout-announce', layout } : { kind: 'layout-delta', delta },
+      times.requestTimeoutMs,
+      (result) => {
+        if (result.kind === 'none') {
+          if (delta !== null && result.failure === 'fault') this.#announceTo(member, layout, null);
+        } else if (result.reply.layout !== null) layoutState.adoptIfNewer(result.reply.layout, result.from);
+      },
+    );
   }
 
   #reject(id: number, code: FaultReply['code'], detail: string): void {

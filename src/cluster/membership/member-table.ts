@@ -58,6 +58,8 @@ export class MemberTable {
   readonly #entries = new Map<NodeId, MemberEntry>();
   readonly #reportedEpochs = new Map<NodeId, Epoch>();
   #others: readonly NodeId[] = [];
+  /** Cached, because every message and tick needs it. Null after a change. */
+  #unhealthyIds: readonly NodeId[] | null = null;
   #lastTickAt: MonotonicMs | null = null;
 
   constructor(self: NodeRef, options: MemberTableOptions, metrics: MembershipMetrics = NOOP_MEMBERSHIP_METRICS) {
@@ -80,12 +82,14 @@ export class MemberTable {
       else entry.ref = ref;
     }
     this.#others = [...this.#entries.keys()];
+    this.#unhealthyIds = null;
   }
 
   /** Clears the table when this node abandons its single-node cluster to join another. */
   clear(): void {
     this.#entries.clear();
     this.#others = [];
+    this.#unhealthyIds = null;
     this.#reportedEpochs.clear();
   }
 
@@ -188,7 +192,7 @@ export class MemberTable {
 
   /** The other members whose state is not `alive`. */
   get unhealthyIds(): readonly NodeId[] {
-    return [...this.#entries].filter(([, member]) => member.rumor.state !== 'alive').map(([nodeId]) => nodeId);
+    return (this.#unhealthyIds ??= this.#others.filter((nodeId) => this.getState(nodeId) !== 'alive'));
   }
 
   /** All members but this node, in layout order. */
@@ -203,6 +207,7 @@ export class MemberTable {
       member.observedForMs = 0;
     }
     this.#recordTransition(member.rumor, rumor);
+    if (rumor.state !== member.rumor.state) this.#unhealthyIds = null;
     member.rumor = rumor;
   }
 

@@ -23,6 +23,7 @@ export const MEMBERSHIP_KINDS = [
   'notify',
   'layout-fetch',
   'layout-announce',
+  'layout-delta',
   'layout-prepare',
   'layout-accept',
   'layout-update',

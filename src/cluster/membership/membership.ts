@@ -18,9 +18,10 @@
 import { assertNever } from '../../common/domain/assert.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
 import { isNewerLayout } from '../layout/adoption.ts';
 import type { DownMember, RemovalDecision } from '../layout/automatic-removal.ts';
+import { applyLayoutDelta } from './layout-delta.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { FaultReply, NodeRef, PeerReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../ring/cluster-view.ts';
@@ -379,6 +380,8 @@ export class Membership {
         return this.#reply(id, { kind: 'layout-reply', layout });
       case 'layout-announce':
         return this.#serveAnnounce(id, from.nodeId, request.layout, now);
+      case 'layout-delta':
+        return this.#serveDelta(id, from.nodeId, request.delta, now);
       case 'layout-prepare':
       case 'layout-accept':
         return this.#paxos.serve(id, from.nodeId, request, now);
@@ -414,6 +417,17 @@ export class Membership {
         kind: 'layout-reply',
         layout: layout !== null && isNewerLayout(layout, incoming) ? layout : null,
       });
+    }, now);
+    if (!isQueued) this.#reply(id, buildNotReadyFault('has too many requests waiting for a layout change'));
+  }
+
+  /** The layout that the delta is based on may still be on its way to the disk. */
+  #serveDelta(id: number, from: NodeId, delta: LayoutDelta, now: MonotonicMs): void {
+    const isQueued = this.#layoutState.runAfterAdoption((resumedAt) => {
+      const { layout } = this.#layoutState;
+      const next = layout === null ? null : applyLayoutDelta(layout, delta);
+      if (next === null) this.#reply(id, buildNotReadyFault('does not have the previous layout'));
+      else this.#serveAnnounce(id, from, next, resumedAt);
     }, now);
     if (!isQueued) this.#reply(id, buildNotReadyFault('has too many requests waiting for a layout change'));
   }

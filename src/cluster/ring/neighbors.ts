@@ -6,7 +6,7 @@
  * immediately, before any data has moved. A leaving node can still compute its own neighbors.
  *
  * Invariants: following `successor` visits every reachable node once, and a lone node is its own successor and
- * predecessor. Ties are broken by nodeId. Cost: O(members) per call.
+ * predecessor. Ties are broken by nodeId. Members are sorted once per layout, because every ping asks.
  * Source: [Chord] "Stabilization and Failures", but derived instead of stored; see docs/internals/divergences.md.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -26,12 +26,19 @@ export interface RingNeighbors {
 export function computeNeighbors(layout: Layout, self: NodeId, unreachable: ReadonlySet<NodeId>): RingNeighbors | null {
   const ownEntry = findMember(layout, self);
   if (ownEntry === undefined) return null;
-  const others = listReachableMembers(layout, unreachable).filter((member) => member !== ownEntry);
-  const successorIndex = others.findIndex((member) => compareOnRing(member, ownEntry) > 0);
-  const clockwise =
-    successorIndex <= 0 ? others : [...others.slice(successorIndex), ...others.slice(0, successorIndex)];
-  const successors = clockwise.length === 0 ? [ownEntry] : clockwise.slice(0, MAX_SUCCESSORS);
-  return { predecessor: clockwise.at(-1) ?? ownEntry, successor: successors[0] ?? ownEntry, successors };
+  const ring = getSortedMembers(layout);
+  const ownIndex = ring.indexOf(ownEntry);
+  const walk = (direction: 1 | -1, count: number): LayoutMember[] => {
+    const found: LayoutMember[] = [];
+    for (let step = 1; step < ring.length && found.length < count; step++) {
+      const member = ring[(ownIndex + direction * step + ring.length) % ring.length] as LayoutMember;
+      if (isOnRing(member, unreachable)) found.push(member);
+    }
+    return found;
+  };
+  const clockwise = walk(1, MAX_SUCCESSORS);
+  const successors = clockwise.length === 0 ? [ownEntry] : clockwise;
+  return { predecessor: walk(-1, 1)[0] ?? ownEntry, successor: successors[0] ?? ownEntry, successors };
 }
 
 /** Returns the first reachable node at or after the position, or null if none is reachable. */
@@ -40,14 +47,20 @@ export function findSuccessor(
   position: Position,
   unreachable: ReadonlySet<NodeId>,
 ): LayoutMember | null {
-  const ring = listReachableMembers(layout, unreachable);
+  const ring = getSortedMembers(layout).filter((member) => isOnRing(member, unreachable));
   return ring.find((member) => getFirstToken(member) >= position) ?? ring[0] ?? null;
 }
 
-function listReachableMembers(layout: Layout, unreachable: ReadonlySet<NodeId>): LayoutMember[] {
-  return layout.members
-    .filter((member) => member.state !== 'leaving' && member.state !== 'lost' && !unreachable.has(member.nodeId))
-    .sort(compareOnRing);
+const sortedMembersCache = new WeakMap<Layout, readonly LayoutMember[]>();
+
+function getSortedMembers(layout: Layout): readonly LayoutMember[] {
+  const sorted = sortedMembersCache.get(layout) ?? layout.members.toSorted(compareOnRing);
+  sortedMembersCache.set(layout, sorted);
+  return sorted;
+}
+
+function isOnRing({ state, nodeId }: LayoutMember, unreachable: ReadonlySet<NodeId>): boolean {
+  return state !== 'leaving' && state !== 'lost' && !unreachable.has(nodeId);
 }
 
 function compareOnRing(a: LayoutMember, b: LayoutMember): number {

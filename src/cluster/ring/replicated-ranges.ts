@@ -25,6 +25,13 @@ export function findSharedRanges(layout: Layout, a: NodeId, b: NodeId): TokenRan
   );
 }
 
+/** Returns the other members for which `findSharedRanges` is not empty, in layout order. */
+export function findReplicaPeers(layout: Layout, self: NodeId): NodeId[] {
+  const ranges = getAllReplicaSets(layout).filter(({ isMoving, all }) => !isMoving && all.includes(self));
+  const replicas = new Set(ranges.flatMap(({ all }) => all));
+  return layout.members.map(({ nodeId }) => nodeId).filter((nodeId) => nodeId !== self && replicas.has(nodeId));
+}
+
 /** Returns the ranges that satisfy the condition, in clockwise order with adjacent ranges merged. */
 export function filterRanges(
   layout: Layout,

@@ -88,3 +88,12 @@ export interface Layout {
    */
   readonly restoresSystemRecords?: true;
 }
+
+/** The differences between a layout and the layout of the previous epoch. `changed` includes the new items. */
+export interface LayoutDelta extends Pick<Layout, 'phase' | 'voters'> {
+  /** Of the encoded layout, in hex. */
+  readonly sha256: string;
+  readonly members: { readonly changed: readonly LayoutMember[]; readonly removed: readonly NodeId[] };
+  /** Ranges are identified by their end tokens. */
+  readonly ranges: { readonly changed: readonly LayoutRange[]; readonly removed: readonly Position[] };
+}

@@ -13,7 +13,7 @@ import { DecodeError, type BinaryReader } from './binary-reader.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 
 const LAYOUT_ENCODING_VERSION = 1;
-const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
+export const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
 /**
  * Flags in the phase byte: a rebalance is running (phase `moving`), disaster recovery records follow the ranges, and
  * the system records are being restored.
@@ -25,7 +25,7 @@ const SYSTEM_RESTORE_FLAG = 4;
 const MACHINE_FLAG = 0x80;
 /** In the phase byte: each recovery record ends with its lost share. */
 const LOST_SHARES_FLAG = 64;
-const MAX_LIST_LENGTH = 100_000;
+export const MAX_LAYOUT_LIST_LENGTH = 100_000;
 
 export function writeLayout(writer: BinaryWriter, layout: Layout): void {
   const memberIndexes = new Map<NodeId, number>(layout.members.map((m, i) => [m.nodeId, i]));
@@ -106,7 +106,7 @@ export function readLayout(reader: BinaryReader): Layout {
     const nodeId = r.hex(16) as NodeId;
     const name = r.text();
     const advertise = r.text();
-    const tokens = r.list(MAX_LIST_LENGTH, 8, readPosition);
+    const tokens = r.list(MAX_LAYOUT_LIST_LENGTH, 8, readPosition);
     if (tokens.length === 0) throw new DecodeError('member without a token');
     const zone = r.text();
     const weight = r.f64();
@@ -122,7 +122,7 @@ export function readLayout(reader: BinaryReader): Layout {
     return member.nodeId;
   };
   const voters = reader.list(MAX_MEMBERS, 2, readMember);
-  const ranges = reader.list(MAX_LIST_LENGTH, 20, (r): LayoutRange => ({
+  const ranges = reader.list(MAX_LAYOUT_LIST_LENGTH, 20, (r): LayoutRange => ({
     end: readPosition(r),
     old: r.list(MAX_MEMBERS, 2, readMember),
     new: r.list(MAX_MEMBERS, 2, readMember),

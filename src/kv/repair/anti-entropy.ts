@@ -22,7 +22,7 @@ import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { MAX_DIGEST_PAGES } from '../../rpc/protocol/repair-messages.ts';
-import { findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
+import { findReplicaPeers, findSharedRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { findMember } from '../../cluster/ring/placement.ts';
 import { BUCKETS_PER_PAGE } from '../../storage/index/hash-tree.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions, type SyncOutcome } from './range-sync.ts';
@@ -124,10 +124,7 @@ export class AntiEntropy {
     this.#passStartedAt = this.#deps.clock.monotonicNow();
     this.#retryMs = this.#options.retryMs;
     this.#pendingPeers.clear();
-    for (const { nodeId } of view?.layout.members ?? []) {
-      if (nodeId !== view?.self && view !== null && findSharedRanges(view.layout, view.self, nodeId).length > 0)
-        this.#pendingPeers.add(nodeId);
-    }
+    for (const nodeId of view === null ? [] : findReplicaPeers(view.layout, view.self)) this.#pendingPeers.add(nodeId);
     this.#comparePendingPeers(this.#passId).catch((error: unknown) => {
       // A store failure terminates the node, so there is nothing more to do here.
       if (!(error instanceof DhtError)) throw error;

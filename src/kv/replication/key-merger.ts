@@ -127,6 +127,7 @@ export class KeyMerger {
       const readyNodes = new Set<NodeId>(
         this.#streams.filter((stream) => !stream.needsRefill).map((stream) => stream.nodeId),
       );
+      const hasQuorum = this.#quorum.watch(readyNodes);
       let pendingReplyCount = exhaustedStreams.length;
       let isDone = false;
       const finish = (outcome: FillOutcome): void => {
@@ -135,7 +136,7 @@ export class KeyMerger {
       };
       const checkQuorum = (): void => {
         if (isDone) return;
-        if (this.#quorum.hasQuorumForAllRanges(readyNodes)) {
+        if (hasQuorum()) {
           this.#streams = this.#streams.filter((stream) => readyNodes.has(stream.nodeId));
           finish({ kind: 'filled' });
         } else if (pendingReplyCount === 0) {

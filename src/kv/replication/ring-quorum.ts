@@ -6,32 +6,28 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { majoritySize, getVotingSets, type ReplicaSets } from '../register/joint-quorum.ts';
 
-/** Token ranges that have the same replica sets. */
-interface RangeGroup {
-  readonly sets: ReplicaSets;
-  rangeCount: number;
-}
-
 export class RingQuorum {
-  readonly #groups: readonly RangeGroup[];
+  readonly #ranges: readonly ReplicaSets[];
 
   constructor(ranges: readonly ReplicaSets[], rules: Rules) {
-    const groups = new Map<string, RangeGroup>();
-    for (const sets of ranges) {
-      const key = `${sets.old.toSorted().join()};${sets.new.toSorted().join()}`;
-      const group = groups.get(key);
-      if (group === undefined) groups.set(key, { sets: getVotingSets(sets, rules), rangeCount: 1 });
-      else group.rangeCount += 1;
-    }
-    this.#groups = [...groups.values()];
+    this.#ranges = ranges.map((sets) => getVotingSets(sets, rules));
   }
 
-  hasQuorumForAllRanges(responders: ReadonlySet<NodeId>): boolean {
-    return this.#groups.every(({ sets }) => hasQuorum(sets, responders));
+  /**
+   * Returns a function that tells whether `responders` has become a quorum of all ranges. The set may only grow, so
+   * each call resumes at the first range that had no quorum, and all calls together visit each range about once.
+   */
+  watch(responders: ReadonlySet<NodeId>): () => boolean {
+    let index = 0;
+    return () => {
+      for (let sets = this.#ranges[index]; sets !== undefined; sets = this.#ranges[++index])
+        if (!hasQuorum(sets, responders)) return false;
+      return true;
+    };
   }
 
   countRangesWithoutQuorum(responders: ReadonlySet<NodeId>): number {
-    return this.#groups.reduce((sum, group) => sum + (hasQuorum(group.sets, responders) ? 0 : group.rangeCount), 0);
+    return this.#ranges.filter((sets) => !hasQuorum(sets, responders)).length;
   }
 }
 

@@ -308,8 +308,9 @@ export class DhtNode implements NodeService {
     return { ...ring, warnings: [...this.#components.configuration.listWarnings(), ...ring.warnings] };
   }
 
-  refreshReports(): Promise<void> {
-    return this.#components.collector.refresh();
+  refreshReports(purpose?: 'scrape'): Promise<void> {
+    const { collector } = this.#components;
+    return purpose === 'scrape' ? collector.refreshForScrape() : collector.refresh();
   }
 
   repair(): RepairView {

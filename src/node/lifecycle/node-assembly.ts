@@ -93,7 +93,7 @@ export async function assembleNode(
   const getSystemRecords = (): SystemRecords => systemRecords;
   const health: HealthService = {
     report: (startsSync) => reporter.report(startsSync),
-    collect: () => collector.collect(),
+    collect: (isScrape: boolean) => collector.collect(isScrape),
   };
   const core = buildCore(
     {

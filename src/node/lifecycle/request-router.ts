@@ -30,7 +30,7 @@ export interface HealthService {
   /** Returns this node's report, optionally after starting an anti-entropy pass. */
   report(startsSync: boolean): Promise<MemberReport>;
   /** Returns the reports of all members that this node can reach. */
-  collect(): Promise<readonly MemberReport[]>;
+  collect(isScrape: boolean): Promise<readonly MemberReport[]>;
 }
 
 export interface RequestRouterDeps {
@@ -111,6 +111,7 @@ export class RequestRouter implements RequestHandler {
       case 'notify':
       case 'layout-fetch':
       case 'layout-announce':
+      case 'layout-delta':
       case 'layout-prepare':
       case 'layout-accept':
       case 'layout-update':
@@ -162,7 +163,7 @@ export class RequestRouter implements RequestHandler {
       case 'report':
         return health.report(request.startsSync).then((report) => ({ kind: 'report-reply', report }));
       case 'reports':
-        return health.collect().then((body) => ({ kind: 'reports-reply', body }));
+        return health.collect(request.isScrape).then((body) => ({ kind: 'reports-reply', body }));
       default:
         return assertNever(request);
     }

@@ -149,8 +149,11 @@ export interface NodeService extends ReplicaChecker {
   files(cursor: string | null, limit: number): Promise<FilesPage>;
   /** The verdict and the members' figures need a preceding `refreshReports`. Without one, they count as unknown. */
   ring(): RingView;
-  /** Gathers the members' status reports. Needs no quorum, never rejects, and takes at most a few seconds. */
-  refreshReports(): Promise<void>;
+  /**
+   * Gathers the members' status reports. Needs no quorum, never rejects, and takes at most a few seconds. For a metrics
+   * scrape, the reports may be a few seconds old.
+   */
+  refreshReports(purpose?: 'scrape'): Promise<void>;
   explainPlacement(name: string): Promise<ExplainView>;
   /** Joins a cluster, or bootstraps a single-node cluster if `seeds` is empty. Resolves on success or failure. */
   join(seeds: readonly string[]): Promise<JoinOutcome>;

@@ -41,7 +41,9 @@ export function buildRepairReport({
   bytesPerSecond,
 }: RepairReportInput): RepairView {
   const degradedRanges =
-    layout === null ? [] : filterRanges(layout, ({ all }) => all.includes(self) && !all.every(isUp));
+    layout === null || layout.members.every(({ nodeId }) => isUp(nodeId))
+      ? []
+      : filterRanges(layout, ({ all }) => all.includes(self) && !all.every(isUp));
   const degradedObjects = degradedRanges.length === 0 ? 0 : countObjects(degradedRanges);
   // Skip hints for down nodes, whose objects are already counted above.
   const missedWrites = hints

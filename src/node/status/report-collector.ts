@@ -32,6 +32,12 @@ const COLLECTOR_TIMEOUT_MS = 2_500;
 /** A poll is reused for this long per member, which limits a collector to 200 requests per second. */
 const CACHE_MS_PER_MEMBER = 5;
 const MIN_CACHE_MS = 250;
+/**
+ * In a cluster of at least this size, metrics scrapes share a poll for SCRAPE_CACHE_MS. Every node is scraped, so each
+ * member would otherwise be polled at a rate that grows with the cluster.
+ */
+const MIN_MEMBERS_FOR_SCRAPE_CACHE = 8;
+const SCRAPE_CACHE_MS = 5_000;
 /** A report is discarded at this age. Until then it stands in for a reply that timed out. */
 const REPORT_TTL_MS = 5_000;
 /** Only this many reports keep their setting warnings, which bounds the size of a collector's reply. */
@@ -41,7 +47,7 @@ export class ReportCollector {
   readonly #deps: ReportCollectorDeps;
   #merged: Snapshot | null = null;
   #refresh: Promise<void> | null = null;
-  #polled: (Snapshot & { readonly epoch: number }) | null = null;
+  #polled: (Snapshot & { readonly view: ClusterView }) | null = null;
   #poll: Promise<readonly MemberReport[]> | null = null;
   #lastReplies = new Map<NodeId, { readonly at: MonotonicMs; readonly report: MemberReport }>();
   /** Maps the abort function of each call in flight to its target. */
@@ -58,21 +64,34 @@ export class ReportCollector {
 
   /** Updates `reports`. Concurrent calls share one request. Never rejects, and takes at most a few seconds. */
   refresh(): Promise<void> {
-    return (this.#refresh ??= this.#askCollectors().then((reports) => {
+    return (this.#refresh ??= this.#askCollectors(false).then((reports) => {
       this.#merged = { at: this.#deps.clock.monotonicNow(), reports };
       this.#refresh = null;
     }));
   }
 
+  /** Like `refresh`, but in a large cluster the reports may be a few seconds old. */
+  async refreshForScrape(): Promise<void> {
+    const { views, clock } = this.#deps;
+    if ((views.current()?.layout.members.length ?? 0) < MIN_MEMBERS_FOR_SCRAPE_CACHE) return await this.refresh();
+    const reports = await this.#askCollectors(true);
+    // A concurrent status request must see the reports that it fetched itself.
+    if (this.#merged === null || this.#getAgeMs(this.#merged) >= COLLECTOR_TIMEOUT_MS)
+      this.#merged = { at: clock.monotonicNow(), reports };
+  }
+
   /** Acts as a collector: returns the reports of the members that this node can reach. */
-  async collect(): Promise<readonly MemberReport[]> {
+  async collect(isScrape: boolean): Promise<readonly MemberReport[]> {
     const view = this.#deps.views.current();
     if (view === null) return [];
     const { epoch, members } = view.layout;
-    const cacheMs = Math.max(MIN_CACHE_MS, CACHE_MS_PER_MEMBER * members.length);
-    if (this.#polled?.epoch === epoch && this.#getAgeMs(this.#polled) < cacheMs) return this.#polled.reports;
+    // The view is replaced when a member becomes unreachable or overloaded.
+    const minCacheMs = isScrape && this.#polled?.view === view ? SCRAPE_CACHE_MS : MIN_CACHE_MS;
+    const cacheMs = Math.max(minCacheMs, CACHE_MS_PER_MEMBER * members.length);
+    if (this.#polled?.view.layout.epoch === epoch && this.#getAgeMs(this.#polled) < cacheMs)
+      return this.#polled.reports;
     return await (this.#poll ??= this.#pollMembers(view).then((reports) => {
-      this.#polled = { at: this.#deps.clock.monotonicNow(), epoch, reports };
+      this.#polled = { at: this.#deps.clock.monotonicNow(), view, reports };
       this.#poll = null;
       return reports;
     }));
@@ -84,20 +103,20 @@ export class ReportCollector {
     for (const [abort, nodeId] of this.#calls) if (unreachable?.has(nodeId) === true) abort();
   }
 
-  async #askCollectors(): Promise<readonly MemberReport[]> {
+  async #askCollectors(isScrape: boolean): Promise<readonly MemberReport[]> {
     const view = this.#deps.views.current();
     if (view === null) return [];
     const replies = await Promise.all(
       listReachableMembers(view)
         .slice(0, COLLECTOR_COUNT)
         .map(async (collector) => {
-          const outcome = await this.#call<'reports'>(collector, { kind: 'reports' }, COLLECTOR_TIMEOUT_MS);
+          const outcome = await this.#call<'reports'>(collector, { kind: 'reports', isScrape }, COLLECTOR_TIMEOUT_MS);
           return outcome.kind === 'reply' && outcome.reply.kind === 'reports-reply' ? outcome.reply.body : [];
         }),
     );
     // Reversed, so that the first collector's report of a member takes precedence on every node.
     const merged = indexReports(replies.reverse().flat());
-    return merged.size > 0 ? [...merged.values()] : await this.collect();
+    return merged.size > 0 ? [...merged.values()] : await this.collect(isScrape);
   }
 
   async #pollMembers(view: ClusterView): Promise<readonly MemberReport[]> {

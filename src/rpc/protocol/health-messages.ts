@@ -58,7 +58,7 @@ export const HEALTH_MESSAGES = defineMessages({
     fields: { startsSync: field.bool },
   },
   'report-reply': { type: 0xb9, fields: { report } },
-  /** Asks a collector for the reports of all members that it can reach. */
-  reports: { type: 0xba, channel: 'control', replies: ['reports-reply'], fields: {} },
+  /** Asks a collector for the reports of all members that it can reach. A scrape accepts older ones. */
+  reports: { type: 0xba, channel: 'control', replies: ['reports-reply'], fields: { isScrape: field.bool } },
   'reports-reply': { type: 0xbb, fields: { body: field.bodyList(report, MAX_MEMBERS, MIN_REPORT_BYTES) } },
 });

@@ -1,9 +1,11 @@
 /** Messages for Paxos consensus on the cluster layout (members and token ranges), and for forced recovery. */
 import type { Ballot } from '../../common/domain/ballot.ts';
-import type { Layout } from '../../common/domain/layout.ts';
-import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
+import { MAX_FRAME_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
-import { readLayout } from '../../common/encoding/layout-encoding.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
+import { MAX_LAYOUT_LIST_LENGTH, MEMBER_STATES, readLayout } from '../../common/encoding/layout-encoding.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -28,6 +30,44 @@ const acceptedLayout: field.BodyCodec<{ readonly ballot: Ballot; readonly value:
     metadata.bool() ? { ballot: metadata.ballot(), value: field.layout.read(metadata, body) } : null,
 };
 
+const positions = field.list(field.position, MAX_LAYOUT_LIST_LENGTH, 8);
+const member = field.struct({
+  nodeId: field.nodeId,
+  name: field.address,
+  advertise: field.address,
+  tokens: positions,
+  zone: field.text(),
+  machine: field.text(),
+  weight: field.f64,
+  state: field.oneOf(MEMBER_STATES),
+});
+const startEpochList = field.list(field.struct({ nodeId: field.nodeId, epoch: field.u64 }), MAX_MEMBERS, 24);
+const replicaStartEpochs: field.Codec<ReadonlyMap<NodeId, number>> = {
+  write: (writer, epochs) =>
+    startEpochList.write(
+      writer,
+      Array.from(epochs, ([nodeId, epoch]) => ({ nodeId, epoch })),
+    ),
+  read: (reader) => new Map(startEpochList.read(reader).map(({ nodeId, epoch }) => [nodeId, epoch])),
+};
+const range = field.struct({ end: field.position, old: field.nodeIds, new: field.nodeIds, replicaStartEpochs });
+const deltaFields = field.struct({
+  sha256: field.sha256,
+  phase: field.oneOf(['stable', 'moving']),
+  voters: field.nodeIds,
+  members: field.struct({ changed: field.list(member, MAX_MEMBERS, 36), removed: field.nodeIds }),
+  ranges: field.struct({ changed: field.list(range, MAX_LAYOUT_LIST_LENGTH, 20), removed: positions }),
+});
+const layoutDelta: field.BodyCodec<LayoutDelta> = {
+  isBody: true,
+  write: (_, delta) => {
+    const writer = new BinaryWriter(4096);
+    deltaFields.write(writer, delta);
+    return writer.finish();
+  },
+  read: (_, body) => deltaFields.read(new BinaryReader(body)),
+};
+
 export const LAYOUT_MESSAGES = defineMessages({
   'layout-fetch': { type: 0x30, ...DEFAULTS, channel: 'control', replies: ['layout-reply'], fields: {} },
   /** A node's current layout. Sent in reply to a fetch, an announcement, or a Paxos request from another epoch. */
@@ -38,6 +78,14 @@ export const LAYOUT_MESSAGES = defineMessages({
     channel: 'control',
     replies: ['layout-reply'],
     fields: { layout: field.layout },
+  },
+  /** Like `layout-announce`. A receiver that does not have the previous layout replies with a fault. */
+  'layout-delta': {
+    type: 0x39,
+    ...DEFAULTS,
+    channel: 'control',
+    replies: ['layout-reply'],
+    fields: { delta: layoutDelta },
   },
   /** Paxos phase 1 for epoch `layout.epoch + 1`. The acceptor first adopts the enclosed layout (protocol rule L1). */
   'layout-prepare': {

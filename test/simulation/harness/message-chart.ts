@@ -22,6 +22,7 @@ const HIDDEN_KINDS: ReadonlySet<string> = new Set([
   'notify-reply',
   'layout-fetch',
   'layout-announce',
+  'layout-delta',
   'layout-reply',
   // Reports that a node has finished streaming its new token ranges.
   'caught',

@@ -246,6 +246,16 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'layout-fetch': fc.record({ kind: literal('layout-fetch') }),
   'layout-reply': fc.record({ kind: literal('layout-reply'), layout: orNull(layout) }),
   'layout-announce': fc.record({ kind: literal('layout-announce'), layout }),
+  'layout-delta': fc.record({
+    kind: literal('layout-delta'),
+    delta: fc.tuple(layout, sha256, list(nodeId), list(position)).map(([next, hash, nodeIds, ends]) => ({
+      sha256: hash,
+      phase: next.phase,
+      voters: next.voters,
+      members: { changed: next.members, removed: nodeIds },
+      ranges: { changed: next.ranges, removed: ends },
+    })),
+  }),
   'layout-prepare': fc.record({ kind: literal('layout-prepare'), layout, ballot }),
   'layout-prepare-reply': fc.record({
     kind: literal('layout-prepare-reply'),
@@ -503,7 +513,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   }),
   report: fc.record({ kind: literal('report'), startsSync: fc.boolean() }),
   'report-reply': fc.record({ kind: literal('report-reply'), report }),
-  reports: fc.record({ kind: literal('reports') }),
+  reports: fc.record({ kind: literal('reports'), isScrape: fc.boolean() }),
   'reports-reply': fc.record({ kind: literal('reports-reply'), body: list(report) }),
   fault: fc.record({
     kind: literal('fault'),

@@ -1,0 +1,70 @@
+/**
+ * Describes a layout by its differences from the previous one. A layout grows with the cluster and every member needs
+ * it, so announcing it whole would cost the proposer O(members²) bytes. A join changes a fixed number of token ranges.
+ *
+ * A delta carries the hash of the encoded result, so applying it yields exactly the decided layout or nothing.
+ */
+import { hash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
+import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
+import { compareByNodeId } from '../layout/initial-layout.ts';
+
+/** A range in a delta names its replicas by ID instead of by index, which makes it about this many times larger. */
+const RANGE_SIZE_FACTOR = 3;
+
+/** Returns null if the delta would be no smaller than `next`, or cannot express it (a new replication factor). */
+export function computeLayoutDelta(base: Layout, next: Layout): LayoutDelta | null {
+  const members = diffItems(base.members, next.members, ({ nodeId }) => nodeId);
+  const ranges = diffItems(base.ranges, next.ranges, ({ end }) => end);
+  if (ranges.changed.length * RANGE_SIZE_FACTOR >= next.ranges.length) return null;
+  const delta = { sha256: hashLayout(next), phase: next.phase, voters: next.voters, members, ranges };
+  return applyLayoutDelta(base, delta) === null ? null : delta;
+}
+
+/** Returns the successor of `base`, or null if the delta was computed from another layout. */
+export function applyLayoutDelta(base: Layout, { sha256, phase, voters, members, ranges }: LayoutDelta): Layout | null {
+  const next: Layout = {
+    ...base,
+    epoch: base.epoch + 1,
+    phase,
+    voters,
+    members: patchItems(base.members, members, ({ nodeId }) => nodeId).sort(compareByNodeId),
+    ranges: patchItems(base.ranges, ranges, ({ end }) => end).sort((a, b) => a.end - b.end),
+  };
+  try {
+    return hashLayout(next) === sha256 ? next : null;
+  } catch (error) {
+    // The result refers to a node that is not a member.
+    if (error instanceof RangeError) return null;
+    throw error;
+  }
+}
+
+interface Patch<Item, Key> {
+  readonly changed: readonly Item[];
+  readonly removed: readonly Key[];
+}
+
+function diffItems<Item, Key>(
+  before: readonly Item[],
+  after: readonly Item[],
+  getKey: (item: Item) => Key,
+): Patch<Item, Key> {
+  const previous = new Map(before.map((item) => [getKey(item), item]));
+  const keys = new Set(after.map(getKey));
+  return {
+    changed: after.filter((item) => !isDeepStrictEqual(item, previous.get(getKey(item)))),
+    removed: [...previous.keys()].filter((key) => !keys.has(key)),
+  };
+}
+
+function patchItems<Item, Key>(before: readonly Item[], patch: Patch<Item, Key>, getKey: (item: Item) => Key): Item[] {
+  const items = new Map([...before, ...patch.changed].map((item) => [getKey(item), item]));
+  for (const key of patch.removed) items.delete(key);
+  return [...items.values()];
+}
+
+function hashLayout(layout: Layout): string {
+  return hash('sha256', encodeLayouts(layout), 'hex');
+}

@@ -1,0 +1,147 @@
+/** Full nodes with the production settings and gateway services, on a network that counts their messages. */
+import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
+import { createGatewayServices, type GatewayServices } from '../../../../src/app/program/gateway-services.ts';
+import { startBackgroundWork } from '../../../../src/app/program/serve.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
+import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
+import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
+import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
+import { parseClusterSecret } from '../../../../src/platform/runtime/cluster-secret.ts';
+import { createDhtInstance } from '../dht-program.ts';
+import { SimCluster } from '../sim-cluster.ts';
+import { SimLog } from '../sim-log.ts';
+import { SIM_METER } from '../sim-meter.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
+import type { StartInstance } from '../sim-node.ts';
+import { Simulation } from '../simulation.ts';
+import { TrafficCounter } from './traffic.ts';
+
+/** Covers one scan of the background jobs and one anti-entropy pass on every node. */
+export const IDLE_PERIOD_MS = 300_000;
+/** Shorter than in production, so that with its 25% of jitter it fits the idle period. */
+const ANTI_ENTROPY_INTERVAL_MS = IDLE_PERIOD_MS / 1.25;
+const QUIESCE_TIMEOUT_MS = 60_000;
+const QUIESCE_POLL_MS = 5;
+
+const SETTINGS = { ...DEFAULT_SETTINGS, rootAccessKey: 'root', rootSecretKey: 'root-secret-key' };
+const CLUSTER_SECRET = parseClusterSecret('5f0c7a1e9b3d48c6a2e4f8071d6b93ca');
+const SILENT_LOG = new SimLog(() => undefined, {});
+
+export interface ScaleNode {
+  readonly node: DhtNode;
+  readonly services: GatewayServices;
+}
+
+/** Bootstraps a cluster and runs `steps` on it. @throws Error if the simulation fails. */
+export async function runAtScale<T>(nodeCount: number, steps: (cluster: ScaleCluster) => Promise<T>): Promise<T> {
+  const sim = new Simulation({ seed: 1, linesMax: 0, durationMsMax: 3_600_000, eventsMax: Infinity });
+  const cluster = new ScaleCluster(sim);
+  const results: T[] = [];
+  const { violations } = await sim.run(async () => {
+    await cluster.bootstrap(nodeCount);
+    results.push(await steps(cluster));
+  });
+  if (violations.length > 0) throw new Error(violations.join('\n'));
+  return results[0] as T;
+}
+
+export class ScaleCluster {
+  readonly sim: Simulation;
+  /** The initial nodes. */
+  readonly nodes: ScaleNode[] = [];
+  readonly #cluster: SimCluster;
+  #counter: TrafficCounter | null = null;
+
+  constructor(sim: Simulation) {
+    const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
+    network.watchFrames((from, to, frame) => this.#counter?.record(from, to, frame));
+    const latencies = { syncLatency: { minMs: 1, maxMs: 1 }, otherLatency: { minMs: 0, maxMs: 0 } };
+    const disk = { capacityBytes: 2 ** 34, ...latencies };
+    this.sim = sim;
+    this.#cluster = new SimCluster({ sim, network, startInstance: createStartInstance() }, { disk });
+    this.#cluster.stopChecks();
+  }
+
+  /** Only the bootstrap node lists all initial nodes, which saves the others from querying each other. */
+  async bootstrap(nodeCount: number): Promise<void> {
+    const names = Array.from({ length: nodeCount }, (_, i) => `node:${i + 1}`);
+    for (const [i, name] of names.entries()) {
+      const seeds = i === 0 ? names : ['node:1', name];
+      this.#cluster.add({ host: 'node', port: i + 1, seeds, bootstrapExpect: seeds.length });
+    }
+    await this.#waitForQuiescence();
+    for (const { service } of this.#cluster.programs()) this.nodes.push(this.#createServices(service as DhtNode));
+  }
+
+  /** Resolves when the new node is serving and every member has the stable layout that includes it. */
+  async join(): Promise<void> {
+    this.#cluster.add({ host: 'node', port: this.#cluster.nodes().length + 1, seeds: ['node:1'], bootstrapExpect: 1 });
+    await this.#waitForQuiescence();
+  }
+
+  getNode(index: number): ScaleNode {
+    return assertDefined(this.nodes[index % this.nodes.length], 'a node');
+  }
+
+  /** Starts the jobs and polls that the server runs on top of each node. */
+  startBackgroundWork(): void {
+    const provisioning = { initialUsers: [], hasSecret: true, whenUpgraded: Promise.resolve(), dropSecondSecret() {} };
+    const ports = { clock: this.sim.clock, log: SILENT_LOG };
+    for (const { node, services } of this.nodes)
+      startBackgroundWork(SETTINGS, node, { ...provisioning, services }, ports);
+  }
+
+  /** Counts the traffic until `run` resolves. */
+  async count(run: () => Promise<unknown>, isCounted: (kind: string) => boolean = () => true): Promise<TrafficCounter> {
+    const counter = new TrafficCounter(isCounted);
+    this.#counter = counter;
+    await run();
+    this.#counter = null;
+    return counter;
+  }
+
+  #createServices(node: DhtNode): ScaleNode {
+    const services = createGatewayServices(SETTINGS, {
+      node: () => node,
+      isInMaintenance: () => false,
+      clusterSecret: () => CLUSTER_SECRET,
+      tokens: () => [],
+      clock: this.sim.clock,
+      random: this.sim.random.fork(`services ${this.nodes.length}`),
+      log: SILENT_LOG,
+      meter: SIM_METER,
+      audit: null,
+    });
+    return { node, services };
+  }
+
+  async #waitForQuiescence(): Promise<void> {
+    if (!(await this.sim.waitUntil(() => this.#cluster.isQuiescent(), QUIESCE_TIMEOUT_MS, QUIESCE_POLL_MS)))
+      throw new Error(`The cluster is not quiescent: ${this.#cluster.describeInstability() ?? ''}`);
+  }
+}
+
+function createStartInstance(): StartInstance {
+  const { keyBits, replicas, tokens, candidates, outAfter } = SETTINGS;
+  const { store, antiEntropy } = NODE_TUNING;
+  const startInstance = createDhtInstance({
+    ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
+    tuning: {
+      ...NODE_TUNING,
+      antiEntropy: { ...antiEntropy, intervalMs: ANTI_ENTROPY_INTERVAL_MS },
+      // The simulated disks are in memory.
+      store: {
+        ...store,
+        segmentBytes: 2 ** 20,
+        space: { ...store.space, ballastBytes: 4096, ballastChunkBytes: 1024 },
+      },
+    },
+    outAfterMs: outAfter * 1000,
+    getVersions: () => PROTOCOL_VERSIONS,
+    rules: ALL_RULES,
+  });
+  // SimNode appends the names of all other nodes to the seeds.
+  return (adapters, config) =>
+    startInstance(adapters, { ...config, seeds: config.seeds.slice(0, config.bootstrapExpect) });
+}
