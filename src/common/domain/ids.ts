@@ -38,8 +38,8 @@ export function isValidId(text: string): boolean {
 }
 
 /**
- * Returns the ID for a body that gets its own file. It starts with the current minute, modulo 65,536, so that concurrent
- * uploads share a directory and its fsync. A wrong clock affects only speed.
+ * Returns the ID for a body that gets its own file. It starts with the current minute, modulo 65,536, so that
+ * concurrent uploads share a directory and its fsync. A wrong clock affects only speed.
  *
  * @param wallMs - Unix milliseconds.
  * @param randomHex - 32 random hex digits.

@@ -55,7 +55,7 @@ describe('a crash during concurrent uploads', () => {
   /** The last one is large enough to move to `staging/`. */
   const SIZES = [100, 250, 250, 6500];
 
-  /** Crashes at one disk operation, or after the last. Returns the violations, or null if there is no such operation. */
+  /** Crashes at one disk operation, or after the last. Returns the violations, or null past the end. */
   async function crashAt(step: number, breakDisk: (disk: Disk) => void): Promise<string[] | null> {
     let remaining = Infinity;
     const disk = createTestDisk(`step ${step}`, () => {
