@@ -300,7 +300,7 @@ export const settingsSchema = z.object({
     help:
       'Maximum worker threads that hash uploads of 4 MiB or more. They start on demand and exit when idle. With 0, ' +
       'the main thread hashes everything, which suits a machine that has no more cores than nodes.',
-    defaultText: 'one less than the number of cores, at most 2',
+    defaultText: 'two less than the number of cores, at most 2',
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:

@@ -31,7 +31,7 @@ const IDLE_TIMEOUT_MS = 5_000;
 const WORKER_URL = new URL(`./digest-worker${extname(import.meta.url)}`, import.meta.url);
 
 export interface DigestWorkerPoolOptions {
-  /** 0 disables the workers. Null leaves one core to the main thread. */
+  /** 0 disables the workers. Null derives the number from the cores. */
   readonly threadsMax: number | null;
   readonly idleTimeoutMs?: number;
   /** Tests substitute a faulty worker. */
@@ -48,7 +48,7 @@ export class DigestWorkerPool implements DigestWorkers {
   constructor(log: Log, options: DigestWorkerPoolOptions) {
     this.#log = log;
     this.#options = options;
-    this.#threadsMax = options.threadsMax ?? Math.min(availableParallelism() - 1, MAX_DEFAULT_THREADS);
+    this.#threadsMax = options.threadsMax ?? getDefaultThreadCount();
   }
 
   open(algorithms: readonly DigestAlgorithm[], size: number): DigestStream | null {
@@ -191,6 +191,11 @@ class WorkerDigestStream implements DigestStream {
     this.#batch = null;
     this.#filledBytes = 0;
   }
+}
+
+/** The main thread and file I/O already keep two cores busy. There, a worker only adds about 15 MiB of memory. */
+function getDefaultThreadCount(): number {
+  return Math.max(0, Math.min(availableParallelism() - 2, MAX_DEFAULT_THREADS));
 }
 
 function createHashingError(): DhtError {
