@@ -1,13 +1,8 @@
 /** Reports how peer traffic grows with the cluster. It runs in the simulator, so the results are reproducible. */
-import {
-  measureIdle,
-  measureJoin,
-  measureScrapes,
-  SCRAPE_INTERVAL_MS,
-} from '../simulation/harness/scale/cluster-costs.ts';
-import { measureRequests } from '../simulation/harness/scale/request-costs.ts';
-import { IDLE_PERIOD_MS, runAtScale } from '../simulation/harness/scale/scale-cluster.ts';
-import { divideTraffic, type Traffic, type TrafficCounter } from '../simulation/harness/scale/traffic.ts';
+import { measureIdle, measureJoin, measureScrapes, SCRAPE_INTERVAL_MS } from '../simulation/scale/cluster-costs.ts';
+import { measureRequests } from '../simulation/scale/request-costs.ts';
+import { IDLE_PERIOD_MS, runAtScale } from '../simulation/scale/scale-cluster.ts';
+import { divideTraffic, type Traffic, type TrafficCounter } from '../simulation/scale/traffic.ts';
 
 /** The cells of one cluster size, by table title and row label. */
 type Column = Record<string, ReadonlyMap<string, string>>;

@@ -1,8 +1,8 @@
 /** Checks that the load on a node does not grow with the cluster. `npm run bench -- scale` reports larger sizes. */
 import { expect, jest, test } from '@jest/globals';
 import { MemberTable } from '../../../src/cluster/membership/member-table.ts';
-import { measureScrapes } from '../harness/scale/cluster-costs.ts';
-import { runAtScale } from '../harness/scale/scale-cluster.ts';
+import { measureScrapes } from '../scale/cluster-costs.ts';
+import { runAtScale } from '../scale/scale-cluster.ts';
 
 test('a join sends deltas to the members, and one whole layout to the node that has none', async () => {
   const nodeCount = 16;

@@ -1,6 +1,6 @@
 /** Counts the frames that the simulated network delivers. Requests, replies and handshakes are one message each. */
-import { HELLO_TYPE } from '../../../../src/rpc/protocol/hello.ts';
-import { MESSAGES } from '../../../../src/rpc/protocol/message.ts';
+import { HELLO_TYPE } from '../../../src/rpc/protocol/hello.ts';
+import { MESSAGES } from '../../../src/rpc/protocol/message.ts';
 
 export interface Traffic {
   readonly messages: number;

@@ -1,20 +1,20 @@
 /** Full nodes with the production settings and gateway services, on a network that counts their messages. */
-import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
-import { createGatewayServices, type GatewayServices } from '../../../../src/app/program/gateway-services.ts';
-import { startBackgroundWork } from '../../../../src/app/program/serve.ts';
-import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
-import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
-import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
-import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
-import { parseClusterSecret } from '../../../../src/platform/runtime/cluster-secret.ts';
-import { createDhtInstance } from '../dht-program.ts';
-import { SimCluster } from '../sim-cluster.ts';
-import { SimLog } from '../sim-log.ts';
-import { SIM_METER } from '../sim-meter.ts';
-import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
-import type { StartInstance } from '../sim-node.ts';
-import { Simulation } from '../simulation.ts';
+import { DEFAULT_SETTINGS } from '../../../src/app/config/settings.ts';
+import { createGatewayServices, type GatewayServices } from '../../../src/app/program/gateway-services.ts';
+import { startBackgroundWork } from '../../../src/app/program/serve.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
+import { createDhtInstance } from '../harness/dht-program.ts';
+import { SimCluster } from '../harness/sim-cluster.ts';
+import { SimLog } from '../harness/sim-log.ts';
+import { SIM_METER } from '../harness/sim-meter.ts';
+import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
+import type { StartInstance } from '../harness/sim-node.ts';
+import { Simulation } from '../harness/simulation.ts';
 import { TrafficCounter } from './traffic.ts';
 
 /** Covers one scan of the background jobs and one anti-entropy pass on every node. */
