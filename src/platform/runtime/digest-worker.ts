@@ -12,11 +12,14 @@ export interface DigestTask {
 export function digestStream({ algorithms, port }: DigestTask): Promise<Digests> {
   const digests = new DigestSet(algorithms);
   return new Promise((resolve, reject) => {
-    port.on('message', (batch: Uint8Array<ArrayBuffer> | null) => {
+    const hashBatch = (batch: Uint8Array<ArrayBuffer> | null): void => {
       if (batch === null) return resolve(digests.finish());
       digests.update(batch);
       port.postMessage(batch, [batch.buffer]);
-    });
+    };
+    // Node delivers up to 1,000 messages from one port before it serves the next, including those that arrive
+    // meanwhile. Hashing in the listener would let one fast upload starve the others on this thread.
+    port.on('message', (batch: Uint8Array<ArrayBuffer> | null) => setImmediate(hashBatch, batch));
     port.on('messageerror', reject);
   });
 }
