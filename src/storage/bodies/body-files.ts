@@ -66,7 +66,7 @@ export interface BodyWriteRequest {
   readonly onCommit: (size: number, sha256: string) => Promise<void>;
   /** Returns whether the state currently references the body. */
   readonly isReferenced: () => boolean;
-  /** Returns whether a restart could find a log record for the body, even though its file is gone. */
+  /** Returns whether a restart or a link in flight could count any file at the body's final path as stored. */
   readonly mayBeLogged: () => boolean;
 }
 

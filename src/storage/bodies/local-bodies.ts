@@ -120,8 +120,13 @@ export class LocalBodies {
         return this.#deps.logBodyFile(key, bodyId, size, sha256);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,
-      mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId),
+      mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId) || this.#mayBeLinkSource(bodyId),
     });
+  }
+
+  /** A link in flight takes whatever file is at its source's path, even if the source has been deleted meanwhile. */
+  #mayBeLinkSource(bodyId: BodyId): boolean {
+    return this.#linksInFlight.keys().some((linkId) => linkId !== bodyId && linkId.startsWith(getLinkPrefix(bodyId)));
   }
 
   /**

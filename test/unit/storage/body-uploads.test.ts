@@ -1,7 +1,7 @@
 /** Uploads are written at their final path. A partial file there must never count as stored. */
 import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { createFileBodyId } from '../../../src/common/domain/ids.ts';
+import { createFileBodyId, deriveLinkId } from '../../../src/common/domain/ids.ts';
 import { RESERVE_BYTES } from '../../../src/common/domain/space-level.ts';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import { BodyDirectories } from '../../../src/storage/bodies/body-directories.ts';
@@ -51,9 +51,16 @@ async function read(store: LocalStore, n: number): Promise<Buffer | undefined> {
   return (await store.readBody(key, bodyId(n), 0, 1e6))?.bytes;
 }
 
+/** Aborts one attempt and interrupts another before the upload succeeds. */
+async function uploadWithRetries(store: LocalStore, n: number, size: number): Promise<void> {
+  for (const mode of ['drop', 'keep'] as const) await (await startUpload(store, n, CHUNK_BYTES)).abort(mode);
+  await upload(store, n, size);
+}
+
 describe('a crash during concurrent uploads', () => {
   /** The last one is large enough to move to `staging/`. */
   const SIZES = [100, 250, 250, 6500];
+  const RETRIED = 2;
 
   /** Crashes at one disk operation, or after the last. Returns the violations, or null past the end. */
   async function crashAt(step: number, breakDisk: (disk: Disk) => void): Promise<string[] | null> {
@@ -66,7 +73,8 @@ describe('a crash during concurrent uploads', () => {
     const store = await openStoreOrThrow(mounted, OPTIONS);
     remaining = step;
     const acknowledged = new Set<number>();
-    for (const [n, size] of SIZES.entries()) void upload(store, n, size).then(() => acknowledged.add(n));
+    for (const [n, size] of SIZES.entries())
+      void (n === RETRIED ? uploadWithRetries : upload)(store, n, size).then(() => acknowledged.add(n));
     while (remaining > 0 && acknowledged.size < SIZES.length) await tick();
     if (remaining > 1) return null;
     remaining = Infinity;
@@ -179,6 +187,31 @@ describe('an upload', () => {
       expect((await openStoreOrThrow(disk.boot(), OPTIONS, deps)).hasBody(key, bodyId(1))).toBe(false);
     },
   );
+
+  test('is not the source of a link that started before its body was deleted', async () => {
+    const disk = createTestDisk('1').boot();
+    const store = await openStoreOrThrow(disk, OPTIONS);
+    await upload(store, 1);
+    await accept(store, 1);
+    const link = disk.link.bind(disk);
+    disk.link = async (from, to) => {
+      await store.accept(key, 'name', ballot(2), tombstone(ballot(2)));
+      await tick();
+      await startUpload(store, 1, 100);
+      await link(from, to);
+    };
+    const linkId = deriveLinkId(bodyId(1), 'f'.repeat(32));
+    expect(await store.linkBody(buildKeyAt(2), key, bodyId(1), linkId)).toBe('missing');
+  });
+
+  test.each(['sync', 'sync-directory'] as const)('fails and stops the store if its %s fails', async (operation) => {
+    const disk = createTestDisk('1');
+    const failures: unknown[] = [];
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onFailure: (error) => failures.push(error) });
+    disk.failNext(operation, 'EIO', 0, '/bodies/');
+    await expect(upload(store, 1)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FAILED' });
+    expect([failures.length, store.hasBody(key, bodyId(1))]).toEqual([1, false]);
+  });
 
   test('is rejected once another process has filled the volume', async () => {
     const [disk, clock] = [createTestDisk('1'), createTestClock()];
