@@ -9,11 +9,16 @@ import { getDiskErrorCode } from './disk-errors.ts';
 /** Resolves when a directory change is durable. Disk errors propagate. */
 export type DirectorySync = () => Promise<void>;
 
+/** The levels of `bodies/ab/cd`, any of which a creation may add. */
+const CREATED_LEVELS = 3;
+
 export class BodyDirectories {
   readonly #disk: Disk;
   /** The fsync of each directory that has not started yet. */
   readonly #nextSyncs = new Map<string, DirectorySync>();
   readonly #creationsInFlight = new Map<string, Promise<void>>();
+  /** Directories that may be visible but not durable in their parents, each with a token for its latest failure. */
+  readonly #failedCreations = new Map<string, symbol>();
 
   constructor(disk: Disk) {
     this.#disk = disk;
@@ -48,12 +53,30 @@ export class BodyDirectories {
     this.#nextSyncs.delete(directory);
     // A directory that another writer is creating, or its parent, is visible before it is durable.
     await Promise.all([this.#disk.syncDirectory(directory), ...this.#creationsInFlight.values()]);
+    for (const [failed, token] of [...this.#failedCreations]) {
+      await this.#syncParents(failed);
+      if (this.#failedCreations.get(failed) === token) this.#failedCreations.delete(failed);
+    }
+  }
+
+  async #syncParents(directory: string): Promise<void> {
+    for (let level = 1; level <= CREATED_LEVELS; level++) {
+      await this.#disk.syncDirectory(directory.split('/').slice(0, -level).join('/')).catch((error: unknown) => {
+        if (getDiskErrorCode(error) !== 'ENOENT') throw error;
+      });
+    }
   }
 
   #create(directory: string): Promise<void> {
     let creation = this.#creationsInFlight.get(directory);
     if (creation === undefined) {
-      creation = this.#disk.makeDirectory(directory).finally(() => this.#creationsInFlight.delete(directory));
+      creation = this.#disk
+        .makeDirectory(directory)
+        .catch((error: unknown) => {
+          this.#failedCreations.set(directory, Symbol());
+          throw error;
+        })
+        .finally(() => this.#creationsInFlight.delete(directory));
       this.#creationsInFlight.set(directory, creation);
     }
     return creation;

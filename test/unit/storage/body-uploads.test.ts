@@ -256,6 +256,22 @@ describe('a directory fsync', () => {
     resolve();
     await sync;
   });
+
+  test('covers the parents of a directory whose creation failed after it became visible', async () => {
+    const disk = createTestDisk('1').boot();
+    const makeDirectory = disk.makeDirectory.bind(disk);
+    disk.makeDirectory = (path) => makeDirectory(path).then(() => Promise.reject(new Error('no fsync')));
+    const synced: string[] = [];
+    disk.syncDirectory = (path) => Promise.resolve(void synced.push(path));
+    const directories = new BodyDirectories(disk);
+    const directory = '/data/bodies/ab/cd';
+    const create = (): Promise<unknown> => directories.createIn(directory, () => disk.open(`${directory}/1`, 'create'));
+    await expect(create()).rejects.toThrow('no fsync');
+    await create();
+    await directories.getNextSync(directory)();
+    await directories.getNextSync(directory)();
+    expect(synced).toEqual([directory, '/data/bodies/ab', '/data/bodies', '/data', directory]);
+  });
 });
 
 test('the bodies of one minute share a directory', () => {
