@@ -385,6 +385,8 @@ export class BodyFiles {
   }
 
   async #removeFiles(bodyId: BodyId): Promise<void> {
+    // A cached handle would keep the file's space allocated.
+    await this.#handles.markUnlinked(bodyId);
     for (const getPath of [getStagedPath, getChecksumsPath, getBodyPath])
       await removeIfExists(this.#deps.disk, getPath(this.#options.directory, bodyId));
   }

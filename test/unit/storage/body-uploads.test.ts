@@ -204,6 +204,25 @@ describe('an upload', () => {
     expect(await store.linkBody(buildKeyAt(2), key, bodyId(1), linkId)).toBe('missing');
   });
 
+  test('of a body that is deleted meanwhile leaves no open file that pins its space', async () => {
+    const [disk, clock] = [createTestDisk('1').boot(), createTestClock()];
+    const store = await openStoreOrThrow(disk, OPTIONS, { clock });
+    await upload(store, 1);
+    await accept(store, 1);
+    const duplicate = await startUpload(store, 1, 100);
+    const open = disk.open.bind(disk);
+    let isClosed = false;
+    disk.open = async (path, mode) =>
+      Object.assign(await open(path, mode), { close: () => Promise.resolve(void (isClosed ||= path === getPath(1))) });
+    await read(store, 1);
+    await store.accept(key, 'name', ballot(2), tombstone(ballot(2)));
+    await duplicate.abort('drop');
+    await tick();
+    clock.advance(bodies.stagingTtlMs);
+    await tick();
+    expect([await disk.list(getBodyDirectory(DIRECTORY, bodyId(1))), isClosed]).toEqual([[], true]);
+  });
+
   test.each(['sync', 'sync-directory'] as const)('fails and stops the store if its %s fails', async (operation) => {
     const disk = createTestDisk('1');
     const failures: unknown[] = [];
