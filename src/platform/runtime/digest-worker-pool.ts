@@ -148,7 +148,9 @@ class WorkerDigestStream implements DigestStream {
       if (this.#isClosed) throw createHashingError();
       this.#batch ??= this.#takeBatch();
       if (this.#batch === null) {
-        await new Promise<void>((resolve) => (this.#wake = resolve));
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve;
+        });
         continue;
       }
       const slice = bytes.subarray(offset, offset + BATCH_BYTES - this.#filledBytes);
