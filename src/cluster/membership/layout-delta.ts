@@ -7,6 +7,8 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
+import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
+import { readLayout } from '../../common/encoding/layout-encoding.ts';
 import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
 import { compareByNodeId } from '../layout/initial-layout.ts';
 
@@ -18,11 +20,12 @@ export function computeLayoutDelta(base: Layout, next: Layout): LayoutDelta | nu
   const members = diffItems(base.members, next.members, ({ nodeId }) => nodeId);
   const ranges = diffItems(base.ranges, next.ranges, ({ end }) => end);
   if (ranges.changed.length * RANGE_SIZE_FACTOR >= next.ranges.length) return null;
-  const delta = { sha256: hashLayout(next), phase: next.phase, voters: next.voters, members, ranges };
+  const sha256 = hash('sha256', encodeLayouts(next), 'hex');
+  const delta = { sha256, phase: next.phase, voters: next.voters, members, ranges };
   return applyLayoutDelta(base, delta) === null ? null : delta;
 }
 
-/** Returns the successor of `base`, or null if the delta was computed from another layout. */
+/** Returns the successor of `base`, or null if the delta is invalid or was computed from another layout. */
 export function applyLayoutDelta(base: Layout, { sha256, phase, voters, members, ranges }: LayoutDelta): Layout | null {
   const next: Layout = {
     ...base,
@@ -33,10 +36,12 @@ export function applyLayoutDelta(base: Layout, { sha256, phase, voters, members,
     ranges: patchItems(base.ranges, ranges, ({ end }) => end).sort((a, b) => a.end - b.end),
   };
   try {
-    return hashLayout(next) === sha256 ? next : null;
+    const encoded = encodeLayouts(next);
+    // Decoding validates the result. A node that persisted an undecodable layout could not restart.
+    return hash('sha256', encoded, 'hex') === sha256 ? readLayout(new BinaryReader(encoded)) : null;
   } catch (error) {
-    // The result refers to a node that is not a member.
-    if (error instanceof RangeError) return null;
+    // Encoding throws RangeError if the result refers to a node that is not a member.
+    if (error instanceof RangeError || error instanceof DecodeError) return null;
     throw error;
   }
 }
@@ -63,8 +68,4 @@ function patchItems<Item, Key>(before: readonly Item[], patch: Patch<Item, Key>,
   const items = new Map([...before, ...patch.changed].map((item) => [getKey(item), item]));
   for (const key of patch.removed) items.delete(key);
   return [...items.values()];
-}
-
-function hashLayout(layout: Layout): string {
-  return hash('sha256', encodeLayouts(layout), 'hex');
 }

@@ -119,7 +119,7 @@ export function bodyList<T>(
 }
 
 /** Encodes layouts consecutively as a frame body. */
-export function encodeLayouts(...layouts: readonly Layout[]): Uint8Array {
+export function encodeLayouts(...layouts: readonly Layout[]): Buffer {
   const writer = new BinaryWriter(4096);
   for (const value of layouts) writeLayout(writer, value);
   return writer.finish();

@@ -1,9 +1,12 @@
+import { hash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
 import { applyLayoutDelta, computeLayoutDelta } from '../../../../src/cluster/membership/layout-delta.ts';
 import { planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import type { Layout, LayoutDelta } from '../../../../src/common/domain/layout.ts';
+import type { Layout, LayoutDelta, LayoutMember } from '../../../../src/common/domain/layout.ts';
+import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { encodeLayouts } from '../../../../src/rpc/protocol/message-fields.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../ring/ring-fixture.ts';
 
 const NEW_NODE = buildJoiningNode('new:1');
@@ -54,6 +57,17 @@ test.each([
   ['another history', { ...base, recoveries: [{ epoch: 1, fromEpoch: 0, atMs: 0, by: 'node:1', lost: [] }] }],
 ])('a delta does not apply to %s', (_, other) => {
   expect(applyLayoutDelta(other, computeDelta(base, joining))).toBeNull();
+});
+
+test.each<[string, Partial<LayoutMember>]>([
+  ['no token', { tokens: [] }],
+  ['no weight', { weight: 0 }],
+  ['a token outside the ring', { tokens: [(2 ** base.keyBits) as Position] }],
+])('a delta with a matching hash does not apply if a member has %s', (_, change) => {
+  const members = joining.members.map((member) => ({ ...member, ...change }));
+  const sha256 = hash('sha256', encodeLayouts({ ...joining, members }), 'hex');
+  const delta = { ...computeDelta(base, joining), sha256, members: { changed: members, removed: [] } };
+  expect(applyLayoutDelta(base, delta)).toBeNull();
 });
 
 test('there is no delta for a new replication factor, or if most ranges change', () => {
