@@ -76,7 +76,7 @@ export class ReportCollector {
     if ((views.current()?.layout.members.length ?? 0) < MIN_MEMBERS_FOR_SCRAPE_CACHE) return await this.refresh();
     const reports = await this.#askCollectors(true);
     // A concurrent status request must see the reports that it fetched itself.
-    if (this.#merged === null || this.#getAgeMs(this.#merged) >= COLLECTOR_TIMEOUT_MS)
+    if (this.#merged === null || this.#getAgeMs(this.#merged) >= MIN_CACHE_MS)
       this.#merged = { at: clock.monotonicNow(), reports };
   }
 

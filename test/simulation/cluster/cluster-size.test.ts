@@ -26,7 +26,6 @@ test('scrapes share polls, but status requests and outages get new ones', async 
     expect(await countPolls()).toBeGreaterThan(0);
     expect(await countPolls('scrape')).toBe(0);
     await cluster.getNode(1).node.stop();
-    await clock.sleep(1_600);
     expect(await countPolls('scrape')).toBeGreaterThan(0);
     expect(node.ring().causes.map(({ code }) => code)).toContain('node-down');
   });
