@@ -33,8 +33,9 @@ export type VisitReferencedBodies = (visit: (bodyId: BodyId, key: ObjectKey | nu
 const SCAN_CONCURRENCY = 16;
 
 /**
- * Compares the files on disk with the bodies that the log expects. Creates `staging/` if missing. Only discrepancies
- * and hard links are kept on the heap, so that a node that could store its files can also restart with them.
+ * Compares the files on disk with the bodies that the log expects. Creates `staging/` if missing and makes the
+ * directories below `bodies/` durable. Only discrepancies and hard links are kept on the heap, so that a node that
+ * could store its files can also restart with them.
  */
 export async function scanBodyFiles(
   disk: Disk,
@@ -60,6 +61,11 @@ export async function scanBodyFiles(
 
 async function findBodyFiles(disk: Disk, directory: string): Promise<BodyIdSet> {
   const firstLevelDirectories = (await listAll(disk, [getBodiesDirectory(directory)])).filter(isFanOutDirectory);
+  // A process that was killed while creating a directory leaves it visible but not durable, and uploads would use it.
+  if (firstLevelDirectories.length > 0)
+    await mapConcurrently([getBodiesDirectory(directory), ...firstLevelDirectories], (path) =>
+      disk.syncDirectory(path),
+    );
   const secondLevelDirectories = (await listAll(disk, firstLevelDirectories)).filter(isFanOutDirectory);
   const files = new BodyIdSet();
   await mapConcurrently(secondLevelDirectories, async (parent) => {

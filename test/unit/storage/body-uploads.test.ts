@@ -276,6 +276,17 @@ describe('a directory fsync', () => {
     await sync;
   });
 
+  test('covers the parents of a directory that a killed process created', async () => {
+    const disk = createTestDisk('1').boot();
+    await disk.makeDirectory(getBodyDirectory(DIRECTORY, bodyId(1)));
+    const synced: string[] = [];
+    const sync = disk.syncDirectory.bind(disk);
+    disk.syncDirectory = (path) => sync(path).then(() => void synced.push(path));
+    await upload(await openStoreOrThrow(disk, OPTIONS), 1);
+    const parents = ['', '/bodies', '/bodies/00'].map((path) => DIRECTORY + path);
+    expect(synced).toEqual(expect.arrayContaining(parents));
+  });
+
   test('covers the parents of a directory whose creation failed after it became visible', async () => {
     const disk = createTestDisk('1').boot();
     const makeDirectory = disk.makeDirectory.bind(disk);
