@@ -20,6 +20,7 @@ import type { PeerReply } from '../../../../src/rpc/protocol/message.ts';
 import { findMember, getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { computeNeighbors } from '../../../../src/cluster/ring/neighbors.ts';
 import type { TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
+import { encodeLayouts } from '../../../../src/rpc/protocol/message-fields.ts';
 import { EventQueue } from '../event-queue.ts';
 import { SimRandom, between, chance } from '../sim-random.ts';
 import { MembershipNode, type WriteEffect } from './membership-node.ts';
@@ -179,7 +180,8 @@ export class MembershipCluster {
   #checkLayout(layout: Layout): void {
     this.clusters.add(layout.clusterId);
     const key = `${layout.clusterId}/${layout.epoch}`;
-    const text = JSON.stringify(layout, (_key, value: unknown) => (value instanceof Map ? [...value] : value));
+    // Compares the encodings, because a layout built from a delta has its properties in another order.
+    const text = encodeLayouts(layout).toString('hex');
     const existing = this.#layouts.get(key);
     assert(existing === undefined || existing === text, `I1: two layouts of epoch ${key}`);
     this.#layouts.set(key, text);
