@@ -7,9 +7,7 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
-import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
-import { readLayout } from '../../common/encoding/layout-encoding.ts';
-import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
+import { encodeLayouts, tryDecodeLayout } from '../../rpc/protocol/message-fields.ts';
 import { compareByNodeId } from '../layout/initial-layout.ts';
 
 /** A range in a delta names its replicas by ID instead of by index, which makes it about this many times larger. */
@@ -38,10 +36,10 @@ export function applyLayoutDelta(base: Layout, { sha256, phase, voters, members,
   try {
     const encoded = encodeLayouts(next);
     // Decoding validates the result. A node that persisted an undecodable layout could not restart.
-    return hash('sha256', encoded, 'hex') === sha256 ? readLayout(new BinaryReader(encoded)) : null;
+    return hash('sha256', encoded, 'hex') === sha256 ? tryDecodeLayout(encoded) : null;
   } catch (error) {
     // Encoding throws RangeError if the result refers to a node that is not a member.
-    if (error instanceof RangeError || error instanceof DecodeError) return null;
+    if (error instanceof RangeError) return null;
     throw error;
   }
 }

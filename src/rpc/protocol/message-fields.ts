@@ -125,6 +125,16 @@ export function encodeLayouts(...layouts: readonly Layout[]): Buffer {
   return writer.finish();
 }
 
+/** Returns null if the bytes are not a valid layout. */
+export function tryDecodeLayout(bytes: Buffer): Layout | null {
+  try {
+    return readLayout(new BinaryReader(bytes));
+  } catch (error) {
+    if (error instanceof DecodeError) return null;
+    throw error;
+  }
+}
+
 export const layout: BodyCodec<Layout> = {
   isBody: true,
   write: (_, value) => encodeLayouts(value),
