@@ -12,7 +12,14 @@ export function buildNodeDashboard(): Dashboard {
     uid: 'dht-node',
     title: 'dht / Node',
     description: 'Storage, process and pod metrics for each node. Select instances above to compare them.',
-    rows: [buildStorageRow(), buildMaintenanceRow(), buildJobsRow(), buildRuntimeRow(), buildKubernetesRow()],
+    rows: [
+      buildStorageRow(),
+      buildDrivesRow(),
+      buildMaintenanceRow(),
+      buildJobsRow(),
+      buildRuntimeRow(),
+      buildKubernetesRow(),
+    ],
   });
 }
 
@@ -153,6 +160,33 @@ function buildStorageRow(): Row {
           'than detected, a source replica may be down.',
         queries: [
           query(`sum by (instance) (${increaseOverRange('dht_storage_healed_objects_total')})`, '{{instance}}'),
+        ],
+      }),
+    ],
+  };
+}
+
+function buildDrivesRow(): Row {
+  return {
+    title: 'Drives',
+    panels: [
+      timeSeries({
+        title: 'Drives up',
+        unit: 'bool_yes_no',
+        softMax: 1,
+        description:
+          'Whether the node of each drive is ready, on hosts with several data directories. If not, run dht ' +
+          'status on the host for the reason.',
+        queries: [query(`min by (instance, drive) (${selector('dht_drive_up')})`, '{{instance}} {{drive}}')],
+      }),
+      timeSeries({
+        title: 'Drive restarts',
+        unit: 'short',
+        description:
+          'Restarts of the node of each drive, on hosts with several data directories. Repeated restarts suggest ' +
+          'a failing drive; check the kernel log.',
+        queries: [
+          query(`sum by (instance, drive) (${increase('dht_drive_restarts_total')})`, '{{instance}} {{drive}}'),
         ],
       }),
     ],

@@ -44,7 +44,7 @@ function buildHealthRow(): Row {
           'up, check for a missing pod or a blocked admin port.',
         queries: [
           query(nodesUp(), 'up'),
-          query(`max by (job) (sum by (job, instance) (${selector('dht_ring_members')}))`, 'members'),
+          query(`max by (job) (sum by (job, instance, drive) (${selector('dht_ring_members')}))`, 'members'),
         ],
       }),
       stat({
@@ -60,7 +60,7 @@ function buildHealthRow(): Row {
           'fail. Restart the nodes. If a disk is lost, start an empty node under the same name.',
         queries: [
           query(
-            `max by (job) (sum by (job, instance) (${selector('dht_ring_members')})) - on (job) ${nodesUp()}`,
+            `max by (job) (sum by (job, instance, drive) (${selector('dht_ring_members')})) - on (job) ${nodesUp()}`,
             '{{job}}',
           ),
         ],

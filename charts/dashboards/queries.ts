@@ -32,9 +32,11 @@ export const canarySelector = (series: string, matchers = ''): string =>
 
 /**
  * Builds a query that counts the running nodes. It selects by job, because a down node has no series other than `up`.
+ * A host with several drives is one target, so its drives are counted instead.
  */
 export const nodesUp = (): string =>
-  `(sum by (job) (${selector('up')}) and on (job) group by (job) (${selector('dht_ring_epoch')}))`;
+  `(sum by (job) (${selector('dht_drive_up')} or on (job, instance) ${selector('up')}) ` +
+  `and on (job) group by (job) (${selector('dht_ring_epoch')}))`;
 
 /** Per-second rate over `$__rate_interval`. */
 export const rate = (series: string, matchers = ''): string => `rate(${selector(series, matchers)}[$__rate_interval])`;

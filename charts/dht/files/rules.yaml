@@ -314,6 +314,16 @@ groups:
           summary: "A node is read-only."
           description: "{{ $labels.instance }} is rejecting new objects to protect its volume."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtStorageReadOnly.md
+      - alert: DhtDriveDown
+        expr: |
+          min by (namespace, job, instance, drive) (dht_drive_up{job="dht"}) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A drive is not serving."
+          description: "The node of drive {{ $labels.drive }} on {{ $labels.instance }} is down or not ready."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDriveDown.md
       - alert: DhtDiskNearlyFull
         expr: |
           min by (namespace, job, instance) (dht_storage_disk_available_bytes{job="dht"} / (dht_storage_disk_capacity_bytes{job="dht"} > 0)) < 0.1 or min by (namespace, job, instance) (dht_storage_inodes_available{job="dht"} / (dht_storage_inode_capacity{job="dht"} > 0)) < 0.1

@@ -1,6 +1,6 @@
 /**
  * Runs every dashboard query against a real Prometheus that scrapes a three-node cluster under load. During the run,
- * one node joins, is killed and restarts. Every query must succeed and return data, except in KUBERNETES_ONLY_PANELS.
+ * one node joins, is killed and restarts. Every query must succeed and return data, except in EMPTY_PANELS.
  * Skipped if `prometheus` is not on the PATH.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
@@ -26,8 +26,10 @@ const VARIABLES: Readonly<Record<string, string>> = {
   ':30s]': ':1s]',
 };
 
-/** Panels that are empty outside Kubernetes, with the reason. */
-const KUBERNETES_ONLY_PANELS: ReadonlyMap<string, string> = new Map([
+/** Panels that are empty in this cluster, with the reason. */
+const EMPTY_PANELS: ReadonlyMap<string, string> = new Map([
+  ['Drives up', 'requires several data directories'],
+  ['Drive restarts', 'requires several data directories'],
   ['Desired and ready pods', 'requires kube-state-metrics'],
   ['Container restarts', 'requires kube-state-metrics'],
   ['Container memory utilization', 'requires the kubelet and kube-state-metrics'],
@@ -143,7 +145,7 @@ if (!HAS_PROMETHEUS) console.warn('Skipping dashboard query tests: prometheus is
       if (!series.some(({ values }) => values.some(([, value]) => Number.isFinite(Number(value)))))
         emptyQueries.push(expr);
     }
-    if (KUBERNETES_ONLY_PANELS.has(title)) expect(emptyQueries.length).toBe(targets.length);
+    if (EMPTY_PANELS.has(title)) expect(emptyQueries.length).toBe(targets.length);
     else expect(emptyQueries).toEqual([]);
   });
 

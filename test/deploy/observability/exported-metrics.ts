@@ -4,6 +4,7 @@
  */
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
+import { registerDriveMetrics } from '../../../src/app/program/drives/drive-metrics.ts';
 import { CanaryMetrics } from '../../../src/cli/canary/canary-metrics.ts';
 import { PromMeter } from '../../../src/platform/metrics/prom-meter.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
@@ -101,11 +102,20 @@ export function scrapeCanary(): Promise<string> {
   return meter.text();
 }
 
-/** Merges the node and canary metric families, without duplicates. */
+function scrapeSupervisor(): Promise<string> {
+  const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
+  registerDriveMetrics(meter, () => [
+    { directory: '/a', name: null, state: 'ready', reason: '', adminPort: null, restarts: 0 },
+  ]);
+  return meter.text();
+}
+
+/** Merges the node, canary and drive supervisor metric families, without duplicates. */
 export async function mergeFamilies(nodeText: string): Promise<readonly Family[]> {
   const families = parseExposition(nodeText);
   const names = new Set(families.map(({ name }) => name));
-  return [...families, ...parseExposition(await scrapeCanary()).filter(({ name }) => !names.has(name))];
+  const others = [await scrapeCanary(), await scrapeSupervisor()].flatMap((text) => parseExposition(text));
+  return [...families, ...others.filter(({ name }) => !names.has(name))];
 }
 
 export async function listMetricNames(): Promise<ReadonlySet<string>> {

@@ -18,6 +18,7 @@ const ALLOWED_LABELS = new Set([
   'cluster_id',
   'code',
   'direction',
+  'drive',
   'kind',
   'mechanism',
   'method',

@@ -502,6 +502,20 @@ tests:
       - { series: 'dht_storage_read_only{namespace="s",job="dht",instance="a"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtStorageReadOnly",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtDriveDown fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_drive_up{namespace="s",job="dht",instance="a",drive="/a"}', values: '1x60' }
+      - { series: 'dht_drive_up{namespace="s",job="dht",instance="a",drive="/b"}', values: '0x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDriveDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtDriveDown does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_drive_up{namespace="s",job="dht",instance="a",drive="/a"}', values: '1x60' }
+      - { series: 'dht_drive_up{namespace="s",job="dht",instance="a",drive="/b"}', values: '1x17 0x2 1x40' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDriveDown",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtDiskNearlyFull fires
     interval: 1m
     input_series:
