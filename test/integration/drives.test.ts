@@ -48,10 +48,10 @@ test('a drive that fails under load affects only its own node, and the nodes die
       () => acknowledged.length >= 10,
       () => host.stderr,
     );
-    // An unmounted drive leaves an empty mount point.
+    // An unmounted drive leaves its mount point, where an upload in flight recreates the body directories.
     fs.renameSync(failing, `${failing}-unmounted`);
-    fs.mkdirSync(failing);
-    await waitForAdmin('/v1/ring', `Drive ${failing} (localhost:${port}) is not serving: the directory is empty`);
+    fs.mkdirSync(path.join(failing, `localhost_${port}`, 'bodies'), { recursive: true });
+    await waitForAdmin('/v1/ring', `Drive ${failing} (localhost:${port}) is not serving: the directory holds no data`);
   } finally {
     stopLoad.abort();
     await load;
@@ -60,7 +60,7 @@ test('a drive that fails under load affects only its own node, and the nodes die
   for (let i = 0; i < 6; i++) expect(await put(`after${i}`)).toBe(true);
   for (const key of acknowledged.filter((_, i) => i < 10 || i % 20 === 0))
     expect(await (await fetch(toUrl(key))).text()).toBe(key);
-  expect(fs.readdirSync(failing)).toEqual([]);
+  expect(fs.readdirSync(failing)).toEqual([`localhost_${port}`]);
   expect(await getAdmin('/readyz')).toContain('"status": "ok"');
   const metrics = await getAdmin('/metrics');
   expect(metrics).toContain(`dht_drive_up{drive="${failing}"} 0`);

@@ -2,7 +2,7 @@
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { getErrnoCode } from './error-code.ts';
-import { isWithinDirectory } from './file-walk.ts';
+import { isNodeDirectory, isWithinDirectory } from './file-walk.ts';
 import { NodeLocalFiles } from './node-local-files.ts';
 
 export const MANIFEST_FILE = 'drives.json';
@@ -21,6 +21,8 @@ export interface DriveContents {
   readonly isConfirmed: boolean;
   /** The entries that are named like a node directory, `<host>_<port>`. */
   readonly nodeDirectories: readonly string[];
+  /** Whether any of them has an identity file and a log. */
+  readonly hasNodeData: boolean;
   readonly manifestText: string | null;
   readonly secret: string | null;
 }
@@ -30,6 +32,7 @@ export async function readDrive(directory: string): Promise<DriveContents> {
   const realPath = await fs.realpath(directory);
   const names = await fs.readdir(realPath);
   const { dev: device } = await fs.stat(realPath);
+  const nodeDirectories = names.filter((name) => /._\d{1,5}$/.test(name));
   return {
     realPath,
     device,
@@ -40,7 +43,8 @@ export async function readDrive(directory: string): Promise<DriveContents> {
       () => false,
     ),
     isConfirmed: names.includes(CONFIRMATION_FILE),
-    nodeDirectories: names.filter((name) => /._\d{1,5}$/.test(name)),
+    nodeDirectories,
+    hasNodeData: await hasNodeData(realPath, nodeDirectories),
     manifestText: await readManifestText(realPath),
     secret: await readIfPresent(path.join(realPath, SECRET_FILE)),
   };
@@ -59,6 +63,11 @@ export async function writeDrive(directory: string, manifestText: string, secret
   await fs.rm(path.join(directory, CONFIRMATION_FILE), { force: true });
   const handle = await fs.open(directory, 'r');
   await handle.sync().finally(() => handle.close());
+}
+
+async function hasNodeData(directory: string, names: readonly string[]): Promise<boolean> {
+  for (const name of names) if (await isNodeDirectory(path.join(directory, name))) return true;
+  return false;
 }
 
 async function readIfPresent(file: string): Promise<string | null> {

@@ -152,14 +152,16 @@ function examineDrive(
 ): Finding {
   if (drive.kind === 'unreadable') return { kind: 'unknown', reason: drive.detail };
   const record = known?.nodes.find(({ directory }) => directory === drive.directory);
+  // A node directory proves nothing: an upload in flight during an unmount recreates it on the mount point.
+  const isPresent = drive.isConfirmed || drive.manifestText !== null || drive.hasNodeData;
+  const suspicion = isPresent ? null : suspectMountPoint(drive, all, record);
+  if (suspicion !== null) {
+    const advice = `Mount the drive. If this is a new drive, run: touch ${drive.directory}/${CONFIRMATION_FILE}`;
+    return { kind: 'unknown', reason: `the directory holds no data, ${suspicion}. ${advice}` };
+  }
   if (drive.nodeDirectories.length > 0) return identifyNode(settings.host, drive.nodeDirectories, record);
   if (drive.manifestText !== null && parseManifest(drive.manifestText) === null)
     return { kind: 'unknown', reason: `${MANIFEST_FILE} is malformed` };
-  const suspicion = drive.isConfirmed || drive.manifestText !== null ? null : suspectMountPoint(drive, all, record);
-  if (suspicion !== null) {
-    const advice = `Mount the drive. If this is a new drive, run: touch ${drive.directory}/${CONFIRMATION_FILE}`;
-    return { kind: 'unknown', reason: `the directory is empty, ${suspicion}. ${advice}` };
-  }
   return drive.isWritable ? { kind: 'empty' } : { kind: 'unusable', reason: 'the directory is not writable' };
 }
 

@@ -38,12 +38,17 @@ const empty = (directory: string, contents: Partial<DriveContents> = {}): Inspec
   isWritable: true,
   isConfirmed: false,
   nodeDirectories: [],
+  hasNodeData: false,
   manifestText: null,
   secret: null,
   ...contents,
 });
 const used = (directory: string, port: number, manifest: Manifest | null = MANIFEST): Inspection =>
-  empty(directory, { nodeDirectories: [`localhost_${port}`], manifestText: manifest && JSON.stringify(manifest) });
+  empty(directory, {
+    nodeDirectories: [`localhost_${port}`],
+    hasNodeData: true,
+    manifestText: manifest && JSON.stringify(manifest),
+  });
 const failed = (directory: string): Inspection => ({ directory, kind: 'unreadable', detail: 'EIO' });
 
 /** Returns each drive's port, with a star if its node may bootstrap, or the reason why it is blocked. */
@@ -75,6 +80,12 @@ describe('planDrives', () => {
     ['a new drive never takes the port of a failed one', [failed('/c'), empty('/d'), b], ['EIO', '7403', '7401']],
     ['a single node grows', [empty('/b'), used('/a', 7400, null)], ['7401', '7400']],
     ['an empty mount point stays unused', [empty('/a'), b], [blocked('touch /a/new-drive'), '7401']],
+    [
+      'a mount point with the stray files of a node stays unused',
+      [empty('/a', { nodeDirectories: ['localhost_7400'] }), b],
+      [blocked('touch /a/new-drive'), '7401'],
+    ],
+    ['a node without a copy of the manifest runs', [used('/a', 7400, null), b], ['7400', '7401']],
     ['a confirmed replacement joins under the old port', [empty('/a', { isConfirmed: true }), b], ['7400', '7401']],
     ['an unreadable drive prevents a bootstrap', [failed('/a'), empty('/b')], ['EIO', blocked('/a may hold one')]],
     [

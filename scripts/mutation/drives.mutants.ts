@@ -1,0 +1,23 @@
+/**
+ * Mutants of the checks that keep the drive supervisor from using the wrong directory or creating a second cluster.
+ * Each entry is [description of the bug, original code, replacement].
+ */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/unit/app/program/drives.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/app/program/drives/drive-plan.ts', TESTS, [
+    ['a cluster is created beside an unreadable drive', 'isUnused && hiding !== undefined &&', 'false &&'],
+    ['a replaced drive bootstraps', 'initialPorts.includes(port) ? initialCount : 0', 'nodes.length'],
+    ['a bootstrap is repeated', '{ ...manifest, initialPorts: [] }', 'manifest'],
+    ['stray files count as a drive', '|| drive.hasNodeData', '|| drive.nodeDirectories.length > 0'],
+    ['the mount point of a known drive is used', 'if (record !== undefined) return `but', 'if (false) return `but'],
+    ['an unmounted file system is used', 'if (drive.isUnmounted)', 'if (false)'],
+    ['the root file system is used', 'drive.isOnRootDevice && hasDataDrive', 'false'],
+    ['a malformed manifest is ignored', 'parseManifest(drive.manifestText) === null', 'false'],
+    ['a copy of a node runs', 'if (rival !== undefined)', 'if (false)'],
+    ['the port of a removed drive is reused', '[...nodes, ...holders].map', 'holders.map'],
+    ['each drive is a machine', "settings.machine || advertised.host.replaceAll(':', '-')", 'settings.machine'],
+  ]),
+];
