@@ -1,7 +1,11 @@
 /** Runs `dht node` with several data directories as real processes. */
-import { expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
+import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as path from 'node:path';
+import { DEFAULT_SETTINGS } from '../../src/app/config/settings.ts';
+import { needsSupervisor } from '../../src/app/program/drives/supervise.ts';
+import { EXIT } from '../../src/cli/commands/exit-code.ts';
 import { directory, Program, waitUntil } from '../support/program.ts';
 import { reservePortRange } from '../support/real-cluster.ts';
 
@@ -74,4 +78,45 @@ test('a drive that fails under load affects only its own node, and the nodes die
     () => !pids.some(isAlive),
     () => 'a node outlived the supervisor',
   );
+});
+
+describe('startup', () => {
+  async function startHost(dataDir: string, ...flags: string[]): Promise<Program> {
+    const ports = ['--port', String(await reservePortRange(2)), '--http-port', '0', '--admin-port', '0'];
+    return new Program(['node', ...ports, '--data-dir', dataDir, ...flags]);
+  }
+  const makeDirectories = (...names: string[]): void =>
+    names.forEach((name) => fs.mkdirSync(path.join(directory, name), { recursive: true }));
+
+  test('a directory with a comma in its path is not split', async () => {
+    makeDirectories('a', 'b', 'a,b/localhost_7400');
+    const host = await startHost('a,b');
+    expect(await host.waitForLog('Supervisor listening')).toEqual({ missing: expect.stringContaining('rename it') });
+    expect(fs.readdirSync(path.join(directory, 'a'))).toEqual([]);
+  });
+
+  test('a drive with a corrupt manifest does not start empty beside its node', async () => {
+    makeDirectories('localhost_7402');
+    fs.writeFileSync(path.join(directory, 'drives.json'), '{');
+    expect(await needsSupervisor({ ...DEFAULT_SETTINGS, dataDir: directory })).toBe(true);
+    expect(await needsSupervisor({ ...DEFAULT_SETTINGS, dataDir: path.join(directory, 'new') })).toBe(false);
+  });
+
+  test('a truncated secret stops only the node of its drive', async () => {
+    makeDirectories('a', 'b');
+    fs.writeFileSync(path.join(directory, 'a/cluster-secret'), randomBytes(32).toString('hex'));
+    fs.writeFileSync(path.join(directory, 'b/cluster-secret'), '');
+    const host = await startHost('a,b');
+    await waitUntil(
+      () => host.hasExited || host.stderr.includes('"restartInMs":2000'),
+      () => host.stderr,
+    );
+    expect(host.hasExited).toBe(false);
+  });
+
+  test('the supervisor exits if every node rejects a setting', async () => {
+    makeDirectories('a', 'b');
+    const host = await startHost('a,b,missing', '--cluster-secret-file', 'absent');
+    expect(await host.exit).toBe(EXIT.USAGE);
+  });
 });

@@ -30,7 +30,7 @@ export interface DriveDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly onReport: (report: NodeReport) => void;
-  readonly onExit: (exit: ProcessExit) => void;
+  readonly onExit: () => void;
 }
 
 export class Drive {
@@ -45,6 +45,7 @@ export class Drive {
   #dueAtMs = 0;
   #restartDelayMs = 0;
   #starts = 0;
+  #exitCode: number | null = null;
   #isKilled = false;
   #isStopping = false;
   #hasPendingIo = false;
@@ -57,6 +58,11 @@ export class Drive {
   /** False for a killed process, which may never exit if it is blocked on its drive. */
   get isRunning(): boolean {
     return this.#process !== null && !this.#isKilled;
+  }
+
+  /** How the previous process exited. Null if none has, or if a signal killed it. */
+  get exitCode(): number | null {
+    return this.#exitCode;
   }
 
   /** Whether it is time to try starting the node. */
@@ -153,6 +159,7 @@ export class Drive {
   #handleExit(exit: ProcessExit, uptimeMs: number): void {
     const { clock, log, onExit } = this.#deps;
     this.#process = null;
+    this.#exitCode = exit.code;
     this.#failure = this.#report?.state === 'failed' ? this.#report.reason : `the node exited (${exit.description})`;
     this.#restartDelayMs = getRestartDelayMs(this.#restartDelayMs, uptimeMs);
     this.#dueAtMs = clock.monotonicNow() + this.#restartDelayMs;
@@ -160,7 +167,7 @@ export class Drive {
     if (this.#report?.state === 'left') log.info('Drive can be removed from --data-dir', fields);
     else if (!this.#isStopping)
       log.error('The node of a drive exited', { ...fields, detail: this.#failure, restartInMs: this.#restartDelayMs });
-    onExit(exit);
+    onExit();
   }
 
   /** Allows one operation at a time, because each one on a hung drive occupies a thread of the pool. */

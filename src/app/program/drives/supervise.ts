@@ -13,11 +13,13 @@ import type { Log } from '../../../common/ports/log.ts';
 import { mergeExpositions } from '../../../platform/metrics/merge-expositions.ts';
 import { PromMeter } from '../../../platform/metrics/prom-meter.ts';
 import { readManifestText } from '../../../platform/runtime/drive-files.ts';
+import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { HttpServer } from '../../../platform/runtime/http-server.ts';
 import { proxyToLoopback } from '../../../platform/runtime/loopback-proxy.ts';
 import { NodeClock } from '../../../platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../../platform/runtime/node-http-client.ts';
+import { NodeLocalFiles } from '../../../platform/runtime/node-local-files.ts';
 import { NodeRandom } from '../../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import { getBuildInfo } from '../../../platform/runtime/program-version.ts';
@@ -53,15 +55,29 @@ interface AdminDeps {
 /** True for several directories, and for the last one of a former list, whose node may have a port above --port. */
 export async function needsSupervisor({ dataDir, port }: NodeSettings): Promise<boolean> {
   if (listDataDirectories(dataDir).length > 1) return true;
-  // The node itself reports an unusable directory.
   const reading = withFileTimeout(readManifestText(dataDir), new NodeClock(), DRIVE_TIMEOUT_MS, dataDir);
-  return parseManifest(await reading.catch(() => null))?.basePort === port;
+  // The node itself reports an unusable directory.
+  const text = await reading.catch((error: unknown) => (getErrnoCode(error) === 'EIO' ? '' : null));
+  // Despite a corrupt manifest, the supervisor finds the node, whereas a single node would start empty beside it.
+  return text !== null && (parseManifest(text)?.basePort ?? port) === port;
+}
+
+/** Release 0.2 took a comma as part of the path. Splitting such a path would start empty beside its data. */
+async function rejectAmbiguousList(dataDir: string, clock: Clock): Promise<void> {
+  if (!dataDir.includes(',')) return;
+  const checking = withFileTimeout(new NodeLocalFiles().isDirectory(dataDir), clock, DRIVE_TIMEOUT_MS, dataDir);
+  if (await checking.catch(() => false))
+    throw new DhtError(
+      'DHT_ERR_SETTING_INVALID',
+      `a comma separates the directories of --data-dir, but "${dataDir}" is itself a directory; rename it`,
+    );
 }
 
 export async function supervise(settings: NodeSettings, log: Log): Promise<void> {
   const conflict = findMultiDriveConflict(settings);
   if (conflict !== null) throw new DhtError('DHT_ERR_SETTING_INVALID', conflict);
   const clock = new NodeClock();
+  await rejectAmbiguousList(settings.dataDir, clock);
   const random = new NodeRandom();
   const supervisor = new Supervisor(settings, { clock, random, log, exit: exitProcess });
   const { httpListen } = getBindInterfaces(settings);

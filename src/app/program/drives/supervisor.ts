@@ -63,7 +63,7 @@ export class Supervisor {
         new Drive(directory, {
           ...deps,
           onReport: ({ isMember }) => void (this.#hasMember ||= isMember),
-          onExit: ({ code }) => this.#handleExit(code),
+          onExit: () => this.#handleExit(),
         }),
     );
   }
@@ -199,10 +199,12 @@ export class Supervisor {
     return mayGenerate ? `${this.#deps.random.hex(SECRET_BYTES)}\n` : null;
   }
 
-  #handleExit(code: number | null): void {
+  #handleExit(): void {
     if (this.#isStopping) return;
-    // An invalid setting affects every node, and a restart cannot fix it.
-    if (code === EXIT.USAGE && !this.#hasMember) this.#deps.exit(EXIT.USAGE);
+    // A restart cannot fix an invalid setting. One node alone may have rejected its own file system or secret file.
+    const started = this.#drives.filter(({ isRunning, exitCode }) => isRunning || exitCode !== null);
+    const isRejected = started.length > 0 && started.every(({ exitCode }) => exitCode === EXIT.USAGE);
+    if (isRejected && !this.#hasMember) this.#deps.exit(EXIT.USAGE);
     else if (this.#drives.every((drive) => !drive.isRunning && drive.getStatus().state === 'left'))
       this.#deps.exit(EXIT.OK);
   }
