@@ -1,7 +1,9 @@
 /** Runs `dht node` with several data directories as real processes. */
 import { describe, expect, test } from '@jest/globals';
+import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
+import * as http from 'node:http';
 import * as path from 'node:path';
 import { DEFAULT_SETTINGS } from '../../src/app/config/settings.ts';
 import { needsSupervisor } from '../../src/app/program/drives/supervise.ts';
@@ -116,7 +118,41 @@ describe('startup', () => {
 
   test('the supervisor exits if every node rejects a setting', async () => {
     makeDirectories('a', 'b');
-    const host = await startHost('a,b,missing', '--cluster-secret-file', 'absent');
+    const host = await startHost('a,b', '--cluster-secret-file', 'absent');
     expect(await host.exit).toBe(EXIT.USAGE);
   });
 });
+
+test("a node's admin port takes the client address only from the supervisor", async () => {
+  for (const name of ['a', 'b']) fs.mkdirSync(path.join(directory, name));
+  const ports = ['--port', String(await reservePortRange(2)), '--http-port', '0', '--admin-port', '0'];
+  const host = new Program(['node', ...ports, '--data-dir', 'a,b', '--audit-log', 'audit']);
+  const { adminPort } = await host.waitForLog('Supervisor listening');
+  await waitUntil(
+    async () => (await (await fetch(`http://127.0.0.1:${String(adminPort)}/readyz`)).text()).includes('2 of 2'),
+    () => host.stderr,
+  );
+  const post = (port: number, localAddress: string): Promise<unknown> =>
+    new Promise((resolve) => {
+      const headers = { 'x-forwarded-for': '203.0.113.9', 'x-dht-proxy-token': 'guess', connection: 'close' };
+      const options = { host: '127.0.0.1', port, localAddress, headers, method: 'POST', path: '/v1/ring/recover' };
+      http.request(options, resolve).on('error', resolve).end();
+    });
+  const { pid } = await host.waitForLog('Started the node of a drive');
+  for (const port of listEphemeralPorts(Number(pid), Number(ports[1]))) await post(port, '127.0.0.6');
+  await post(Number(adminPort), '127.0.0.5');
+  const readAudit = (): string => fs.readFileSync(path.join(directory, 'audit'), 'utf8');
+  await waitUntil(() => ['127.0.0.5', '127.0.0.6'].every((address) => readAudit().includes(address)), readAudit);
+  expect(readAudit()).not.toContain('203.0.113.9');
+});
+
+function listEphemeralPorts(pid: number, peerPort: number): readonly number[] {
+  const { stdout } = spawnSync('ls', ['-l', `/proc/${pid}/fd`], { encoding: 'utf8' });
+  return fs
+    .readFileSync('/proc/net/tcp', 'utf8')
+    .split('\n')
+    .map((line) => line.trim().split(/\s+/))
+    .filter((fields) => fields[3] === '0A' && stdout.includes(`socket:[${fields[9] ?? ''}]`))
+    .map(([, address = '']) => Number.parseInt(address.slice(-4), 16))
+    .filter((port) => port !== peerPort);
+}

@@ -71,6 +71,8 @@ export function isAuthDisabled(
 export interface Supervision {
   readonly warnings: readonly string[];
   readonly ports: { readonly httpPort: number };
+  /** Whether the request came through the supervisor's admin port. */
+  hasForwarded(req: Parameters<App>[0]): boolean;
 }
 
 export interface ServersDeps {
@@ -134,7 +136,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       context,
       apps.admin,
       { ...bind(adminListen, settings.adminPort), connectionsMax: connections.admin, tls: null },
-      supervisor === null ? settings.trustedProxies : [LOOPBACK],
+      (req) => (supervisor?.hasForwarded(req) === true ? [LOOPBACK] : settings.trustedProxies),
     ),
   );
   const startConsole = (port: number): Promise<HttpServer> =>
@@ -299,10 +301,10 @@ async function startClientServer(
   context: AppContext,
   app: App,
   listener: Listener,
-  trustedProxies = context.settings.trustedProxies,
+  listTrustedProxies: (req: Parameters<App>[0]) => readonly string[] = () => context.settings.trustedProxies,
 ): Promise<HttpServer> {
   const proxiedApp: App = (req, res) => {
-    const client = applyForwardedHeaders(req, trustedProxies);
+    const client = applyForwardedHeaders(req, listTrustedProxies(req));
     if (client !== null) for (const server of context.servers) server.assignToAddress(req.socket, client.address);
     app(req, res);
   };

@@ -4,6 +4,9 @@ import type { NodeSettings } from '../../config/settings.ts';
 /** The first argument of a supervised node. Its settings, which may contain secrets, arrive as a message. */
 export const DRIVE_NODE_COMMAND = 'drive-node';
 
+/** Authenticates the supervisor's forwarding headers, because any local user can connect to a node's admin port. */
+export const PROXY_TOKEN_HEADER = 'x-dht-proxy-token';
+
 export const HEARTBEAT_MS = 500;
 /** A node that has been silent for this long gets no new connections. */
 const UNRESPONSIVE_MS = 3_000;
@@ -17,7 +20,12 @@ export interface PublicPorts {
 }
 
 export type NodeCommand =
-  | { readonly kind: 'start'; readonly settings: NodeSettings; readonly ports: PublicPorts }
+  | {
+      readonly kind: 'start';
+      readonly settings: NodeSettings;
+      readonly ports: PublicPorts;
+      readonly proxyToken: string;
+    }
   | { readonly kind: 'connection'; readonly server: 'gateway' | 'console' }
   | { readonly kind: 'warnings'; readonly warnings: readonly string[] }
   /** The steps of a shutdown, in order. */

@@ -29,6 +29,7 @@ const STARTUP_TIMEOUT_FACTOR = 5;
 export interface DriveDeps {
   readonly clock: Clock;
   readonly log: Log;
+  readonly proxyToken: string;
   readonly onReport: (report: NodeReport) => void;
   readonly onExit: () => void;
 }
@@ -110,7 +111,7 @@ export class Drive {
   }
 
   start(settings: NodeSettings, ports: PublicPorts): void {
-    const { clock, log, onReport } = this.#deps;
+    const { clock, log, proxyToken, onReport } = this.#deps;
     const startedAtMs = clock.monotonicNow();
     const child = new SupervisedProcess<NodeCommand, NodeReport>([DRIVE_NODE_COMMAND, this.directory], (report) => {
       if (this.#process !== child) return;
@@ -125,7 +126,7 @@ export class Drive {
     this.#isKilled = false;
     this.#sentWarnings = '';
     this.#starts++;
-    child.send({ kind: 'start', settings, ports });
+    child.send({ kind: 'start', settings, ports, proxyToken });
     log.info('Started the node of a drive', { drive: this.directory, node: this.#name, pid: child.pid });
     void child.exited.then((exit) => this.#handleExit(exit, clock.monotonicNow() - startedAtMs));
   }

@@ -38,7 +38,7 @@ import { bindConsolePort, withPortHint, type App } from '../servers.ts';
 import { DRIVE_TIMEOUT_MS } from './drive.ts';
 import { registerDriveMetrics } from './drive-metrics.ts';
 import { parseManifest } from './drive-plan.ts';
-import { assessHost } from './drive-state.ts';
+import { assessHost, PROXY_TOKEN_HEADER } from './drive-state.ts';
 import { Supervisor } from './supervisor.ts';
 
 /** Below Prometheus's default scrape timeout, so that one hung node does not hide the metrics of the others. */
@@ -143,7 +143,11 @@ function forwardToPrimary(settings: NodeSettings, supervisor: Supervisor, ...[re
   if (port === null) throw new DhtError('DHT_ERR_NOT_READY', assessHost(supervisor.listStatuses()).reason);
   applyForwardedHeaders(req, settings.trustedProxies);
   const { address, scheme } = getRemoteClient(req);
-  proxyToLoopback(req, res, port, { 'x-forwarded-for': address ?? 'unknown', 'x-forwarded-proto': scheme });
+  proxyToLoopback(req, res, port, {
+    'x-forwarded-for': address ?? 'unknown',
+    'x-forwarded-proto': scheme,
+    [PROXY_TOKEN_HEADER]: supervisor.proxyToken,
+  });
 }
 
 /** The supervisor's own series have no `drive` label unless they describe a drive. */

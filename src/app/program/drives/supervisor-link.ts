@@ -1,12 +1,19 @@
 /** A supervised node's connection to the drive supervisor. */
+import { isSameToken } from '../../../api/http/bearer-tokens.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { connectToParent, type Connection } from '../../../platform/runtime/supervised-process.ts';
-import type { Servers, ServerState, Supervision } from '../servers.ts';
-import { HEARTBEAT_MS, type NodeCommand, type NodeReport, type PublicPorts } from './drive-state.ts';
+import type { App, Servers, ServerState, Supervision } from '../servers.ts';
+import {
+  HEARTBEAT_MS,
+  PROXY_TOKEN_HEADER,
+  type NodeCommand,
+  type NodeReport,
+  type PublicPorts,
+} from './drive-state.ts';
 
 export interface SupervisedNode {
   readonly clock: Clock;
@@ -20,14 +27,19 @@ export class SupervisorLink implements Supervision {
   readonly settings: NodeSettings;
   readonly ports: PublicPorts;
   warnings: readonly string[] = [];
+  readonly #proxyToken: string;
   readonly #send: (report: NodeReport) => void;
   #node: SupervisedNode | null = null;
   #isDraining = false;
   #finalState: Pick<NodeReport, 'state' | 'reason'> | null = null;
 
-  private constructor(settings: NodeSettings, ports: PublicPorts, send: (report: NodeReport) => void) {
+  private constructor(
+    { settings, ports, proxyToken }: Extract<NodeCommand, { kind: 'start' }>,
+    send: (report: NodeReport) => void,
+  ) {
     this.settings = settings;
     this.ports = ports;
+    this.#proxyToken = proxyToken;
     this.#send = send;
   }
 
@@ -38,7 +50,7 @@ export class SupervisorLink implements Supervision {
       const send = connectToParent((message, connection) => {
         const command = message as NodeCommand;
         if (command.kind !== 'start') return void (link !== null && link.#handle(command, connection));
-        link = new SupervisorLink(command.settings, command.ports, (report) => send?.(report));
+        link = new SupervisorLink(command, (report) => send?.(report));
         resolve(link);
       });
       if (send === null) resolve(null);
@@ -53,6 +65,10 @@ export class SupervisorLink implements Supervision {
       node.clock.after(HEARTBEAT_MS, sendHeartbeat);
     };
     sendHeartbeat();
+  }
+
+  hasForwarded({ headers }: Parameters<App>[0]): boolean {
+    return isSameToken(String(headers[PROXY_TOKEN_HEADER]), this.#proxyToken);
   }
 
   reportTermination(termination: NodeTermination): void {

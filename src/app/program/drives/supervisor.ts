@@ -44,6 +44,7 @@ export interface SupervisorDeps {
 }
 
 export class Supervisor {
+  readonly proxyToken: string;
   readonly #settings: NodeSettings;
   readonly #deps: SupervisorDeps;
   readonly #drives: readonly Drive[];
@@ -58,10 +59,12 @@ export class Supervisor {
   constructor(settings: NodeSettings, deps: SupervisorDeps) {
     this.#settings = settings;
     this.#deps = deps;
+    this.proxyToken = deps.random.hex(SECRET_BYTES);
     this.#drives = listDataDirectories(settings.dataDir).map(
       (directory) =>
         new Drive(directory, {
           ...deps,
+          proxyToken: this.proxyToken,
           onReport: ({ isMember }) => void (this.#hasMember ||= isMember),
           onExit: () => this.#handleExit(),
         }),
