@@ -172,7 +172,8 @@ function checkListeners(settings: NodeSettings): void {
     fail(
       `${describeExposingFlag(settings)} is not a loopback address, so --cluster-secret-file is required. ` +
         `Use the same secret on all nodes. If this node has run on loopback, keep the secret that it generated, ` +
-        `${settings.dataDir.split(',')[0] ?? ''}/cluster-secret. For a new cluster, generate one with: openssl rand -hex 32`,
+        `${settings.dataDir.split(',')[0] ?? ''}/cluster-secret. For a new cluster, generate one with: ` +
+        'openssl rand -hex 32',
     );
   }
   if (!isLoopback(adminListen))

@@ -204,7 +204,12 @@ export class HttpServer {
       const graceTimer = setTimeout(() => this.#sockets.forEach((socket) => socket.destroy()), graceMs);
       this.#server.close(() => {
         // Node.js does not wait for adopted connections.
-        const closing = [...this.#sockets].map((socket) => new Promise((done) => socket.once('close', done)));
+        const closing = [...this.#sockets].map(
+          (socket) =>
+            new Promise((done) => {
+              socket.once('close', done);
+            }),
+        );
         void Promise.all(closing).then(() => {
           clearTimeout(graceTimer);
           resolve();

@@ -220,6 +220,8 @@ export class Supervisor {
     const { clock } = this.#deps;
     const deadlineMs = clock.monotonicNow() + timeoutMs;
     while (!isDone() && clock.monotonicNow() < deadlineMs)
-      await new Promise<void>((resolve) => void clock.after(POLL_MS, resolve));
+      await new Promise<void>((resolve) => {
+        clock.after(POLL_MS, resolve);
+      });
   }
 }
