@@ -122,6 +122,8 @@ export class HttpServer {
       listener(req, res);
     });
     server.on('connection', (socket: Socket) => {
+      // A reset connection has no address, but its requests are still readable and would evade address conditions.
+      if (socket.remoteAddress === undefined) return void socket.destroy();
       const slot = slots.acquire(socket);
       if (slot === null) return rejectConnection(socket);
       const connectionKey = getConnectionKey(socket);
