@@ -111,6 +111,15 @@ export class Drive {
   }
 
   start(settings: NodeSettings, ports: PublicPorts): void {
+    try {
+      this.#spawn(settings, ports);
+    } catch (error) {
+      // Node.js throws some spawn errors, such as ENOMEM. They must not stop the other drives.
+      this.block(String(error), formatAddress(settings));
+    }
+  }
+
+  #spawn(settings: NodeSettings, ports: PublicPorts): void {
     const { clock, log, proxyToken, onReport } = this.#deps;
     const startedAtMs = clock.monotonicNow();
     const child = new SupervisedProcess<NodeCommand, NodeReport>([DRIVE_NODE_COMMAND, this.directory], (report) => {
