@@ -45,6 +45,9 @@ export function registerDevCommand(program: Command, context: CommandContext): v
     .action((nodeArgs: string[], flags: DevFlags) => {
       if (nodeArgs[0]?.startsWith('--') === false)
         throw createUsageError(`unexpected argument "${nodeArgs[0]}"; put node settings after "--"`);
+      // Each node would take the path for a list of drives.
+      if (flags.dataDir.includes(','))
+        throw createUsageError('--data-dir must not contain a comma; for several drives, use "dht node"');
       return runDevCluster({ ...context, dev: flags, nodeArgs });
     });
 }
