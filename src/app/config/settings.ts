@@ -304,9 +304,9 @@ export const settingsSchema = z.object({
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:
-      'Memory budget for the key index, in MiB. Each object replica on this node uses about 80 bytes, plus the ' +
-      'part of its key that is not shared with adjacent keys. Above 80% usage, new keys are rejected with 507; ' +
-      'overwrites and deletes still succeed.',
+      'Memory budget for the key index, in MiB. Each object replica on this node uses about 70 bytes, plus 1.3 ' +
+      'times the part of its key that is not shared with adjacent keys. Above 80% usage, new keys are rejected with ' +
+      '507; overwrites and deletes still succeed.',
     defaultText: "half of the container's or machine's memory",
   }),
   metricsBuckets: setting(integer(0, 1000), 0, {
