@@ -1,4 +1,4 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream';
 import { nodeHttp } from './node-http.ts';
 
@@ -14,7 +14,9 @@ export function proxyToLoopback(
   port: number,
   forwarded: Readonly<Record<string, string>>,
 ): void {
-  const headers = { ...req.headers, ...forwarded, connection: 'close' };
+  const headers: IncomingHttpHeaders = { ...req.headers, ...forwarded, connection: 'close' };
+  // Trailers are not forwarded. Unless the body is chunked, this header makes Node.js throw an uncaught exception.
+  delete headers.trailer;
   const upstream = nodeHttp.request({
     host: '127.0.0.1',
     port,
