@@ -157,7 +157,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     }
     if (outcome.kind !== 'opened') return outcome;
     const { recovered, lock } = outcome.opened;
-    if (recovered.isNewestCheckpointCorrupt) recovered.state.forgetStagedBodyFiles();
     try {
       const inventory = await scanBodyFiles(deps.disk, options.directory, (visit) => {
         recovered.state.visitBodyFiles(visit);

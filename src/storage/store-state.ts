@@ -253,15 +253,6 @@ export class StoreState {
     if (key !== null && entry?.bodyId === bodyId && entry.bodyAt === at) this.index.setBodyPosition(key, 0);
   }
 
-  /**
-   * Marks the staged body files as not stored. An older checkpoint may list a body that has since expired, and a later
-   * process, which knew nothing of that, may have left a partial upload at its path.
-   */
-  forgetStagedBodyFiles(): void {
-    for (const [bodyId, { at }] of this.#stagedBodies.entries())
-      if (at === BODY_IN_FILE) this.markBodyLost(null, bodyId, at);
-  }
-
   /** Marks the inline bodies whose offsets satisfy `isLost` as not stored. Returns how many of them were committed. */
   markBodiesLost(isLost: (at: number) => boolean): number {
     const lost: { readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly at: number }[] = [];

@@ -18,7 +18,7 @@ import {
   openStoreOrThrow,
   tombstone,
 } from './store-fixture.ts';
-import { createTestClock, createTestDisk, tick, waitTicks } from './test-disk.ts';
+import { createTestClock, createTestDisk, tick } from './test-disk.ts';
 
 const CHUNK_BYTES = 100;
 const bodies = { ...BODY_LIMITS, inlineBytesMax: 50, chunkBytes: CHUNK_BYTES, lagBytesMax: 400 };
@@ -187,28 +187,6 @@ describe('an upload', () => {
       expect((await openStoreOrThrow(disk.boot(), OPTIONS, deps)).hasBody(key, bodyId(1))).toBe(false);
     },
   );
-
-  test('is not adopted if only the older checkpoint names its body and the newest is corrupt', async () => {
-    const [disk, clock] = [createTestDisk('1'), createTestClock()];
-    const store = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
-    await upload(store, 1);
-    store.requestCheckpoint();
-    await waitTicks(50);
-    clock.advance(bodies.stagingTtlMs);
-    await upload(store, 2);
-    await accept(store, 2);
-    store.requestCheckpoint();
-    await waitTicks(50);
-    await startUpload(await openStoreOrThrow(disk.boot(), OPTIONS), 1, 100);
-    expect(listBodyFiles(disk)).toContain(getPath(1));
-    disk.kill();
-    disk.flipBit(disk.files().findLast(([path]) => path.endsWith('.ckpt'))?.[0] ?? '', 100, 3);
-    const reopened = await openStoreOrThrow(disk.boot(), OPTIONS, { clock });
-    expect([reopened.hasBody(key, bodyId(1)), await read(reopened, 2)]).toEqual([false, makeBody(2)]);
-    clock.advance(bodies.stagingTtlMs);
-    await tick();
-    expect(listBodyFiles(disk)).toEqual([getPath(2)]);
-  });
 
   test('is not the source of a link that started before its body was deleted', async () => {
     const disk = createTestDisk('1').boot();
