@@ -54,7 +54,8 @@ export function applyForwardedHeaders(req: IncomingMessage, trustedProxies: read
 }
 
 function getDirectClient({ socket }: IncomingMessage): RemoteClient {
-  const { remoteAddress } = socket;
+  // A link-local address has a zone, as in fe80::1%eth0, with which it would match no address range.
+  const remoteAddress = socket.remoteAddress?.split('%', 1)[0];
   return {
     address: remoteAddress === undefined ? null : unmapIpv4(remoteAddress),
     scheme: 'encrypted' in socket ? 'https' : 'http',

@@ -14,6 +14,10 @@ test('forwarding headers from an untrusted peer are ignored', () => {
   expect(resolveClient('::ffff:203.0.113.7', headers)).toEqual({ address: '203.0.113.7', scheme: 'http' });
 });
 
+test('a link-local client has no zone in its address, so that it matches address ranges', () => {
+  expect(resolveClient('fe80::1%eth0', {}).address).toBe('fe80::1');
+});
+
 test.each([
   [undefined, '10.0.0.1'],
   ['203.0.113.7', '203.0.113.7'],
