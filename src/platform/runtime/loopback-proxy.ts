@@ -28,8 +28,13 @@ export function proxyToLoopback(
   upstream.on('continue', () => res.writeContinue());
   upstream.on('response', (response) => {
     delete response.headers.connection;
-    res.writeHead(response.statusCode ?? 502, response.headers).flushHeaders();
-    pipeline(response, res, () => undefined);
+    try {
+      res.writeHead(response.statusCode ?? 502, response.headers).flushHeaders();
+      pipeline(response, res, () => undefined);
+    } catch {
+      // Node.js parses some responses that it refuses to send. An uncaught exception would stop every drive.
+      res.destroy();
+    }
   });
   upstream.on('error', () => res.headersSent || res.destroy());
   res.on('close', () => upstream.destroy());

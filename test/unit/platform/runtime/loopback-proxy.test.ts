@@ -32,3 +32,18 @@ test.each([
     await Promise.all([proxy.close(0), node.close(0)]);
   }
 });
+
+test.each([
+  ['a status below 100', '099 X\r\nContent-Length: 0'],
+  ['a Trailer header without chunks', '200 OK\r\nTrailer: x\r\nContent-Length: 0'],
+])('survives a response with %s', async (_name, head) => {
+  const node = await startServer((req) => void req.socket.end(`HTTP/1.1 ${head}\r\n\r\n`, 'latin1'));
+  const proxy = await startServer((req, res) => proxyToLoopback(req, res, node.port, {}));
+  try {
+    const client = connect(proxy.port, '127.0.0.1');
+    client.write('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
+    expect(await text(client)).toBe('');
+  } finally {
+    await Promise.all([proxy.close(0), node.close(0)]);
+  }
+});
