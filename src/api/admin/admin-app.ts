@@ -57,7 +57,7 @@ import { parseObjectName } from '../v1/objects/object-name.ts';
 import { addActivityRoutes } from './activity-routes.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
-import { createHealthChecks, type HealthDeps } from './health.ts';
+import { addHealthRoutes, createHealthChecks, type HealthDeps } from './health.ts';
 import { createHoldCheck } from './held-replication.ts';
 import { removeMember, previewChange, type DeploymentPlatform } from './membership-changes.ts';
 
@@ -99,15 +99,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     deps.access.markRecovery(req);
     next();
   });
-  for (const [path, check] of createHealthChecks(deps)) {
-    app
-      .route(path)
-      .get(async (_req, res) => {
-        const { isOk, reason } = await check();
-        sendJson(res, isOk ? 200 : 503, { status: isOk ? 'ok' : 'unavailable', reason }, requestIds.next());
-      })
-      .all(rejectUnlessGet);
-  }
+  addHealthRoutes(app.router, createHealthChecks(deps), requestIds);
   const renderMetrics = coalesce(clock, async () => {
     await deps.node()?.refreshReports('scrape');
     return Buffer.from(await metrics.text());

@@ -1,8 +1,11 @@
 /**
  * The health checks. The admin port returns each result with its reason; the Kubernetes probes port omits the reason.
  */
+import type { Router } from 'express';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HealthView, NodeService } from '../../node/status/node-service.ts';
+import { methodNotAllowed, sendJson } from '../http/express-app.ts';
+import type { RequestIds } from '../http/request-ids.ts';
 import { coalesce } from './coalesce.ts';
 
 export interface HealthDeps {
@@ -20,6 +23,19 @@ export interface HealthDeps {
 }
 
 export type HealthChecks = ReadonlyMap<string, () => HealthView | Promise<HealthView>>;
+
+/** Serves each check at its path, without authentication. */
+export function addHealthRoutes(router: Router, checks: HealthChecks, requestIds: RequestIds): void {
+  for (const [path, check] of checks) {
+    router
+      .route(path)
+      .get(async (_req, res) => {
+        const { isOk, reason } = await check();
+        sendJson(res, isOk ? 200 : 503, { status: isOk ? 'ok' : 'unavailable', reason }, requestIds.next());
+      })
+      .all(methodNotAllowed('GET, HEAD', requestIds));
+  }
+}
 
 export function createHealthChecks({
   clock,

@@ -7,11 +7,11 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { checkCrossSite, type HostNames } from '../http/cross-site.ts';
-import { addFallbackHandlers, createExpressApp, methodNotAllowed, sendJson, sendText } from '../http/express-app.ts';
+import { addFallbackHandlers, createExpressApp, methodNotAllowed, sendText } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import type { MetricsSource } from './admin-app.ts';
 import { coalesce } from './coalesce.ts';
-import type { HealthChecks } from './health.ts';
+import { addHealthRoutes, type HealthChecks } from './health.ts';
 
 export interface SupervisorAppDeps {
   readonly clock: Clock;
@@ -35,15 +35,7 @@ export function createSupervisorApp(deps: SupervisorAppDeps): RequestListener {
   const { requestIds, metrics } = deps;
   const app = createExpressApp(requestIds);
   const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
-  for (const [path, check] of deps.checks) {
-    app
-      .route(path)
-      .get(async (_req, res) => {
-        const { isOk, reason } = await check();
-        sendJson(res, isOk ? 200 : 503, { status: isOk ? 'ok' : 'unavailable', reason }, requestIds.next());
-      })
-      .all(rejectUnlessGet);
-  }
+  addHealthRoutes(app.router, deps.checks, requestIds);
   const renderMetrics = coalesce(deps.clock, async () => Buffer.from(await metrics.text()));
   app
     .route('/metrics')

@@ -58,7 +58,7 @@ export function assessNode(report: NodeReport | null, silentMs: number): Pick<Dr
 }
 
 /** Returns the ready nodes. Failing that, those that can tell a client why, or that may merely be overloaded. */
-export function listRoutable(drives: readonly DriveStatus[]): readonly DriveStatus[] {
+export function listRoutable<T extends Pick<DriveStatus, 'state'>>(drives: readonly T[]): readonly T[] {
   const byState = Map.groupBy(drives, ({ state }) => state);
   return byState.get('ready') ?? byState.get('waiting') ?? byState.get('unresponsive') ?? [];
 }
@@ -67,7 +67,10 @@ export function listRoutable(drives: readonly DriveStatus[]): readonly DriveStat
  * Selects the node for the console and the admin API. It changes only when it must, because sign-in links, the sign-in
  * throttle and event cursors are local to a process.
  */
-export function selectPrimary(drives: readonly DriveStatus[], previous: string | null): DriveStatus | undefined {
+export function selectPrimary<T extends Pick<DriveStatus, 'state' | 'directory'>>(
+  drives: readonly T[],
+  previous: string | null,
+): T | undefined {
   const routable = listRoutable(drives);
   return routable.find(({ directory }) => directory === previous) ?? routable[0];
 }

@@ -71,17 +71,24 @@ export class Drive {
     return this.#process === null && this.#report?.state !== 'left' && this.#deps.clock.monotonicNow() >= this.#dueAtMs;
   }
 
+  get state(): DriveStatus['state'] {
+    return this.#assess().state;
+  }
+
   getStatus(): DriveStatus {
-    const common = { directory: this.directory, name: this.#name, restarts: Math.max(0, this.#starts - 1) };
-    if (this.#process !== null)
-      return {
-        ...common,
-        ...assessNode(this.#report, this.#getSilentMs()),
-        adminPort: this.#report?.adminPort ?? null,
-      };
-    if (this.#report?.state === 'left') return { ...common, ...assessNode(this.#report, 0), adminPort: null };
-    const health = this.#failure === null ? assessNode(null, 0) : ({ state: 'failed', reason: this.#failure } as const);
-    return { ...common, ...health, adminPort: null };
+    return {
+      directory: this.directory,
+      name: this.#name,
+      restarts: Math.max(0, this.#starts - 1),
+      ...this.#assess(),
+      adminPort: this.#process === null ? null : (this.#report?.adminPort ?? null),
+    };
+  }
+
+  #assess(): Pick<DriveStatus, 'state' | 'reason'> {
+    if (this.#process !== null) return assessNode(this.#report, this.#getSilentMs());
+    if (this.#report?.state === 'left') return assessNode(this.#report, 0);
+    return this.#failure === null ? assessNode(null, 0) : { state: 'failed', reason: this.#failure };
   }
 
   /** Never rejects. */
@@ -147,7 +154,7 @@ export class Drive {
 
   /** Sends only changes, and none to an unresponsive node, for which they would accumulate. */
   sendWarnings(warnings: readonly string[]): void {
-    if (warnings.join() === this.#sentWarnings || this.getStatus().state === 'unresponsive') return;
+    if (warnings.join() === this.#sentWarnings || this.state === 'unresponsive') return;
     this.#sentWarnings = warnings.join();
     this.send({ kind: 'warnings', warnings });
   }
@@ -156,7 +163,12 @@ export class Drive {
   checkHeartbeat(timeoutMs: number): void {
     if (this.#getSilentMs() > HANDOFF_TIMEOUT_MS) this.#process?.dropQueuedConnections();
     const limitMs = this.#report === null ? STARTUP_TIMEOUT_FACTOR * timeoutMs : timeoutMs;
-    if (!this.isRunning || this.#getSilentMs() <= limitMs) return;
+    if (this.#getSilentMs() > limitMs) this.kill();
+  }
+
+  /** Does nothing unless the node is running. */
+  kill(): void {
+    if (!this.isRunning) return;
     this.#deps.log.error('Killing the unresponsive node of a drive', { drive: this.directory, node: this.#name });
     this.#isKilled = true;
     this.#process?.kill();

@@ -4,6 +4,7 @@ import { findDirectoryOverlap, listDataDirectories } from '../../config/data-dir
 import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
+import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { Random } from '../../../common/ports/random.ts';
@@ -81,16 +82,12 @@ export class Supervisor {
 
   /** Returns the node that serves the console and the admin API. */
   getPrimary(): DriveStatus | undefined {
-    const primary = selectPrimary(this.listStatuses(), this.#primary);
-    this.#primary = primary?.directory ?? null;
-    return primary;
+    return this.#selectPrimary()?.getStatus();
   }
 
   /** Gateway connections go to the nodes in turn. Closes the connection if no node can respond. */
   route(server: 'gateway' | 'console', connection: Connection): void {
-    const routable = listRoutable(this.listStatuses());
-    const target = server === 'console' ? this.getPrimary() : routable[this.#connectionCount++ % routable.length];
-    const drive = this.#drives.find(({ directory }) => directory === target?.directory);
+    const drive = server === 'console' ? this.#selectPrimary() : this.#selectNext();
     if (drive === undefined) connection.destroy();
     else drive.send({ kind: 'connection', server }, connection);
   }
@@ -131,7 +128,18 @@ export class Supervisor {
     await this.#waitUntil(() => !this.listStatuses().some(isOpen), httpDrain * 1000 + STOP_TIMEOUT_MS);
     this.#broadcast({ kind: 'stop' });
     await this.#waitUntil(() => !this.#drives.some(({ isRunning }) => isRunning), STOP_TIMEOUT_MS);
-    for (const drive of this.#drives) drive.checkHeartbeat(-1);
+    for (const drive of this.#drives) drive.kill();
+  }
+
+  #selectPrimary(): Drive | undefined {
+    const primary = selectPrimary(this.#drives, this.#primary);
+    this.#primary = primary?.directory ?? null;
+    return primary;
+  }
+
+  #selectNext(): Drive | undefined {
+    const routable = listRoutable(this.#drives);
+    return routable[this.#connectionCount++ % routable.length];
   }
 
   #tick(ports: PublicPorts): void {
@@ -208,8 +216,7 @@ export class Supervisor {
     const started = this.#drives.filter(({ isRunning, exitCode }) => isRunning || exitCode !== null);
     const isRejected = started.length > 0 && started.every(({ exitCode }) => exitCode === EXIT.USAGE);
     if (isRejected && !this.#hasMember) this.#deps.exit(EXIT.USAGE);
-    else if (this.#drives.every((drive) => !drive.isRunning && drive.getStatus().state === 'left'))
-      this.#deps.exit(EXIT.OK);
+    else if (this.#drives.every((drive) => !drive.isRunning && drive.state === 'left')) this.#deps.exit(EXIT.OK);
   }
 
   #broadcast(command: NodeCommand): void {
@@ -219,9 +226,7 @@ export class Supervisor {
   async #waitUntil(isDone: () => boolean, timeoutMs: number): Promise<void> {
     const { clock } = this.#deps;
     const deadlineMs = clock.monotonicNow() + timeoutMs;
-    while (!isDone() && clock.monotonicNow() < deadlineMs)
-      await new Promise<void>((resolve) => {
-        clock.after(POLL_MS, resolve);
-      });
+    const sleeper = new Sleeper(clock);
+    while (!isDone() && clock.monotonicNow() < deadlineMs) await sleeper.wait(POLL_MS);
   }
 }
