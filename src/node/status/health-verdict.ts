@@ -42,7 +42,9 @@ const NOT_JOINED: HealthCause = {
   health: 'unavailable',
   nodes: [],
   summary: 'This node has not joined a cluster yet.',
-  nextStep: 'Start the other initial nodes, or run "dht join HOST:PORT". The log shows what the node is waiting for.',
+  nextStep:
+    'Start the other initial nodes, or correct --join. A node started with --no-join needs "dht join HOST:PORT". ' +
+    'The log shows what the node is waiting for.',
 };
 
 export function assessHealth(input: HealthInput): HealthVerdict {

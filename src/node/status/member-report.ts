@@ -43,8 +43,8 @@ export function assessRemoval(
     isRemovable: false,
     removal: `No: ${reason}.`,
   });
-  if (!layout.members.some((member) => member.nodeId === self))
-    return { isRemovable: true, removal: 'Yes: this node is not a member.' };
+  const name = layout.members.find((member) => member.nodeId === self)?.name;
+  if (name === undefined) return { isRemovable: true, removal: 'Yes: this node is not a member.' };
   if (others.length === 0) return reject('this is the last member and holds the only replica of all data');
   if (layout.phase === 'moving') return reject('a rebalance is in progress');
   if (underReplicatedObjects > 0) return reject(`${underReplicatedObjects} objects are under-replicated`);
@@ -63,10 +63,13 @@ export function assessRemoval(
       ? ` Each object will then have only ${others.length === 1 ? 'one replica' : `${others.length} replicas`}.`
       : '';
   const stopWarning = keepsQuorum ? '' : ' Do not simply stop the node: its token ranges would lose their quorum.';
+  // A host with several drives rejects "dht leave" without a member name, and so also "dht leave --force".
+  const preparation =
+    replicaWarning === '' ? '' : `"dht topology replicas ${others.length} --accept-fewer-replicas" and then `;
   return {
     isRemovable: true,
     removal:
-      `Yes, with "dht leave${replicaWarning === '' ? '' : ' --force'}", ` +
+      `Yes, with ${preparation}"dht leave ${name}", ` +
       `which hands off its data first.${replicaWarning}${stopWarning}`,
   };
 }

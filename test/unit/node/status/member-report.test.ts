@@ -33,11 +33,17 @@ describe('removal safety', () => {
   test('allows a node to leave and reports how many replicas will remain', () => {
     expect(assessRemoval(buildLayout(4), id('n0:1'), allUp, 0)).toEqual({
       isRemovable: true,
-      removal: 'Yes, with "dht leave", which hands off its data first.',
+      removal: 'Yes, with "dht leave n0:1", which hands off its data first.',
     });
     expect(assessRemoval(buildLayout(3), id('n0:1'), allUp, 0).removal).toContain('will then have only 2 replicas');
     expect(assessRemoval(buildLayout(2), id('n0:1'), allUp, 0).removal).toContain(
       'will then have only one replica. Do not simply stop the node',
+    );
+  });
+
+  test('suggests lowering the replication factor instead of --force, which a host with several drives rejects', () => {
+    expect(assessRemoval(buildLayout(3), id('n0:1'), allUp, 0).removal).toContain(
+      '"dht topology replicas 2 --accept-fewer-replicas" and then "dht leave n0:1"',
     );
   });
 
