@@ -5,6 +5,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/unit/app/program/drives.test.ts'];
+const DIRECTORY_TESTS = ['test/unit/app/program/drive-directory.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/app/program/drives/drive-plan.ts', TESTS, [
@@ -19,5 +20,12 @@ export const MUTANTS: readonly Mutant[] = [
     ['a copy of a node runs', 'if (rival !== undefined)', 'if (false)'],
     ['the port of a removed drive is reused', '[...nodes, ...holders].map', 'holders.map'],
     ['each drive is a machine', "settings.machine || advertised.host.replaceAll(':', '-')", 'settings.machine'],
+  ]),
+  ...createMutants('src/platform/runtime/drive-files.ts', DIRECTORY_TESTS, [
+    ['a node writes to a bare mount point', 'await rejectIfUnmounted(this.#dataDirectory, this.#directoryId);', ''],
+    ['the manifest is written to a bare mount point', 'await rejectIfUnmounted(directory, directoryId);', ''],
+  ]),
+  ...createMutants('src/app/program/drives/former-drive.ts', DIRECTORY_TESTS, [
+    ['a former drive starts empty', '!entries.includes(MANIFEST_FILE)', 'true'],
   ]),
 ];

@@ -104,6 +104,32 @@ describe('startup', () => {
     expect(await needsSupervisor({ ...DEFAULT_SETTINGS, dataDir: path.join(directory, 'new') })).toBe(false);
   });
 
+  test('a former drive does not start empty under another --port', async () => {
+    const manifest = { generation: 1, basePort: 7400, initialPorts: [], nodes: [{ port: 7402, directory }] };
+    makeDirectories('a/localhost_7402/log');
+    fs.writeFileSync(path.join(directory, 'a/localhost_7402/node.json'), '');
+    fs.writeFileSync(path.join(directory, 'a/drives.json'), JSON.stringify(manifest));
+    const host = await startHost('a');
+    expect(await host.waitForLog('Node listening')).toEqual({
+      missing: expect.stringMatching(/DHT_ERR_DATA_DIR_FOREIGN.*localhost_7402.*--port 7400/),
+    });
+    expect(fs.readdirSync(path.join(directory, 'a'))).toEqual(['drives.json', 'localhost_7402']);
+  });
+
+  test('a node creates nothing on the mount point of a drive that is unmounted while it starts', async () => {
+    makeDirectories('a');
+    const host = await startHost('a,absent', '--join', 'localhost:1', '--insecure-transport');
+    await host.waitForLog('Started the node of a drive');
+    fs.renameSync(path.join(directory, 'a'), path.join(directory, 'unmounted'));
+    makeDirectories('a');
+    await waitUntil(
+      () => /Node listening|Node failed to start/.test(host.stderr),
+      () => host.stderr,
+    );
+    expect(fs.readdirSync(path.join(directory, 'a'))).toEqual([]);
+    expect(host.stderr).toContain('was unmounted or replaced');
+  });
+
   test('a truncated secret stops only the node of its drive', async () => {
     makeDirectories('a', 'b');
     fs.writeFileSync(path.join(directory, 'a/cluster-secret'), randomBytes(32).toString('hex'));

@@ -9,8 +9,14 @@ import { DEFAULT_SETTINGS, type NodeSettings } from '../config/settings.ts';
 import { formatAddress, isLoopback, parseAddress } from '../../common/domain/node-address.ts';
 import type { DeploymentPlatform, NextNode } from '../../api/admin/membership-changes.ts';
 import { parseOrdinal } from '../../platform/kubernetes/ordinal.ts';
+import { SECRET_FILE } from '../../platform/runtime/drive-files.ts';
 
 const PLACEHOLDER_HOST = 'new-node';
+
+interface HostingSettings extends NodeSettings {
+  /** Whether the node runs under the drive supervisor. */
+  readonly isDrive?: boolean;
+}
 
 /**
  * @param program - The command line that invokes this program.
@@ -18,7 +24,7 @@ const PLACEHOLDER_HOST = 'new-node';
  * @param getKeyBits - Returns the cluster's key bits, which may differ from the setting.
  */
 export function createDeploymentPlatform(
-  settings: NodeSettings,
+  settings: HostingSettings,
   program: readonly string[],
   port: () => number,
   getKeyBits = (): number => settings.keyBits,
@@ -34,7 +40,7 @@ export function createDeploymentPlatform(
 }
 
 function planNextProcess(
-  settings: NodeSettings,
+  settings: HostingSettings,
   {
     program,
     port,
@@ -47,7 +53,7 @@ function planNextProcess(
     readonly members: readonly string[];
   },
 ): NextNode {
-  const { keyBits, insecureTransport, clusterSecretFile } = settings;
+  const { keyBits, insecureTransport } = settings;
   const isElsewhere = !isLoopback(getAdvertisedAddress(settings).host);
   const newHost = isElsewhere ? host || PLACEHOLDER_HOST : settings.host;
   const usedPorts = members.flatMap((name) => {
@@ -55,7 +61,9 @@ function planNextProcess(
     return address?.host === newHost ? [address.port] : [];
   });
   const address = { host: newHost, port: usedPorts.length === 0 ? DEFAULT_SETTINGS.port : Math.max(...usedPorts) + 1 };
-  const secret = isElsewhere ? 'secret' : clusterSecretFile === null ? null : resolve(clusterSecretFile);
+  const secret = isElsewhere ? 'secret' : findSecretFile(settings);
+  // A drive cannot be shared with another node.
+  const dataDir = settings.isDrive === true ? `${DEFAULT_SETTINGS.dataDir}-${address.port}` : settings.dataDir;
   const flags = [
     ['--host', newHost],
     ...(address.port === DEFAULT_SETTINGS.port ? [] : [['--port', String(address.port)]]),
@@ -65,7 +73,7 @@ function planNextProcess(
       : [
           ['--http-port', '0'],
           ['--admin-port', '0'],
-          ['--data-dir', resolve(settings.dataDir)],
+          ['--data-dir', resolve(dataDir)],
         ]),
     ...(insecureTransport ? [['--insecure-transport']] : secret === null ? [] : [['--cluster-secret-file', secret]]),
     ...(keyBits === DEFAULT_SETTINGS.keyBits ? [] : [['--key-bits', String(keyBits)]]),
@@ -76,6 +84,12 @@ function planNextProcess(
     command: formatShellCommand([...(isElsewhere ? ['npx', 'dht'] : program), 'node', ...flags.flat()]),
     isElsewhere,
   };
+}
+
+/** Returns null if a local node inherits the secret from the environment or the shared data directory. */
+function findSecretFile({ clusterSecret, clusterSecretFile, dataDir, isDrive }: HostingSettings): string | null {
+  if (clusterSecretFile !== null) return resolve(clusterSecretFile);
+  return isDrive === true && clusterSecret === null ? resolve(dataDir, SECRET_FILE) : null;
 }
 
 function createKubernetesPlatform(statefulSet: string, namespace: string, port: number): DeploymentPlatform {

@@ -16,6 +16,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
+import { DriveDisk } from '../../platform/runtime/drive-files.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
 import { countLookups, NameResolver } from '../../platform/runtime/name-resolver.ts';
@@ -35,6 +36,7 @@ import {
   watchInstallationTokens,
   loadRootKey,
 } from './credentials.ts';
+import { rejectFormerDrive } from './drives/former-drive.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
 import { loadInstallation, monitorInstallation, resolveZone } from './installation.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
@@ -141,9 +143,11 @@ export async function serve(parsedSettings: NodeSettings, log: Log, supervisor: 
     onLookup: countLookups(meter),
     handshakesMax: connections.handshakes,
   });
+  const disk = supervisor === null ? new NodeDisk() : new DriveDisk(settings.dataDir, supervisor.directoryId);
+  if (supervisor === null) await rejectFormerDrive(disk, settings);
   const node = await startNode(
     { ...settings, bootstrapExpect },
-    { clock, random, log, meter, connections, installation, secret, services, network },
+    { clock, random, log, meter, connections, installation, secret, services, network, disk },
     state,
   );
   node.setPorts(ports);
@@ -286,11 +290,12 @@ interface StartDeps {
   readonly secret: ClusterSecret | null;
   readonly services: GatewayServices;
   readonly network: NodeNetwork;
+  readonly disk: NodeDisk;
 }
 
 async function startNode(
   settings: NodeSettings,
-  { clock, random, log, meter, connections, installation, secret, services, network }: StartDeps,
+  { clock, random, log, meter, connections, installation, secret, services, network, disk }: StartDeps,
   state: ServerState,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
@@ -300,7 +305,7 @@ async function startNode(
     clock,
     random,
     network,
-    disk: new NodeDisk(),
+    disk,
     log,
     meter,
     loopDelayMs: () => loopDelay.readAndReset().p99Ms,

@@ -232,7 +232,7 @@ function createApps(
     settings.rootAccessKey ??
     (state.tokens.current?.some(({ name }) => name === ADMIN_TOKEN_NAME) ? ADMIN_TOKEN_NAME : null);
   const platform = createDeploymentPlatform(
-    settings,
+    { ...settings, isDrive: context.supervisor !== null },
     getProgramCommand(),
     () => state.node?.view().port ?? settings.port,
     () => state.node?.view().M ?? settings.keyBits,

@@ -3,17 +3,21 @@ import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
 import { getErrnoCode } from './error-code.ts';
 import { isNodeDirectory, isWithinDirectory } from './file-walk.ts';
+import { NodeDisk } from './node-disk.ts';
 import { NodeLocalFiles } from './node-local-files.ts';
+import { retryOnResourceShortage } from './resource-shortage.ts';
 
 export const MANIFEST_FILE = 'drives.json';
 /** Created by the operator to confirm that an empty directory is the intended drive. */
 export const CONFIRMATION_FILE = 'new-drive';
-const SECRET_FILE = 'cluster-secret';
+export const SECRET_FILE = 'cluster-secret';
 const MAX_FILE_BYTES = 1024 * 1024;
 
 export interface DriveContents {
   readonly realPath: string;
   readonly device: number;
+  /** Device and inode. Distinguishes the directory from the mount point that an unmount leaves at its path. */
+  readonly directoryId: string;
   readonly isOnRootDevice: boolean;
   /** Whether /etc/fstab lists a file system for this directory that is not mounted. */
   readonly isUnmounted: boolean;
@@ -31,11 +35,13 @@ export interface DriveContents {
 export async function readDrive(directory: string): Promise<DriveContents> {
   const realPath = await fs.realpath(directory);
   const names = await fs.readdir(realPath);
+  const directoryId = await readDirectoryId(realPath);
   const { dev: device } = await fs.stat(realPath);
-  const nodeDirectories = names.filter((name) => /._\d{1,5}$/.test(name));
+  const nodeDirectories = listNodeDirectories(names);
   return {
     realPath,
     device,
+    directoryId,
     isOnRootDevice: device === (await fs.stat('/')).dev,
     isUnmounted: await isUnmounted(realPath),
     isWritable: await fs.access(realPath, fs.constants.W_OK).then(
@@ -50,12 +56,57 @@ export async function readDrive(directory: string): Promise<DriveContents> {
   };
 }
 
+/** Returns the names of the form `<host>_<port>`. */
+export function listNodeDirectories(names: readonly string[]): readonly string[] {
+  return names.filter((name) => /._\d{1,5}$/.test(name));
+}
+
 export function readManifestText(directory: string): Promise<string | null> {
   return readIfPresent(path.join(directory, MANIFEST_FILE));
 }
 
-/** Durably replaces the manifest. Never creates the directory and never replaces a secret. */
-export async function writeDrive(directory: string, manifestText: string, secret: string | null): Promise<void> {
+/**
+ * The disk of a supervised node. It creates no directory, and so no store, once the data directory is no longer the
+ * one that the supervisor inspected.
+ */
+export class DriveDisk extends NodeDisk {
+  readonly #dataDirectory: string;
+  readonly #directoryId: string;
+
+  constructor(dataDirectory: string, directoryId: string) {
+    super();
+    this.#dataDirectory = dataDirectory;
+    this.#directoryId = directoryId;
+  }
+
+  override async makeDirectory(directory: string): Promise<void> {
+    await rejectIfUnmounted(this.#dataDirectory, this.#directoryId);
+    await super.makeDirectory(directory);
+  }
+}
+
+async function readDirectoryId(directory: string): Promise<string> {
+  const { dev, ino } = await retryOnResourceShortage(() => fs.stat(directory, { bigint: true }));
+  return `${dev}:${ino}`;
+}
+
+async function rejectIfUnmounted(directory: string, directoryId: string): Promise<void> {
+  if ((await readDirectoryId(directory)) !== directoryId)
+    throw Object.assign(new Error(`${directory} was unmounted or replaced`), { code: 'ENODEV' });
+}
+
+/**
+ * Durably replaces the manifest. Never creates the directory and never replaces a secret.
+ *
+ * @param directoryId - From `readDrive`. A manifest on a bare mount point would make it pass for the drive.
+ */
+export async function writeDrive(
+  directory: string,
+  directoryId: string,
+  manifestText: string,
+  secret: string | null,
+): Promise<void> {
+  await rejectIfUnmounted(directory, directoryId);
   if (secret !== null) await new NodeLocalFiles().createSecret(path.join(directory, SECRET_FILE), secret);
   const file = path.join(directory, MANIFEST_FILE);
   await fs.writeFile(`${file}.part`, manifestText, { flush: true });

@@ -23,6 +23,8 @@ export type NodeCommand =
   | {
       readonly kind: 'start';
       readonly settings: NodeSettings;
+      /** Identifies the data directory that the supervisor inspected. */
+      readonly directoryId: string;
       readonly ports: PublicPorts;
       readonly proxyToken: string;
     }

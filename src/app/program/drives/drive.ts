@@ -105,8 +105,8 @@ export class Drive {
     }
   }
 
-  write(manifestText: string, secret: string | null): Promise<void> {
-    return this.#access(() => writeDrive(this.directory, manifestText, secret));
+  write(directoryId: string, manifestText: string, secret: string | null): Promise<void> {
+    return this.#access(() => writeDrive(this.directory, directoryId, manifestText, secret));
   }
 
   /** Records why the node cannot start. */
@@ -117,16 +117,16 @@ export class Drive {
     this.#dueAtMs = this.#deps.clock.monotonicNow() + RECHECK_MS;
   }
 
-  start(settings: NodeSettings, ports: PublicPorts): void {
+  start(settings: NodeSettings, directoryId: string, ports: PublicPorts): void {
     try {
-      this.#spawn(settings, ports);
+      this.#spawn(settings, directoryId, ports);
     } catch (error) {
       // Node.js throws some spawn errors, such as ENOMEM. They must not stop the other drives.
       this.block(String(error), formatAddress(settings));
     }
   }
 
-  #spawn(settings: NodeSettings, ports: PublicPorts): void {
+  #spawn(settings: NodeSettings, directoryId: string, ports: PublicPorts): void {
     const { clock, log, proxyToken, onReport } = this.#deps;
     const startedAtMs = clock.monotonicNow();
     const child = new SupervisedProcess<NodeCommand, NodeReport>([DRIVE_NODE_COMMAND, this.directory], (report) => {
@@ -142,7 +142,7 @@ export class Drive {
     this.#isKilled = false;
     this.#sentWarnings = '';
     this.#starts++;
-    child.send({ kind: 'start', settings, ports, proxyToken });
+    child.send({ kind: 'start', settings, directoryId, ports, proxyToken });
     log.info('Started the node of a drive', { drive: this.directory, node: this.#name, pid: child.pid });
     void child.exited.then((exit) => this.#handleExit(exit, clock.monotonicNow() - startedAtMs));
   }

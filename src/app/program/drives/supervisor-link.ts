@@ -25,6 +25,7 @@ export interface SupervisedNode {
 
 export class SupervisorLink implements Supervision {
   readonly settings: NodeSettings;
+  readonly directoryId: string;
   readonly ports: PublicPorts;
   warnings: readonly string[] = [];
   readonly #proxyToken: string;
@@ -34,10 +35,11 @@ export class SupervisorLink implements Supervision {
   #finalState: Pick<NodeReport, 'state' | 'reason'> | null = null;
 
   private constructor(
-    { settings, ports, proxyToken }: Extract<NodeCommand, { kind: 'start' }>,
+    { settings, directoryId, ports, proxyToken }: Extract<NodeCommand, { kind: 'start' }>,
     send: (report: NodeReport) => void,
   ) {
     this.settings = settings;
+    this.directoryId = directoryId;
     this.ports = ports;
     this.#proxyToken = proxyToken;
     this.#send = send;

@@ -184,10 +184,12 @@ export class Supervisor {
     };
     if (decision?.kind === 'blocked') return block(decision.reason);
     if (decision === undefined || manifest === null || inspection?.kind !== 'readable') return;
+    const { directoryId } = inspection;
     const text = `${JSON.stringify(manifest)}\n`;
     const missingSecret = inspection.secret === null ? this.#secret : null;
     try {
-      if (text !== inspection.manifestText || missingSecret !== null) await drive.write(text, missingSecret);
+      if (text !== inspection.manifestText || missingSecret !== null)
+        await drive.write(directoryId, text, missingSecret);
     } catch (error) {
       // A node on a full drive can still serve reads and deletes.
       if (inspection.nodeDirectories.length === 0) return block(String(error));
@@ -195,7 +197,7 @@ export class Supervisor {
     if (!isDue || this.#isStopping) return;
     const indexBytes = getIndexMemoryBudget(this.#settings.indexMemory);
     const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
-    drive.start(deriveNodeSettings(this.#settings, assignment), ports);
+    drive.start(deriveNodeSettings(this.#settings, assignment), directoryId, ports);
   }
 
   /** Returns the default cluster secret (local-secret.ts) that every drive needs a copy of, or null. */

@@ -33,6 +33,7 @@ const empty = (directory: string, contents: Partial<DriveContents> = {}): Inspec
   kind: 'readable',
   realPath: directory,
   device: directory.charCodeAt(1),
+  directoryId: directory,
   isOnRootDevice: false,
   isUnmounted: false,
   isWritable: true,

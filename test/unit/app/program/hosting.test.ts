@@ -1,6 +1,7 @@
 /** Tests the commands that the console displays for adding and removing nodes. */
 import { expect, test } from '@jest/globals';
 import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
 import type { DeploymentPlatform } from '../../../../src/api/admin/membership-changes.ts';
 import { createDeploymentPlatform } from '../../../../src/app/program/hosting.ts';
 
@@ -12,6 +13,14 @@ function createFromArgs(
   if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
   return createDeploymentPlatform(outcome.settings, ['dht'], () => 7400);
 }
+
+test('the command for a local node does not use the directory of a drive', () => {
+  const settings = { ...DEFAULT_SETTINGS, dataDir: '/mnt/a' };
+  const { describeNextNode } = createDeploymentPlatform({ ...settings, isDrive: true }, ['dht'], () => 7400);
+  expect(describeNextNode('', ['localhost:7400', 'localhost:7401']).command).toMatch(
+    /--data-dir \S+\/data-7402 --cluster-secret-file \/mnt\/a\/cluster-secret /,
+  );
+});
 
 test('the command for a local node uses the next free port and the same secret file', () => {
   const { describeNextNode, describeRemoval } = createFromArgs([
