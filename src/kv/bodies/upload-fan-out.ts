@@ -14,6 +14,7 @@
  * (R6). Source: protocol#large-bodies, R4.
  */
 import { createHash } from 'node:crypto';
+import { assert } from '../../common/domain/assert.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -103,9 +104,9 @@ export class UploadFanOut {
   async run(source: BodySource): Promise<FanOutResult> {
     const { chunkBytes } = this.#options;
     const splitter = new ChunkSplitter(chunkBytes);
-    const digest = createHash('sha256');
+    const digest = source.getSha256 === undefined ? createHash('sha256') : null;
     const push = (chunk: Buffer): void => {
-      if (source.getSha256 === undefined) digest.update(chunk);
+      digest?.update(chunk);
       for (const { sender } of this.#replicas) sender.push(this.#readBytes, chunk);
       this.#readBytes += chunk.length;
       if (!this.#replicas.some(({ sender }) => sender.hasFailed))
@@ -125,7 +126,8 @@ export class UploadFanOut {
     const finalChunk = splitter.flush();
     if (finalChunk !== null) push(finalChunk);
     const size = this.#readBytes;
-    const sha256 = source.getSha256?.() ?? digest.digest('hex');
+    const sha256 = source.getSha256?.() ?? digest?.digest('hex');
+    assert(sha256 !== undefined, 'the body was not hashed');
     for (const { sender } of this.#replicas) sender.end(size, sha256);
     if (!(await this.#waitForQuorum(({ state }) => state === 'stored'))) return this.#rejectWithoutQuorum();
     return {
