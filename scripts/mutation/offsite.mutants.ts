@@ -21,7 +21,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['rules are not held', 'config === null', 'true'],
   ]),
   ...createMutants('src/model/bucket-replication/bucket-replication.ts', TESTS, [
-    ['an imported bucket is not held', 'replication), isReplicationHeld: true', 'replication)'],
+    ['an imported bucket is not held', "      replicationHold: 'held',\n", ''],
     ['a new configuration ends the hold', '...hold, ', ''],
     ['a resume skips the destination check', 'await this.#checkConfig(bucket, bucket.replication);', ';'],
   ]),

@@ -381,7 +381,7 @@ describe('restore', () => {
     recordProblem.mockRestore();
     await target.send('DELETE', '/copy');
     await expect(fresh.replication.resume('data')).rejects.toThrow('cannot be used');
-    expect(await fresh.store.buckets.findUncached('data')).toMatchObject({ isReplicationHeld: true });
+    expect(await fresh.store.buckets.findUncached('data')).toMatchObject({ replicationHold: 'held' });
   });
 
   test('a resume keeps a copy that the old cluster wrote after the key was restored', async () => {
@@ -554,9 +554,9 @@ test('a hold outlasts the replication configuration, and can be ended without on
   await put(old, '/data?replication', REPLICATION);
   recover(2);
   await old.send('DELETE', '/data?replication');
-  expect(await old.store.buckets.findUncached('data')).toMatchObject({ replication: null, isReplicationHeld: true });
+  expect(await old.store.buckets.findUncached('data')).toMatchObject({ replication: null, replicationHold: 'held' });
   await old.replication.resume('data');
-  expect(await old.store.buckets.findUncached('data')).toMatchObject({ isReplicationHeld: false });
+  expect(await old.store.buckets.findUncached('data')).toMatchObject({ replicationHold: 'resumed' });
 });
 
 test.each([

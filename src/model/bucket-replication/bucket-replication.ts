@@ -117,7 +117,11 @@ export class BucketReplication {
     settings: Partial<BucketSettings> & Pick<ReplicatedBucket, 'owner' | 'replication'>,
   ): Promise<void> {
     await this.resync.register(name);
-    const held = { ...settings, ...toSettings({ subscriptions: [] }, settings.replication), isReplicationHeld: true };
+    const held = {
+      ...settings,
+      ...toSettings({ subscriptions: [] }, settings.replication),
+      replicationHold: 'held',
+    } as const;
     await this.#deps.store.buckets.create(name, held, false);
   }
 
@@ -212,14 +216,14 @@ export class BucketReplication {
     // The rules were checked by another cluster, and the target has changed since their last comparison.
     if (isReplicated(bucket)) await this.#checkConfig(bucket, bucket.replication);
     await this.resync.register(name);
-    await buckets.update(bucket, () => ({ isReplicationHeld: false, recoveryEpoch }));
+    await buckets.update(bucket, () => ({ replicationHold: 'resumed', recoveryEpoch }));
     void this.resync.runIfDue(name);
   }
 
   /** Stores a derived hold, which the new settings would otherwise end. */
   #reconfigure(bucket: Bucket, config: ReplicationConfig | null): Partial<BucketSettings> {
     const { buckets } = this.#deps.store;
-    const hold = buckets.isReplicationHeld(bucket) && { isReplicationHeld: true };
+    const hold = buckets.isReplicationHeld(bucket) && ({ replicationHold: 'held' } as const);
     return { ...toSettings(bucket, config), ...hold, recoveryEpoch: buckets.getRecoveryEpoch() };
   }
 

@@ -6,7 +6,7 @@ import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import { hasDotSegment } from '../../common/domain/url-path.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { isSignableHeader } from '../../common/s3-client/signing.ts';
-import type { Bucket } from '../buckets/bucket.ts';
+import { wasRestored, type Bucket } from '../buckets/bucket.ts';
 import type { ManagedKey } from '../encryption/object-cipher.ts';
 import type { ObjectMetadata, ObjectVersion, Tags } from '../records/object-version.ts';
 import { parseSeq, toSeq } from '../records/seq.ts';
@@ -81,7 +81,7 @@ export function isAheadOfSource(copy: TargetHeaders, bucket: Bucket, revision: s
   // A restore can continue in a lower epoch than the lost writes had. Its own writes are still later by the clock.
   if (isOwn && seq > toSeq(ballot)) return written.hlc >= ballot.hlc;
   // Unless the bucket has been restored, no other cluster has its ID, and ballots give the order despite any skew.
-  if (isOwn && bucket.isReplicationHeld === undefined) return false;
+  if (isOwn && !wasRestored(bucket)) return false;
   // Only the clock orders the writes of two clusters. Within one, a new epoch can set a key's clock back by the skew.
   const marginMs = isOwn ? MAX_HLC_SKEW_MS : 0;
   const writtenMs = getBallotWallMs(written);

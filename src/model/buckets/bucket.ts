@@ -87,10 +87,10 @@ export interface BucketSettings {
   /** Absent or null if the bucket is not replicated. */
   readonly replication?: ReplicationConfig | null;
   /**
-   * Set by an import, or by a change of `replication` during a hold. False after any resume, and absent before the
-   * first. A recovery holds replication without setting it, so call `isHeld`.
+   * `held` after an import, or after a change of `replication` during a hold. `resumed` after any resume. A recovery
+   * holds replication without setting it, so call `isHeld` or `wasRestored`.
    */
-  readonly isReplicationHeld?: boolean;
+  readonly replicationHold?: 'held' | 'resumed';
   /** The cluster's recovery epoch when replication was last configured or resumed. Absent means 0. */
   readonly recoveryEpoch?: number;
 }
@@ -122,8 +122,16 @@ export interface Bucket extends BucketIdentity, BucketSettings {
  * @param recoveryEpoch - See `BucketsDeps.getRecoveryEpoch`.
  */
 export function isHeld(bucket: BucketSettings, recoveryEpoch: number): boolean {
-  if (bucket.isReplicationHeld === true) return true;
+  if (bucket.replicationHold === 'held') return true;
   return (bucket.replication ?? null) !== null && (bucket.recoveryEpoch ?? 0) !== recoveryEpoch;
+}
+
+/**
+ * Whether the bucket has been through an import, a recovery or a snapshot restore. After the last two, the result is
+ * false until the resume, so check `isHeld` first.
+ */
+export function wasRestored(bucket: BucketSettings): boolean {
+  return bucket.replicationHold !== undefined;
 }
 
 export function newBucket(owner: string): BucketSettings {

@@ -15,7 +15,7 @@ import {
 import { KEY_ID, USER_NAME } from '../identity/identities.ts';
 
 /** The state of this very bucket, as opposed to its settings. */
-type LocalState = 'state' | 'subscriptions' | 'isReplicationHeld' | 'recoveryEpoch';
+type LocalState = 'state' | 'subscriptions' | 'replicationHold' | 'recoveryEpoch';
 export type PortableSettings = Omit<BucketSettings, LocalState>;
 
 /** System records without secrets, which are copied as they are. */

@@ -23,7 +23,7 @@ test.each([
   ['a later write of another cluster', OTHER, 1, 1001, true],
   ['an earlier write of another cluster', OTHER, 9, 999, false],
 ])('whether the copy of %s is ahead of the source', (_case, bucketId, epoch, seconds, isAhead) => {
-  const resumed = { ...BUCKET, isReplicationHeld: false };
+  const resumed = { ...BUCKET, replicationHold: 'resumed' } as const;
   expect(isAheadOfSource(createCopy(bucketId, epoch, seconds), resumed, REVISION, NOW_MS)).toBe(isAhead);
 });
 

@@ -40,9 +40,9 @@ test('no rule applies while replication is held', async () => {
   const fixture = await setUp({ ...EXPIRE, ...ABORT }, 'off');
   await fixture.put('data');
   await fixture.startUpload('data');
-  await fixture.configure({ isReplicationHeld: true });
+  await fixture.configure({ replicationHold: 'held' });
   expect([await scanAfter(fixture, 5), countRows(fixture, 'upload-entry')]).toEqual([['data'], 1]);
-  await fixture.configure({ isReplicationHeld: false });
+  await fixture.configure({ replicationHold: 'resumed' });
   expect([await scanAfter(fixture, 1), countRows(fixture, 'upload-entry')]).toEqual([[], 0]);
 });
 
