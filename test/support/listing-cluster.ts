@@ -160,7 +160,11 @@ export class ListingCluster {
       ballots: new HybridClock(),
       acceptedBallots: new AcceptedBallots(clock, this.#createCaller(), OPTIONS.callTimeoutMs),
       timers: new OperationTimers(clock),
-      largeBodies: { sleeper: new Sleeper(clock), readAheadBudget: new ReadAheadBudget(0) },
+      largeBodies: {
+        sleeper: new Sleeper(clock),
+        readAheadBudget: new ReadAheadBudget(0),
+        isBodyLost: () => Promise.resolve(false),
+      },
       options: OPTIONS,
       repair: { onMissedWrite: () => undefined, onReadRepair: () => undefined },
     };

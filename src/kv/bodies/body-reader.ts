@@ -3,7 +3,7 @@
  * identifies the same bytes, so chunks from different replicas never mix versions.
  *
  * Every fetch but the first starts at a chunk boundary. If every replica reports the body missing, the object was
- * replaced and the stream fails immediately. Unresponsive replicas are retried for up to `progressTimeoutMs`.
+ * replaced or is lost, and the stream fails. Unresponsive replicas are retried for up to `progressTimeoutMs`.
  *
  * Memory: at most `readAheadWindowBytes` plus one chunk per stream. A shared budget bounds the total read-ahead, so
  * many slow readers cannot exhaust memory. Source: protocol#reads, R8.
@@ -67,6 +67,8 @@ export interface RemoteBodyReaderTask {
   readonly isInFile: boolean;
   /** Returns the replicas to fetch from, in preference order. Called for every chunk. */
   readonly getReplicas: () => readonly PeerTarget[];
+  /** Called if every replica lacks the body, to tell data loss from an overwrite. Never rejects. */
+  readonly isLost?: () => Promise<boolean>;
 }
 
 const RETRY_DELAY_MS = 200;
@@ -100,7 +102,8 @@ export class RemoteBodyReader implements BodyReader {
   /**
    * Returns the next chunk, or null at the end of the range.
    *
-   * @throws DhtError DHT_ERR_BODY_GONE if every replica lacks it, or DHT_ERR_NO_QUORUM if no other can supply it.
+   * @throws DhtError DHT_ERR_DATA_LOST or DHT_ERR_BODY_GONE if every replica lacks it, or DHT_ERR_NO_QUORUM if no
+   *   other can supply it.
    */
   async next(): Promise<Buffer | null> {
     if (this.#isCanceled) return null;
@@ -113,7 +116,7 @@ export class RemoteBodyReader implements BodyReader {
     if (this.#isCanceled) return this.#discard(bytes);
     if (bytes === null) {
       this.cancel();
-      throw this.#failure ?? new DhtError('DHT_ERR_NO_QUORUM', 'no replica could serve the object data');
+      throw await this.#diagnoseFailure();
     }
     this.#fillWindow({ isReaderWaiting: false });
     return bytes;
@@ -130,6 +133,14 @@ export class RemoteBodyReader implements BodyReader {
       void chunk.bytes.then((bytes) => this.#discard(bytes));
     }
     this.#window = [];
+  }
+
+  async #diagnoseFailure(): Promise<DhtError> {
+    const failure = this.#failure ?? new DhtError('DHT_ERR_NO_QUORUM', 'no replica could serve the object data');
+    const isLost = failure.code === 'DHT_ERR_BODY_GONE' && (await this.#task.isLost?.()) === true;
+    return isLost
+      ? new DhtError('DHT_ERR_DATA_LOST', 'the object data is missing or corrupt on every replica')
+      : failure;
   }
 
   /** Frees an undelivered chunk immediately. Left to the garbage collector, it would use memory outside the budget. */
@@ -193,7 +204,7 @@ export class RemoteBodyReader implements BodyReader {
       if (isMissingEverywhere)
         this.#failure = new DhtError(
           'DHT_ERR_BODY_GONE',
-          'the object was replaced or deleted during the read, or is corrupt on every replica',
+          'no replica has the object data any longer; it was probably replaced or deleted during the read',
         );
       else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
         this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'no replica that holds the object data responded');

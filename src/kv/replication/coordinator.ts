@@ -98,6 +98,7 @@ export class Coordinator implements Registers {
     const largeBodies = {
       sleeper: new Sleeper(deps.clock),
       readAheadBudget: new ReadAheadBudget(options.readAheadBytesMax),
+      isBodyLost: (name: string) => this.#isBodyLost(name),
     };
     this.#context = {
       ...deps,
@@ -225,6 +226,11 @@ export class Coordinator implements Registers {
       this.#writer.runWriteBack(name, ZERO_BALLOT, deadline, onDone);
     };
     new QuorumRead(this.#context, name, wantBody, deadline, writeBack, done).begin();
+  }
+
+  async #isBodyLost(name: string): Promise<boolean> {
+    const outcome = await this.get({ name, consistency: 'linearizable', wantBody: true });
+    return outcome.kind === 'unavailable' && outcome.code === 'DHT_ERR_DATA_LOST';
   }
 
   async #admit<T>(operation: () => Promise<T>): Promise<T | NotApplied> {

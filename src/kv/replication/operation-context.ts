@@ -63,6 +63,8 @@ export const RETRIED_OPS: readonly RetriedOp[] = ['update', 'identity', 'get', '
 export interface LargeBodies {
   readonly sleeper: Sleeper;
   readonly readAheadBudget: ReadAheadBudget;
+  /** Reads the key again and returns whether every replica has lost its current body. Never rejects. */
+  readonly isBodyLost: (name: string) => Promise<boolean>;
 }
 
 /** Callbacks that report replica divergence to the repair subsystem. They must be fast and must not throw. */

@@ -218,6 +218,18 @@ describe('a corrupt body', () => {
     expect(await getAfterLoss(size, true)).toMatchObject({ detail: expect.stringContaining('deadline') });
   });
 
+  test.each(['linearizable', 'one'] as const)('found during a %s read fails it as lost data', async (consistency) => {
+    const cluster = await createClusterWithObject(BYTES);
+    await flushMicrotasks();
+    const outcome = await cluster.clock.runUntilSettled(
+      cluster.node(3).coordinator.get({ name: 'n', consistency, wantBody: true }),
+    );
+    if (outcome.kind !== 'found') throw new Error('expected the object');
+    const bodyId = getBodyId(cluster.node(0));
+    for (const { store } of cluster.nodes) store.corruptBody(bodyId, null);
+    await expect(readAll(cluster, outcome.open(FULL_RANGE))).rejects.toMatchObject({ code: 'DHT_ERR_DATA_LOST' });
+  });
+
   test('changes the SHA-256 that the inspect RPC reports', async () => {
     const cluster = await createClusterWithObject(BYTES);
     await flushMicrotasks();
