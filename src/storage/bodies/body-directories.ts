@@ -9,19 +9,22 @@ import { getDiskErrorCode } from './disk-errors.ts';
 /** Resolves when a directory change is durable. Disk errors propagate. */
 export type DirectorySync = () => Promise<void>;
 
-/** The levels of `bodies/ab/cd`, any of which a creation may add. */
-const CREATED_LEVELS = 3;
+/** Forgetting a directory only costs another fsync of its parent. */
+const MAX_DURABLE_DIRECTORIES = 1024;
 
 export class BodyDirectories {
   readonly #disk: Disk;
+  readonly #root: string;
   /** The fsync of each directory that has not started yet. */
   readonly #nextSyncs = new Map<string, DirectorySync>();
   readonly #creationsInFlight = new Map<string, Promise<void>>();
-  /** Directories that may be visible but not durable in their parents, each with a token for its latest failure. */
-  readonly #failedCreations = new Map<string, symbol>();
+  /** Directories whose whole path is known to be durable. */
+  readonly #durable = new Set<string>();
 
-  constructor(disk: Disk) {
+  /** @param root - `bodies/`. Like `staging/`, it is made durable at startup. */
+  constructor(disk: Disk, root: string) {
     this.#disk = disk;
+    this.#root = root;
   }
 
   /** Runs `addEntry`. If the directory is missing, creates it and runs `addEntry` again. */
@@ -51,32 +54,23 @@ export class BodyDirectories {
 
   async #sync(directory: string): Promise<void> {
     this.#nextSyncs.delete(directory);
-    // A directory that another writer is creating, or its parent, is visible before it is durable.
-    await Promise.all([this.#disk.syncDirectory(directory), ...this.#creationsInFlight.values()]);
-    for (const [failed, token] of [...this.#failedCreations]) {
-      await this.#syncParents(failed);
-      if (this.#failedCreations.get(failed) === token) this.#failedCreations.delete(failed);
-    }
+    await Promise.all([this.#disk.syncDirectory(directory), this.#syncParents(directory)]);
   }
 
+  /** A directory is visible before it is durable, and its creator may still be running, have failed or been killed. */
   async #syncParents(directory: string): Promise<void> {
-    for (let level = 1; level <= CREATED_LEVELS; level++) {
-      await this.#disk.syncDirectory(directory.split('/').slice(0, -level).join('/')).catch((error: unknown) => {
-        if (getDiskErrorCode(error) !== 'ENOENT') throw error;
-      });
-    }
+    if (!directory.startsWith(`${this.#root}/`) || this.#durable.has(directory)) return;
+    const parent = directory.slice(0, directory.lastIndexOf('/'));
+    await this.#disk.syncDirectory(parent);
+    await this.#syncParents(parent);
+    if (this.#durable.size >= MAX_DURABLE_DIRECTORIES) this.#durable.clear();
+    this.#durable.add(directory);
   }
 
   #create(directory: string): Promise<void> {
     let creation = this.#creationsInFlight.get(directory);
     if (creation === undefined) {
-      creation = this.#disk
-        .makeDirectory(directory)
-        .catch((error: unknown) => {
-          this.#failedCreations.set(directory, Symbol());
-          throw error;
-        })
-        .finally(() => this.#creationsInFlight.delete(directory));
+      creation = this.#disk.makeDirectory(directory).finally(() => this.#creationsInFlight.delete(directory));
       this.#creationsInFlight.set(directory, creation);
     }
     return creation;

@@ -30,6 +30,7 @@ import {
   removeIfExists,
 } from './disk-errors.ts';
 import {
+  getBodiesDirectory,
   getBodyDirectory,
   getBodyPath,
   getStagedPath,
@@ -109,7 +110,7 @@ export class BodyFiles {
     this.#deps = deps;
     this.#options = options;
     this.#handles = new BodyHandles(deps, { ...options.bodies, directory: options.directory });
-    this.#directories = new BodyDirectories(deps.disk);
+    this.#directories = new BodyDirectories(deps.disk, getBodiesDirectory(options.directory));
     this.#gcTimer = this.#scheduleGc();
   }
 

@@ -33,9 +33,9 @@ export type VisitReferencedBodies = (visit: (bodyId: BodyId, key: ObjectKey | nu
 const SCAN_CONCURRENCY = 16;
 
 /**
- * Compares the files on disk with the bodies that the log expects. Creates `staging/` if missing and makes the
- * directories below `bodies/` durable. Only discrepancies and hard links are kept on the heap, so that a node that
- * could store its files can also restart with them.
+ * Compares the files on disk with the bodies that the log expects. Creates `staging/` and `bodies/` if missing. Only
+ * discrepancies and hard links are kept on the heap, so that a node that could store its files can also restart with
+ * them.
  */
 export async function scanBodyFiles(
   disk: Disk,
@@ -43,6 +43,7 @@ export async function scanBodyFiles(
   visitReferenced: VisitReferencedBodies,
 ): Promise<BodyInventory> {
   await disk.makeDirectory(getStagingDirectory(directory));
+  await disk.makeDirectory(getBodiesDirectory(directory));
   const stagedIds = new Set(
     (await disk.list(getStagingDirectory(directory))).map(parseBodyFileName).filter((bodyId) => bodyId !== null),
   );
@@ -61,11 +62,6 @@ export async function scanBodyFiles(
 
 async function findBodyFiles(disk: Disk, directory: string): Promise<BodyIdSet> {
   const firstLevelDirectories = (await listAll(disk, [getBodiesDirectory(directory)])).filter(isFanOutDirectory);
-  // A process that was killed while creating a directory leaves it visible but not durable, and uploads would use it.
-  if (firstLevelDirectories.length > 0)
-    await mapConcurrently([getBodiesDirectory(directory), ...firstLevelDirectories], (path) =>
-      disk.syncDirectory(path),
-    );
   const secondLevelDirectories = (await listAll(disk, firstLevelDirectories)).filter(isFanOutDirectory);
   const files = new BodyIdSet();
   await mapConcurrently(secondLevelDirectories, async (parent) => {

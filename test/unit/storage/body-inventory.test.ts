@@ -16,9 +16,8 @@ const makeId = (directory: string, file: number, link = 0): BodyId =>
 
 /** @param listFiles - Is given the four hex digits of a directory, or "staging". */
 function createDisk(listFiles: (directory: string) => string[], onGetFileId = (): void => undefined): Disk {
-  const disk: Pick<Disk, 'makeDirectory' | 'syncDirectory' | 'list' | 'getFileId'> = {
+  const disk: Pick<Disk, 'makeDirectory' | 'list' | 'getFileId'> = {
     makeDirectory: () => Promise.resolve(),
-    syncDirectory: () => Promise.resolve(),
     list: (path) => {
       const directory = path.replace(/^data\/(bodies)?/, '').replaceAll('/', '');
       return Promise.resolve(directory.length < 4 ? FAN_OUT : listFiles(directory));

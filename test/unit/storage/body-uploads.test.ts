@@ -248,7 +248,7 @@ describe('a directory fsync', () => {
     const disk = createTestDisk('1').boot();
     const running: (() => void)[] = [];
     disk.syncDirectory = () => new Promise((resolve) => running.push(resolve));
-    const directories = new BodyDirectories(disk);
+    const directories = new BodyDirectories(disk, '/a');
     const synced: string[] = [];
     const [first, second] = [directories.getNextSync('/a'), directories.getNextSync('/a')];
     void first().then(() => synced.push('first'));
@@ -261,19 +261,17 @@ describe('a directory fsync', () => {
     expect([running.length, synced]).toEqual([2, ['first', 'second']]);
   });
 
-  test('waits until a new directory is durable in its parent', async () => {
+  test.each(['/data/bodies', '/data/bodies/ab'])('waits for the fsync of its parent %s', async (parent) => {
     const disk = createTestDisk('1').boot();
     const { promise: parentSync, resolve } = Promise.withResolvers<void>();
-    const makeDirectory = disk.makeDirectory.bind(disk);
-    disk.makeDirectory = (path) => makeDirectory(path).then(() => parentSync);
-    const directories = new BodyDirectories(disk);
-    void directories.createIn('/a', () => disk.open('/a/1', 'create'));
+    disk.syncDirectory = (path) => (path === parent ? parentSync : Promise.resolve());
+    const directories = new BodyDirectories(disk, '/data/bodies');
+    const first = directories.getNextSync('/data/bodies/ab/cd')();
     await tick();
-    await directories.createIn('/a', () => disk.open('/a/2', 'create'));
-    const sync = directories.getNextSync('/a')();
-    expect(await Promise.race([sync, tick().then(() => 'waiting')])).toBe('waiting');
+    const second = directories.getNextSync('/data/bodies/ab/cd')();
+    expect(await Promise.race([first, second, tick().then(() => 'waiting')])).toBe('waiting');
     resolve();
-    await sync;
+    await Promise.all([first, second]);
   });
 
   test('covers the parents of a directory that a killed process created', async () => {
@@ -287,20 +285,16 @@ describe('a directory fsync', () => {
     expect(synced).toEqual(expect.arrayContaining(parents));
   });
 
-  test('covers the parents of a directory whose creation failed after it became visible', async () => {
+  test('covers each parent until that has succeeded once', async () => {
     const disk = createTestDisk('1').boot();
-    const makeDirectory = disk.makeDirectory.bind(disk);
-    disk.makeDirectory = (path) => makeDirectory(path).then(() => Promise.reject(new Error('no fsync')));
+    const directories = new BodyDirectories(disk, '/data/bodies');
+    const [first, second] = ['/data/bodies/ab/cd', '/data/bodies/ab/ef'];
+    disk.syncDirectory = (path) => (path === '/data/bodies' ? Promise.reject(new Error('EMFILE')) : Promise.resolve());
+    await expect(directories.getNextSync(first)()).rejects.toThrow('EMFILE');
     const synced: string[] = [];
     disk.syncDirectory = (path) => Promise.resolve(void synced.push(path));
-    const directories = new BodyDirectories(disk);
-    const directory = '/data/bodies/ab/cd';
-    const create = (): Promise<unknown> => directories.createIn(directory, () => disk.open(`${directory}/1`, 'create'));
-    await expect(create()).rejects.toThrow('no fsync');
-    await create();
-    await directories.getNextSync(directory)();
-    await directories.getNextSync(directory)();
-    expect(synced).toEqual([directory, '/data/bodies/ab', '/data/bodies', '/data', directory]);
+    for (const directory of [first, first, second]) await directories.getNextSync(directory)();
+    expect(synced).toEqual([first, '/data/bodies/ab', '/data/bodies', first, second, '/data/bodies/ab']);
   });
 });
 
