@@ -7,9 +7,9 @@
  * pool reads its size on first use, so it is set before the program loads. An existing value takes precedence.
  *
  * V8 is configured to count buffers against the global heap limit; otherwise streaming large objects triggers constant
- * garbage collection. A 40% heap growth factor and a 16 MiB semi-space keep the heap small; at 8 MiB, small requests
- * cost up to 10% more CPU. glibc is limited to two malloc arenas to reduce fragmentation. The semi-space size and the
- * arena count are read only at process start, so `dht node` re-executes itself under the same PID.
+ * garbage collection. A 30% heap growth factor and an 8 MiB semi-space keep the heap small. glibc is limited to two
+ * malloc arenas to reduce fragmentation. `STARTUP_FLAGS` and the arena count are read only at process start, so
+ * `dht node` re-executes itself under the same PID.
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
@@ -17,6 +17,16 @@ import { fileURLToPath } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
 
 const MIN_NODE_MAJOR = 24;
+const STARTUP_FLAGS = [
+  '--max-semi-space-size=8',
+  // Each compiler thread leaves several MiB behind in the malloc heap.
+  '--concurrent-turbofan-max-threads=1',
+  // By default, a major collection between two bursts of requests frees the hidden classes of per-request objects.
+  // That discards the optimized code that uses them, and the next burst costs up to a third more CPU.
+  '--retain-maps-for-n-gc=1000',
+  // The memory reducer runs when the process is idle, and ignores the previous flag.
+  '--no-memory-reducer',
+];
 const main = new URL('../dist/app/main.js', import.meta.url);
 
 function fail(message) {
@@ -35,9 +45,9 @@ if (!existsSync(main)) fail('not built yet. Run "npm run build" or "npm start" f
 
 process.env.UV_THREADPOOL_SIZE ??= '16';
 process.env.MALLOC_ARENA_MAX ??= '2';
-if (process.argv[2] === 'node' && canReexec()) reexec('--max-semi-space-size=16');
+if (process.argv[2] === 'node' && canReexec()) reexec();
 if (nodeMajor >= 26) setFlagsFromString('--external-memory-accounted-in-global-limit');
-setFlagsFromString('--heap-growing-percent=40');
+setFlagsFromString('--heap-growing-percent=30');
 await import(main.href);
 
 /** False if the user set the semi-space size, a debugger or IPC channel is attached, or a loader started Node. */
@@ -48,10 +58,11 @@ function canReexec() {
 }
 
 /** Replaces this process. Returns only if execve is unavailable, in which case the node uses more memory. */
-function reexec(flag) {
+function reexec() {
   const { execPath, execArgv, argv, env } = process;
+  const args = [...execArgv, ...STARTUP_FLAGS, fileURLToPath(import.meta.url), ...argv.slice(2)];
   try {
-    process.execve(execPath, [execPath, ...execArgv, flag, fileURLToPath(import.meta.url), ...argv.slice(2)], env);
+    process.execve(execPath, [execPath, ...args], env);
   } catch {
     // Windows has no execve.
   }

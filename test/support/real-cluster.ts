@@ -193,8 +193,11 @@ export class RealCluster {
       [
         // The same V8 flags as bin/dht.js.
         '--external-memory-accounted-in-global-limit',
-        '--heap-growing-percent=40',
-        '--max-semi-space-size=16',
+        '--heap-growing-percent=30',
+        '--max-semi-space-size=8',
+        '--concurrent-turbofan-max-threads=1',
+        '--retain-maps-for-n-gc=1000',
+        '--no-memory-reducer',
         entryPoint ?? this.#program,
         'node',
         '--host',

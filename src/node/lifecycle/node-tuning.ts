@@ -109,8 +109,8 @@ export const NODE_TUNING: NodeTuning = {
   bodies: BODY_LIMITS,
   store: {
     segmentBytes: 64 * 1024 * 1024,
-    // About 24,000 heads of small objects.
-    recordCacheBytes: 16 * 1024 * 1024,
+    // About 12,000 heads of small objects.
+    recordCacheBytes: 8 * 1024 * 1024,
     bodyCacheBytes: 16 * 1024 * 1024,
     stagedBodiesMax: 100_000,
     // Suits a 1 GiB container. Production derives the value from the settings.

@@ -8,7 +8,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 /** Must stay below the growth that starts a major collection, which is about 25 MiB in a node with a small heap. */
-const COLLECTION_INTERVAL_BYTES = 14 * 2 ** 20;
+const COLLECTION_INTERVAL_BYTES = 8 * 2 ** 20;
 
 let uncollectedBytes = 0;
 let collectGarbage: NodeJS.GCFunction | null = null;
