@@ -290,7 +290,7 @@ export default defineConfig(
   },
   // Express requests and responses are Node streams.
   {
-    files: ['src/api/**/*.ts'],
+    files: ['src/api/**/*.ts', 'src/compat/**/*.ts'],
     rules: {
       '@typescript-eslint/no-restricted-imports': restrictedImports({
         allowed: gatewayModules,

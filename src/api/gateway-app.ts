@@ -2,7 +2,7 @@
  * The request listener of the gateway port. Bucket and object requests are routed by their raw target and bypass
  * express, which replaces the prototype of each request and thereby slows down all later property access.
  */
-import type { IncomingMessage, RequestListener } from 'node:http';
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { addBucketRoutes } from './v1/bucket-routes.ts';
 import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/admission.ts';
 import { hasRequestBody } from './http/body-collector.ts';
@@ -26,12 +26,19 @@ import { addKmsRoutes, type KmsRoutesDeps } from './v1/kms-routes.ts';
 import { addReplicationRoutes } from './v1/replication-routes.ts';
 import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
 
+export interface RouteHandler {
+  /** Returns false, without touching the response, for a request that belongs to another handler. */
+  tryHandle(req: IncomingMessage, res: ServerResponse): boolean;
+}
+
 export interface GatewayDeps
   extends AdmissionDeps, OperationMetricsDeps, UserRoutesDeps, KmsRoutesDeps, ConfigRoutesDeps {
   /** Returns null while the node is starting. */
   readonly service: () => S3Service | null;
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
   readonly hostBucket: (req: IncomingMessage) => string;
+  /** Creates the routes that imitate another server (src/compat). They take precedence over S3. */
+  readonly createCompatRoutes?: (admission: Admission) => RouteHandler;
 }
 
 export type GatewayOptions = AdmissionOptions & ObjectRoutesOptions & { readonly version: string };
@@ -40,6 +47,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const admission = new Admission(deps, new OperationMetrics(deps, OPERATION_NAMES), options);
   const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
   const s3 = new S3Routes({ ...deps, admission });
+  const compat = deps.createCompatRoutes?.(admission);
   const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);
   addKmsRoutes(app.router, deps);
@@ -55,8 +63,10 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const listener: RequestListener = (req, res) => {
     try {
       if (hasRequestBody(req)) closeOnRevocation(deps.clock, req, res);
+      if (hasDuplicateHost(req)) return void app(req, res);
+      if (compat?.tryHandle(req, res) === true) return;
       // S3 comes first: on a virtual host the whole path is the key, even if it starts with /v1.
-      if (hasDuplicateHost(req) || (!s3.tryHandle(req, res) && !objects.tryHandle(req, res))) app(req, res);
+      if (!s3.tryHandle(req, res) && !objects.tryHandle(req, res)) app(req, res);
     } catch (error) {
       sendError(req, res, error, deps);
     }

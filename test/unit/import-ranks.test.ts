@@ -52,6 +52,7 @@ const MODULES = {
   configBackup: 'src/model/config-backup',
   model: 'src/model/object-model.ts',
   api: 'src/api',
+  minio: 'src/compat/minio',
   canary: 'src/cli/canary',
   commands: 'src/cli/commands',
   kubernetes: 'src/platform/kubernetes',
@@ -84,6 +85,7 @@ const RANKS: readonly (readonly Module[])[] = [
   ['migration', 'restore', 'export', 'bucketReplication'],
   ['model', 'configBackup'],
   ['api', 'commands', 'config', 'kubernetes', 'metrics', 'runtime'],
+  ['minio'],
   ['program'],
   ['main', 'simulator'],
 ];
@@ -140,8 +142,9 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   runtime: ['domain', 'encoding', 'ports', 'pacing'],
   config: ['domain', 'ports', 'access'],
   commands: ['domain', 'ports', 'canary'],
-  program: upToRank(18),
-  main: upToRank(19),
+  minio: [...upToRank(17), 'api'],
+  program: upToRank(19),
+  main: upToRank(20),
   simulator: upToRank(17),
 };
 
@@ -186,6 +189,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
     'commands',
     'canary',
     'config',
+    'minio',
     'program',
     'kubernetes',
     'runtime',
@@ -248,7 +252,9 @@ function checkImport({ file, specifier }: Import): string | null {
   if (file === 'src/model/access/ip-range.ts' && specifier === 'node:net') return null;
   if (isBuiltin(specifier)) {
     const isAllowed =
-      from === 'runtime' || PURE_MODULES.has(specifier) || (from === 'api' && API_MODULES.has(specifier));
+      from === 'runtime' ||
+      PURE_MODULES.has(specifier) ||
+      ((from === 'api' || from === 'minio') && API_MODULES.has(specifier));
     return isAllowed ? null : `${file}: ${specifier} is allowed only in runtime`;
   }
   const packageName = specifier.split('/', specifier.startsWith('@') ? 2 : 1).join('/');

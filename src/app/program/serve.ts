@@ -72,6 +72,7 @@ const INITIAL_STATE = {
   blockedReason: null,
   drainReason: null,
   maintenanceReason: null,
+  isProvisioned: false,
   operatorToken: null,
 };
 
@@ -176,7 +177,8 @@ export async function serve(parsedSettings: NodeSettings, log: Log, supervisor: 
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
   const provisioning = { services, initialUsers, hasSecret: secret !== null, whenUpgraded, dropSecondSecret };
-  startBackgroundWork(settings, node, provisioning, { clock, log });
+  const onProvisioned = (): void => void (state.isProvisioned = true);
+  startBackgroundWork(settings, node, { ...provisioning, onProvisioned }, { clock, log });
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
@@ -199,13 +201,14 @@ interface Provisioning {
   readonly whenUpgraded: Promise<void>;
   /** Stops accepting peer connections with the second cluster secret. */
   readonly dropSecondSecret: () => void;
+  readonly onProvisioned?: () => void;
 }
 
 /** Starts background work, and creates the configured users and buckets once the node is ready. */
 export function startBackgroundWork(
   { buckets, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
   node: DhtNode,
-  { services, initialUsers, hasSecret, whenUpgraded, dropSecondSecret }: Provisioning,
+  { services, initialUsers, hasSecret, whenUpgraded, dropSecondSecret, onProvisioned }: Provisioning,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
@@ -225,7 +228,10 @@ export function startBackgroundWork(
   const provisionWhenReady = (): void => {
     if (!node.readiness().isOk) return void clock.after(READY_POLL_MS, provisionWhenReady);
     provision().then(
-      () => node.setKeyringFailure(null),
+      () => {
+        node.setKeyringFailure(null);
+        onProvisioned?.();
+      },
       (error: unknown) => {
         if (error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED') node.setKeyringFailure(error.message);
         else log.warn('Cannot create initial users and buckets yet; retrying', { detail: String(error) });

@@ -8,7 +8,7 @@ import { createHealthChecks, type HealthDeps } from '../../api/admin/health.ts';
 import { createProbesApp } from '../../api/admin/probes-app.ts';
 import { createConsoleApp } from '../../api/console/console-app.ts';
 import { SignInLinks } from '../../api/console/sign-in-links.ts';
-import { createGatewayApp } from '../../api/gateway-app.ts';
+import { createGatewayApp, type RouteHandler } from '../../api/gateway-app.ts';
 import { createHostBucketResolver } from '../../api/s3/host-bucket.ts';
 import { Authenticator } from '../../api/http/authenticator.ts';
 import { ADMIN_TOKEN_NAME } from '../../api/http/bearer-tokens.ts';
@@ -19,6 +19,7 @@ import { encodeRawProblem } from '../../api/http/problem.ts';
 import { applyForwardedHeaders } from '../../api/http/remote-client.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
+import { MinioRoutes } from '../../compat/minio/minio-routes.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
@@ -48,6 +49,8 @@ export interface ServerState {
   drainReason: string | null;
   /** Why the node rejects clients although it has started, if it does. */
   maintenanceReason: string | null;
+  /** Whether the initial users and buckets exist. */
+  isProvisioned: boolean;
   readonly tokens: GatewayTokens;
   operatorToken: string | null;
 }
@@ -284,6 +287,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       identities: () => (state.node === null ? null : services.identities),
       kmsKeys: () => (state.node === null ? null : services.kmsKeys),
       configBackup: () => (state.node === null ? null : services.configBackup),
+      createCompatRoutes: () => createMinioRoutes(context),
       // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
     },
@@ -294,6 +298,21 @@ function createGateway(context: AppContext, access: Authenticator): App {
       version: context.version,
     },
   );
+}
+
+function createMinioRoutes({ state, clock, hostBucket }: AppContext): RouteHandler {
+  return new MinioRoutes({
+    clock,
+    hostBucket,
+    isReady: () =>
+      state.isProvisioned &&
+      (state.drainReason ?? state.maintenanceReason) === null &&
+      state.node?.readiness().isOk === true,
+    fetchClusterHealth: async () => {
+      await state.node?.refreshReports();
+      return state.node?.ring() ?? null;
+    },
+  });
 }
 
 /** Starts a server that honors the forwarding headers of trusted proxies. */

@@ -1,0 +1,97 @@
+/**
+ * MinIO's unauthenticated health checks. Responses have no body, so they reveal only pass or fail.
+ *
+ * @see docs/guides/minio-drop-in.md#health-checks
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { coalesce } from '../../api/admin/coalesce.ts';
+import { hasRequestBody } from '../../api/http/body-collector.ts';
+import { parseRequestTarget } from '../../api/http/request-target.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { RingView } from '../../node/status/node-service.ts';
+
+/**
+ * Compose files and testcontainers start their clients as soon as the liveness check passes, so it fails until the node
+ * is first ready. It passes after this time regardless, because a liveness probe must not kill a slow recovery.
+ */
+export const LIVENESS_STARTUP_MS = 20_000;
+/** Fewer replicas have no quorum while one of them is down. */
+const MIN_FAULT_TOLERANT_REPLICAS = 3;
+/** The parameters that MinIO's clients send. Any other one, such as a signature or a version ID, implies S3. */
+const HEALTH_QUERY = /^(?:(?:maintenance|distributed)=(?:true|false)(?:&|$))*$/;
+
+export type ClusterHealth = Pick<RingView, 'health' | 'causes' | 'replicas'> & { readonly members: readonly unknown[] };
+
+export interface HealthRoutesDeps {
+  readonly clock: Clock;
+  /** Whether the node serves clients, is not draining, and has created its initial users and buckets. */
+  readonly isReady: () => boolean;
+  /** Returns the cluster's verdict from current reports, or null while the node is starting. */
+  readonly fetchClusterHealth: () => Promise<ClusterHealth | null>;
+}
+
+export class HealthRoutes {
+  readonly #deps: HealthRoutesDeps;
+  readonly #startedAt: MonotonicMs;
+  readonly #fetchClusterHealth: HealthRoutesDeps['fetchClusterHealth'];
+  #hasBeenReady = false;
+  /** Each check returns an HTTP status. */
+  readonly #checks = new Map<string, (query: string) => number | Promise<number>>([
+    ['/minio/health/live', () => toStatus(this.#isLive())],
+    ['/minio/health/ready', () => toStatus(this.#isReady())],
+    ['/minio/health/cluster', (query) => this.#checkCluster(isWritable, query)],
+    ['/minio/health/cluster/read', (query) => this.#checkCluster(isReadable, query)],
+  ]);
+
+  constructor(deps: HealthRoutesDeps) {
+    this.#deps = deps;
+    this.#startedAt = deps.clock.monotonicNow();
+    this.#fetchClusterHealth = coalesce(deps.clock, deps.fetchClusterHealth);
+  }
+
+  /** Handles only an unsigned GET or HEAD, so that these keys remain usable in a bucket named "minio". */
+  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+    const { path, query } = parseRequestTarget(req.url ?? '');
+    const check = this.#checks.get(path);
+    if (check === undefined || (req.method !== 'GET' && req.method !== 'HEAD')) return false;
+    if (req.headers.authorization !== undefined || !HEALTH_QUERY.test(query) || hasRequestBody(req)) return false;
+    const respond = (status: number): void =>
+      void res.writeHead(status, { 'content-length': 0, 'cache-control': 'no-store' }).end();
+    Promise.resolve(check(query)).then(respond, () => respond(503));
+    return true;
+  }
+
+  #isReady(): boolean {
+    const isReady = this.#deps.isReady();
+    this.#hasBeenReady ||= isReady;
+    return isReady;
+  }
+
+  #isLive(): boolean {
+    const uptimeMs = elapsedMs(this.#startedAt, this.#deps.clock.monotonicNow());
+    return this.#isReady() || this.#hasBeenReady || uptimeMs >= LIVENESS_STARTUP_MS;
+  }
+
+  async #checkCluster(isAvailable: (cluster: ClusterHealth) => boolean, query: string): Promise<number> {
+    const cluster = this.#isReady() ? await this.#fetchClusterHealth() : null;
+    if (cluster === null || !isAvailable(cluster)) return 503;
+    return query.includes('maintenance=true') && !toleratesNodeOutage(cluster) ? 412 : 200;
+  }
+}
+
+function toStatus(isOk: boolean): number {
+  return isOk ? 200 : 503;
+}
+
+function isWritable({ health }: ClusterHealth): boolean {
+  return health !== 'unavailable';
+}
+
+function isReadable({ causes }: ClusterHealth): boolean {
+  return causes.every(({ health, code }) => health !== 'unavailable' || code === 'writes-rejected');
+}
+
+function toleratesNodeOutage({ health, replicas, members }: ClusterHealth): boolean {
+  return health === 'healthy' && Math.min(replicas, members.length) >= MIN_FAULT_TOLERANT_REPLICAS;
+}

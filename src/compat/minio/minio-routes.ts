@@ -1,0 +1,40 @@
+/**
+ * Routes MinIO's own endpoints, which share the gateway port with S3.
+ *
+ * "minio" is a valid bucket name, so only the paths that MinIO's clients use are claimed. Any other path under /minio/,
+ * and every virtual-hosted-style or console request, addresses a bucket.
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { RouteHandler } from '../../api/gateway-app.ts';
+import { isConsoleRequest } from '../../api/http/console-request.ts';
+import { parseRequestTarget } from '../../api/http/request-target.ts';
+import { HealthRoutes, type HealthRoutesDeps } from './health-routes.ts';
+
+const ADMIN_PATH = /^\/minio\/admin\/v\d+\//;
+
+export interface MinioRoutesDeps extends HealthRoutesDeps {
+  /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
+  readonly hostBucket: (req: IncomingMessage) => string;
+  /** Serves /minio/admin/vN/. It must authenticate and authorize each request, and always send a response. */
+  readonly serveAdmin?: (req: IncomingMessage, res: ServerResponse) => void;
+}
+
+export class MinioRoutes implements RouteHandler {
+  readonly #deps: MinioRoutesDeps;
+  readonly #health: HealthRoutes;
+
+  constructor(deps: MinioRoutesDeps) {
+    this.#deps = deps;
+    this.#health = new HealthRoutes(deps);
+  }
+
+  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+    if (req.url?.includes('/minio/') !== true) return false;
+    const { hostBucket, serveAdmin } = this.#deps;
+    if (hostBucket(req) !== '' || isConsoleRequest(req)) return false;
+    if (serveAdmin === undefined || !ADMIN_PATH.test(parseRequestTarget(req.url).path))
+      return this.#health.tryHandle(req, res);
+    serveAdmin(req, res);
+    return true;
+  }
+}
