@@ -323,6 +323,8 @@ function buildLoadAndRejectionsRow(): Row {
         queries: [
           query(`sum by (reason) (${rate('dht_gateway_rejected_requests_total')})`, '{{reason}}'),
           query(`sum by (mechanism) (${rate('dht_gateway_sign_in_failures_total')})`, 'failed sign-in: {{mechanism}}'),
+          query(`sum by (result) (${rate('dht_oidc_verifications_total', 'result!="valid"')})`, 'OIDC: {{result}}'),
+          query(`sum(${rate('dht_oidc_provider_requests_total', 'result="error"')})`, 'OIDC provider errors'),
         ],
       }),
       timeSeries({

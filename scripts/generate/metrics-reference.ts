@@ -12,6 +12,7 @@ export const METRICS_REFERENCE_PATH = path.resolve(import.meta.dirname, '../../d
 /** Maps metric name prefixes to section titles. The first match wins. */
 const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_gateway_', 'Gateway'],
+  ['dht_oidc_', 'OpenID Connect'],
   ['dht_canary_', 'Durability canary (`dht canary`, a separate process)'],
   ['dht_replication_', 'Replication'],
   ['dht_time_below_', 'Replication'],

@@ -212,6 +212,11 @@ export const settingsSchema = z.object({
   rootKeyFile: setting(FILE, null, {
     help: 'File containing ACCESS_KEY:SECRET_KEY, as an alternative to DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY.',
   }),
+  oidcProvidersFile: setting(FILE, null, {
+    help:
+      'JSON file of OpenID Connect providers, for AssumeRoleWithWebIdentity and console sign-in; see ' +
+      'docs/guides/single-sign-on.md. Use the same file on all nodes. Changes are reloaded within seconds.',
+  }),
   buckets: setting(BUCKET_NAMES, [], { help: 'Buckets to create at startup if they do not exist.' }),
   s3Domain: setting(HOST, null, {
     help:

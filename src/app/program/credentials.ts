@@ -33,15 +33,14 @@ export interface GatewayTokens {
   current: readonly BearerToken[] | null;
 }
 
-export function createSettingFiles(
-  { clusterSecretFile, gatewayTokensFile, rootKeyFile, usersFile, tlsCertFile, tlsKeyFile }: NodeSettings,
-  clock: NodeClock,
-): SettingFiles {
+export function createSettingFiles(settings: NodeSettings, clock: NodeClock): SettingFiles {
+  const { clusterSecretFile, gatewayTokensFile, rootKeyFile, usersFile, tlsCertFile, tlsKeyFile } = settings;
   return new SettingFiles(withReadTimeout(new NodeLocalFiles(), clock, FILE_TIMEOUT_MS), [
     { flag: '--cluster-secret-file', file: clusterSecretFile, isSecret: true },
     { flag: '--gateway-tokens-file', file: gatewayTokensFile, isSecret: true },
     { flag: '--root-key-file', file: rootKeyFile, isSecret: true },
     { flag: '--users-file', file: usersFile, isSecret: true },
+    { flag: '--oidc-providers-file', file: settings.oidcProvidersFile, isSecret: false },
     { flag: '--tls-cert-file', file: tlsCertFile, isSecret: false },
     { flag: '--tls-key-file', file: tlsKeyFile, isSecret: true },
   ]);

@@ -16,6 +16,7 @@ import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { Identities } from '../../model/identity/identities.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
 import { TokenRevocations } from '../../model/identity/token-revocations.ts';
+import type { Providers } from '../../model/oidc/providers.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
@@ -28,6 +29,7 @@ import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 import { DigestWorkerPool } from '../../platform/runtime/digest-worker-pool.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
+import { createOidcProviders } from './oidc-providers.ts';
 
 export interface GatewayServicesDeps {
   /** Returns null until the node has started. */
@@ -53,6 +55,7 @@ export interface GatewayServices extends S3Service {
   readonly tokenRevocations: TokenRevocations<BearerToken>;
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
+  readonly oidcProviders: Providers;
   readonly configBackup: ConfigBackup;
   readonly requestHistory: RequestHistory;
   /** Returns the keys that wrap the keyring, the active one first. */
@@ -122,6 +125,7 @@ export function createGatewayServices(
     isRootKeyRevoked: (key, freshness) => authRequirement.isRevoked(key, freshness),
     isTokenName: (name) => findTokenKey(name, tokens()) !== null,
   });
+  const oidcProviders = createOidcProviders({ clock, log, meter });
   const replication = new BucketReplication({
     store,
     registers,
@@ -155,6 +159,7 @@ export function createGatewayServices(
     tokenRevocations,
     keyring,
     kmsKeys,
+    oidcProviders,
     wrappingKeys,
     formerKeys,
     requestHistory: new RequestHistory(clock),

@@ -43,6 +43,7 @@ import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { toNodeOptions } from './node-options.ts';
+import { watchOidcProviders } from './oidc-providers.ts';
 import { createGatewayServices, type GatewayServices } from './gateway-services.ts';
 import { openAudit, type Audit } from './audit.ts';
 import { isAuthDisabled, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
@@ -107,6 +108,7 @@ export async function serve(parsedSettings: NodeSettings, log: Log, supervisor: 
     log,
     meter,
   });
+  await watchOidcProviders(settings, { clock, files, log }, services.oidcProviders);
   const servers = await openServers(
     settings,
     { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null, supervisor },

@@ -1,0 +1,16 @@
+/** The subject of an OpenID Connect provider's tokens. A user lists those that may assume it as a role. */
+export interface WebIdentity {
+  /** A name in --oidc-providers-file. */
+  readonly provider: string;
+  /** The `sub` claim, compared exactly. */
+  readonly subject: string;
+}
+
+export const PROVIDER_NAME = /^[a-z0-9][a-z0-9-]{0,31}$/;
+/** OpenID Connect allows 255 ASCII characters. */
+export const SUBJECT = /^[^\p{C}]{1,255}$/u;
+export const MAX_WEB_IDENTITIES = 100;
+
+export function isSameWebIdentity(a: WebIdentity, b: WebIdentity): boolean {
+  return a.provider === b.provider && a.subject === b.subject;
+}

@@ -1,0 +1,108 @@
+/**
+ * Decodes JSON Web Tokens and checks everything but their signature.
+ *
+ * @see [RFC 7519] "Registered Claim Names"; [RFC 8725] "Best Practices"
+ */
+import type { JsonObject } from '../../common/ports/openid.ts';
+import { SUBJECT } from '../access/web-identity.ts';
+import { OidcError } from './oidc-error.ts';
+
+/** With HMAC, anyone who knows the client secret could sign tokens. */
+const ALGORITHMS = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA Ed25519'.split(' ');
+/** Fits about 1,000 groups. */
+const MAX_TOKEN_LENGTH = 64 * 1024;
+const CLOCK_TOLERANCE_MS = 60_000;
+/** The range of `Date`. */
+const MAX_SECONDS = 8.64e12;
+const MAX_QUOTED_LENGTH = 200;
+
+export interface Jwt {
+  readonly header: JsonObject;
+  readonly claims: JsonObject;
+}
+
+/** @throws OidcError unless the token is a compact JWS with an asymmetric algorithm. */
+export function decodeJwt(token: string): Jwt {
+  if (token.length > MAX_TOKEN_LENGTH)
+    throw new OidcError('malformed', `The token exceeds ${MAX_TOKEN_LENGTH} characters.`);
+  const [, ...parts] = /^([\w-]+)\.([\w-]+)\.[\w-]*$/.exec(token) ?? [];
+  const [header, claims] = parts.map((part) => parseJsonObject(Buffer.from(part, 'base64url')));
+  if (!header || !claims) throw new OidcError('malformed', 'The token is not a signed JSON Web Token.');
+  if (!ALGORITHMS.some((algorithm) => algorithm === header['alg']))
+    throw new OidcError(
+      'algorithm',
+      `The signing algorithm ${quote(header['alg'])} is not allowed. Use one of ${ALGORITHMS.join(', ')}.`,
+    );
+  if ('crit' in header) throw new OidcError('malformed', 'The token has critical header extensions.');
+  return { header, claims };
+}
+
+/**
+ * Returns the first of `accepted` that the token is meant for.
+ *
+ * @throws OidcError
+ */
+export function checkAudience({ aud }: JsonObject, accepted: readonly string[]): string {
+  const audience = accepted.find((candidate) => [aud].flat().includes(candidate));
+  if (audience !== undefined) return audience;
+  throw new OidcError('audience', `The token's audience ${quote(aud)} is not accepted. Expected ${quote(accepted)}.`);
+}
+
+/** @throws OidcError */
+export function checkValidityPeriod({ exp, nbf = 0 }: JsonObject, nowMs: number): void {
+  if (!isTime(exp) || !isTime(nbf))
+    throw new OidcError('claims', 'The token must have an "exp" claim, and "exp" and "nbf" must be numeric dates.');
+  const format = (ms: number): string => new Date(ms).toISOString();
+  const now = `The server time is ${format(nowMs)}.`;
+  if (exp * 1000 + CLOCK_TOLERANCE_MS <= nowMs)
+    throw new OidcError('expired', `The token expired at ${format(exp * 1000)}. ${now}`);
+  if (nbf * 1000 - CLOCK_TOLERANCE_MS > nowMs)
+    throw new OidcError('claims', `The token is not valid before ${format(nbf * 1000)}. ${now}`);
+}
+
+/** @throws OidcError unless the claim is usable as a subject or a name. */
+export function readNameClaim(claims: JsonObject, name: string): string {
+  const value = findClaim(claims, name);
+  if (typeof value === 'string' && SUBJECT.test(value)) return value;
+  throw new OidcError('claims', `The "${name}" claim must be a string of 1 to 255 printable characters.`);
+}
+
+/** @throws OidcError */
+export function readGroupsClaim(claims: JsonObject, name: string): readonly string[] {
+  const groups = [findClaim(claims, name) ?? []].flat();
+  if (groups.every((group) => typeof group === 'string')) return groups;
+  throw new OidcError('claims', `The "${name}" claim must be a string or an array of strings.`);
+}
+
+/** Finds a claim by its name, or else by a path such as "realm_access.roles". */
+export function findClaim(claims: JsonObject, name: string): unknown {
+  const getField = (value: unknown, field: string): unknown =>
+    isJsonObject(value) && Object.hasOwn(value, field) ? value[field] : undefined;
+  return getField(claims, name) ?? name.split('.').reduce(getField, claims);
+}
+
+export function parseJsonObject(bytes: Buffer): JsonObject | null {
+  try {
+    const value: unknown = JSON.parse(bytes.toString('utf8'));
+    return isJsonObject(value) ? value : null;
+  } catch {
+    return null;
+  }
+}
+
+export function isJsonObject(value: unknown): value is JsonObject {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** Formats an untrusted string or list of strings for an error message, in printable ASCII. */
+export function quote(value: unknown): string {
+  if (value === undefined) return '(none)';
+  if (![value].flat().every((item) => typeof item === 'string')) return '(not a string)';
+  return JSON.stringify(value)
+    .slice(0, MAX_QUOTED_LENGTH)
+    .replace(/[^ -~]/g, '?');
+}
+
+function isTime(value: unknown): value is number {
+  return typeof value === 'number' && Math.abs(value) <= MAX_SECONDS;
+}

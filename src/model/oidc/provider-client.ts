@@ -1,0 +1,78 @@
+/** Sends requests to one provider, with limits on their time and size. Redirects are not followed. */
+import type { Clock } from '../../common/ports/clock.ts';
+import type { HttpClient, HttpDownload, HttpRequest, HttpResponse } from '../../common/ports/http-client.ts';
+import type { LocalFiles } from '../../common/ports/local-files.ts';
+import type { JsonObject } from '../../common/ports/openid.ts';
+import { parseJsonObject, quote } from './jwt.ts';
+import { isAllowedUrl, type ProviderConfig } from './provider-config.ts';
+
+export interface ProviderClientDeps {
+  readonly clock: Clock;
+  readonly files: Pick<LocalFiles, 'read'>;
+  /** @param ca - PEM certificates that replace the default roots. */
+  readonly createHttpClient: (ca: string | null) => Pick<HttpClient, 'download'>;
+}
+
+export const REQUEST_TIMEOUT_MS = 5_000;
+const MAX_RESPONSE_BYTES = 256 * 1024;
+const MAX_FILE_BYTES = 1024 * 1024;
+
+/** Every method rejects with an Error whose message is meant for the operator. */
+export class ProviderClient {
+  readonly #deps: ProviderClientDeps;
+  readonly #config: ProviderConfig;
+  #http: { readonly ca: string | null; readonly client: Pick<HttpClient, 'download'> } | null = null;
+
+  constructor(deps: ProviderClientDeps, config: ProviderConfig) {
+    this.#deps = deps;
+    this.#config = config;
+  }
+
+  /** Files are read at each use, because Kubernetes rotates tokens and certificates. */
+  async readFile(path: string | undefined): Promise<string | null> {
+    return path === undefined ? null : (await this.#deps.files.read(path, MAX_FILE_BYTES)).toString('utf8').trim();
+  }
+
+  async fetchJson(url: string): Promise<JsonObject> {
+    const token = await this.readFile(this.#config.tokenFile);
+    const headers = {
+      accept: 'application/json, application/jwk-set+json',
+      ...(token !== null && { authorization: `Bearer ${token}` }),
+    };
+    const { status, body } = await this.send({ method: 'GET', url, headers, body: null });
+    if (status !== 200) throw new Error(`${url} returned status ${status}`);
+    const json = parseJsonObject(body);
+    if (json === null) throw new Error(`${url} did not return a JSON object`);
+    return json;
+  }
+
+  async send(request: Omit<HttpRequest, 'idleTimeoutMs'>): Promise<HttpResponse> {
+    const { url } = request;
+    if (!isAllowedUrl(url, this.#config)) throw new Error(`${quote(url)} is not an https URL`);
+    const ca = await this.readFile(this.#config.caFile);
+    if (this.#http?.ca !== ca) this.#http = { ca, client: this.#deps.createHttpClient(ca) };
+    const download = this.#http.client.download({ ...request, idleTimeoutMs: REQUEST_TIMEOUT_MS });
+    // The idle timeout alone would let a response trickle in for hours.
+    const deadline = Promise.withResolvers<never>();
+    const timer = this.#deps.clock.after(REQUEST_TIMEOUT_MS, () => deadline.reject(new Error(`${url} timed out`)));
+    try {
+      return await Promise.race([download.then((response) => readResponse(url, response)), deadline.promise]);
+    } catch (error) {
+      download.then(({ body }) => body.cancel()).catch(() => undefined);
+      throw error;
+    } finally {
+      timer.cancel();
+    }
+  }
+}
+
+async function readResponse(url: string, { body, ...head }: HttpDownload): Promise<HttpResponse> {
+  const chunks: Uint8Array[] = [];
+  let size = 0;
+  for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) {
+    size += chunk.length;
+    if (size > MAX_RESPONSE_BYTES) throw new Error(`${url} returned more than ${MAX_RESPONSE_BYTES} bytes`);
+    chunks.push(chunk);
+  }
+  return { ...head, body: Buffer.concat(chunks) };
+}

@@ -1,0 +1,105 @@
+/**
+ * The format of --oidc-providers-file.
+ *
+ * @see docs/guides/single-sign-on.md
+ */
+import { z } from 'zod';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { isLoopback } from '../../common/domain/node-address.ts';
+import { PROVIDER_NAME } from '../access/web-identity.ts';
+
+const MAX_PROVIDERS = 20;
+const MAX_SESSION_SECONDS = 12 * 3600;
+
+const text = z.string().min(1).max(1024);
+const origin = text.refine(
+  (url) => /^https?:/.test(url) && URL.parse(url)?.origin === url,
+  'Expected an origin without a path, such as https://console.example.org',
+);
+
+const consoleSchema = z.strictObject({
+  /** Where browsers reach the console. */
+  url: origin,
+  clientId: text,
+  /** Omitted for a public client. */
+  clientSecretFile: text.optional(),
+  label: text.optional(),
+  scopes: z
+    .array(z.string().regex(/^[!#-[\]-~]+$/, 'Expected one scope'))
+    .refine((scopes) => scopes.includes('openid'), 'Must include "openid"')
+    .default(['openid', 'profile', 'email']),
+  sessionSeconds: z.int().min(60).max(MAX_SESSION_SECONDS).default(MAX_SESSION_SECONDS),
+});
+
+const providerFields = z.strictObject({
+  name: z.string().regex(PROVIDER_NAME, 'Expected up to 32 lowercase letters, digits or hyphens'),
+  /** Defaults to the issuer of the token in `tokenFile`, because it differs between Kubernetes clusters. */
+  issuer: text.optional(),
+  /** For AssumeRoleWithWebIdentity. */
+  audiences: z.array(text).max(100).default([]),
+  /** Replaces the `jwks_uri` of the discovery document. */
+  jwksUrl: text.optional(),
+  caFile: text.optional(),
+  /** A bearer token for the discovery document and the signing keys. */
+  tokenFile: text.optional(),
+  allowHttp: z.boolean().default(false),
+  nameClaim: text.default('sub'),
+  /** If omitted, the provider cannot assert group memberships. */
+  groupsClaim: text.optional(),
+  console: consoleSchema.optional(),
+});
+
+export type ProviderConfig = z.infer<typeof providerFields>;
+export type ConsoleConfig = z.infer<typeof consoleSchema>;
+
+const providersSchema = z
+  .array(
+    providerFields.superRefine((provider, context) => {
+      const message = findInconsistency(provider);
+      if (message !== null) context.addIssue({ code: 'custom', message });
+    }),
+  )
+  .max(MAX_PROVIDERS)
+  .refine((providers) => areDistinct(providers.map(({ name }) => name)), 'Two providers have the same name')
+  .refine((providers) => areDistinct(providers.flatMap(({ issuer }) => issuer ?? [])), 'Two providers have one issuer');
+
+/** @throws DhtError DHT_ERR_SETTING_INVALID */
+export function parseProviders(json: string): readonly ProviderConfig[] {
+  let value: unknown;
+  try {
+    value = JSON.parse(json);
+  } catch {
+    throw createSettingError('not valid JSON');
+  }
+  const { success, data, error } = providersSchema.safeParse(value);
+  if (success) return data;
+  const issues = error.issues.map(({ path, message }) => `${z.core.toDotPath(path)} ${message}`.trim());
+  throw createSettingError(issues.join('; '));
+}
+
+/** Anyone who can alter a provider's responses can forge its tokens, so plain HTTP needs loopback or an opt-in. */
+export function isAllowedUrl(text: string, { allowHttp }: Pick<ProviderConfig, 'allowHttp'>): boolean {
+  const url = URL.parse(text);
+  if (url === null || url.username !== '' || url.password !== '') return false;
+  const isLocal = isLoopback(url.hostname.replace(/^\[|\]$/g, ''));
+  return url.protocol === 'https:' || (url.protocol === 'http:' && (allowHttp || isLocal));
+}
+
+function findInconsistency(provider: ProviderConfig): string | null {
+  const { issuer, jwksUrl, tokenFile, audiences, groupsClaim, console: client } = provider;
+  if (issuer === undefined && (tokenFile === undefined || jwksUrl === undefined || client !== undefined))
+    return 'Specify issuer; it may be omitted only with tokenFile and jwksUrl, and without console';
+  const isIssuerFetched = jwksUrl === undefined || client !== undefined;
+  if ([jwksUrl, isIssuerFetched ? issuer : undefined].some((url) => url !== undefined && !isAllowedUrl(url, provider)))
+    return 'issuer and jwksUrl must be https URLs without credentials; set allowHttp to permit http';
+  if (audiences.length === 0 && client === undefined) return 'Specify audiences, console or both';
+  return client !== undefined && groupsClaim === undefined ? 'console requires groupsClaim' : null;
+}
+
+function areDistinct(values: readonly string[]): boolean {
+  return new Set(values).size === values.length;
+}
+
+function createSettingError(detail: string): DhtError {
+  return new DhtError('DHT_ERR_SETTING_INVALID', `invalid --oidc-providers-file: ${detail}`);
+}

@@ -1,0 +1,220 @@
+/**
+ * One OpenID Connect provider. Nothing is fetched until a token or a sign-in needs it, so an outage affects nothing
+ * else.
+ *
+ * @see [OpenID Connect Core 1.0] "ID Token Validation"; [OpenID Connect Discovery 1.0]
+ */
+import { createHmac } from 'node:crypto';
+import type { Log } from '../../common/ports/log.ts';
+import type { Counter } from '../../common/ports/meter.ts';
+import type { CodeFlow, JsonObject, OpenIdProtocol } from '../../common/ports/openid.ts';
+import type { WebIdentity } from '../access/web-identity.ts';
+import {
+  checkAudience,
+  checkValidityPeriod,
+  decodeJwt,
+  findClaim,
+  isJsonObject,
+  quote,
+  readGroupsClaim,
+  readNameClaim,
+} from './jwt.ts';
+import { OidcError } from './oidc-error.ts';
+import { ProviderClient, type ProviderClientDeps } from './provider-client.ts';
+import { isAllowedUrl, type ConsoleConfig, type ProviderConfig } from './provider-config.ts';
+import { RemoteDocument } from './remote-document.ts';
+
+export interface ProviderDeps extends ProviderClientDeps {
+  readonly protocol: OpenIdProtocol;
+  readonly log: Log;
+  /** Counts the requests to providers. */
+  readonly requests: Counter;
+}
+
+export interface VerifiedIdentity extends WebIdentity {
+  readonly issuer: string;
+  readonly audience: string;
+  readonly name: string;
+  /** As the provider asserts them. Empty unless it has a `groupsClaim`. */
+  readonly groups: readonly string[];
+}
+
+/** The path of the redirect URI, below the console's URL. */
+export const CALLBACK_PATH = '/oidc/callback';
+
+const MAX_KEYS = 100;
+/** Anyone can make a node redeem a made-up code. */
+export const MAX_CONCURRENT_SIGN_INS = 16;
+
+/** Every method throws OidcError. */
+export class Provider {
+  readonly config: ProviderConfig;
+  readonly #deps: ProviderDeps;
+  readonly #client: ProviderClient;
+  readonly #ownIssuer: RemoteDocument<string>;
+  readonly #metadata: RemoteDocument<CodeFlow['metadata']>;
+  readonly #keys: RemoteDocument<readonly JsonObject[]>;
+  #activeSignIns = 0;
+
+  constructor(deps: ProviderDeps, config: ProviderConfig) {
+    this.config = config;
+    this.#deps = deps;
+    this.#client = new ProviderClient(deps, config);
+    this.#ownIssuer = new RemoteDocument(deps.clock, () => this.#reportFailure(this.#readOwnIssuer()));
+    this.#metadata = new RemoteDocument(deps.clock, () => this.#track(this.#fetchMetadata()));
+    this.#keys = new RemoteDocument(deps.clock, async () => {
+      const url = config.jwksUrl ?? (await this.#metadata.get())['jwks_uri'];
+      return await this.#track(this.#fetchKeys(url));
+    });
+  }
+
+  async getIssuer(): Promise<string> {
+    return this.config.issuer ?? (await this.#ownIssuer.get());
+  }
+
+  /** Verifies a token for AssumeRoleWithWebIdentity. */
+  async verifyToken(token: string): Promise<VerifiedIdentity> {
+    const { claims, ...identity } = await this.#verify(token, this.config.audiences);
+    return { ...identity, ...this.#readProfile(claims) };
+  }
+
+  /**
+   * Returns the URL at which a browser signs in to the console.
+   *
+   * @param secret - Random, and known only to this browser. `finishSignIn` needs it again, on any node.
+   */
+  async startSignIn(client: ConsoleConfig, secret: string): Promise<string> {
+    const flow = await this.#createFlow(client, secret);
+    const url = flow.metadata['authorization_endpoint'];
+    if (typeof url === 'string' && isAllowedUrl(url, this.config))
+      return await this.#deps.protocol.buildAuthorizationUrl(flow, client.scopes);
+    throw this.#toUnavailableError(new Error(`authorization_endpoint ${quote(url)} is not an https URL`));
+  }
+
+  /** @param query - The query string of the callback. */
+  async finishSignIn(client: ConsoleConfig, secret: string, query: string): Promise<VerifiedIdentity> {
+    if (this.#activeSignIns >= MAX_CONCURRENT_SIGN_INS)
+      throw new OidcError('unavailable', `Too many concurrent sign-ins (limit ${MAX_CONCURRENT_SIGN_INS}).`);
+    this.#activeSignIns++;
+    try {
+      return await this.#redeemCode(client, await this.#createFlow(client, secret), query);
+    } catch (error) {
+      if (error instanceof OidcError) throw error;
+      throw new OidcError('denied', `Sign-in with provider "${this.config.name}" failed: ${describe(error)}`);
+    } finally {
+      this.#activeSignIns--;
+    }
+  }
+
+  async #redeemCode(client: ConsoleConfig, flow: CodeFlow, query: string): Promise<VerifiedIdentity> {
+    const redeemed = await this.#deps.protocol.redeemCode({
+      ...flow,
+      query,
+      clientSecret: await this.#reportFailure(this.#client.readFile(client.clientSecretFile)),
+      send: (request) => this.#track(this.#client.send(request)),
+    });
+    const { claims, ...identity } = await this.#verify(redeemed.idToken, [client.clientId]);
+    // Many providers leave profile claims out of the ID token.
+    const { nameClaim, groupsClaim = nameClaim } = this.config;
+    const isComplete = [nameClaim, groupsClaim].every((name) => findClaim(claims, name) !== undefined);
+    const hasUserInfo = 'userinfo_endpoint' in flow.metadata;
+    const userInfo = isComplete || !hasUserInfo ? {} : await redeemed.fetchUserInfo(identity.subject);
+    return { ...identity, ...this.#readProfile({ ...userInfo, ...claims }) };
+  }
+
+  async #createFlow({ url, clientId }: ConsoleConfig, secret: string): Promise<CodeFlow> {
+    // The provider's name is part of each value, so that the response of one provider is useless with another.
+    const derive = (use: string): string =>
+      createHmac('sha256', secret).update(`${this.config.name} ${use}`).digest('base64url');
+    return {
+      metadata: await this.#metadata.get(),
+      clientId,
+      redirectUri: url + CALLBACK_PATH,
+      state: derive('state'),
+      nonce: derive('nonce'),
+      codeVerifier: derive('code verifier'),
+    };
+  }
+
+  async #verify(
+    token: string,
+    audiences: readonly string[],
+  ): Promise<Omit<VerifiedIdentity, 'name' | 'groups'> & { readonly claims: JsonObject }> {
+    const { header, claims } = decodeJwt(token);
+    const issuer = await this.getIssuer();
+    await this.#verifySignature(token, header);
+    const audience = checkAudience(claims, audiences);
+    checkValidityPeriod(claims, this.#deps.clock.wallNow());
+    return { provider: this.config.name, subject: readNameClaim(claims, 'sub'), issuer, audience, claims };
+  }
+
+  async #verifySignature(token: string, { kid, alg }: JsonObject): Promise<void> {
+    const { protocol } = this.#deps;
+    const cachedKeys = await this.#keys.get();
+    let result = await protocol.verifySignature(token, cachedKeys);
+    if (result === 'valid') return;
+    // The provider may have rotated its keys, possibly without changing the key ID.
+    const keys = await this.#keys.refresh();
+    if (keys !== cachedKeys) result = await protocol.verifySignature(token, keys);
+    const { name } = this.config;
+    if (result === 'unknown-key')
+      throw new OidcError('signature', `Provider "${name}" has no ${quote(alg)} signing key with ID ${quote(kid)}.`);
+    if (result === 'invalid')
+      throw new OidcError('signature', `The token's signature does not match the keys of provider "${name}".`);
+  }
+
+  #readProfile(claims: JsonObject): Pick<VerifiedIdentity, 'name' | 'groups'> {
+    const { nameClaim, groupsClaim } = this.config;
+    const groups = groupsClaim === undefined ? [] : readGroupsClaim(claims, groupsClaim);
+    return { name: readNameClaim(claims, nameClaim), groups };
+  }
+
+  async #readOwnIssuer(): Promise<string> {
+    const { iss } = decodeJwt((await this.#client.readFile(this.config.tokenFile)) ?? '').claims;
+    if (typeof iss !== 'string') throw new Error('the token in tokenFile has no issuer');
+    return iss;
+  }
+
+  async #fetchMetadata(): Promise<CodeFlow['metadata']> {
+    const issuer = await this.getIssuer();
+    const metadata = await this.#client.fetchJson(`${issuer.replace(/\/$/, '')}/.well-known/openid-configuration`);
+    if (metadata['issuer'] !== issuer)
+      throw new Error(`its discovery document names the issuer ${quote(metadata['issuer'])}, not ${quote(issuer)}`);
+    return { ...metadata, issuer };
+  }
+
+  async #fetchKeys(url: unknown): Promise<readonly JsonObject[]> {
+    if (typeof url !== 'string') throw new Error('its discovery document has no jwks_uri');
+    const { keys } = await this.#client.fetchJson(url);
+    if (!Array.isArray(keys) || keys.length > MAX_KEYS)
+      throw new Error(`${url} did not return a JWK Set of at most ${MAX_KEYS} keys`);
+    return keys.filter(isJsonObject);
+  }
+
+  async #track<T>(request: Promise<T>): Promise<T> {
+    let result = 'error';
+    try {
+      const value = await this.#reportFailure(request);
+      result = 'success';
+      return value;
+    } finally {
+      this.#deps.requests.add(1, { result });
+    }
+  }
+
+  #reportFailure<T>(work: Promise<T>): Promise<T> {
+    return work.catch((error: unknown) => {
+      throw this.#toUnavailableError(error);
+    });
+  }
+
+  #toUnavailableError(error: unknown): OidcError {
+    const [provider, detail] = [this.config.name, describe(error)];
+    this.#deps.log.warn('OIDC provider is unavailable', { provider, detail });
+    return new OidcError('unavailable', `Provider "${provider}" is unavailable: ${detail}`);
+  }
+}
+
+function describe(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

@@ -1,0 +1,81 @@
+/** The OpenID Connect providers of --oidc-providers-file. */
+import { isDeepStrictEqual } from 'node:util';
+import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
+import { decodeJwt, quote } from './jwt.ts';
+import { OIDC_FAILURES, OidcError } from './oidc-error.ts';
+import type { ProviderConfig } from './provider-config.ts';
+import { Provider, type ProviderDeps, type VerifiedIdentity } from './provider.ts';
+
+export interface ProvidersDeps extends Omit<ProviderDeps, 'requests'> {
+  readonly meter: Meter;
+}
+
+export class Providers {
+  readonly #deps: ProviderDeps;
+  readonly #verifications: Counter;
+  #providers: readonly Provider[] = [];
+
+  constructor(deps: ProvidersDeps) {
+    const requests = deps.meter.counter({
+      name: 'dht_oidc_provider_requests_total',
+      help: 'Requests to OIDC providers for discovery, signing keys and console sign-ins, by result.',
+      ...declareLabels({ result: ['success', 'error'] }),
+    });
+    this.#deps = { ...deps, requests };
+    this.#verifications = deps.meter.counter({
+      name: 'dht_oidc_verifications_total',
+      help: 'Web identity tokens and console sign-ins through OIDC, by result: valid, or the reason for the refusal.',
+      ...declareLabels({ result: ['valid', ...OIDC_FAILURES] }),
+    });
+  }
+
+  /** Replaces the providers. Unchanged ones keep their cached keys. */
+  configure(configs: readonly ProviderConfig[]): void {
+    this.#providers = configs.map(
+      (config) =>
+        this.#providers.find((provider) => isDeepStrictEqual(provider.config, config)) ??
+        new Provider(this.#deps, config),
+    );
+  }
+
+  list(): readonly Provider[] {
+    return this.#providers;
+  }
+
+  find(name: string): Provider | undefined {
+    return this.#providers.find(({ config }) => config.name === name);
+  }
+
+  /**
+   * Verifies a web identity token with the provider of its issuer.
+   *
+   * @throws OidcError
+   */
+  verifyToken(token: string): Promise<VerifiedIdentity> {
+    return this.count(this.#findIssuer(token).then((provider) => provider.verifyToken(token)));
+  }
+
+  /** Records the result of a verification in the metrics. */
+  async count<T>(verification: Promise<T>): Promise<T> {
+    try {
+      const value = await verification;
+      this.#verifications.add(1, { result: 'valid' });
+      return value;
+    } catch (error) {
+      if (error instanceof OidcError) this.#verifications.add(1, { result: error.reason });
+      throw error;
+    }
+  }
+
+  async #findIssuer(token: string): Promise<Provider> {
+    const { iss } = decodeJwt(token).claims;
+    const providers = this.#providers;
+    const issuers = await Promise.allSettled(providers.map((provider) => provider.getIssuer()));
+    const provider = providers[issuers.findIndex((issuer) => issuer.status === 'fulfilled' && issuer.value === iss)];
+    if (provider !== undefined) return provider;
+    throw (
+      issuers.find((issuer) => issuer.status === 'rejected')?.reason ??
+      new OidcError('issuer', `No OIDC provider is configured for the token's issuer ${quote(iss)}.`)
+    );
+  }
+}

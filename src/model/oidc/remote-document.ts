@@ -1,0 +1,51 @@
+/** Caches a provider's discovery document or signing keys. Clients cannot cause more than one fetch per cooldown. */
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+
+/** A withdrawn key is accepted for this long. */
+export const FRESH_MS = 5 * 60_000;
+/** How long the last document is used while the provider is down. */
+export const MAX_STALE_MS = 24 * 3600_000;
+export const COOLDOWN_MS = 5_000;
+
+export class RemoteDocument<T> {
+  readonly #clock: Clock;
+  readonly #load: () => Promise<T>;
+  #cached: { readonly value: T; readonly loadedAt: MonotonicMs } | null = null;
+  /** `endedAt` is null while the fetch is in flight. */
+  #attempt: { readonly result: Promise<T>; readonly endedAt: MonotonicMs | null } | null = null;
+
+  constructor(clock: Clock, load: () => Promise<T>) {
+    this.#clock = clock;
+    this.#load = load;
+  }
+
+  async get(): Promise<T> {
+    const cached = this.#cached;
+    if (cached !== null && this.#getAgeMs(cached.loadedAt) < FRESH_MS) return cached.value;
+    try {
+      return await this.refresh();
+    } catch (error) {
+      if (cached !== null && this.#getAgeMs(cached.loadedAt) < MAX_STALE_MS) return cached.value;
+      throw error;
+    }
+  }
+
+  /** Fetches the document. During a fetch and its cooldown, repeats the outcome of that fetch. */
+  refresh(): Promise<T> {
+    const last = this.#attempt;
+    if (last !== null && (last.endedAt === null || this.#getAgeMs(last.endedAt) < COOLDOWN_MS)) return last.result;
+    const result: Promise<T> = this.#load()
+      .then((value) => {
+        this.#cached = { value, loadedAt: this.#clock.monotonicNow() };
+        return value;
+      })
+      .finally(() => (this.#attempt = { result, endedAt: this.#clock.monotonicNow() }));
+    this.#attempt = { result, endedAt: null };
+    return result;
+  }
+
+  #getAgeMs(since: MonotonicMs): number {
+    return elapsedMs(since, this.#clock.monotonicNow());
+  }
+}
