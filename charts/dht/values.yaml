@@ -182,6 +182,21 @@ console:
     # -- Ingress TLS configuration.
     tls: []
 
+oidc:
+  kubernetes:
+    # -- Lets pods exchange a projected service account token for temporary credentials. Adds the provider
+    # `kubernetes`. See docs/guides/single-sign-on.md.
+    enabled: false
+    # -- Audience that the projected tokens must have. Must differ from that of the Kubernetes API.
+    audience: dht
+  # -- OpenID Connect providers, in the format of --oidc-providers-file.
+  providers: []
+  # -- Existing Secret with the client secrets and CA certificates of the providers, mounted at /etc/dht/oidc-secret.
+  existingSecret: ""
+  # -- Ports of the providers, which the NetworkPolicy allows for egress.
+  egressPorts:
+    - 443
+
 peer:
   # -- Peer RPC port. It is part of the node name, so do not change it on an existing cluster.
   port: 7400

@@ -19,6 +19,14 @@ gateway:
   auth: { existingSecret: gateway-tokens, usersSecret: first-users }
   tls: { existingSecret: gateway-tls }
 console: { publicUrl: https://files.example.org, ingress: { enabled: true, className: nginx, hosts: [console.example.org] } }
+oidc:
+  kubernetes: { enabled: true }
+  existingSecret: oidc-client
+  providers:
+    - name: corp
+      issuer: https://login.example.org
+      groupsClaim: groups
+      console: { url: https://console.example.org, clientId: dht, clientSecretFile: /etc/dht/oidc-secret/client-secret }
 persistence: { size: 100Gi, storageClassName: fast, accessModes: [ReadWriteOncePod], annotations: { backup: none } }
 networkPolicy:
   enabled: true

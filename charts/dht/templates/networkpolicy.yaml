@@ -56,6 +56,13 @@ spec:
         - port: {{ . }}
         {{- end }}
     {{- end }}
+    {{- if and .Values.oidc.providers .Values.oidc.egressPorts }}
+    # The OpenID Connect providers.
+    - ports:
+        {{- range .Values.oidc.egressPorts }}
+        - port: {{ . }}
+        {{- end }}
+    {{- end }}
     {{- with $policy.extraEgress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

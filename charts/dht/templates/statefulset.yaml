@@ -1,5 +1,6 @@
 {{- include "dht.validate" . }}
 {{- $probesPort := default 9465 .Values.probes.port }}
+{{- $hasOidc := or .Values.oidc.kubernetes.enabled .Values.oidc.providers }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -156,6 +157,10 @@ spec:
             {{- if .Values.gateway.auth.usersSecret }}
             - name: DHT_USERS_FILE
               value: /etc/dht/users/users.json
+            {{- end }}
+            {{- if $hasOidc }}
+            - name: DHT_OIDC_PROVIDERS_FILE
+              value: /etc/dht/oidc/providers.json
             {{- end }}
             {{- if .Values.gateway.auditLog }}
             - name: DHT_AUDIT_LOG
@@ -318,6 +323,16 @@ spec:
               mountPath: /etc/dht/gateway-tls
               readOnly: true
             {{- end }}
+            {{- if $hasOidc }}
+            - name: oidc
+              mountPath: /etc/dht/oidc
+              readOnly: true
+            {{- end }}
+            {{- if .Values.oidc.existingSecret }}
+            - name: oidc-secret
+              mountPath: /etc/dht/oidc-secret
+              readOnly: true
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -347,6 +362,16 @@ spec:
         {{- end }}
         {{- with .Values.gateway.tls.existingSecret }}
         - name: gateway-tls
+          secret:
+            secretName: {{ . }}
+        {{- end }}
+        {{- if $hasOidc }}
+        - name: oidc
+          configMap:
+            name: {{ include "dht.fullname" . }}-oidc
+        {{- end }}
+        {{- with .Values.oidc.existingSecret }}
+        - name: oidc-secret
           secret:
             secretName: {{ . }}
         {{- end }}

@@ -14,6 +14,7 @@ import {
   type Manifest,
 } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
+import { parseProviders } from '../../../src/model/oidc/provider-config.ts';
 import { RENDER_TARGETS } from '../../../scripts/generate/k8s-base.ts';
 
 const describeIfHelm = HELM === null ? describe.skip : describe;
@@ -35,6 +36,12 @@ describeIfHelm('rendering', () => {
       expect(withoutBlankLines(renderOrThrow(args))).toBe(withoutBlankLines(readText(file)));
     },
   );
+
+  test('writes an OIDC providers file that a node accepts', () => {
+    const text = renderOrThrow(['--values', path.join(CHART, 'ci/everything-values.yaml')]);
+    const [, json = ''] = /providers\.json: \|\n((?: {4}.*\n)+)/.exec(text) ?? [];
+    expect(parseProviders(json).map(({ name }) => name)).toEqual(['corp', 'kubernetes']);
+  });
 
   test('gives pods their machine, and with kubernetes.zoneFromNode their zone and the permission to read it', () => {
     expect(renderOrThrow([])).toMatch(/DHT_MACHINE\s+valueFrom:\s+fieldRef:\s+fieldPath: spec.nodeName/);
